@@ -32,35 +32,22 @@ async fn log_level_is_set_through_any_node_and_expires() -> anyhow::Result<()> {
     let expected = |node: &str, filter: &str| (node.to_owned(), filter.to_owned());
 
     let first = level(&["debug", "--node", "sha-n1", "--for", "2s"]).await?;
-    ensure!(
-        parse_level(&first)? == expected("sha-n1", "debug"),
-        "{first:?}"
-    );
+    ensure!(parse_level(&first)? == expected("sha-n1", "debug"), "{first:?}");
     // Generate log output: the node logs the outcome of each call.
     run(&["status", "--addr", &cluster.addresses()[1]]).await?;
     // The node at `--addr` is a different one, so its level is unchanged.
     ensure!(parse_level(&level(&[]).await?)? == expected("fra-n1", "warn"));
     wait_until("the log filter to revert", || async {
         let now = level(&["--node", "sha-n1"]).await;
-        now.and_then(|now| parse_level(&now))
-            .is_ok_and(|now| now == expected("sha-n1", "warn"))
+        now.and_then(|now| parse_level(&now)).is_ok_and(|now| now == expected("sha-n1", "warn"))
     })
     .await?;
-    ensure!(
-        cluster.log_output(1).contains("\"level\":\"DEBUG\""),
-        "no debug line was logged"
-    );
+    ensure!(cluster.log_output(1).contains("\"level\":\"DEBUG\""), "no debug line was logged");
 
     let here = level(&["info,raft=debug"]).await?;
-    ensure!(
-        parse_level(&here)? == expected("fra-n1", "info,raft=debug"),
-        "{here:?}"
-    );
+    ensure!(parse_level(&here)? == expected("fra-n1", "info,raft=debug"), "{here:?}");
     let reset = level(&["--reset"]).await?;
-    ensure!(
-        parse_level(&reset)? == expected("fra-n1", "warn"),
-        "{reset:?}"
-    );
+    ensure!(parse_level(&reset)? == expected("fra-n1", "warn"), "{reset:?}");
 
     let wrong = level(&["info,raft=debgu"]).await?;
     ensure!(wrong.code == Some(5), "{wrong:?}");
@@ -85,18 +72,13 @@ async fn reload_applies_live_keys_and_rejects_invalid_file() -> anyhow::Result<(
     let reload = async || run(&["config", "reload", "--addr", &addr]).await;
 
     // Reload through the API, with one live key and one that needs a restart.
-    std::fs::write(
-        file,
-        format!("{}\n[limits]\nlog_segment_mib = 32\n", at_level("debug")),
-    )?;
+    std::fs::write(file, format!("{}\n[limits]\nlog_segment_mib = 32\n", at_level("debug")))?;
     let first = reload().await?;
     ensure!(first.code == Some(0), "{first:?}");
     let line = "reloaded: log.level \"warn\" -> \"debug\"\n";
     ensure!(first.stdout.contains(line), "{first:?}");
     ensure!(
-        first
-            .stdout
-            .contains("requires restart: limits.log_segment_mib 64 -> 32\n"),
+        first.stdout.contains("requires restart: limits.log_segment_mib 64 -> 32\n"),
         "{first:?}"
     );
     let level = run(&["log", "level", "--addr", &addr]).await?;
@@ -117,15 +99,10 @@ async fn reload_applies_live_keys_and_rejects_invalid_file() -> anyhow::Result<(
     ensure!(level.stdout == "debug\n", "{level:?}");
 
     // Reload by SIGHUP: a valid file is applied. It allows one connection, which this client takes.
-    std::fs::write(
-        file,
-        format!("{}\n[limits]\nconnections = 1\n", at_level("info")),
-    )?;
+    std::fs::write(file, format!("{}\n[limits]\nconnections = 1\n", at_level("info")))?;
     cluster.send_sighup(1).await?;
     wait_until("the new limit", || async {
-        cluster
-            .log_output(1)
-            .contains("\"key\":\"limits.connections\"")
+        cluster.log_output(1).contains("\"key\":\"limits.connections\"")
     })
     .await?;
     let client = cluster.client(&[1])?;
@@ -135,10 +112,7 @@ async fn reload_applies_live_keys_and_rejects_invalid_file() -> anyhow::Result<(
     })
     .await?;
     let refused = run(&["status", "--addr", &addr]).await?;
-    ensure!(
-        refused.code == Some(4) || refused.code == Some(6),
-        "{refused:?}"
-    );
+    ensure!(refused.code == Some(4) || refused.code == Some(6), "{refused:?}");
     drop(client);
     Ok(())
 }
@@ -196,25 +170,17 @@ fn check_bundle(files: &BTreeMap<String, Vec<u8>>) -> anyhow::Result<()> {
         "nodes/sha-n1/metrics.txt",
     ] {
         let content = files.get(&format!("antiphon-support/{name}"));
-        ensure!(
-            content.is_some_and(|content| !content.is_empty()),
-            "{name} is missing or empty"
-        );
+        ensure!(content.is_some_and(|content| !content.is_empty()), "{name} is missing or empty");
     }
     let log = String::from_utf8_lossy(&files["antiphon-support/nodes/fra-n1/log.txt"]);
     ensure!(log.contains("overriding the log filter"), "{log}");
-    ensure!(
-        log.contains("telemetry.otlp: must not contain a user name"),
-        "{log}"
-    );
+    ensure!(log.contains("telemetry.otlp: must not contain a user name"), "{log}");
     let config: serde_json::Value =
         serde_json::from_slice(&files["antiphon-support/nodes/sha-n1/config.json"])?;
     ensure!(config["site.name"]["value"] == "\"sha\"", "{config}");
     for (name, content) in files {
         for canary in [CUSTOMER_TEXT, SECRET] {
-            let found = content
-                .windows(canary.len())
-                .any(|window| window == canary.as_bytes());
+            let found = content.windows(canary.len()).any(|window| window == canary.as_bytes());
             ensure!(!found, "{canary} is in {name}");
         }
     }
@@ -233,9 +199,7 @@ async fn support_bundle_excludes_customer_text_and_secrets() -> anyhow::Result<(
     let conversation = open_canary_conversation(&cluster).await?;
     // Put a secret where a user might plausibly put one. The URL is rejected and never displayed.
     let mut settings = std::fs::read_to_string(&cluster.nodes[0].config)?;
-    settings.push_str(&format!(
-        "\n[telemetry]\notlp = \"http://me:{SECRET}@127.0.0.1:4317\"\n"
-    ));
+    settings.push_str(&format!("\n[telemetry]\notlp = \"http://me:{SECRET}@127.0.0.1:4317\"\n"));
     std::fs::write(&cluster.nodes[0].config, settings)?;
     let reload = ["config", "reload", "--node", "fra-n1", "--addr", &addr];
     let refused = run(&reload).await?;

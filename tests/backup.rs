@@ -38,9 +38,7 @@ async fn open(machine: &Machine, node: &Node<'_>, customer: &str) -> anyhow::Res
 async fn back_up(node: &Node<'_>, encrypt: bool) -> anyhow::Result<String> {
     let configure = format!("backup configure --to $PWD/backups --every off --encrypt {encrypt}");
     node.succeed(&configure).await?;
-    node.succeed("backup create")
-        .await
-        .map(|id| id.trim().to_owned())
+    node.succeed("backup create").await.map(|id| id.trim().to_owned())
 }
 
 /// Returns a new machine that has nothing but the backups and the recovery key of `old`.
@@ -58,8 +56,7 @@ async fn machine_with_backup(encrypt: bool) -> anyhow::Result<Machine> {
     init(&old).await?;
     let node = old.serve("").await?;
     let id = open(&old, &node, "erika").await?;
-    node.succeed(&format!("attachment upload {id} routing.toml"))
-        .await?;
+    node.succeed(&format!("attachment upload {id} routing.toml")).await?;
     back_up(&node, encrypt).await?;
     node.kill().await?;
     move_backups(&old)
@@ -124,10 +121,8 @@ async fn restored_cluster_keeps_credentials_and_refuses_old_tokens() -> anyhow::
     let conversation = open(&old, &node, "erika").await?;
     let id = back_up(&node, true).await?;
     node.succeed("canned-reply set late Afterward").await?;
-    node.ensure_prints("backup verify", &[&id, "is intact"])
-        .await?;
-    node.ensure_prints("backup list", &[&id, "verified"])
-        .await?;
+    node.ensure_prints("backup verify", &[&id, "is intact"]).await?;
+    node.ensure_prints("backup list", &[&id, "verified"]).await?;
     let old_token = node.token.clone();
     node.kill().await?;
 
@@ -136,10 +131,7 @@ async fn restored_cluster_keeps_credentials_and_refuses_old_tokens() -> anyhow::
     ensure!(listed.contains(&id), "{listed}");
     new.succeed(&format!("backup verify {id} {SOURCE}")).await?;
     let restored = new.run(&restore_command(&new)).await?;
-    ensure!(
-        !restored.stderr.contains("ignores the pause"),
-        "{restored:?}"
-    );
+    ensure!(!restored.stderr.contains("ignores the pause"), "{restored:?}");
     restored.into_stdout("backup restore")?;
     let node = new.serve("").await?;
     node.succeed("verify").await?;
@@ -210,9 +202,7 @@ async fn unusable_destination_fails_the_backup_and_not_the_service() -> anyhow::
     let is_failed = listed.contains("failed") && !listed.contains("complete");
     ensure!(is_failed, "{listed}");
     open(&machine, &node, "erika").await?;
-    node.run("status", "")
-        .await?
-        .ensure_stderr("the latest backup")?;
+    node.run("status", "").await?.ensure_stderr("the latest backup")?;
     for (line, problem) in [
         ("backup configure --every 1s", "from 1m to 31d"),
         ("backup configure --to $PWD/data/backups", "data directory"),
@@ -237,10 +227,7 @@ async fn restore_on_another_node_names_what_is_absent() -> anyhow::Result<()> {
     let machine = machine_with_backup(false).await?;
     let restore = format!("{} --set node.name=fra-new", restore_command(&machine));
     ensure_refused(&machine, &format!("{restore} --cell c1,c9"), "NOT_FOUND").await?;
-    machine
-        .run(&restore)
-        .await?
-        .ensure_stderr("restored backup")?;
+    machine.run(&restore).await?.ensure_stderr("restored backup")?;
     let node = machine.serve("").await?;
     let resumed = node.run("backup resume --yes", "").await?;
     resumed.ensure_stderr("fra-n1 is not in this cluster")

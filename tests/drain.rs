@@ -32,10 +32,7 @@ async fn sigterm_under_load_exits_cleanly_and_streams_resume_elsewhere() -> anyh
     let ended = ended?;
     assert_eq!(ended.reason(), ErrorReason::NodeDraining, "{ended:?}");
     assert!(ended.cursor > 0, "the stream received no resume cursor");
-    assert!(
-        !ended.endpoints.is_empty(),
-        "the stream received no alternative endpoint"
-    );
+    assert!(!ended.endpoints.is_empty(), "the stream received no alternative endpoint");
 
     let channel = raw::connect(&ended.endpoints[0].address).await?;
     let begin = raw::begin(&id, ended.cursor, true);

@@ -27,18 +27,12 @@ const MIN_NEW_ACKS: usize = 5;
 
 /// Starts a cluster with the test routing configuration, which has no customer rate limit.
 async fn start_small_cluster() -> anyhow::Result<TestCluster> {
-    let setup = ClusterSetup {
-        routing_config: Some(data("routing.toml")),
-        ..Default::default()
-    };
+    let setup = ClusterSetup { routing_config: Some(data("routing.toml")), ..Default::default() };
     TestCluster::start_with(setup).await
 }
 
 fn send_request(id: &str, request_id: &str) -> api::SendRequest {
-    api::SendRequest {
-        request_id: request_id.to_owned(),
-        ..people::message(id, request_id)
-    }
+    api::SendRequest { request_id: request_id.to_owned(), ..people::message(id, request_id) }
 }
 
 /// Opens a customer stream on one node and reads the server's initial welcome message.
@@ -51,10 +45,7 @@ async fn attached(
     let mut attached = RawConversationStream::open(channel, begin(id, 0, false)).await?;
     let first = attached.next().await?;
     ensure!(
-        matches!(
-            first,
-            Some(stream_conversation_response::Response::Welcome(_))
-        ),
+        matches!(first, Some(stream_conversation_response::Response::Welcome(_))),
         "expected a welcome, got {first:?}"
     );
     Ok(attached)
@@ -62,9 +53,7 @@ async fn attached(
 
 async fn send(stream: &RawConversationStream, message: api::SendRequest) -> anyhow::Result<()> {
     let request = Some(stream_conversation_request::Request::Send(message));
-    let sending = stream
-        .requests
-        .send(api::StreamConversationRequest { request });
+    let sending = stream.requests.send(api::StreamConversationRequest { request });
     with_timeout("capacity on the request stream", sending).await??;
     Ok(())
 }
@@ -113,10 +102,7 @@ async fn transcript(cluster: &TestCluster, id: &str) -> anyhow::Result<BTreeMap<
 
 /// Returns true if a leader that has lost its quorum may return this reason.
 fn is_no_quorum(reason: ErrorReason) -> bool {
-    matches!(
-        reason,
-        ErrorReason::QuorumLost | ErrorReason::NotLeader | ErrorReason::OutcomeUnknown
-    )
+    matches!(reason, ErrorReason::QuorumLost | ErrorReason::NotLeader | ErrorReason::OutcomeUnknown)
 }
 
 /// Reads a stream that has lost its quorum to the end. Asserts that it reports an interruption
@@ -125,11 +111,7 @@ async fn expect_quorum_loss(stream: &mut RawConversationStream) -> anyhow::Resul
     use stream_conversation_response::Response;
     let mut interrupted = false;
     loop {
-        match stream
-            .next()
-            .await?
-            .context("the stream closed without an end message")?
-        {
+        match stream.next().await?.context("the stream closed without an end message")? {
             Response::Interrupted(_) => interrupted = true,
             Response::Refused(refused) => {
                 let reason = refused.refusal.unwrap_or_default().reason();
@@ -137,10 +119,7 @@ async fn expect_quorum_loss(stream: &mut RawConversationStream) -> anyhow::Resul
             }
             Response::Ended(ended) => {
                 assert!(is_no_quorum(ended.reason()), "{ended:?}");
-                assert!(
-                    interrupted,
-                    "the stream ended without first reporting an interruption"
-                );
+                assert!(interrupted, "the stream ended without first reporting an interruption");
                 assert!(!ended.endpoints.is_empty() && ended.cursor > 0, "{ended:?}");
                 return Ok(());
             }
@@ -169,12 +148,7 @@ async fn leader_acknowledges_nothing_while_followers_are_paused() -> anyhow::Res
     expect_quorum_loss(&mut stream).await?;
     // The client retries until its budget runs out and only ever gets a no-quorum error.
     let leader_client = cluster.client(&[leader])?;
-    let refused = people::refusal(
-        leader_client
-            .customer()
-            .send(send_request(&id, "later"))
-            .await,
-    );
+    let refused = people::refusal(leader_client.customer().send(send_request(&id, "later")).await);
     assert!(is_no_quorum(refused.reason), "{refused:?}");
     for at in followers {
         cluster.thaw(at).await?;
@@ -182,20 +156,9 @@ async fn leader_acknowledges_nothing_while_followers_are_paused() -> anyhow::Res
 
     let mut sequences = BTreeMap::from([("before".to_owned(), before)]);
     for text in ["under-way", "later"] {
-        let first = client
-            .customer()
-            .send(send_request(&id, text))
-            .await?
-            .sequence;
-        let again = client
-            .customer()
-            .send(send_request(&id, text))
-            .await?
-            .sequence;
-        assert_eq!(
-            first, again,
-            "a retry of {text} must return the same sequence number"
-        );
+        let first = client.customer().send(send_request(&id, text)).await?.sequence;
+        let again = client.customer().send(send_request(&id, text)).await?.sequence;
+        assert_eq!(first, again, "a retry of {text} must return the same sequence number");
         sequences.insert(text.to_owned(), first);
     }
     cluster.wait_until_healthy(TIMEOUT).await?;
@@ -262,9 +225,7 @@ impl CustomerWriters {
             let acked = Arc::new(watch::Sender::default());
             let conversation = client.customer().stream_conversation(&id, 0);
             let stop = writers.stop.subscribe();
-            writers
-                .tasks
-                .spawn(write(conversation, stop, acked.clone()));
+            writers.tasks.spawn(write(conversation, stop, acked.clone()));
             writers.ids.push(id);
             writers.stored.push(acked);
         }
@@ -277,8 +238,7 @@ impl CustomerWriters {
         let before: Vec<usize> = self.stored.iter().map(count).collect();
         wait_until("new acknowledgments for every customer", || async {
             let now = self.stored.iter().map(count);
-            now.zip(&before)
-                .all(|(now, before)| now >= before + MIN_NEW_ACKS)
+            now.zip(&before).all(|(now, before)| now >= before + MIN_NEW_ACKS)
         })
         .await
     }
@@ -300,11 +260,9 @@ impl CustomerWriters {
 async fn expect_no_acks(stream: &mut RawConversationStream) -> anyhow::Result<()> {
     use stream_conversation_response::Response;
     loop {
-        let message = with_timeout(
-            "the end of the former leader's stream",
-            stream.responses.message(),
-        )
-        .await?;
+        let message =
+            with_timeout("the end of the former leader's stream", stream.responses.message())
+                .await?;
         // A dropped connection also ends the stream.
         let Ok(Some(message)) = message else {
             return Ok(());
@@ -346,18 +304,12 @@ async fn paused_leader_is_replaced_and_commits_nothing_after_resuming() -> anyho
     let status = cluster.status(old).await?;
     let cell = status.groups.iter().find(|group| group.group != "control");
     let leader = cell.context("the status has no cell")?.leader.clone();
-    assert_ne!(
-        leader, cluster.nodes[old].name,
-        "the former leader must have stepped down"
-    );
+    assert_ne!(leader, cluster.nodes[old].name, "the former leader must have stepped down");
 
     for (id, stored) in writers.end().await? {
         let mut read = transcript(&cluster, &id).await?;
         read.retain(|text, _| text.starts_with("message "));
-        assert_eq!(
-            read, stored,
-            "{id}: the stored messages must match the acknowledged ones"
-        );
+        assert_eq!(read, stored, "{id}: the stored messages must match the acknowledged ones");
         let numbers: Vec<u64> = (0..read.len())
             .filter_map(|number| read.get(&format!("message {number}")).copied())
             .collect();

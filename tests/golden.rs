@@ -59,8 +59,7 @@ async fn check_content(machine: &Machine, node: &Node<'_>) -> anyhow::Result<()>
     for (line, texts) in RECORDS {
         node.ensure_prints(line, texts).await?;
     }
-    node.ensure_login("maria", "correct horse battery staple")
-        .await?;
+    node.ensure_login("maria", "correct horse battery staple").await?;
     let whoami = node.whoami(&saved(machine, "api-key")?).await?;
     ensure!(whoami.stdout.contains("crm"), "{whoami:?}");
     node.ensure_channel_secrets("mail-us").await?;
@@ -69,18 +68,14 @@ async fn check_content(machine: &Machine, node: &Node<'_>) -> anyhow::Result<()>
     let search = "conversation search --account golden --customer erika";
     node.ensure_prints(search, &[&id]).await?;
     let transcript = ["Wo ist mein Paket? 包裹在哪里？", "Hier ist der Beleg."];
-    node.ensure_prints(&format!("conversation show {id}"), &transcript)
-        .await?;
-    node.ensure_prints(&format!("conversation tag {id}"), &["delivery"])
-        .await?;
+    node.ensure_prints(&format!("conversation show {id}"), &transcript).await?;
+    node.ensure_prints(&format!("conversation tag {id}"), &["delivery"]).await?;
     let file = saved(machine, "attachment-id")?;
-    node.succeed(&format!("attachment download {id} {file} receipt.txt"))
-        .await?;
+    node.succeed(&format!("attachment download {id} {file} receipt.txt")).await?;
     ensure!(saved(machine, "receipt.txt")? == "Order 4711: one teapot");
 
     let show = format!("conversation show {}", saved(machine, "open-id")?);
-    node.ensure_prints(&show, &["Guten Tag", "Ich habe eine Frage."])
-        .await
+    node.ensure_prints(&show, &["Guten Tag", "Ich habe eine Frage."]).await
 }
 
 /// Waits until a search by text finds the archived conversation.

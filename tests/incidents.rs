@@ -15,20 +15,10 @@ async fn incident_is_shown_with_one_row_per_line() -> anyhow::Result<()> {
     ensure!(refused.code == Some(2), "{refused:?}");
     refused.ensure_stderr("zh-Hans")?;
 
-    let opened = incident(&[
-        "open",
-        "Outage",
-        "--notice",
-        "de=Störung",
-        "--notice",
-        "Down",
-    ])
-    .await?;
+    let opened =
+        incident(&["open", "Outage", "--notice", "de=Störung", "--notice", "Down"]).await?;
     let shown = incident(&["show", opened.stdout.trim()]).await?;
     let is_row = |line: &str| line.split_whitespace().eq(["notice", "(de)", "Störung"]);
-    ensure!(
-        shown.stdout.lines().any(is_row),
-        "{shown:?} after {opened:?}"
-    );
+    ensure!(shown.stdout.lines().any(is_row), "{shown:?} after {opened:?}");
     Ok(())
 }

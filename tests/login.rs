@@ -59,11 +59,7 @@ async fn users_api_keys_and_secrets_are_managed_from_the_command_line() -> anyho
     let twin = attempt("user add Ines --role agent --password-stdin", "dev\n").await?;
     twin.ensure_stderr("reason: ALREADY_EXISTS")?;
     succeed("user set-role ines --role supervisor --site fra", "").await?;
-    succeed(
-        "user reset-password ines --password-stdin",
-        "correct horse battery\n",
-    )
-    .await?;
+    succeed("user reset-password ines --password-stdin", "correct horse battery\n").await?;
     succeed("user disable ines", "").await?;
     let users = succeed("user list", "").await?;
     let row = users.lines().find(|row| row.contains("ines"));
@@ -73,14 +69,8 @@ async fn users_api_keys_and_secrets_are_managed_from_the_command_line() -> anyho
     let key = succeed("api-key create monitor --scope cluster:read", "").await?;
     let with_key = format!("whoami --token {}", key.trim());
     let keys = succeed("api-key list", "").await?;
-    ensure!(
-        keys.contains("monitor") && !keys.contains(key.trim()),
-        "{keys}"
-    );
-    wait_until("the key to be accepted", || async {
-        succeed(&with_key, "").await.is_ok()
-    })
-    .await?;
+    ensure!(keys.contains("monitor") && !keys.contains(key.trim()), "{keys}");
+    wait_until("the key to be accepted", || async { succeed(&with_key, "").await.is_ok() }).await?;
     succeed("api-key revoke monitor", "").await?;
     wait_until("the key to be refused", || async {
         let output = attempt(&with_key, "").await;
@@ -90,10 +80,7 @@ async fn users_api_keys_and_secrets_are_managed_from_the_command_line() -> anyho
 
     succeed("secret set smtp", "hunter2\n").await?;
     let secrets = succeed("secret list", "").await?;
-    ensure!(
-        secrets.contains("smtp") && !secrets.contains("hunter2"),
-        "{secrets}"
-    );
+    ensure!(secrets.contains("smtp") && !secrets.contains("hunter2"), "{secrets}");
     succeed("secret delete smtp", "").await?;
     let deleted = attempt("secret delete smtp", "").await?;
     deleted.ensure_stderr("reason: NOT_FOUND")
@@ -120,16 +107,11 @@ async fn login_saves_a_private_context_that_later_commands_use() -> anyhow::Resu
     let file = home.join("antiphon/contexts.toml");
     ensure!(file.metadata()?.permissions().mode() & 0o777 == 0o600);
     let saved: toml::Table = std::fs::read_to_string(&file)?.parse()?;
-    let token = saved["contexts"]["lab"]["token"]
-        .as_str()
-        .context("token")?;
+    let token = saved["contexts"]["lab"]["token"].as_str().context("token")?;
     let identity: Value = serde_json::from_str(&succeed("whoami --output json", "").await?)?;
     ensure!(identity["principal"]["name"] == "admin", "{identity}");
     let listed = succeed("context list", "").await?;
-    ensure!(
-        listed.contains(&addr) && !listed.contains(token),
-        "{listed}"
-    );
+    ensure!(listed.contains(&addr) && !listed.contains(token), "{listed}");
     let wrong = run(home, &login, "wrong\n").await?;
     wrong.ensure_stderr("reason: UNAUTHENTICATED")?;
 

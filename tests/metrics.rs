@@ -40,18 +40,11 @@ pub async fn http_get(address: &str, path: &str) -> anyhow::Result<String> {
 fn metric_types(page: &str) -> anyhow::Result<BTreeMap<&str, &str>> {
     let mut metric_types = BTreeMap::new();
     for line in page.lines().filter_map(|line| line.strip_prefix("# TYPE ")) {
-        let (name, kind) = line
-            .split_once(' ')
-            .context("a TYPE line must have a name and a type")?;
-        ensure!(
-            metric_types.insert(name, kind).is_none(),
-            "{name} is declared twice"
-        );
+        let (name, kind) =
+            line.split_once(' ').context("a TYPE line must have a name and a type")?;
+        ensure!(metric_types.insert(name, kind).is_none(), "{name} is declared twice");
         let help = format!("# HELP {name} ");
-        ensure!(
-            page.matches(&help).count() == 1,
-            "{name} must have exactly one HELP line"
-        );
+        ensure!(page.matches(&help).count() == 1, "{name} must have exactly one HELP line");
     }
     Ok(metric_types)
 }
@@ -86,11 +79,7 @@ async fn metrics_of_every_type_reflect_activity() -> anyhow::Result<()> {
         ("antiphon_agents", "gauge"),
         ("process_resident_memory_bytes", "gauge"),
     ] {
-        ensure!(
-            kinds.get(name) == Some(&kind),
-            "{name}: {:?}",
-            kinds.get(name)
-        );
+        ensure!(kinds.get(name) == Some(&kind), "{name}: {:?}", kinds.get(name));
     }
     ensure!(sum(&leader_page, "antiphon_conversations_offered_total", &[]) == 1.0);
     let status = cluster.status(leader).await?;
@@ -101,13 +90,7 @@ async fn metrics_of_every_type_reflect_activity() -> anyhow::Result<()> {
     let edge_page = http_get(&cluster.nodes[1].admin, "/metrics").await?;
     let opens = ["method=\"Open\"", "code=\"OK\""];
     ensure!(sum(&edge_page, "antiphon_rpc_requests_total", &opens) == 1.0);
-    ensure!(
-        sum(
-            &edge_page,
-            "antiphon_rpc_duration_seconds_count",
-            &opens[..1]
-        ) == 1.0
-    );
+    ensure!(sum(&edge_page, "antiphon_rpc_duration_seconds_count", &opens[..1]) == 1.0);
     let name = format!("node=\"{}\"", cluster.nodes[1].name);
     ensure!(sum(&edge_page, "antiphon_build_info", &[&name]) == 1.0);
     // A node reports ready once it knows that it has fully recovered, one heartbeat after it starts
@@ -132,22 +115,9 @@ async fn metrics_and_logs_contain_no_user_data() -> anyhow::Result<()> {
     };
     let cluster = TestCluster::start_with(setup).await?;
     let (customers, agents) = (cluster.client_at(1)?, cluster.client_at(2)?);
-    let [
-        key,
-        name,
-        first,
-        customer_text,
-        agent_text,
-        note,
-        reason,
-        comment,
-        ..,
-    ] = CANARIES;
+    let [key, name, first, customer_text, agent_text, note, reason, comment, ..] = CANARIES;
     let (mut session, _) = people::sign_in(&agents, "ana").await?;
-    let open = OpenRequest {
-        display_name: name.to_owned(),
-        ..people::opening(key, first)
-    };
+    let open = OpenRequest { display_name: name.to_owned(), ..people::opening(key, first) };
     let opened = customers.customer().open(open).await?;
     let id = opened.conversation_id;
     let offered = people::offer(&mut session).await?;

@@ -12,10 +12,7 @@ use crate::support::{TestCluster, data};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn duplicate_late_and_stale_agent_actions_are_refused() -> anyhow::Result<()> {
-    let setup = ClusterSetup {
-        routing_config: Some(data("routing.toml")),
-        ..Default::default()
-    };
+    let setup = ClusterSetup { routing_config: Some(data("routing.toml")), ..Default::default() };
     let cluster = TestCluster::start_with(setup).await?;
     // Customers and agents use different nodes, so any call may be forwarded to the leader.
     let client = cluster.client_at(0)?;
@@ -69,10 +66,7 @@ async fn accept_of_expired_offer_is_refused(
     ana: &mut AgentSession,
     session: u64,
 ) -> anyhow::Result<()> {
-    let request = api::OpenRequest {
-        queue: "quick".to_owned(),
-        ..opening("late", "Guten Tag")
-    };
+    let request = api::OpenRequest { queue: "quick".to_owned(), ..opening("late", "Guten Tag") };
     let opened = client.customer().open(request).await?;
     let offer = people::offer(ana).await?;
     ana.ack_offer(&offer.offer_id);
@@ -87,10 +81,7 @@ async fn accept_of_expired_offer_is_refused(
     let late = accept(session, &offer, client.request_id());
     let refused = refusal(client.agent().accept_offer(late).await);
     assert_eq!(refused.reason, ErrorReason::OfferEnded, "{refused:?}");
-    let close = api::CloseRequest {
-        conversation_id: opened.conversation_id,
-        ..Default::default()
-    };
+    let close = api::CloseRequest { conversation_id: opened.conversation_id, ..Default::default() };
     client.customer().close(close).await?;
     Ok(())
 }
@@ -119,46 +110,29 @@ async fn work_beyond_capacity_is_refused(
     let (bens, bens_epoch) = people::open_and_accept(client, ben, "full").await?;
     ready(ana).await?;
     let (anas, anas_epoch) = people::open_and_accept(client, ana, "moves").await?;
-    let to_ben = client::TransferDestination::Agent {
-        name: "ben".to_owned(),
-        wait: false,
-    };
+    let to_ben = client::TransferDestination::Agent { name: "ben".to_owned(), wait: false };
     let failed = ana.transfer(&anas, anas_epoch, to_ben, "").await;
     let failed = failed.expect_err("Ben is at capacity");
-    assert_eq!(
-        failed.error.reason,
-        ErrorReason::AgentAtCapacity,
-        "{failed:?}"
-    );
+    assert_eq!(failed.error.reason, ErrorReason::AgentAtCapacity, "{failed:?}");
 
     not_ready(ana).await?;
     ben.hold(&bens, bens_epoch).await?;
     let (second, second_epoch) = people::open_and_accept(client, ben, "second").await?;
     let failed = ben.resume(&bens, bens_epoch).await;
     let failed = failed.expect_err("another conversation uses Ben's capacity");
-    assert_eq!(
-        failed.error.reason,
-        ErrorReason::AgentAtCapacity,
-        "{failed:?}"
-    );
+    assert_eq!(failed.error.reason, ErrorReason::AgentAtCapacity, "{failed:?}");
     close(ben, &second, second_epoch).await?;
     close(ana, &anas, anas_epoch).await
 }
 
 async fn not_ready(agent_session: &AgentSession) -> anyhow::Result<()> {
-    let status = api::AgentStatus {
-        ready: false,
-        reason: "a break".to_owned(),
-    };
+    let status = api::AgentStatus { ready: false, reason: "a break".to_owned() };
     agent_session.set_status(status).await?;
     Ok(())
 }
 
 async fn ready(agent_session: &AgentSession) -> anyhow::Result<()> {
-    let status = api::AgentStatus {
-        ready: true,
-        reason: String::new(),
-    };
+    let status = api::AgentStatus { ready: true, reason: String::new() };
     agent_session.set_status(status).await?;
     Ok(())
 }
@@ -192,9 +166,6 @@ async fn action_from_ended_session_is_refused(
         device_id: "another".to_owned(),
         ..Default::default()
     };
-    assert_eq!(
-        reason(agent.log_in(unknown).await),
-        ErrorReason::AgentNotFound
-    );
+    assert_eq!(reason(agent.log_in(unknown).await), ErrorReason::AgentNotFound);
     Ok(())
 }

@@ -42,10 +42,7 @@ async fn routing_diff_suggests_a_working_apply_command() -> anyhow::Result<()> {
     let before = active_routing_config(&addr).await?;
     std::fs::write(&file, &before)?;
     let same = run(&["routing", "diff", path, "--addr", &addr]).await?;
-    ensure!(
-        (same.code, same.stdout.as_str()) == (Some(0), ""),
-        "{same:?}"
-    );
+    ensure!((same.code, same.stdout.as_str()) == (Some(0), ""), "{same:?}");
 
     ensure!(before == include_str!("../deploy/routing.toml"), "{before}");
     std::fs::write(&file, format!("{before}# Reviewed.\n"))?;
@@ -62,9 +59,7 @@ async fn routing_diff_suggests_a_working_apply_command() -> anyhow::Result<()> {
 
     // The last line suggests the command that applies the change.
     let next = other.stderr.lines().last().unwrap_or_default();
-    let next = next
-        .strip_prefix("try: antiphon ")
-        .context("a suggested command")?;
+    let next = next.strip_prefix("try: antiphon ").context("a suggested command")?;
     let mut args: Vec<&str> = next.split(' ').collect();
     args.extend(["--yes", "--addr", &addr]);
     let applied = run(&args).await?;
@@ -110,10 +105,7 @@ async fn revert_restores_earlier_content_as_new_version() -> anyhow::Result<()> 
     let dir = temp_dir()?;
     let file = dir.path().join("routing.toml");
     let path = file.to_str().context("a path")?;
-    std::fs::write(
-        &file,
-        before.replacen("heartbeat = \"5s\"", "heartbeat = \"4s\"", 1),
-    )?;
+    std::fs::write(&file, before.replacen("heartbeat = \"5s\"", "heartbeat = \"4s\"", 1))?;
     ensure!(routing(&["apply", path, "--yes"]).await?.code == Some(0));
     ensure!(active_routing_config(&addr).await? != before);
 
@@ -123,10 +115,7 @@ async fn revert_restores_earlier_content_as_new_version() -> anyhow::Result<()> 
     unconfirmed.ensure_stderr("~ heartbeat = \"4s\" -> \"5s\"")?;
     let shown = routing(&["revert", "--dry-run"]).await?;
     ensure!(shown.code == Some(0), "{shown:?}");
-    ensure!(
-        shown.stdout.contains("~ heartbeat = \"4s\" -> \"5s\""),
-        "{shown:?}"
-    );
+    ensure!(shown.stdout.contains("~ heartbeat = \"4s\" -> \"5s\""), "{shown:?}");
     let stale = routing(&["revert", "--to", "1", "--expect", "1", "--yes"]).await?;
     ensure!(stale.code == Some(5), "{stale:?}");
     stale.ensure_stderr("reason: ROUTING_CONFIG_VERSION_STALE")?;
@@ -144,20 +133,14 @@ async fn revert_restores_earlier_content_as_new_version() -> anyhow::Result<()> 
     let numbers = versions.iter().filter_map(|one| one["version"].as_str());
     ensure!(numbers.eq(["3", "2", "1"]), "{history}");
     let changes = &versions[1]["changes"];
-    ensure!(
-        changes[0] == "policy: heartbeat \"5s\" -> \"4s\"",
-        "{history}"
-    );
+    ensure!(changes[0] == "policy: heartbeat \"5s\" -> \"4s\"", "{history}");
     Ok(())
 }
 
 #[tokio::test]
 async fn completion_and_manual_need_no_cluster() -> anyhow::Result<()> {
     let script = run(&["completion", "bash"]).await?;
-    ensure!(
-        script.code == Some(0) && script.stdout.contains("antiphon"),
-        "{script:?}"
-    );
+    ensure!(script.code == Some(0) && script.stdout.contains("antiphon"), "{script:?}");
     let unknown = run(&["completion", "tcl"]).await?;
     ensure!(unknown.code == Some(2), "{unknown:?}");
     let page = run(&["man"]).await?;
@@ -166,10 +149,7 @@ async fn completion_and_manual_need_no_cluster() -> anyhow::Result<()> {
     let path = dir.path().to_str().context("a path")?;
     let written = run(&["man", "--dir", path]).await?;
     ensure!(written.code == Some(0), "{written:?}");
-    ensure!(
-        dir.path().join("antiphon-routing-diff.1").exists(),
-        "{written:?}"
-    );
+    ensure!(dir.path().join("antiphon-routing-diff.1").exists(), "{written:?}");
     Ok(())
 }
 
@@ -178,10 +158,7 @@ async fn config_show_reports_source_of_each_value() -> anyhow::Result<()> {
     let dir = temp_dir()?;
     let file = dir.path().join("antiphon.toml");
     let path = file.to_str().context("a path")?;
-    std::fs::write(
-        &file,
-        "[site]\nname = \"fra\"\n\n[limits]\nconnections = 7\n",
-    )?;
+    std::fs::write(&file, "[site]\nname = \"fra\"\n\n[limits]\nconnections = 7\n")?;
     let shown = run(&["config", "show", "--config", path, "--output", "json"]).await?;
     let keys: serde_json::Value = serde_json::from_str(&shown.stdout)?;
     let key = &keys["limits.connections"];
@@ -194,12 +171,7 @@ async fn config_show_reports_source_of_each_value() -> anyhow::Result<()> {
     std::fs::write(&file, "[site]\nnmae = \"fra\"\n")?;
     let wrong = run(&["config", "check", "--config", path]).await?;
     ensure!(wrong.code == Some(1), "{wrong:?}");
-    ensure!(
-        wrong
-            .stderr
-            .contains(&format!("{path}:2:1: unknown key nmae")),
-        "{wrong:?}"
-    );
+    ensure!(wrong.stderr.contains(&format!("{path}:2:1: unknown key nmae")), "{wrong:?}");
     wrong.ensure_stderr("reason: CONFIG_INVALID\ntry: ")?;
     Ok(())
 }
@@ -208,11 +180,7 @@ async fn config_show_reports_source_of_each_value() -> anyhow::Result<()> {
 fn ends_with_error_lines(stderr: &str) -> bool {
     let last: Vec<&str> = stderr.lines().rev().take(3).collect();
     let begins = ["try: ", "reason: ", "error: "];
-    last.len() == 3
-        && last
-            .iter()
-            .zip(begins)
-            .all(|(line, begin)| line.starts_with(begin))
+    last.len() == 3 && last.iter().zip(begins).all(|(line, begin)| line.starts_with(begin))
 }
 
 /// Runs a command and checks its exit code. Also checks that the three error lines are printed only
@@ -221,10 +189,7 @@ async fn expect_exit(code: i32, args: &[&str]) -> anyhow::Result<()> {
     let ended = run(args).await?;
     ensure!(ended.code == Some(code), "{args:?}: {ended:?}");
     let failed = !matches!(code, 0 | 3);
-    ensure!(
-        ends_with_error_lines(&ended.stderr) == failed,
-        "{args:?}: {ended:?}"
-    );
+    ensure!(ends_with_error_lines(&ended.stderr) == failed, "{args:?}: {ended:?}");
     Ok(())
 }
 
@@ -279,11 +244,7 @@ async fn refused_degraded_and_timed_out_commands_exit_with_5_3_and_6() -> anyhow
     // There is no terminal to confirm on.
     expect_cluster_exit(2, &["routing", "apply", config_path]).await?;
     // Refused because a precondition fails.
-    expect_cluster_exit(
-        5,
-        &["routing", "apply", config_path, "--expect", "7", "--yes"],
-    )
-    .await?;
+    expect_cluster_exit(5, &["routing", "apply", config_path, "--expect", "7", "--yes"]).await?;
     expect_cluster_exit(5, &["conversation", "show", "c1-zzz"]).await?;
     expect_cluster_exit(5, &["routing", "show", "--version", "99"]).await?;
     // The cluster responds, but one site is down.

@@ -15,10 +15,7 @@ const MAX_TEXT_BYTES: usize = 64 * 1024;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_customer_and_operator_requests_are_refused() -> anyhow::Result<()> {
-    let setup = ClusterSetup {
-        routing_config: Some(data("routing.toml")),
-        ..Default::default()
-    };
+    let setup = ClusterSetup { routing_config: Some(data("routing.toml")), ..Default::default() };
     let cluster = TestCluster::start_with(setup).await?;
     let client = cluster.client_at(0)?;
     empty_message_is_refused(&client).await?;
@@ -65,10 +62,7 @@ async fn text_limit_is_64_kib(client: &Client) -> anyhow::Result<()> {
     assert_eq!(limit, Some("65536"), "{refused:?}");
     let sent = customer.send(message(&id, &large[1..])).await?;
     let read = customer.transcript(&id).await?;
-    assert_eq!(
-        read.items.last().map(|item| item.sequence),
-        Some(sent.sequence)
-    );
+    assert_eq!(read.items.last().map(|item| item.sequence), Some(sent.sequence));
     let opened = customer.open(opening("large too", &large)).await;
     assert_eq!(reason(opened), ErrorReason::MessageTooLarge);
     Ok(())
@@ -77,10 +71,7 @@ async fn text_limit_is_64_kib(client: &Client) -> anyhow::Result<()> {
 async fn unknown_and_closed_conversations_are_refused(client: &Client) -> anyhow::Result<()> {
     let id = people::open(client, "closes", "Hallo").await?;
     let customer = client.customer();
-    let close = api::CloseRequest {
-        conversation_id: id.clone(),
-        ..Default::default()
-    };
+    let close = api::CloseRequest { conversation_id: id.clone(), ..Default::default() };
     customer.close(close).await?;
     let result = customer.send(message(&id, "Noch etwas")).await;
     assert_eq!(reason(result), ErrorReason::ConversationClosed);
@@ -108,48 +99,24 @@ fn unknown_id(id: &str) -> String {
 
 async fn unknown_queue_and_account_are_refused(client: &Client) -> anyhow::Result<()> {
     let customer = client.customer();
-    let to_queue = api::OpenRequest {
-        queue: "nowhere".to_owned(),
-        ..opening("lost", "Hallo")
-    };
-    assert_eq!(
-        reason(customer.open(to_queue).await),
-        ErrorReason::QueueNotFound
-    );
-    let on_account = api::OpenRequest {
-        account: "nowhere".to_owned(),
-        ..opening("lost", "Hallo")
-    };
-    assert_eq!(
-        reason(customer.open(on_account).await),
-        ErrorReason::AccountNotFound
-    );
+    let to_queue = api::OpenRequest { queue: "nowhere".to_owned(), ..opening("lost", "Hallo") };
+    assert_eq!(reason(customer.open(to_queue).await), ErrorReason::QueueNotFound);
+    let on_account = api::OpenRequest { account: "nowhere".to_owned(), ..opening("lost", "Hallo") };
+    assert_eq!(reason(customer.open(on_account).await), ErrorReason::AccountNotFound);
     Ok(())
 }
 
 async fn request_id_reuse_with_different_text_is_refused(client: &Client) -> anyhow::Result<()> {
     let id = people::open(client, "repeats", "Hallo").await?;
     let customer = client.customer();
-    let first = api::SendRequest {
-        request_id: client.request_id(),
-        ..message(&id, "eins")
-    };
+    let first = api::SendRequest { request_id: client.request_id(), ..message(&id, "eins") };
     let sent = customer.send(first.clone()).await?;
     let again = customer.send(first.clone()).await?;
     assert_eq!(again.sequence, sent.sequence);
-    let other = api::SendRequest {
-        text: "zwei".to_owned(),
-        ..first
-    };
-    assert_eq!(
-        reason(customer.send(other).await),
-        ErrorReason::RequestIdReused
-    );
+    let other = api::SendRequest { text: "zwei".to_owned(), ..first };
+    assert_eq!(reason(customer.send(other).await), ErrorReason::RequestIdReused);
     let read = customer.transcript(&id).await?;
-    assert_eq!(
-        read.items.last().map(|item| item.sequence),
-        Some(sent.sequence)
-    );
+    assert_eq!(read.items.last().map(|item| item.sequence), Some(sent.sequence));
     Ok(())
 }
 
@@ -168,17 +135,10 @@ async fn cursor_beyond_transcript_is_refused(client: &Client) -> anyhow::Result<
 
 async fn unknown_skill_is_reported_with_position(client: &Client) -> anyhow::Result<()> {
     let operator = client.operator();
-    let active = operator
-        .get_routing_config(api::GetRoutingConfigRequest { version: 0 })
-        .await?;
-    let bad = active
-        .toml
-        .replacen("skills = { help = 1 }", "skills = { halp = 1 }", 1);
+    let active = operator.get_routing_config(api::GetRoutingConfigRequest { version: 0 }).await?;
+    let bad = active.toml.replacen("skills = { help = 1 }", "skills = { halp = 1 }", 1);
     assert_ne!(bad, active.toml);
-    let line = bad
-        .lines()
-        .position(|line| line.contains("halp"))
-        .map(|at| at + 1);
+    let line = bad.lines().position(|line| line.contains("halp")).map(|at| at + 1);
     let request = api::CheckRoutingConfigRequest { toml: bad.clone() };
     let checked = operator.check_routing_config(request).await?;
     let suggests_help = |fault: &&api::ValidationError| fault.suggestion.contains("help");
@@ -203,9 +163,7 @@ async fn unknown_skill_is_reported_with_position(client: &Client) -> anyhow::Res
 
 async fn stale_routing_config_version_is_refused(client: &Client) -> anyhow::Result<()> {
     let operator = client.operator();
-    let active = operator
-        .get_routing_config(api::GetRoutingConfigRequest { version: 0 })
-        .await?;
+    let active = operator.get_routing_config(api::GetRoutingConfigRequest { version: 0 }).await?;
     let request = api::ApplyRoutingConfigRequest {
         toml: active.toml.replace("capacity = 50", "capacity = 75"),
         expected_version: active.version + 7,

@@ -40,10 +40,7 @@ async fn rolling_crashes_lose_and_duplicate_nothing() -> anyhow::Result<()> {
         cluster.serve(at)?;
         cluster.wait_until_healthy(RECOVERY_TIMEOUT).await?;
     }
-    assert!(
-        replay.is_running(),
-        "the replay finished before all faults were injected"
-    );
+    assert!(replay.is_running(), "the replay finished before all faults were injected");
     replay.expect_exact_match().await?;
     Ok(())
 }
@@ -60,10 +57,7 @@ async fn simultaneous_crash_loses_and_duplicates_nothing() -> anyhow::Result<()>
         cluster.serve(at)?;
     }
     cluster.wait_until_healthy(RECOVERY_TIMEOUT).await?;
-    assert!(
-        replay.is_running(),
-        "the replay finished before all faults were injected"
-    );
+    assert!(replay.is_running(), "the replay finished before all faults were injected");
     replay.expect_exact_match().await?;
     verify_cluster(&mut cluster).await
 }
@@ -78,22 +72,14 @@ async fn verify_cluster(cluster: &mut TestCluster) -> anyhow::Result<()> {
         let replicas = cell["replicas"].as_array().context("replicas")?;
         ensure!(replicas.len() == 3, "{live}");
         let hash = &replicas[0]["stateHash"];
-        ensure!(
-            replicas.iter().all(|one| one["stateHash"] == *hash),
-            "{live}"
-        );
+        ensure!(replicas.iter().all(|one| one["stateHash"] == *hash), "{live}");
     }
     cluster.kill(1).await?;
     let folder = cluster.nodes[1].data.display().to_string();
     let report = run_verify(&["--data", &folder]).await?;
     let groups = report["groups"].as_array().context("groups")?;
-    ensure!(
-        groups.iter().all(|group| group["violation"].is_null()),
-        "{report}"
-    );
-    let conversations = groups
-        .iter()
-        .filter_map(|group| group["conversations"].as_u64());
+    ensure!(groups.iter().all(|group| group["violation"].is_null()), "{report}");
+    let conversations = groups.iter().filter_map(|group| group["conversations"].as_u64());
     ensure!(conversations.sum::<u64>() == 20, "{report}");
     Ok(())
 }
@@ -101,16 +87,9 @@ async fn verify_cluster(cluster: &mut TestCluster) -> anyhow::Result<()> {
 /// Runs `antiphon verify` and returns its JSON report. Fails if verification does not pass.
 async fn run_verify(arguments: &[&str]) -> anyhow::Result<Value> {
     let mut command = antiphon();
-    let command = command
-        .arg("verify")
-        .args(arguments)
-        .args(["--output", "json"]);
+    let command = command.arg("verify").args(arguments).args(["--output", "json"]);
     let ended = command.kill_on_drop(true).output().await?;
     let stderr = String::from_utf8_lossy(&ended.stderr);
-    ensure!(
-        ended.status.success(),
-        "verify failed with {}:\n{stderr}",
-        ended.status
-    );
+    ensure!(ended.status.success(), "verify failed with {}:\n{stderr}", ended.status);
     Ok(serde_json::from_slice(&ended.stdout)?)
 }

@@ -47,15 +47,9 @@ impl SingleNode {
             .stderr(output)
             .kill_on_drop(true)
             .spawn()?;
-        wait_until("the node to be live", || async {
-            http_get(admin, "/healthz").await.is_ok()
-        })
-        .await?;
-        Ok(Self {
-            child,
-            addresses,
-            _dir: dir,
-        })
+        wait_until("the node to be live", || async { http_get(admin, "/healthz").await.is_ok() })
+            .await?;
+        Ok(Self { child, addresses, _dir: dir })
     }
 
     async fn metric(&self, name: &str) -> anyhow::Result<f64> {
@@ -98,10 +92,7 @@ async fn node_with_closed_output_runs_and_counts_dropped_lines() -> anyhow::Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[allow(
-    clippy::disallowed_types,
-    reason = "simulates clients that only connect"
-)]
+#[allow(clippy::disallowed_types, reason = "simulates clients that only connect")]
 async fn idle_connections_on_every_port_leave_descriptors_free() -> anyhow::Result<()> {
     let limits = "ulimit -Sn 128 && ulimit -Hn 256";
     let node = SingleNode::start(limits, tempfile::tempfile()?.into()).await?;

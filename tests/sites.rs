@@ -18,19 +18,14 @@ async fn site_replace_removes_dead_node() -> anyhow::Result<()> {
     let while_healthy = replace(cluster.addresses()).await?;
     ensure!(while_healthy.code == Some(5), "{while_healthy:?}");
     ensure!(
-        while_healthy
-            .stderr
-            .contains("all nodes of site fra are reachable"),
+        while_healthy.stderr.contains("all nodes of site fra are reachable"),
         "{while_healthy:?}"
     );
 
     let lost = cluster.recreate(0, |_| Ok(())).await?;
     let replaced = replace(cluster.addresses()).await?;
     ensure!(replaced.code == Some(0), "{replaced:?}");
-    ensure!(
-        replaced.stderr.contains("fra-n2 becomes a voter in c1"),
-        "{replaced:?}"
-    );
+    ensure!(replaced.stderr.contains("fra-n2 becomes a voter in c1"), "{replaced:?}");
     cluster.wait_until_healthy(TIMEOUT).await?;
     let status = cluster.status(1).await?;
     ensure!(status.nodes.iter().all(|node| node.node != lost));

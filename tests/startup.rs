@@ -62,18 +62,14 @@ async fn wrong_port_is_explained_and_not_saved() -> anyhow::Result<()> {
     let token = first.run("token join --site sha --data data").await?.stdout;
     let token = token.trim();
     let flags = second.flags("sha");
-    for (seed, expected) in [
-        (&first.api, "client port"),
-        (&first.admin, "admin port"),
-        (&second.peer, "own address"),
-    ] {
+    for (seed, expected) in
+        [(&first.api, "client port"), (&first.admin, "admin port"), (&second.peer, "own address")]
+    {
         let preflight = format!("preflight {flags} --set cluster.join={seed}");
         let checked = second.run(&preflight).await?;
         ensure!(checked.code == Some(1), "{checked:?}");
         ensure!(checked.stdout.contains(expected), "{checked:?}");
-        let refused = second
-            .run(&format!("join {seed} {flags} --token {token}"))
-            .await?;
+        let refused = second.run(&format!("join {seed} {flags} --token {token}")).await?;
         refused.ensure_stderr(expected)?;
         refused.ensure_stderr("reason: WRONG_PORT")?;
     }
@@ -94,9 +90,7 @@ async fn wrong_port_is_explained_and_not_saved() -> anyhow::Result<()> {
     let _joined = second.start_until(&join, "ready api=").await?;
     ensure!(fs::read_to_string(second.path("antiphon.toml"))?.contains(&first.peer));
     ensure!(!fs::read_to_string(second.path("antiphon.toml"))?.contains("token"));
-    let shown = second
-        .run(&format!("config show --set cluster.join_token={token}"))
-        .await?;
+    let shown = second.run(&format!("config show --set cluster.join_token={token}")).await?;
     ensure!(shown.stdout.contains("(hidden)") && !shown.stdout.contains(token));
     Ok(())
 }

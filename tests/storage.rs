@@ -75,11 +75,7 @@ async fn torn_tail_is_truncated_and_logged() -> anyhow::Result<()> {
     std::fs::write(&path, bytes)?;
     cluster.serve(1)?;
     cluster.wait_until_healthy(TIMEOUT).await?;
-    assert!(
-        cluster.log_output(1).contains("was cut off"),
-        "{}",
-        cluster.log_output(1)
-    );
+    assert!(cluster.log_output(1).contains("was cut off"), "{}", cluster.log_output(1));
     let read = cluster.client_at(1)?.customer().transcript(&id).await?;
     assert!(!read.items.is_empty());
     Ok(())
@@ -98,10 +94,7 @@ async fn corrupt_acknowledged_record_stops_node_with_instructions() -> anyhow::R
     let status = cluster.wait_for_exit(1, EXIT_TIMEOUT).await?;
     assert!(!status.success());
     let output = cluster.log_output(1);
-    assert!(
-        output.contains("is damaged") && output.contains("antiphon join"),
-        "{output}"
-    );
+    assert!(output.contains("is damaged") && output.contains("antiphon join"), "{output}");
     // The other two nodes keep serving.
     open_conversations(&cluster, "after").await?;
     rejoin_under_new_name(&cluster, 1).await
@@ -137,10 +130,7 @@ async fn rejoin_under_new_name(cluster: &TestCluster, failed: usize) -> anyhow::
         .spawn()?;
     cluster.wait_until_responding(failed, TIMEOUT).await?;
     // The new node is still catching up, and `cluster.client` has only the budget of a status poll.
-    let options = Options {
-        learn_endpoints: false,
-        ..Options::default()
-    };
+    let options = Options { learn_endpoints: false, ..Options::default() };
     let client = Client::connect([old.api.clone()], options)?.with_token(&cluster.token)?;
     let id = people::open(&client, "neighbor", "Guten Tag").await?;
     let read = client.customer().transcript(&id).await?;
@@ -165,10 +155,7 @@ async fn data_directory_of_another_cluster_or_node_is_refused() -> anyhow::Resul
     let (initialized, output) = other.run(&["init"]).await?;
     assert!(initialized, "{output}");
     let (initialized, output) = other.run(&["init"]).await?;
-    assert!(
-        !initialized && output.contains("is already initialized"),
-        "{output}"
-    );
+    assert!(!initialized && output.contains("is already initialized"), "{output}");
 
     // Try to join this cluster with a directory from another cluster.
     let seed = cluster.nodes[0].peer.clone();
@@ -197,22 +184,16 @@ async fn startup_errors_name_used_port_and_unwritable_directory() -> anyhow::Res
     let taken = std::net::TcpListener::bind("127.0.0.1:0")?;
     let address = taken.local_addr()?.to_string();
     for key in ["listen.api", "listen.peer", "listen.admin"] {
-        let (served, output) = node
-            .run(&["serve", "--set", &format!("{key}={address}")])
-            .await?;
-        assert!(
-            !served && output.contains(&address) && output.contains(key),
-            "{output}"
-        );
+        let (served, output) = node.run(&["serve", "--set", &format!("{key}={address}")]).await?;
+        assert!(!served && output.contains(&address) && output.contains(key), "{output}");
     }
 
     let file = node.dir.path().join("file");
     std::fs::write(&file, "not a folder")?;
     let below = file.join("data").display().to_string();
     let other = StandaloneNode::prepare("fra", "fra-n1")?;
-    let (initialized, output) = other
-        .run(&["init", "--set", &format!("node.data_dir={below}")])
-        .await?;
+    let (initialized, output) =
+        other.run(&["init", "--set", &format!("node.data_dir={below}")]).await?;
     assert!(!initialized && output.contains(&below), "{output}");
     Ok(())
 }
@@ -255,9 +236,6 @@ impl StandaloneNode {
         let ended = timeout(EXIT_TIMEOUT, running.wait_with_output()).await;
         let ended = ended
             .with_context(|| format!("`antiphon {}` did not exit in time", args.join(" ")))??;
-        Ok((
-            ended.status.success(),
-            String::from_utf8_lossy(&ended.stderr).into_owned(),
-        ))
+        Ok((ended.status.success(), String::from_utf8_lossy(&ended.stderr).into_owned()))
     }
 }

@@ -30,10 +30,7 @@ const UNREAD_MESSAGES: usize = 3_600;
 const SEND_CONCURRENCY: usize = 32;
 
 async fn start_small_cluster() -> anyhow::Result<TestCluster> {
-    let setup = ClusterSetup {
-        routing_config: Some(data("routing.toml")),
-        ..Default::default()
-    };
+    let setup = ClusterSetup { routing_config: Some(data("routing.toml")), ..Default::default() };
     TestCluster::start_with(setup).await
 }
 
@@ -61,26 +58,13 @@ async fn garbage_is_refused_and_node_keeps_serving() -> anyhow::Result<()> {
     let channel = raw::connect(&address).await?;
     let mut twice = RawConversationStream::observe(channel, &id).await?;
     let request = Some(begin(&id, 0, true));
-    twice
-        .requests
-        .send(api::StreamConversationRequest { request })
-        .await?;
-    assert_eq!(
-        refused_or_ended(&mut twice).await?,
-        ErrorReason::StreamProtocol
-    );
+    twice.requests.send(api::StreamConversationRequest { request }).await?;
+    assert_eq!(refused_or_ended(&mut twice).await?, ErrorReason::StreamProtocol);
 
-    for bytes in [
-        &[0xff_u8; 4_096][..],
-        b"GET / HTTP/1.0\r\n\r\n",
-        &PREFACE_AND_GARBAGE,
-    ] {
+    for bytes in [&[0xff_u8; 4_096][..], b"GET / HTTP/1.0\r\n\r\n", &PREFACE_AND_GARBAGE] {
         send_raw_bytes(&address, bytes).await?;
     }
-    let sent = client
-        .customer()
-        .send(people::message(&id, "alles gut"))
-        .await?;
+    let sent = client.customer().send(people::message(&id, "alles gut")).await?;
     assert!(sent.sequence > 0);
     Ok(())
 }
@@ -97,10 +81,7 @@ const PREFACE_AND_GARBAGE: [u8; 64] = {
     bytes
 };
 
-#[allow(
-    clippy::disallowed_types,
-    reason = "the test needs a raw socket to send invalid data"
-)]
+#[allow(clippy::disallowed_types, reason = "the test needs a raw socket to send invalid data")]
 async fn send_raw_bytes(address: &str, bytes: &[u8]) -> anyhow::Result<()> {
     let mut connection = tokio::net::TcpStream::connect(address).await?;
     // The node may close the connection during the write, which is acceptable.
@@ -109,9 +90,7 @@ async fn send_raw_bytes(address: &str, bytes: &[u8]) -> anyhow::Result<()> {
     let mut answer = Vec::new();
     let mut answers = connection.take(1 << 20);
     let read = answers.read_to_end(&mut answer);
-    with_timeout("the node to close a connection that sent garbage", read)
-        .await?
-        .ok();
+    with_timeout("the node to close a connection that sent garbage", read).await?.ok();
     Ok(())
 }
 
@@ -147,23 +126,15 @@ async fn ten_thousand_idle_streams_fit_memory_budget() -> anyhow::Result<()> {
         let channel = raw::connect_with_window(&cluster.nodes[0].api, 1 << 20).await?;
         let first = connection * STREAMS_PER_CONNECTION % ids.len();
         let here = &ids[first..first + STREAMS_PER_CONNECTION];
-        let opening = here
-            .iter()
-            .map(|id| RawConversationStream::observe(channel.clone(), id));
+        let opening = here.iter().map(|id| RawConversationStream::observe(channel.clone(), id));
         let opening = futures::stream::iter(opening).buffered(STREAMS_PER_CONNECTION);
         held.extend(opening.try_collect::<Vec<RawConversationStream>>().await?);
     }
     assert_eq!(held.len(), IDLE_STREAMS);
     let grown = resident_mib(&cluster)?.saturating_sub(before);
-    assert!(
-        grown <= MAX_IDLE_MIB,
-        "{IDLE_STREAMS} idle streams cost {grown} MiB"
-    );
+    assert!(grown <= MAX_IDLE_MIB, "{IDLE_STREAMS} idle streams cost {grown} MiB");
 
-    let sent = client
-        .customer()
-        .send(people::message(&ids[0], "noch da?"))
-        .await?;
+    let sent = client.customer().send(people::message(&ids[0], "noch da?")).await?;
     assert!(sent.sequence > 0);
     let received = loop {
         match held[0].next().await? {

@@ -19,16 +19,11 @@ use crate::support::{CommandOutput, TestCluster, antiphon, data, wait_until, wit
 
 #[tokio::test(flavor = "multi_thread")]
 async fn supervisor_actions_on_any_node_reach_agents() -> anyhow::Result<()> {
-    let setup = ClusterSetup {
-        routing_config: Some(data("routing.toml")),
-        ..Default::default()
-    };
+    let setup = ClusterSetup { routing_config: Some(data("routing.toml")), ..Default::default() };
     let cluster = TestCluster::start_with(setup).await?;
     let client = cluster.client_at(0)?;
-    let tester = TestSupervisor {
-        client: cluster.client_at(2)?,
-        addresses: cluster.addresses().join(","),
-    };
+    let tester =
+        TestSupervisor { client: cluster.client_at(2)?, addresses: cluster.addresses().join(",") };
     let (mut ana, _) = people::sign_in(&cluster.client_at(1)?, "ana").await?;
     let (mut ben, _) = people::sign_in(&cluster.client_at(1)?, "ben").await?;
     let id = requeue_and_transfer_move_conversation(&client, &tester, (&mut ana, &mut ben)).await?;
@@ -143,20 +138,14 @@ async fn requeue_and_transfer_move_conversation(
     supervisor.requeue_conversation(tester.requeue(&id)).await?;
     let gone = next_event!(ana, AgentSessionEvent::Removed(gone) => gone);
     assert_eq!(gone.conversation_id, id);
-    assert!(
-        gone.reason.contains("system:recovery, zu langsam"),
-        "{gone:?}"
-    );
+    assert!(gone.reason.contains("system:recovery, zu langsam"), "{gone:?}");
     let failed = ana.reply(&id, epoch, "Einen Moment").await;
     let failed = failed.expect_err("ana is no longer the assignee");
     assert_eq!(failed.error.reason, ErrorReason::StaleOwnerEpoch);
     assert_eq!(failed.draft.as_deref(), Some("Einen Moment"));
     let offered = people::offer(ben).await?;
     let done = ben.accept(&offered).await?;
-    assert_eq!(
-        done.conversation_id, id,
-        "the conversation goes to ben, not back to ana"
-    );
+    assert_eq!(done.conversation_id, id, "the conversation goes to ben, not back to ana");
 
     let to_ana = api::SupervisorServiceTransferConversationRequest {
         conversation_id: id.clone(),
@@ -173,14 +162,8 @@ async fn requeue_and_transfer_move_conversation(
     let held = next_event!(ana, AgentSessionEvent::Assigned(held) => held);
     let notes: Vec<&str> = held.notes.iter().map(|note| note.text.as_str()).collect();
     assert_eq!(notes, ["zu langsam", "sie kennt den Kunden"]);
-    let owned = supervisor
-        .assign_conversation(tester.assign(&id, "ben"))
-        .await;
-    assert_eq!(
-        reason(owned),
-        ErrorReason::WrongState,
-        "the conversation is assigned to ana"
-    );
+    let owned = supervisor.assign_conversation(tester.assign(&id, "ben")).await;
+    assert_eq!(reason(owned), ErrorReason::WrongState, "the conversation is assigned to ana");
     Ok(id)
 }
 
@@ -189,10 +172,8 @@ async fn action_without_reason_or_in_wrong_state_is_refused(
     id: &str,
 ) -> anyhow::Result<()> {
     let supervisor = tester.client.supervisor();
-    let without_reason = api::RequeueConversationRequest {
-        reason: String::new(),
-        ..tester.requeue(id)
-    };
+    let without_reason =
+        api::RequeueConversationRequest { reason: String::new(), ..tester.requeue(id) };
     let refused = refusal(supervisor.requeue_conversation(without_reason).await);
     assert_eq!(refused.reason, ErrorReason::FieldInvalid);
     let field = refused.metadata.get("field").map(String::as_str);
@@ -204,11 +185,7 @@ async fn action_without_reason_or_in_wrong_state_is_refused(
         ..Default::default()
     };
     let released = supervisor.unquarantine_conversation(release).await;
-    assert_eq!(
-        reason(released),
-        ErrorReason::WrongState,
-        "the conversation is not quarantined"
-    );
+    assert_eq!(reason(released), ErrorReason::WrongState, "the conversation is not quarantined");
     let first = api::RequeueConversationRequest {
         request_id: tester.client.request_id(),
         ..tester.requeue("c1-999999999")
@@ -224,27 +201,16 @@ async fn paused_queue_makes_no_offers(
     ben: &mut AgentSession,
 ) -> anyhow::Result<()> {
     let supervisor = tester.client.supervisor();
-    let not_paused = tester
-        .run("queue resume quick --yes --reason Wartung vorbei")
-        .await?;
+    let not_paused = tester.run("queue resume quick --yes --reason Wartung vorbei").await?;
     assert_eq!(not_paused.code, Some(5), "{}", not_paused.stderr);
     assert!(not_paused.stderr.contains("reason: QUEUE_NOT_PAUSED"));
-    let waiting = api::OpenRequest {
-        queue: "quick".to_owned(),
-        ..opening("waits", "Guten Tag")
-    };
+    let waiting = api::OpenRequest { queue: "quick".to_owned(), ..opening("waits", "Guten Tag") };
     // Ana is busy, so the offer goes to Ben. He lets it expire, which requeues the conversation.
     let id = client.customer().open(waiting).await?.conversation_id;
     people::offer(ben).await?;
-    let output = tester
-        .run("queue pause quick --yes --reason Wartung bis 12 Uhr")
-        .await?;
+    let output = tester.run("queue pause quick --yes --reason Wartung bis 12 Uhr").await?;
     assert_eq!(output.code, Some(0), "{}", output.stderr);
-    assert!(
-        output.stderr.contains("Wartung bis 12 Uhr"),
-        "{}",
-        output.stderr
-    );
+    assert!(output.stderr.contains("Wartung bis 12 Uhr"), "{}", output.stderr);
     wait_until("an expired offer to return to the paused queue", || async {
         let shown = tester.json("queue list").await.unwrap_or_default();
         let queues = shown["queues"].as_array().cloned().unwrap_or_default();
@@ -252,36 +218,19 @@ async fn paused_queue_makes_no_offers(
         quick.is_some_and(|quick| quick["waiting"] == 1 && quick["paused"] == true)
     })
     .await?;
-    let again = tester
-        .run("queue pause quick --yes --reason noch einmal")
-        .await?;
+    let again = tester.run("queue pause quick --yes --reason noch einmal").await?;
     assert_eq!(again.code, Some(5));
-    assert!(
-        again.stderr.contains("Wartung bis 12 Uhr"),
-        "{}",
-        again.stderr
-    );
-    assert!(
-        again.stderr.contains("try: antiphon queue resume quick"),
-        "{}",
-        again.stderr
-    );
-    let new = api::OpenRequest {
-        queue: "quick".to_owned(),
-        ..opening("comes", "Guten Tag")
-    };
+    assert!(again.stderr.contains("Wartung bis 12 Uhr"), "{}", again.stderr);
+    assert!(again.stderr.contains("try: antiphon queue resume quick"), "{}", again.stderr);
+    let new = api::OpenRequest { queue: "quick".to_owned(), ..opening("comes", "Guten Tag") };
     let refused = refusal(client.customer().open(new).await);
     assert_eq!(refused.reason, ErrorReason::QueuePaused);
-    let assigned = supervisor
-        .assign_conversation(tester.assign(&id, "ana"))
-        .await;
+    let assigned = supervisor.assign_conversation(tester.assign(&id, "ana")).await;
     assert_eq!(reason(assigned), ErrorReason::QueuePaused);
     let explained = tester.json(&format!("conversation explain {id}")).await?;
     assert_eq!(explained["causes"][0]["kind"], "KIND_PAUSED_BY_SUPERVISOR");
     assert_eq!(explained["causes"][0]["reason"], "Wartung bis 12 Uhr");
-    let resumed = tester
-        .run("queue resume quick --yes --reason Wartung vorbei")
-        .await?;
+    let resumed = tester.run("queue resume quick --yes --reason Wartung vorbei").await?;
     assert_eq!(resumed.code, Some(0), "{}", resumed.stderr);
     let end = format!("conversation end {id} --yes --reason Test vorbei");
     let ended = tester.run(&end).await?;
@@ -294,9 +243,7 @@ async fn agent_sees_supervisor_status_change(
     ana: &mut AgentSession,
 ) -> anyhow::Result<()> {
     let supervisor = tester.client.supervisor();
-    supervisor
-        .set_agent_status(tester.status_request(false))
-        .await?;
+    supervisor.set_agent_status(tester.status_request(false)).await?;
     let own = loop {
         let own = next_event!(ana, AgentSessionEvent::Agent(own) => own);
         if !own.status_set_by.is_empty() {
@@ -310,23 +257,12 @@ async fn agent_sees_supervisor_status_change(
     let explained = tester.run("agent explain ana").await?;
     let expected = "system:recovery set ana to not ready";
     assert!(explained.stdout.contains(expected), "{}", explained.stdout);
-    assert!(
-        explained
-            .stdout
-            .contains("try: antiphon agent set ana --ready")
-    );
-    let output = tester
-        .run("agent set ana --ready --yes --reason Schulung vorbei")
-        .await?;
+    assert!(explained.stdout.contains("try: antiphon agent set ana --ready"));
+    let output = tester.run("agent set ana --ready --yes --reason Schulung vorbei").await?;
     assert_eq!(output.code, Some(0), "{}", output.stderr);
-    let status = api::AgentStatus {
-        ready: false,
-        reason: "Mittag".to_owned(),
-    };
+    let status = api::AgentStatus { ready: false, reason: "Mittag".to_owned() };
     ana.set_status(status).await?;
-    let refused = supervisor
-        .set_agent_status(tester.status_request(true))
-        .await;
+    let refused = supervisor.set_agent_status(tester.status_request(true)).await;
     assert_eq!(
         reason(refused),
         ErrorReason::NotAllowed,
@@ -341,21 +277,16 @@ async fn agent_sees_supervisor_status_change(
 async fn agent_show_reports_reassignment(tester: &TestSupervisor) -> anyhow::Result<()> {
     let planned = tester.json("agent show ana").await?;
     assert_eq!(planned["agent"]["reassignedBy"], "");
-    let moved = tester
-        .run("agent move ana --pool reserve --yes --reason Andrang am Abend")
-        .await?;
+    let moved = tester.run("agent move ana --pool reserve --yes --reason Andrang am Abend").await?;
     assert_eq!(moved.code, Some(0), "{}", moved.stderr);
     let shown = tester.json("agent show ana").await?;
     assert_eq!(shown["agent"]["pool"], "reserve");
     assert_eq!(shown["agent"]["reassignReason"], "Andrang am Abend");
-    let mistyped = tester
-        .run("agent move ana --team tsets --yes --reason Andrang am Abend")
-        .await?;
+    let mistyped =
+        tester.run("agent move ana --team tsets --yes --reason Andrang am Abend").await?;
     assert_ne!(mistyped.code, Some(0));
     assert!(mistyped.stderr.contains("\"tests\""), "{}", mistyped.stderr);
-    let back = tester
-        .run("agent move ana --reset --yes --reason ruhig")
-        .await?;
+    let back = tester.run("agent move ana --reset --yes --reason ruhig").await?;
     assert_eq!(back.code, Some(0), "{}", back.stderr);
     let shown = tester.json("agent show ana").await?;
     assert_eq!(shown["agent"]["pool"], planned["agent"]["pool"]);
@@ -367,10 +298,8 @@ async fn cli_explains_and_requires_confirmation(
     tester: &TestSupervisor,
 ) -> anyhow::Result<()> {
     let supervisor = tester.client.supervisor();
-    let ben = api::SetAgentStatusRequest {
-        agent: "ben".to_owned(),
-        ..tester.status_request(false)
-    };
+    let ben =
+        api::SetAgentStatusRequest { agent: "ben".to_owned(), ..tester.status_request(false) };
     supervisor.set_agent_status(ben).await?;
     let id = people::open(client, "explained", "Guten Tag").await?;
     let explained = tester.run(&format!("conversation explain {id}")).await?;
@@ -382,19 +311,11 @@ async fn cli_explains_and_requires_confirmation(
         "not ready: Schulung, set by system:recovery",
         "try: antiphon agent list",
     ] {
-        assert!(
-            explained.stdout.contains(expected),
-            "{expected}:\n{}",
-            explained.stdout
-        );
+        assert!(explained.stdout.contains(expected), "{expected}:\n{}", explained.stdout);
     }
     let command = format!("conversation assign {id} --to-agent ben --reason jetzt");
     let unconfirmed = tester.run(&command).await?;
-    assert_eq!(
-        unconfirmed.code,
-        Some(2),
-        "there is no terminal to confirm on"
-    );
+    assert_eq!(unconfirmed.code, Some(2), "there is no terminal to confirm on");
     unconfirmed.ensure_stderr("try: the same command with --yes")?;
     let command = format!("conversation assign {id} --to-agent ben --yes --reason jetzt");
     let busy = tester.run(&command).await?;
@@ -410,11 +331,7 @@ async fn cli_explains_and_requires_confirmation(
     assert!(explained.stdout.contains(expected), "{}", explained.stdout);
     let decision = "placed in ben's personal queue";
     assert!(explained.stdout.contains(decision), "{}", explained.stdout);
-    assert!(
-        explained.stdout.contains("er weiss mehr"),
-        "{}",
-        explained.stdout
-    );
+    assert!(explained.stdout.contains("er weiss mehr"), "{}", explained.stdout);
     let command = format!("conversation requeue {id} --yes --reason doch nicht");
     let requeued = tester.run(&command).await?;
     assert_eq!(requeued.code, Some(0), "{}", requeued.stderr);

@@ -99,9 +99,7 @@ pub async fn run(arguments: &[&str]) -> anyhow::Result<CommandOutput> {
 
 /// Returns the path of a file in `tests/data`.
 pub fn data(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../../../tests/data")
-        .join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/data").join(name)
 }
 
 /// Creates an empty temporary directory on disk.
@@ -184,10 +182,8 @@ impl TestCluster {
     /// Waits until agents have answered at least ten conversations, which shows that a replay is
     /// under way.
     pub async fn wait_until_busy(&self) -> anyhow::Result<()> {
-        wait_until("agents to answer ten conversations", || async {
-            self.answered().await >= 10
-        })
-        .await
+        wait_until("agents to answer ten conversations", || async { self.answered().await >= 10 })
+            .await
     }
 
     /// Starts a replay of the test dialogues against all three nodes.
@@ -247,11 +243,7 @@ impl RunningReplay {
         let ended = timeout(REPLAY_TIMEOUT, self.child.wait_with_output()).await;
         let ended = ended.context("timed out waiting for the replay to finish")??;
         let stderr = String::from_utf8_lossy(&ended.stderr);
-        ensure!(
-            ended.status.success(),
-            "the replay failed with {}:\n{stderr}",
-            ended.status
-        );
+        ensure!(ended.status.success(), "the replay failed with {}:\n{stderr}", ended.status);
         let summary: Value = serde_json::from_slice(&ended.stdout)?;
         ensure!(summary["mismatches"] == 0, "{summary}\n{stderr}");
         ensure!(summary["conversations"] == 20, "{summary}");

@@ -107,11 +107,7 @@ impl ChannelLoad {
         let (env, nodes) = (network.observer.env(), cluster.addresses());
         let admin = Admin::new(env, cluster).await?;
         let starting = Provider::start(
-            (
-                env.clone(),
-                load.shared().checker.clone(),
-                admin.http.clone(),
-            ),
+            (env.clone(), load.shared().checker.clone(), admin.http.clone()),
             network.observer_ip(),
             nodes.clone(),
             Duration::from_millis(settings.answer_ms),
@@ -199,10 +195,7 @@ impl ChannelLoad {
         let wanted = customers.len();
         let snapshot = settle(async || self.snapshot().await, |it| count(it) == wanted).await?;
         let found = count(&snapshot);
-        ensure!(
-            found == wanted,
-            "{found} conversations are {state:?} instead of {wanted}"
-        );
+        ensure!(found == wanted, "{found} conversations are {state:?} instead of {wanted}");
         Ok(snapshot)
     }
 
@@ -249,11 +242,8 @@ impl ChannelLoad {
         if self.outage.is_some() {
             return Ok(());
         }
-        self.outage = Some(Outage {
-            began_us: at_us,
-            ended_us: u64::MAX,
-            stopped: self.provider.stopped(),
-        });
+        self.outage =
+            Some(Outage { began_us: at_us, ended_us: u64::MAX, stopped: self.provider.stopped() });
         self.phase.send_replace(Phase::Faulted);
         let log = self.provider.log.lock();
         let is_busy = |ip| log.senders.contains(ip) && log.pollers.contains(ip);

@@ -49,14 +49,8 @@ impl ClientRuntime {
             let _ended = runtime.block_on(stopped);
             runtime.shutdown_background();
         })?;
-        let handle = handle
-            .recv()
-            .context("the client thread exited during startup")??;
-        Ok(Self {
-            env: env(handle, seed),
-            stop: Some(stop),
-            thread: Some(thread),
-        })
+        let handle = handle.recv().context("the client thread exited during startup")??;
+        Ok(Self { env: env(handle, seed), stop: Some(stop), thread: Some(thread) })
     }
 
     /// Returns the platform services, such as the clock and network, for clients on this runtime.

@@ -88,10 +88,7 @@ pub fn corruption_log_message(kind: DataFile) -> &'static str {
 
 /// Returns the length of `bytes` without trailing zeros.
 fn written_len(bytes: &[u8]) -> usize {
-    bytes
-        .iter()
-        .rposition(|byte| *byte != 0)
-        .map_or(0, |last| last + 1)
+    bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
 }
 
 /// Returns the most recently modified file of the given kind.
@@ -134,9 +131,7 @@ mod tests {
 
         flip_bit(dir.path(), DataFile::Log).unwrap();
         let flipped = std::fs::read(&path).unwrap();
-        let differ: Vec<usize> = (0..whole.len())
-            .filter(|at| whole[*at] != flipped[*at])
-            .collect();
+        let differ: Vec<usize> = (0..whole.len()).filter(|at| whole[*at] != flipped[*at]).collect();
         assert_eq!(differ, [50]);
 
         truncate(dir.path(), DataFile::Log).unwrap();

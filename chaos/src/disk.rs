@@ -69,27 +69,14 @@ impl Disk {
         let source = format!("{MOUNT_PREFIX}{}", std::process::id());
         let memory = ["-t", "tmpfs", "-o", &size, &source].map(OsStr::new);
         run("mount", memory.into_iter().chain([home.as_os_str()]))?;
-        let disk = Self {
-            home: home.to_owned(),
-            mib,
-            power_losses: 0,
-        };
+        let disk = Self { home: home.to_owned(), mib, power_losses: 0 };
         // Without shared propagation, nodes in other mount namespaces would keep a disk mounted
         // after it is unmounted here.
         run("mount", [OsStr::new("--make-shared"), home.as_os_str()])?;
         File::create(disk.image())?.set_len(mib * 1024 * 1024)?;
         let image = disk.image();
-        let args = [
-            "-q",
-            "-F",
-            "-m",
-            "0",
-            "-i",
-            BYTES_PER_INODE,
-            "-E",
-            EAGER_INIT_OPTIONS,
-        ]
-        .map(OsStr::new);
+        let args = ["-q", "-F", "-m", "0", "-i", BYTES_PER_INODE, "-E", EAGER_INIT_OPTIONS]
+            .map(OsStr::new);
         run(MKFS, args.into_iter().chain([image.as_os_str()]))?;
         disk.attach()?;
         // A new node expects an empty data directory.
@@ -114,11 +101,7 @@ impl Disk {
         let (image, data) = (self.image(), self.data());
         std::fs::create_dir_all(&data)?;
         let args = ["-o", "loop"].map(OsStr::new);
-        run(
-            "mount",
-            args.into_iter()
-                .chain([image.as_os_str(), data.as_os_str()]),
-        )
+        run("mount", args.into_iter().chain([image.as_os_str(), data.as_os_str()]))
     }
 
     /// Simulates a power loss: discards all unsynced data and remounts the disk. The node's process
@@ -135,11 +118,7 @@ impl Disk {
         let after = self.image();
         // Mount a copy, because the kernel may still hold the old image, which no longer accepts
         // writes.
-        let copy = [
-            OsStr::new("--sparse=always"),
-            before.as_os_str(),
-            after.as_os_str(),
-        ];
+        let copy = [OsStr::new("--sparse=always"), before.as_os_str(), after.as_os_str()];
         run("cp", copy)?;
         std::fs::remove_file(before)?;
         self.attach()
@@ -247,10 +226,7 @@ mod tests {
 
         disk.fill().unwrap();
         let full = File::create(disk.data().join("more")).unwrap();
-        assert!(
-            full.write_all_at(&FILL_CHUNK, 0).is_err(),
-            "the disk should be full"
-        );
+        assert!(full.write_all_at(&FILL_CHUNK, 0).is_err(), "the disk should be full");
         disk.free().unwrap();
         full.write_all_at(&FILL_CHUNK, 0).unwrap();
     }

@@ -119,9 +119,7 @@ impl<'g> FaultInjector<'g> {
 
     fn at_site(&self, site: &str) -> Vec<usize> {
         let nodes = 0..self.scenario.node_count();
-        nodes
-            .filter(|at| self.scenario.site_of(*at) == site)
-            .collect()
+        nodes.filter(|at| self.scenario.site_of(*at) == site).collect()
     }
 
     /// Applies one fault.
@@ -236,11 +234,7 @@ impl<'g> FaultInjector<'g> {
 
     /// Applies a clock or disk fault.
     fn apply_machine_fault(&self, action: &FaultAction, roles: Roles) -> anyhow::Result<()> {
-        for at in action
-            .targets()
-            .into_iter()
-            .flat_map(|selector| self.nodes(selector, roles))
-        {
+        for at in action.targets().into_iter().flat_map(|selector| self.nodes(selector, roles)) {
             let (machine, data) = (&self.machines[at], &self.cluster.nodes[at].data);
             match action {
                 FaultAction::ShiftClock { shift_s, .. } => {
@@ -273,17 +267,10 @@ impl<'g> FaultInjector<'g> {
             }
             FaultAction::Cut { from, to } => {
                 for (from, to) in self.pairs(from, to, roles) {
-                    self.network
-                        .change_link(from, to, |link| link.is_cut = true);
+                    self.network.change_link(from, to, |link| link.is_cut = true);
                 }
             }
-            FaultAction::Degrade {
-                from,
-                to,
-                loss_percent,
-                jitter_ms,
-                rate_kbit,
-            } => {
+            FaultAction::Degrade { from, to, loss_percent, jitter_ms, rate_kbit } => {
                 let both = [self.pairs(from, to, roles), self.pairs(to, from, roles)];
                 for (from, to) in both.into_iter().flatten() {
                     self.network.change_link(from, to, |link| {
@@ -325,9 +312,9 @@ impl<'g> FaultInjector<'g> {
             FaultAction::Finalize { .. } => "attempt to finalize ended".to_owned(),
             FaultAction::BackUp => "backup complete".to_owned(),
             FaultAction::Freeze { node } => format!("frozen: {}", names(node)),
-            FaultAction::Thaw {
-                node: NodeSelector::All,
-            } => "unfrozen: all frozen nodes".to_owned(),
+            FaultAction::Thaw { node: NodeSelector::All } => {
+                "unfrozen: all frozen nodes".to_owned()
+            }
             FaultAction::Thaw { node } => format!("unfrozen: {}", names(node)),
             FaultAction::Isolate { node } => format!("isolated: {}", names(node)),
             FaultAction::Cut { from, to } => format!("link cut: {} to {}", names(from), names(to)),

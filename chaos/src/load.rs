@@ -133,26 +133,16 @@ impl LoadGenerator {
         let everywhere = (sites.as_slice(), runtimes, addresses);
         let only_leader = vec![vec![leader.to_owned()]; sites.len()];
         self.add(("talk", load.active, ClientProfile::NoRetry), everywhere);
-        self.add(
-            ("sticky", load.sticky, ClientProfile::Sticky),
-            (sites, runtimes, &only_leader),
-        );
-        self.add(
-            ("pass", load.short_lived, ClientProfile::NoRetry),
-            everywhere,
-        );
+        self.add(("sticky", load.sticky, ClientProfile::Sticky), (sites, runtimes, &only_leader));
+        self.add(("pass", load.short_lived, ClientProfile::NoRetry), everywhere);
         let talking = load.active + load.sticky + load.short_lived;
         self.wait_for_calls("accept", talking).await?;
         self.add(("wait", load.waiting, ClientProfile::NoRetry), everywhere);
         self.wait_for_calls("open", talking + load.waiting).await?;
         // These queue behind the waiting customers, so no queue position changes when they
         // disconnect.
-        self.add(
-            ("leave", load.abandoning, ClientProfile::NoRetry),
-            everywhere,
-        );
-        self.wait_for_calls("open", talking + load.waiting + load.abandoning)
-            .await
+        self.add(("leave", load.abandoning, ClientProfile::NoRetry), everywhere);
+        self.wait_for_calls("open", talking + load.waiting + load.abandoning).await
     }
 
     /// Starts the agents, distributed round-robin over the sites.
@@ -166,14 +156,9 @@ impl LoadGenerator {
         for index in 0..scenario.agents_signed_in() {
             let at = index % sites.len();
             let name = agent_name(&sites[at], index / sites.len());
-            let ctx = self.ctx(
-                &runtimes[at],
-                &addresses[at],
-                (&name, ClientProfile::NoRetry),
-            );
+            let ctx = self.ctx(&runtimes[at], &addresses[at], (&name, ClientProfile::NoRetry));
             let task = agents::run(ctx, self.signals.clone());
-            self.agents
-                .push(runtimes[at].executor().spawn("agent", task));
+            self.agents.push(runtimes[at].executor().spawn("agent", task));
         }
     }
 
@@ -225,9 +210,7 @@ impl LoadGenerator {
             ticker.tick().await;
             let done = self.shared.checker.history(|history| {
                 let calls = history.calls().iter();
-                calls
-                    .filter(|call| call.op == op && call.outcome == Outcome::Ok)
-                    .count()
+                calls.filter(|call| call.op == op && call.outcome == Outcome::Ok).count()
             });
             if done >= wanted {
                 return Ok(());

@@ -119,9 +119,7 @@ pub fn remove_stale() {
             unmount(dir);
         }
     }
-    let folders = std::fs::read_dir(std::env::temp_dir())
-        .into_iter()
-        .flatten();
+    let folders = std::fs::read_dir(std::env::temp_dir()).into_iter().flatten();
     for folder in folders.flatten() {
         if folder.file_name().to_str().is_some_and(is_stale) {
             let _still_in_use = std::fs::remove_dir_all(folder.path());
@@ -131,9 +129,7 @@ pub fn remove_stale() {
 
 /// Returns true if `name` was created by a harness process that no longer exists.
 fn is_stale(name: &str) -> bool {
-    let owner = name
-        .strip_prefix(MOUNT_PREFIX)
-        .and_then(|rest| rest.split('-').next());
+    let owner = name.strip_prefix(MOUNT_PREFIX).and_then(|rest| rest.split('-').next());
     let owner = owner.and_then(|owner| owner.parse::<u32>().ok());
     owner.is_some_and(|owner| !Path::new("/proc").join(owner.to_string()).exists())
 }

@@ -91,12 +91,7 @@ struct RunArgs {
 fn main() -> anyhow::Result<ExitCode> {
     match Cli::parse().command {
         Command::List => list(),
-        Command::Wan {
-            delay_ms,
-            jitter_ms,
-            loss_percent,
-            packets,
-        } => {
+        Command::Wan { delay_ms, jitter_ms, loss_percent, packets } => {
             let link = wan::Link {
                 delay_us: (delay_ms * 1e3) as u64,
                 jitter_us: (jitter_ms * 1e3) as u64,
@@ -117,10 +112,7 @@ fn main() -> anyhow::Result<ExitCode> {
 
 fn list() -> anyhow::Result<ExitCode> {
     for scenario in scenario::all()? {
-        println!(
-            "{:>3}  {:<20} {}",
-            scenario.row, scenario.name, scenario.description
-        );
+        println!("{:>3}  {:<20} {}", scenario.row, scenario.name, scenario.description);
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -165,10 +157,8 @@ fn run_all(scenarios: Vec<Scenario>, args: &RunArgs) -> anyhow::Result<ExitCode>
         dialogues: load::read(&args.dialogues)?,
         use_namespaces: no_wan_reason.is_none(),
     };
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .enable_all()
-        .build()?;
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     std::fs::create_dir_all(&args.out)?;
     let single = scenarios.len() == 1;
     let mut rows = Vec::new();
@@ -220,10 +210,7 @@ async fn run_one(
     options: &Options,
     (args, no_wan_reason, single): (&RunArgs, Option<&str>, bool),
 ) -> anyhow::Result<ScenarioReport> {
-    println!(
-        "== row {} {}: {}",
-        scenario.row, scenario.name, scenario.description
-    );
+    println!("== row {} {}: {}", scenario.row, scenario.name, scenario.description);
     if let Some(why) = missing_prerequisite(scenario, options, no_wan_reason) {
         return Ok(ScenarioReport::skipped(scenario, why));
     }
@@ -232,11 +219,9 @@ async fn run_one(
         Err(error) => {
             // A cluster that fails to start or to accept the load counts as a failed scenario.
             let mut row = ScenarioReport::new(scenario);
-            row.violation_details
-                .push(format!("the scenario failed to run: {error:#}"));
+            row.violation_details.push(format!("the scenario failed to run: {error:#}"));
             row.violations = 1;
-            row.required_missed
-                .push("the scenario failed to run".to_owned());
+            row.required_missed.push("the scenario failed to run".to_owned());
             return Ok(row);
         }
     };
@@ -245,9 +230,7 @@ async fn run_one(
         ran.report.deviations.push(short);
     }
     if args.smoke {
-        ran.report
-            .deviations
-            .push("smoke run, with less load and a shorter duration".to_owned());
+        ran.report.deviations.push("smoke run, with less load and a shorter duration".to_owned());
     }
     let folder = match single {
         true => args.out.clone(),
@@ -288,10 +271,7 @@ fn write(ran: &RunOutput, folder: &Path) -> anyhow::Result<()> {
     for (name, log) in &ran.logs {
         std::fs::write(folder.join(format!("{name}.log")), log)?;
     }
-    let title = format!(
-        "row {} {}: {}",
-        ran.report.row, ran.report.name, ran.report.description
-    );
+    let title = format!("row {} {}: {}", ran.report.row, ran.report.name, ran.report.description);
     let svg = plot::svg(&title, &ran.calls, &ran.events, ran.lasted_us);
     std::fs::write(folder.join("plot.svg"), svg).context("cannot write the plot")
 }
@@ -304,17 +284,12 @@ fn write_report(rows: &[ScenarioReport], path: &Path) -> anyhow::Result<()> {
 fn summary(rows: &[ScenarioReport]) {
     println!();
     for row in rows {
-        let is = match (
-            row.skipped.is_empty(),
-            row.is_met(),
-            row.goal_missed.is_empty(),
-        ) {
+        let is = match (row.skipped.is_empty(), row.is_met(), row.goal_missed.is_empty()) {
             (false, _, _) => format!("skipped: {}", row.skipped),
             (true, false, _) => format!("REQUIREMENTS NOT MET: {}", row.required_missed.join("; ")),
-            (true, true, false) => format!(
-                "requirements met, goal missed: {}",
-                row.goal_missed.join("; ")
-            ),
+            (true, true, false) => {
+                format!("requirements met, goal missed: {}", row.goal_missed.join("; "))
+            }
             (true, true, true) if row.has_goal => "requirements and goal met".to_owned(),
             (true, true, true) => "requirements met, no goal set".to_owned(),
         };

@@ -133,12 +133,8 @@ impl RunTimeline {
     /// grace period of two round trips to the most distant site.
     pub fn new(scenario: &Scenario) -> Self {
         let sites = 0..scenario.sites.len();
-        let pairs = sites
-            .clone()
-            .flat_map(|one| sites.clone().map(move |other| (one, other)));
-        let farthest = pairs
-            .map(|(one, other)| scenario.delay_us(one, other))
-            .max();
+        let pairs = sites.clone().flat_map(|one| sites.clone().map(move |other| (one, other)));
+        let farthest = pairs.map(|(one, other)| scenario.delay_us(one, other)).max();
         Self {
             grace_us: 4 * farthest.unwrap_or(0) + GRACE_MIN_US,
             abandon_timeout_us: scenario.load.abandon_timeout_s * 1_000_000,
@@ -204,10 +200,9 @@ impl<'c> CustomerHistories<'c> {
                 continue;
             };
             let is_service = matches!(call.op.as_ref(), "send" | "read");
-            let history = by_customer.entry(&call.client).or_insert(CustomerHistory {
-                site,
-                calls: Vec::new(),
-            });
+            let history = by_customer
+                .entry(&call.client)
+                .or_insert(CustomerHistory { site, calls: Vec::new() });
             if is_service {
                 history.calls.push(call);
             }
@@ -353,11 +348,7 @@ fn count_reordered(positions: Vec<(u64, u64)>) -> usize {
     let mut after = before.clone();
     before.sort_by_key(|at| positions[*at].0);
     after.sort_by_key(|at| positions[*at].1);
-    before
-        .iter()
-        .zip(&after)
-        .filter(|(one, other)| one != other)
-        .count()
+    before.iter().zip(&after).filter(|(one, other)| one != other).count()
 }
 
 /// Parses a client name such as `talk-fra-12` into the customer kind (`talk`) and site (`fra`).
@@ -371,9 +362,7 @@ fn customer(client: &str) -> Option<(&str, &str)> {
 /// Returns the site of a customer whose conversation is tracked through the faults. Customers who
 /// close their conversation quickly (`pass`) or disconnect while queued (`leave`) are not tracked.
 fn site_of(client: &str) -> Option<&str> {
-    customer(client)
-        .filter(|(kind, _)| !matches!(*kind, "pass" | "leave"))
-        .map(|(_, site)| site)
+    customer(client).filter(|(kind, _)| !matches!(*kind, "pass" | "leave")).map(|(_, site)| site)
 }
 
 /// The result of comparing the messages that the server acknowledged with the transcripts read back
@@ -398,16 +387,10 @@ pub fn durability(calls: &[Call]) -> Durability {
         match call.op.as_ref() {
             "open" | "send" if call.value["sequence"].as_u64().unwrap_or(0) > 0 => {
                 let id = call.args["id"].as_str().unwrap_or_default();
-                acknowledged
-                    .entry(&call.conversation)
-                    .or_default()
-                    .insert(id);
+                acknowledged.entry(&call.conversation).or_default().insert(id);
             }
             "read" if call.client == READER => {
-                reads
-                    .entry(&call.conversation)
-                    .or_default()
-                    .push(&call.value["messages"]);
+                reads.entry(&call.conversation).or_default().push(&call.value["messages"]);
             }
             _ => {}
         }
@@ -529,9 +512,7 @@ pub fn minority_accepted(calls: &[Call], timeline: &RunTimeline) -> usize {
         is_inside && is_change && is_in_window && call.outcome == Outcome::Ok
     };
     let rounds = timeline.rounds.iter();
-    rounds
-        .map(|round| calls.iter().filter(|call| is_accepted(round, call)).count())
-        .sum()
+    rounds.map(|round| calls.iter().filter(|call| is_accepted(round, call)).count()).sum()
 }
 
 /// Counts failed reads that started between the first fault of a round and the last action that
@@ -542,9 +523,7 @@ pub fn reads_failed(calls: &[Call], timeline: &RunTimeline) -> usize {
         is_in_window && call.op == "read" && call.outcome != Outcome::Ok
     };
     let rounds = timeline.rounds.iter();
-    rounds
-        .map(|round| calls.iter().filter(|call| is_failed(round, call)).count())
-        .sum()
+    rounds.map(|round| calls.iter().filter(|call| is_failed(round, call)).count()).sum()
 }
 
 /// Returns the percentage of customer and agent calls that failed once the load was at its full

@@ -30,11 +30,7 @@ fn call(client: &str, op: &'static str, (from_ms, to_ms): (u64, u64)) -> Call {
 }
 
 fn failed(client: &str, op: &'static str, from_ms: u64) -> Call {
-    Call {
-        return_ns: None,
-        outcome: Outcome::Unknown,
-        ..call(client, op, (from_ms, 0))
-    }
+    Call { return_ns: None, outcome: Outcome::Unknown, ..call(client, op, (from_ms, 0)) }
 }
 
 /// Returns a timeline with one round of faults from 1 s to 9 s. In-flight calls that return within
@@ -76,30 +72,15 @@ fn conversation_is_served_again_by_first_successful_call_after_fault() {
 
 #[test]
 fn isolated_customers_are_measured_from_link_restoration() {
-    let calls = [
-        call("talk-fra-0", "send", (6_000, 6_300)),
-        call("talk-sha-1", "send", (1_020, 1_200)),
-    ];
+    let calls =
+        [call("talk-fra-0", "send", (6_000, 6_300)), call("talk-sha-1", "send", (1_020, 1_200))];
     let mut course = timeline();
     course.rounds[0].isolated = Some("fra".to_owned());
     course.rounds[0].links_restored_us = Some(5_000 * MS_US);
     let stories = CustomerHistories::from_calls(&calls);
-    assert_eq!(
-        stories.recovery_times(&course, RecoveryScope::Isolated).max,
-        1_300.0
-    );
-    assert_eq!(
-        stories
-            .recovery_times(&course, RecoveryScope::Connected)
-            .max,
-        200.0
-    );
-    assert_eq!(
-        stories
-            .recovery_times(&course, RecoveryScope::AllOnceHealed)
-            .conversations,
-        0
-    );
+    assert_eq!(stories.recovery_times(&course, RecoveryScope::Isolated).max, 1_300.0);
+    assert_eq!(stories.recovery_times(&course, RecoveryScope::Connected).max, 200.0);
+    assert_eq!(stories.recovery_times(&course, RecoveryScope::AllOnceHealed).conversations, 0);
 }
 
 fn position_read(client: &str, ms: u64, position: u64) -> Call {
@@ -113,9 +94,7 @@ fn position_read(client: &str, ms: u64, position: u64) -> Call {
 fn order_changed_counts_only_relative_position_changes() {
     let before = [("wait-fra-0", 4), ("wait-fra-1", 5), ("wait-fra-2", 6)];
     let reads = |after: [u64; 3]| -> Vec<Call> {
-        let earlier = before
-            .iter()
-            .map(|(who, position)| position_read(who, 500, *position));
+        let earlier = before.iter().map(|(who, position)| position_read(who, 500, *position));
         let later = before
             .iter()
             .zip(after)
@@ -125,11 +104,7 @@ fn order_changed_counts_only_relative_position_changes() {
     let changed = |calls: &[Call]| CustomerHistories::from_calls(calls).order_changed(&timeline());
     assert_eq!(changed(&reads([4, 5, 6])), 0);
     assert_eq!(changed(&reads([1, 2, 3])), 0, "all moved up");
-    assert_eq!(
-        changed(&reads([5, 4, 6])),
-        2,
-        "two customers swapped positions"
-    );
+    assert_eq!(changed(&reads([5, 4, 6])), 2, "two customers swapped positions");
     let ended = Call {
         value: json!({ "position": 0, "ended": true }),
         ..call("wait-fra-2", "read", (3_000, 3_001))
@@ -138,10 +113,7 @@ fn order_changed_counts_only_relative_position_changes() {
     assert_eq!(changed(&calls), 1, "one customer dropped out of the queue");
     let served = CustomerHistories::from_calls(&[ended])
         .recovery_times(&timeline(), RecoveryScope::Connected);
-    assert_eq!(
-        served.never, 1,
-        "a read of an ended conversation does not count as service"
-    );
+    assert_eq!(served.never, 1, "a read of an ended conversation does not count as service");
 }
 
 #[test]
@@ -193,10 +165,7 @@ fn opens_in_doubt_is_unmeasured_if_no_open_failed() {
         ..failed(client, "open", from_ms)
     };
     let in_doubt = |calls: &[Call]| opens_in_doubt(calls, &timeline());
-    assert_eq!(
-        in_doubt(&[call("pass-fra-0", "open", (2_000, 2_100))]),
-        None
-    );
+    assert_eq!(in_doubt(&[call("pass-fra-0", "open", (2_000, 2_100))]), None);
     assert_eq!(in_doubt(&[failed("talk-fra-0", "send", 2_000)]), None);
     let failed_with_reason = failed_open("pass-fra-0", 2_000, "RESOURCE_EXHAUSTED");
     assert_eq!(in_doubt(&[failed_with_reason]), Some(0));
@@ -208,19 +177,10 @@ fn opens_in_doubt_is_unmeasured_if_no_open_failed() {
 fn drain_outcomes_follow_exit_codes() {
     let ended = [Some(0), Some(5), Some(6), None].map(DrainOutcome::from_exit_code);
     let mut course = timeline();
-    assert_eq!(
-        count_drains(&course, |_| true),
-        None,
-        "no drain was attempted"
-    );
+    assert_eq!(count_drains(&course, |_| true), None, "no drain was attempted");
     course.drains = ended.to_vec();
     let count = |how| count_drains(&course, |ended| ended == how).unwrap();
-    let counts = [
-        DrainOutcome::Done,
-        DrainOutcome::Refused,
-        DrainOutcome::Unclear,
-    ]
-    .map(count);
+    let counts = [DrainOutcome::Done, DrainOutcome::Refused, DrainOutcome::Unclear].map(count);
     assert_eq!(counts, [1, 1, 2]);
 }
 
@@ -233,12 +193,7 @@ fn detects_node_that_commits_after_failed_sync() {
             committed,
         };
         // Samples: in-flight commits finish, then the node stalls, then its process restarts.
-        let seen = [
-            (1_100, Some(4)),
-            (2_500, Some(5)),
-            (4_000, last),
-            (6_000, Some(90)),
-        ];
+        let seen = [(1_100, Some(4)), (2_500, Some(5)), (4_000, last), (6_000, Some(90))];
         seen.map(sample)
     };
     let mut course = timeline();
@@ -249,23 +204,10 @@ fn detects_node_that_commits_after_failed_sync() {
     );
     course.record_sync_failure("fra-n1", 1_000 * MS_US);
     course.record_restart("fra-n1", 5_000 * MS_US);
-    assert_eq!(
-        continued_after_sync_failure(&samples(Some(5)), &course),
-        Some(0)
-    );
-    assert_eq!(
-        continued_after_sync_failure(&samples(None), &course),
-        Some(0)
-    );
-    assert_eq!(
-        continued_after_sync_failure(&samples(Some(6)), &course),
-        Some(1)
-    );
-    assert_eq!(
-        continued_after_sync_failure(&[], &course),
-        None,
-        "there are no samples"
-    );
+    assert_eq!(continued_after_sync_failure(&samples(Some(5)), &course), Some(0));
+    assert_eq!(continued_after_sync_failure(&samples(None), &course), Some(0));
+    assert_eq!(continued_after_sync_failure(&samples(Some(6)), &course), Some(1));
+    assert_eq!(continued_after_sync_failure(&[], &course), None, "there are no samples");
 }
 
 #[test]
@@ -286,10 +228,7 @@ fn leader_changes_are_counted_per_group_from_first_fault() {
         leads("iad-c1", 1, 100),
     ];
     let changed = leaders_changed(&led, &timeline(), 9_000 * MS_US);
-    let changed: Vec<_> = changed
-        .iter()
-        .map(|(group, count)| (&**group, *count))
-        .collect();
+    let changed: Vec<_> = changed.iter().map(|(group, count)| (&**group, *count)).collect();
     assert_eq!(changed, [("fra-c1", 1), ("iad-c1", 0), ("sha-c1", 2)]);
 }
 
@@ -314,28 +253,13 @@ fn last_read(messages: Value) -> Call {
 fn final_reads_reveal_lost_and_duplicate_messages() {
     let acknowledged_calls = || vec![acknowledged("talk-fra-0", "a"), acknowledged("fra-1", "b")];
     let with = |reads: Vec<Call>| durability(&[acknowledged_calls(), reads].concat());
-    let of = |lost, duplicates| Durability {
-        acknowledged: 2,
-        lost,
-        duplicates,
-    };
+    let of = |lost, duplicates| Durability { acknowledged: 2, lost, duplicates };
     assert_eq!(with(vec![last_read(json!([[1, "a"], [2, "b"]]))]), of(0, 0));
-    let missing_on_one = vec![
-        last_read(json!([[1, "a"], [2, "b"]])),
-        last_read(json!([[1, "a"]])),
-    ];
-    assert_eq!(
-        with(missing_on_one),
-        of(1, 0),
-        "the message is missing on one node"
-    );
+    let missing_on_one = vec![last_read(json!([[1, "a"], [2, "b"]])), last_read(json!([[1, "a"]]))];
+    assert_eq!(with(missing_on_one), of(1, 0), "the message is missing on one node");
     let twice = vec![last_read(json!([[1, "a"], [2, "b"], [3, "a"]]))];
     assert_eq!(with(twice), of(0, 1));
-    assert_eq!(
-        with(Vec::new()),
-        of(2, 0),
-        "no node could read the conversation"
-    );
+    assert_eq!(with(Vec::new()), of(2, 0), "no node could read the conversation");
 }
 
 #[test]
@@ -395,11 +319,7 @@ fn latency_ratio_compares_unaffected_sites_with_their_baseline() {
     assert_eq!(unaffected_p99_ratio(&calls, &course), Some(2.0));
     let fails = [&calls[..], &[failed("talk-fra-0", "send", 2_000)]].concat();
     assert_eq!(unaffected_p99_ratio(&fails, &course), Some(300.0));
-    assert_eq!(
-        unaffected_p99_ratio(&calls[1..], &course),
-        None,
-        "there is no baseline"
-    );
+    assert_eq!(unaffected_p99_ratio(&calls[1..], &course), None, "there is no baseline");
 }
 
 #[test]
@@ -412,11 +332,7 @@ fn detects_early_and_late_abandon_timeouts() {
     assert_eq!(off(&[gone(3_000), gone(2_500)]), Some(25.0), "too soon");
     assert_eq!(off(&[gone(4_000), gone(3_000)]), Some(50.0), "too late");
     let kept = |from_ms: u64| failed("leave-fra-0", "gone", from_ms);
-    assert_eq!(
-        off(&[kept(5_000)]),
-        Some(100.0),
-        "never abandoned before the run ended"
-    );
+    assert_eq!(off(&[kept(5_000)]), Some(100.0), "never abandoned before the run ended");
     assert_eq!(off(&[kept(8_000)]), None, "the timeout had not passed yet");
     assert_eq!(off(&[call("talk-fra-0", "send", (1_000, 9_000))]), None);
 }
@@ -445,10 +361,7 @@ fn failure_rate_excludes_calls_from_isolated_sites() {
         failed("talk-iad-0", "send", 20_000),
         // Agent calls. One is refused because the customer has left, which is a valid response.
         failed("sha-0", "send", 3_000),
-        Call {
-            outcome: Outcome::Refused,
-            ..call("sha-1", "send", (3_000, 3_100))
-        },
+        Call { outcome: Outcome::Refused, ..call("sha-1", "send", (3_000, 3_100)) },
         call("sha-1", "send", (3_200, 3_300)),
     ];
     course.rounds[0].ended_us = 90_000 * MS_US;

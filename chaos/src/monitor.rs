@@ -89,18 +89,11 @@ impl ClusterMonitor {
     /// Starts polling the node at the given admin address. This replaces any node that previously
     /// had that address.
     pub fn add_node(&mut self, name: &str, admin: &str) {
-        if self
-            .nodes
-            .get(admin)
-            .is_some_and(|(known, _)| known == name)
-        {
+        if self.nodes.get(admin).is_some_and(|(known, _)| known == name) {
             return;
         }
-        let (env, checker, known) = (
-            self.env.clone(),
-            self.checker.clone(),
-            self.observations.clone(),
-        );
+        let (env, checker, known) =
+            (self.env.clone(), self.checker.clone(), self.observations.clone());
         let node = (name.to_owned(), admin.to_owned());
         let cell = self.cell.clone();
         let task = async move {
@@ -259,10 +252,7 @@ mod tests {
         let page = "antiphon_raft_commit_index{group=\"fra-c1\"} 12\n\
              antiphon_raft_applied_index{group=\"fra-c1\"} 9\n\
              antiphon_raft_commit_index{group=\"sha-c1\"} 4\n";
-        let replica = ReplicaProgress {
-            committed: 12,
-            applied: 9,
-        };
+        let replica = ReplicaProgress { committed: 12, applied: 9 };
         assert_eq!(ReplicaProgress::parse(page, "fra-c1"), Some(replica));
         assert_eq!(ReplicaProgress::parse(page, "sha-c1"), None);
         assert_eq!(ReplicaProgress::parse(page, "iad-c1"), None);

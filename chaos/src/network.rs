@@ -65,9 +65,8 @@ impl TestNetwork {
     pub fn loopback(scenario: &Scenario) -> anyhow::Result<Self> {
         let seeds = scenario.seed + 1..;
         let sites = scenario.sites.iter().zip(seeds);
-        let client_runtimes: anyhow::Result<_> = sites
-            .map(|(_, seed)| ClientRuntime::start(None, seed))
-            .collect();
+        let client_runtimes: anyhow::Result<_> =
+            sites.map(|(_, seed)| ClientRuntime::start(None, seed)).collect();
         Ok(Self {
             client_runtimes: client_runtimes?,
             observer: ClientRuntime::start(None, scenario.seed)?,
@@ -205,13 +204,7 @@ impl Wan {
         }
         let observer = make("watch".to_owned(), OBSERVER_SUBNET, 1)?;
         let switch = Switch::start(scenario.seed, machines)?;
-        let mut wide = Self {
-            switch,
-            nodes,
-            clients,
-            observer,
-            links: Vec::new(),
-        };
+        let mut wide = Self { switch, nodes, clients, observer, links: Vec::new() };
         wide.connect(scenario);
         Ok(wide)
     }
@@ -260,8 +253,7 @@ impl Wan {
     fn site_ends(&self, node: usize) -> Vec<EndpointId> {
         let (sites, observer) = (self.clients.len(), self.observer_end());
         let ends = self.switch.ends().iter().copied();
-        ends.filter(|end| *end != observer && end.0 % sites == node % sites)
-            .collect()
+        ends.filter(|end| *end != observer && end.0 % sites == node % sites).collect()
     }
 
     fn observer_end(&self) -> EndpointId {

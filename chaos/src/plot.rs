@@ -39,10 +39,7 @@ pub fn svg(title: &str, calls: &[Call], events: &[TimelineEvent], lasted_us: u64
     let mut buckets = buckets(calls, lasted_us);
     let most = buckets.iter().map(|it| it.succeeded.max(it.failed)).max();
     let most = most.unwrap_or(0).max(1) as f64;
-    let slowest = buckets
-        .iter()
-        .flat_map(|it| it.latencies_ms.iter())
-        .copied();
+    let slowest = buckets.iter().flat_map(|it| it.latencies_ms.iter()).copied();
     let slowest = slowest.fold(10.0, f64::max);
     let (width, height) = SIZE;
     let half = (height - 2.0 * MARGIN) / 2.0;
@@ -62,18 +59,14 @@ pub fn svg(title: &str, calls: &[Call], events: &[TimelineEvent], lasted_us: u64
              latency in ms on a log scale, p50 (blue) and slowest (orange), max {slowest:.0}"
         ),
     ));
-    bars(&buckets, most, (half, x(BUCKET_US) - x(0)))
-        .into_iter()
-        .for_each(&mut draw);
+    bars(&buckets, most, (half, x(BUCKET_US) - x(0))).into_iter().for_each(&mut draw);
     let level = |ms: f64| {
         let share =
             (ms.max(LATENCY_MIN_MS) / LATENCY_MIN_MS).ln() / (slowest / LATENCY_MIN_MS).ln();
         height - MARGIN - (half - 10.0) * share
     };
     for (share, color) in [(0.5, "#0969da"), (1.0, "#e16f24")] {
-        draw(line(&mut buckets, share, color, |at, ms| {
-            (x(at), level(ms))
-        }));
+        draw(line(&mut buckets, share, color, |at, ms| (x(at), level(ms))));
     }
     for tick in [1.0, 10.0, 100.0, 1_000.0, 10_000.0] {
         if tick <= slowest {
@@ -83,11 +76,7 @@ pub fn svg(title: &str, calls: &[Call], events: &[TimelineEvent], lasted_us: u64
     event_lines(events, x).into_iter().for_each(&mut draw);
     let seconds = lasted_us / 1_000_000;
     for second in (0..=seconds).step_by((seconds as usize / 12).max(1)) {
-        draw(text(
-            x(second * 1_000_000),
-            height - MARGIN + 16.0,
-            &format!("{second} s"),
-        ));
+        draw(text(x(second * 1_000_000), height - MARGIN + 16.0, &format!("{second} s")));
     }
     draw("</svg>".to_owned());
     chart
@@ -104,10 +93,7 @@ fn bars(buckets: &[Bucket], most: f64, (half, step): (f64, f64)) -> Vec<String> 
         )
     };
     let both = |(at, bucket): (usize, &Bucket)| {
-        [
-            bar(at, (bucket.succeeded, "#2a9d4a", 0.0)),
-            bar(at, (bucket.failed, "#d1242f", 0.5)),
-        ]
+        [bar(at, (bucket.succeeded, "#2a9d4a", 0.0)), bar(at, (bucket.failed, "#d1242f", 0.5))]
     };
     buckets.iter().enumerate().flat_map(both).collect()
 }
@@ -192,21 +178,12 @@ mod tests {
             outcome,
             value: serde_json::Value::Null,
         };
-        let calls = [
-            call(Outcome::Ok, Some(400_000_000)),
-            call(Outcome::Unknown, None),
-        ];
+        let calls = [call(Outcome::Ok, Some(400_000_000)), call(Outcome::Unknown, None)];
         let counted = buckets(&calls, 1_000_000);
         let counts: Vec<_> = counted.iter().map(|it| (it.succeeded, it.failed)).collect();
         assert_eq!(counts, [(0, 1), (1, 0), (0, 0), (0, 0), (0, 0)]);
-        let mark = TimelineEvent {
-            at_us: 500_000,
-            label: "a < b".to_owned(),
-        };
+        let mark = TimelineEvent { at_us: 500_000, label: "a < b".to_owned() };
         let chart = svg("title", &calls, &[mark], 1_000_000);
-        assert!(
-            chart.contains("a &lt; b") && chart.ends_with("</svg>\n"),
-            "{chart}"
-        );
+        assert!(chart.contains("a &lt; b") && chart.ends_with("</svg>\n"), "{chart}");
     }
 }

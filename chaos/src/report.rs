@@ -153,10 +153,7 @@ pub struct CallStats {
 impl ScenarioReport {
     /// Creates the report of a skipped scenario.
     pub fn skipped(scenario: &Scenario, why: String) -> Self {
-        Self {
-            skipped: why,
-            ..Self::new(scenario)
-        }
+        Self { skipped: why, ..Self::new(scenario) }
     }
 
     /// Creates a report without any measurements.
@@ -291,10 +288,7 @@ impl ScenarioReport {
             push_line(format!("  deviation from the scorecard: {deviation}"));
         }
         push_line("  client calls:".to_owned());
-        self.clients
-            .iter()
-            .map(format_call_stats)
-            .for_each(&mut push_line);
+        self.clients.iter().map(format_call_stats).for_each(&mut push_line);
         push_line(format!(
             "  {} conversations, {} messages acknowledged: {} lost, {} duplicates, {} double \
              owners, {} reordered in queue",
@@ -311,10 +305,7 @@ impl ScenarioReport {
                 "isolated clients served again after links were restored",
                 &self.isolated_served_again_ms,
             ),
-            (
-                "served again after the last recovery action",
-                &self.recovered_ms,
-            ),
+            ("served again after the last recovery action", &self.recovered_ms),
         ] {
             if served.conversations > 0 {
                 push_line(format!("  {what}: {}", format_recovery_times(served)));
@@ -322,19 +313,14 @@ impl ScenarioReport {
         }
         push_line(self.cluster_text());
         push_line(self.unreported_failures_text());
-        self.optional_metrics_text()
-            .into_iter()
-            .for_each(&mut push_line);
+        self.optional_metrics_text().into_iter().for_each(&mut push_line);
         for check in &self.checks_passed {
             push_line(format!("  {check}"));
         }
         for violation in &self.violation_details {
             push_line(format!("  VIOLATION {violation}"));
         }
-        push_line(format!(
-            "  requirements: {}",
-            verdict(&self.required_missed)
-        ));
+        push_line(format!("  requirements: {}", verdict(&self.required_missed)));
         push_line(match self.has_goal {
             true => format!("  goal: {}", verdict(&self.goal_missed)),
             false => "  goal: none".to_owned(),
@@ -411,9 +397,7 @@ fn verdict(missed: &[String]) -> String {
 }
 
 fn reasons(reasons: &BTreeMap<String, usize>) -> String {
-    let each = reasons
-        .iter()
-        .map(|(reason, count)| format!("{reason} {count}"));
+    let each = reasons.iter().map(|(reason, count)| format!("{reason} {count}"));
     each.collect::<Vec<_>>().join(", ")
 }
 
@@ -456,11 +440,7 @@ mod tests {
             row.abandon_timeout_error_percent = off;
             row.check_limits(scenario);
             let text = row.text();
-            text.lines()
-                .next_back()
-                .unwrap_or_default()
-                .trim()
-                .to_owned()
+            text.lines().next_back().unwrap_or_default().trim().to_owned()
         };
         let lacks = "goal: NOT MET: abandon_timeout_error_percent was not measured";
         assert_eq!(goal(&scenario, None), lacks);

@@ -202,9 +202,7 @@ impl<'r> ScenarioRun<'r> {
         if scenario.nodes > 1 {
             wait_for_five_voters(&cluster, &scenario.cell()).await?;
         }
-        let leader = cluster
-            .leader_of(Some(&scenario.cell()), START_TIMEOUT)
-            .await?;
+        let leader = cluster.leader_of(Some(&scenario.cell()), START_TIMEOUT).await?;
         let checker = Checker::real_time();
         let load = LoadGenerator::new(scenario, &checker, &options.dialogues);
         load.shared().authenticate(cluster.token.clone());
@@ -241,10 +239,7 @@ impl<'r> ScenarioRun<'r> {
     async fn ramp_up(&mut self, addresses: &[Vec<String>], leader: &str) -> anyhow::Result<()> {
         let (scenario, runtimes) = (self.scenario, &self.network.client_runtimes);
         let Some(settings) = &scenario.channels else {
-            return self
-                .load
-                .ramp_up(scenario, runtimes, addresses, leader)
-                .await;
+            return self.load.ramp_up(scenario, runtimes, addresses, leader).await;
         };
         self.load.sign_in_agents(scenario, runtimes, addresses);
         let target = (self.network, &self.injector.cluster);
@@ -278,10 +273,7 @@ impl<'r> ScenarioRun<'r> {
         for fault in faults {
             sleep_until(began + Duration::from_secs_f64(fault.at_s)).await;
             let current_leader = self.current_leader().unwrap_or(roles.current_leader);
-            let roles = Roles {
-                current_leader,
-                ..roles
-            };
+            let roles = Roles { current_leader, ..roles };
             let at_us = self.checker.now_us();
             self.injector.apply(&fault.what, roles).await?;
             self.operate(&fault.what, roles).await;
@@ -331,9 +323,7 @@ impl<'r> ScenarioRun<'r> {
         for at in self.injector.nodes(node, roles) {
             let runtime = &self.network.client_runtimes[self.scenario.site_at(at)];
             let address = self.injector.cluster.nodes[at].api.clone();
-            self.load
-                .flood(self.scenario, runtime, address, times.get())
-                .await?;
+            self.load.flood(self.scenario, runtime, address, times.get()).await?;
         }
         Ok(())
     }
@@ -370,9 +360,7 @@ impl<'r> ScenarioRun<'r> {
             // Clients that are served through the far end of a degraded link are affected by it.
             FaultAction::Degrade { to, .. } | FaultAction::SlowSync { node: to, .. } => {
                 let touched = self.injector.nodes(to, roles);
-                self.timeline
-                    .affected_sites
-                    .extend(touched.iter().map(site));
+                self.timeline.affected_sites.extend(touched.iter().map(site));
             }
             FaultAction::Kill { node }
             | FaultAction::PowerOff { node }
@@ -383,10 +371,7 @@ impl<'r> ScenarioRun<'r> {
                 }
             }
             FaultAction::Freeze { node } => {
-                let leads = self
-                    .injector
-                    .nodes(node, roles)
-                    .contains(&roles.current_leader);
+                let leads = self.injector.nodes(node, roles).contains(&roles.current_leader);
                 self.report.leaders_frozen += usize::from(leads);
             }
             FaultAction::FailSync { node, .. } => {
@@ -398,9 +383,7 @@ impl<'r> ScenarioRun<'r> {
             FaultAction::FlipBit { node, file } | FaultAction::Truncate { node, file } => {
                 for at in self.injector.nodes(node, roles) {
                     let name = self.injector.cluster.nodes[at].name.clone();
-                    self.timeline
-                        .damaged
-                        .insert((name, damage::corruption_log_message(*file)));
+                    self.timeline.damaged.insert((name, damage::corruption_log_message(*file)));
                 }
             }
             FaultAction::RestoreData { node } => {
@@ -413,10 +396,7 @@ impl<'r> ScenarioRun<'r> {
             _ => {}
         }
         let parts = self.injector.describe(&fault.what, roles);
-        self.events.push(TimelineEvent {
-            at_us,
-            label: parts.clone(),
-        });
+        self.events.push(TimelineEvent { at_us, label: parts.clone() });
         print_event(at_us, &parts);
     }
 
@@ -433,25 +413,18 @@ impl<'r> ScenarioRun<'r> {
         let healed = self.wait_converged(restored_at + CONVERGE_TIMEOUT).await;
         // If the last round ended before the cluster recovered, measure from that round's last
         // recovery action.
-        let (since, last) = self
-            .healing
-            .unwrap_or((restored_at, Convergence::default()));
+        let (since, last) = self.healing.unwrap_or((restored_at, Convergence::default()));
         let late_ms = (restored_at - since).as_secs_f64() * 1e3;
         let whole = |seen: Option<f64>, last: Option<f64>, healed: Option<f64>| match last {
             Some(_) => seen,
             None => longer(seen, healed.map(|ms| ms + late_ms)),
         };
-        self.report.converged_ms = whole(
-            converged.caught_up_ms,
-            last.caught_up_ms,
-            healed.caught_up_ms,
-        );
+        self.report.converged_ms =
+            whole(converged.caught_up_ms, last.caught_up_ms, healed.caught_up_ms);
         self.report.healthy_ms = whole(converged.healthy_ms, last.healthy_ms, healed.healthy_ms);
         let left = self.load.shutdown().await;
         if left > 0 {
-            self.report
-                .violation_details
-                .push(format!("{left} clients did not stop"));
+            self.report.violation_details.push(format!("{left} clients did not stop"));
         }
         self.network.clear_impairments();
         self.wait_converged(Instant::now() + CONVERGE_TIMEOUT).await;
@@ -471,10 +444,7 @@ impl<'r> ScenarioRun<'r> {
         if let Some(ms) = healthy_ms {
             self.record_event(format!("all nodes healthy after {ms:.0} ms"));
         }
-        Convergence {
-            caught_up_ms,
-            healthy_ms,
-        }
+        Convergence { caught_up_ms, healthy_ms }
     }
 
     /// Waits until every replica of the cell has applied the highest commit index that any replica
@@ -487,9 +457,8 @@ impl<'r> ScenarioRun<'r> {
         ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while Instant::now() < until {
             ticker.tick().await;
-            let requests = nodes
-                .iter()
-                .map(|at| async { Some((*at, self.replica(*at, &cell).await?)) });
+            let requests =
+                nodes.iter().map(|at| async { Some((*at, self.replica(*at, &cell).await?)) });
             let responses: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
             for (at, replica) in &responses {
                 committed.entry(*at).or_insert(replica.committed);
@@ -515,10 +484,8 @@ impl<'r> ScenarioRun<'r> {
             return replica;
         }
         let status = cluster.status(at).await.ok()?;
-        group_of(&status, cell).map(|group| ReplicaProgress {
-            committed: group.committed,
-            applied: group.applied,
-        })
+        group_of(&status, cell)
+            .map(|group| ReplicaProgress { committed: group.committed, applied: group.applied })
     }
 
     /// Waits until every node is healthy and has applied the commit index of the first healthy
@@ -556,11 +523,8 @@ impl<'r> ScenarioRun<'r> {
             let wanted = wanted.unwrap_or(0);
             let is_there = cell.is_some_and(|cell| cell.applied >= wanted);
             next += usize::from(is_there && is_well);
-            let lacks = unhealthy_reason(
-                (&self.injector.cluster.nodes[at].name, &status),
-                cell,
-                wanted,
-            );
+            let lacks =
+                unhealthy_reason((&self.injector.cluster.nodes[at].name, &status), cell, wanted);
             if !(is_there && is_well) && Instant::now() >= next_report {
                 self.record_event(lacks);
                 next_report = Instant::now() + PROGRESS_INTERVAL;
@@ -628,17 +592,9 @@ impl<'r> ScenarioRun<'r> {
         self.events.sort_by_key(|mark| mark.at_us);
         report.check_limits(self.scenario);
         if let Some(counts) = self.network.counts() {
-            report
-                .checks_passed
-                .push(format!("WAN packets: {counts:?}"));
+            report.checks_passed.push(format!("WAN packets: {counts:?}"));
         }
-        RunOutput {
-            logs,
-            report: self.report,
-            calls,
-            events: self.events,
-            lasted_us,
-        }
+        RunOutput { logs, report: self.report, calls, events: self.events, lasted_us }
     }
 
     /// Checks the history of client calls and adds the result to the report.
@@ -695,10 +651,7 @@ async fn wait_for_five_voters(cluster: &LocalCluster, cell: &str) -> anyhow::Res
             return Ok(());
         }
     }
-    bail!(
-        "{cell} did not reach five voters in time\n{}",
-        cluster.logs()
-    )
+    bail!("{cell} did not reach five voters in time\n{}", cluster.logs())
 }
 
 /// Explains, from a node's status, why it has not recovered yet.

@@ -258,10 +258,7 @@ fn two_minutes() -> u64 {
 /// # Errors
 /// Fails if a scenario is invalid.
 pub fn all() -> anyhow::Result<Vec<Scenario>> {
-    BUILT_IN
-        .iter()
-        .map(|(name, text)| parse(name, text))
-        .collect()
+    BUILT_IN.iter().map(|(name, text)| parse(name, text)).collect()
 }
 
 /// Loads a built-in scenario by name, or a scenario file by path.
@@ -292,20 +289,12 @@ fn schedules_from(name: &str) -> anyhow::Result<Vec<FaultSchedule>> {
 
 pub(crate) fn parse(name: &str, text: &str) -> anyhow::Result<Scenario> {
     let read: Scenario = toml::from_str(text).with_context(|| format!("scenario {name}"))?;
-    let mut scenario = Scenario {
-        name: name.to_owned(),
-        ..read
-    };
+    let mut scenario = Scenario { name: name.to_owned(), ..read };
     if !scenario.schedules_from.is_empty() {
         scenario.schedules = schedules_from(&scenario.schedules_from)?;
     }
-    scenario
-        .validate()
-        .with_context(|| format!("scenario {name}"))?;
-    let schedules = scenario
-        .schedules
-        .iter_mut()
-        .map(|schedule| &mut schedule.faults);
+    scenario.validate().with_context(|| format!("scenario {name}"))?;
+    let schedules = scenario.schedules.iter_mut().map(|schedule| &mut schedule.faults);
     for faults in schedules.chain([&mut scenario.faults]) {
         *faults = fault::expand_repeats(faults);
     }
@@ -343,10 +332,7 @@ impl Scenario {
 
     fn validate(&self) -> anyhow::Result<()> {
         ensure!(self.sites.len() >= 3, "at least three sites are required");
-        ensure!(
-            (1..=NODES_MAX).contains(&self.nodes),
-            "`nodes` must be between 1 and {NODES_MAX}"
-        );
+        ensure!((1..=NODES_MAX).contains(&self.nodes), "`nodes` must be between 1 and {NODES_MAX}");
         self.validate_channels()?;
         ensure!(
             self.needs.contains(&Prerequisite::OldBinary)
@@ -363,9 +349,7 @@ impl Scenario {
         );
         for pair in self.wan.between_ms.keys().chain(self.wan.rate_kbit.keys()) {
             let known = pair.split_once('-').is_some_and(|(one, other)| {
-                [one, other]
-                    .iter()
-                    .all(|it| self.sites.iter().any(|site| site == it))
+                [one, other].iter().all(|it| self.sites.iter().any(|site| site == it))
             });
             ensure!(known, "`{pair}` is not a pair of sites in this scenario");
         }
@@ -442,11 +426,8 @@ impl Scenario {
             return &self.faults;
         };
         let random = Random::from_seed(self.seed ^ u64::from(turn));
-        let mut order: Vec<(u64, &FaultSchedule)> = self
-            .schedules
-            .iter()
-            .map(|schedule| (random.next_u64(), schedule))
-            .collect();
+        let mut order: Vec<(u64, &FaultSchedule)> =
+            self.schedules.iter().map(|schedule| (random.next_u64(), schedule)).collect();
         order.sort_by_key(|(draw, _)| *draw);
         &order[(round % count) as usize].1.faults
     }
@@ -456,10 +437,8 @@ impl Scenario {
     /// on a busy machine are not meaningful.
     #[must_use]
     pub fn into_smoke(mut self) -> Self {
-        let times: BTreeMap<String, f64> = self
-            .required
-            .extract_if(.., |limit, _| limit.ends_with("_ms"))
-            .collect();
+        let times: BTreeMap<String, f64> =
+            self.required.extract_if(.., |limit, _| limit.ends_with("_ms")).collect();
         for (limit, most) in times {
             self.goal.entry(limit).or_insert(most);
         }
@@ -470,10 +449,7 @@ impl Scenario {
         let times = smoke.time_scale.unwrap_or(1.0);
         self.before_s *= times;
         self.after_s *= times;
-        let schedules = self
-            .schedules
-            .iter_mut()
-            .map(|schedule| &mut schedule.faults);
+        let schedules = self.schedules.iter_mut().map(|schedule| &mut schedule.faults);
         for fault in schedules.chain([&mut self.faults]).flatten() {
             fault.at_s *= times;
         }
@@ -501,9 +477,7 @@ impl Scenario {
     ) -> Option<T> {
         let (one, other) = (&self.sites[one], &self.sites[other]);
         let there = values.get(&format!("{one}-{other}"));
-        there
-            .or_else(|| values.get(&format!("{other}-{one}")))
-            .copied()
+        there.or_else(|| values.get(&format!("{other}-{one}"))).copied()
     }
 
     /// Returns how many agents sign in at all sites together. With `channels`, the sites may differ

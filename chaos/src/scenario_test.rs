@@ -29,10 +29,7 @@ fn unknown_names_are_rejected() {
 
 #[test]
 fn remove_requires_earlier_add() {
-    let (_, text) = BUILT_IN
-        .iter()
-        .find(|(name, _)| *name == "node-added")
-        .unwrap();
+    let (_, text) = BUILT_IN.iter().find(|(name, _)| *name == "node-added").unwrap();
     let refused = parse("x", &text.replacen("do = \"add\"", "do = \"kill\"", 1)).unwrap_err();
     assert!(format!("{refused:#}").contains("`remove` requires an earlier `add`"));
 }
@@ -46,11 +43,7 @@ fn repeated_faults_are_interleaved_in_time_order() {
     assert_eq!(scenario.faults.iter().filter(freezes).count(), 10);
     // Only one node is frozen at a time, so two of three keep running.
     let wakes = scenario.faults.iter().skip(1).step_by(2);
-    assert!(
-        wakes
-            .clone()
-            .all(|fault| matches!(fault.what, FaultAction::Thaw { .. }))
-    );
+    assert!(wakes.clone().all(|fault| matches!(fault.what, FaultAction::Thaw { .. })));
     assert_eq!(wakes.count(), 10);
 }
 
@@ -60,9 +53,7 @@ fn every_part_runs_once_before_any_repeats() {
     let count = scenario.schedules.len() as u32;
     let rounds = |scenario: &Scenario, from: u32| -> Vec<String> {
         let rounds = from..from + count;
-        rounds
-            .map(|round| format!("{:?}", scenario.faults_of(round)))
-            .collect()
+        rounds.map(|round| format!("{:?}", scenario.faults_of(round))).collect()
     };
     let (first, second) = (rounds(&scenario, 0), rounds(&scenario, count));
     assert_ne!(first, second, "the second cycle uses a different order");
@@ -110,10 +101,7 @@ fn everything_scenarios_never_lose_quorum() {
                 "{schedule:?}"
             );
         }
-        assert!(
-            unavailable.is_empty(),
-            "a node is never restored: {schedule:?}"
-        );
+        assert!(unavailable.is_empty(), "a node is never restored: {schedule:?}");
     }
 }
 
@@ -138,10 +126,7 @@ fn nodes_are_assigned_to_sites_round_robin() {
 fn delays_are_symmetric() {
     let scenario = find("site-killed").unwrap();
     assert_eq!(scenario.sites, ["fra", "sha", "iad"]);
-    assert_eq!(
-        (scenario.delay_us(0, 1), scenario.delay_us(1, 0)),
-        (80_000, 80_000)
-    );
+    assert_eq!((scenario.delay_us(0, 1), scenario.delay_us(1, 0)), (80_000, 80_000));
     assert_eq!(scenario.delay_us(2, 2), 300);
 }
 
@@ -173,10 +158,7 @@ fn smoke_run_requires_correctness_but_not_timing() {
     let short = find("leader-killed").unwrap().into_smoke();
     assert_eq!(short.required.get("served_again_max_ms"), None);
     assert_eq!(short.goal["served_again_max_ms"], 3_000.0);
-    assert_eq!(
-        (short.required["lost"], short.required["not_served_again"]),
-        (0.0, 0.0)
-    );
+    assert_eq!((short.required["lost"], short.required["not_served_again"]), (0.0, 0.0));
 }
 
 #[test]

@@ -23,11 +23,7 @@ const SYNC_FAILS: u64 = 16;
 /// Returns the reason why the shim cannot be built on this machine, or `None` if it can.
 pub fn missing_prerequisite() -> Option<String> {
     let mut compiler = Command::new(COMPILER);
-    let asked = compiler
-        .arg("--version")
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status();
+    let asked = compiler.arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
     let is_available = asked.is_ok_and(|status| status.success());
     (!is_available)
         .then(|| format!("requires a C compiler (`{COMPILER}`) to build the clock and sync shim"))
@@ -53,20 +49,10 @@ impl Shim {
         let (source, library) = (dir.join("shim.c"), dir.join("shim.so"));
         std::fs::write(&source, include_str!("shim.c"))?;
         let mut compiler = Command::new(COMPILER);
-        compiler
-            .args(["-O2", "-shared", "-fPIC", "-o"])
-            .arg(&library)
-            .arg(&source)
-            .arg("-ldl");
-        let output = compiler
-            .stdin(Stdio::null())
-            .output()
-            .context("cannot run the C compiler")?;
+        compiler.args(["-O2", "-shared", "-fPIC", "-o"]).arg(&library).arg(&source).arg("-ldl");
+        let output = compiler.stdin(Stdio::null()).output().context("cannot run the C compiler")?;
         if !output.status.success() {
-            bail!(
-                "failed to compile the shim: {}",
-                String::from_utf8_lossy(&output.stderr)
-            );
+            bail!("failed to compile the shim: {}", String::from_utf8_lossy(&output.stderr));
         }
         Ok(Self { library })
     }
@@ -89,12 +75,7 @@ impl ShimControl {
     /// Fails if the file cannot be created.
     pub fn new(path: PathBuf) -> anyhow::Result<Self> {
         let mut options = File::options();
-        let file = options
-            .create(true)
-            .truncate(true)
-            .read(true)
-            .write(true)
-            .open(&path)?;
+        let file = options.create(true).truncate(true).read(true).write(true).open(&path)?;
         file.set_len(PAGE_BYTES)?;
         Ok(Self { file, path })
     }
@@ -150,8 +131,7 @@ mod tests {
         let syncs = || {
             let mut sync = Command::new("dd");
             let to = format!("of={}", dir.path().join("file").display());
-            sync.args(["if=/dev/null", &to, "conv=fsync"])
-                .envs(shim.env(&control));
+            sync.args(["if=/dev/null", &to, "conv=fsync"]).envs(shim.env(&control));
             sync.stderr(Stdio::null()).status().unwrap().success()
         };
         assert!(syncs());

@@ -81,10 +81,7 @@ pub async fn open_and_accept(
     let id = open(client, customer, "Guten Tag").await?;
     let offered = offer(agent_session).await?;
     let done = agent_session.accept(&offered).await?;
-    anyhow::ensure!(
-        done.conversation_id == id,
-        "the agent was offered a different conversation"
-    );
+    anyhow::ensure!(done.conversation_id == id, "the agent was offered a different conversation");
     Ok((id, done.owner_epoch))
 }
 

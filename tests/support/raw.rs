@@ -54,18 +54,11 @@ impl RawConversationStream {
         let (requests, request_queue) = mpsc::channel(8);
         let request = Some(first);
         // The channel is empty, so this send cannot fail.
-        requests
-            .try_send(api::StreamConversationRequest { request })
-            .ok();
+        requests.try_send(api::StreamConversationRequest { request }).ok();
         let mut stub = ConversationServiceClient::new(channel);
-        let responses = stub
-            .stream_conversation(ReceiverStream::new(request_queue))
-            .await?
-            .into_inner();
-        Ok(Self {
-            requests,
-            responses,
-        })
+        let responses =
+            stub.stream_conversation(ReceiverStream::new(request_queue)).await?.into_inner();
+        Ok(Self { requests, responses })
     }
 
     /// Opens a read-only stream of a conversation from its beginning, and reads the server's
@@ -89,10 +82,7 @@ impl RawConversationStream {
     /// Reads until the server ends the stream, and returns the end message.
     pub async fn ended(&mut self) -> anyhow::Result<api::StreamEnded> {
         loop {
-            let message = self
-                .next()
-                .await?
-                .context("the stream closed without an end message")?;
+            let message = self.next().await?.context("the stream closed without an end message")?;
             if let stream_conversation_response::Response::Ended(ended) = message {
                 return Ok(ended);
             }
@@ -133,20 +123,15 @@ impl RawAgentSession {
         let request = Some(hello);
         requests.try_send(api::AgentSessionRequest { request })?;
         let mut stub = AgentServiceClient::new(channel);
-        let mut responses = stub
-            .agent_session(ReceiverStream::new(request_queue))
-            .await?
-            .into_inner();
+        let mut responses =
+            stub.agent_session(ReceiverStream::new(request_queue)).await?.into_inner();
         let first = with_timeout("the welcome", responses.message()).await??;
         let first = first.and_then(|first| first.response);
         anyhow::ensure!(
             matches!(first, Some(agent_session_response::Response::Welcome(_))),
             "expected a welcome, got {first:?}"
         );
-        Ok(Self {
-            _requests: requests,
-            responses,
-        })
+        Ok(Self { _requests: requests, responses })
     }
 
     /// Reads until the server ends the stream, and returns the end message.

@@ -206,11 +206,7 @@ mod tests {
     use super::Adapter::{Custom, Telegram};
     use super::*;
 
-    const OUTAGE: Outage = Outage {
-        began_us: 10_000,
-        ended_us: 50_000,
-        stopped: Some(Custom),
-    };
+    const OUTAGE: Outage = Outage { began_us: 10_000, ended_us: 50_000, stopped: Some(Custom) };
 
     /// Audits one active customer of `custom`. Texts that start with `q` are the customer's.
     fn audit(
@@ -218,12 +214,7 @@ mod tests {
         transcript: &str,
         log: &[(u64, Adapter, &str)],
     ) -> Findings {
-        let customer = Customer {
-            number: 1,
-            home: Custom,
-            is_active: true,
-            has_fallback,
-        };
+        let customer = Customer { number: 1, home: Custom, is_active: true, has_fallback };
         let line = |text: &str| match text.starts_with('q') {
             true => Line::Customer(text.to_owned()),
             false => Line::Reply(text.to_owned(), 20_000),
@@ -267,10 +258,7 @@ mod tests {
 
     #[test]
     fn service_resumes_with_the_answer_to_a_message_after_the_fault() {
-        let cut = Outage {
-            stopped: None,
-            ..OUTAGE
-        };
+        let cut = Outage { stopped: None, ..OUTAGE };
         let log = [(11, Custom, "q1"), (12, Custom, "a"), (17, Custom, "b")];
         assert_eq!(audit((true, cut), "a q1 b", &log).served_again_ms.max, 7.0);
         assert_eq!(audit((true, cut), "a b q1", &log).served_again_ms.never, 1);
@@ -286,9 +274,7 @@ mod tests {
                 ..ConversationSummary::default()
             };
             let summaries = ids.iter().zip(1..).map(summary);
-            summaries
-                .map(|it| (it.conversation_id.clone(), it))
-                .collect()
+            summaries.map(|it| (it.conversation_id.clone(), it)).collect()
         };
         let before = queue(&["a", "b", "c"]);
         let count = |during| {

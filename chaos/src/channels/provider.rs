@@ -194,8 +194,7 @@ impl Provider {
 
     /// Reverts `stop` and `cut`.
     pub(super) fn restore(&self) {
-        self.state
-            .send_modify(|it| (it.stopped, it.cut) = (None, BTreeSet::new()));
+        self.state.send_modify(|it| (it.stopped, it.cut) = (None, BTreeSet::new()));
     }
 
     pub(super) fn stopped(&self) -> Option<Adapter> {
@@ -319,8 +318,7 @@ impl Provider {
         let (offset, limit) = (number("offset")?, usize::try_from(number("limit")?)?);
         self.log.lock().pollers.insert(node);
         let is_unconfirmed = |update: &Value| update["update_id"].as_u64() >= Some(offset);
-        self.state
-            .send_modify(|state| state.updates.retain(is_unconfirmed));
+        self.state.send_modify(|state| state.updates.retain(is_unconfirmed));
         let mut changes = self.state.subscribe();
         let is_ready = |it: &State| it.refuses(Adapter::Telegram, node) || !it.updates.is_empty();
         let wait = Duration::from_secs(number("timeout")?);

@@ -27,11 +27,7 @@ const LATE_ONE_IN: u64 = 20;
 /// Runs one agent until the load stops, signing in again whenever the session ends.
 pub async fn run(ctx: ClientCtx, signals: LoadSignals) {
     while !signals.is_stopped() {
-        let login = AgentLogin {
-            agent: ctx.name.clone(),
-            ready: true,
-            ..AgentLogin::default()
-        };
+        let login = AgentLogin { agent: ctx.name.clone(), ready: true, ..AgentLogin::default() };
         let logging_in = LoginCall::begin(&ctx, &login);
         let session = ctx.client.agent().start_session(login);
         let agent = SimulatedAgent {
@@ -146,10 +142,7 @@ impl SimulatedAgent {
                 self.assigned.insert(id.clone(), held);
                 self.answer(&id);
             }
-            AgentSessionEvent::Item {
-                conversation_id,
-                item,
-            } => {
+            AgentSessionEvent::Item { conversation_id, item } => {
                 readers::observed(&self.ctx, &conversation_id, std::slice::from_ref(&item));
                 let new_messages = usize::from(is_from_customer(&item).unwrap_or(false));
                 if let Some(held) = self.assigned.get_mut(&conversation_id) {

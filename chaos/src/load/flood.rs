@@ -29,16 +29,9 @@ pub(super) async fn visitor(env: Env, address: String, account: String) -> anyho
         random: Arc::new(move || random.next_u64()),
         spawn: Arc::new(move |name: &'static str, task| executor.spawn(name, task).detach()),
     };
-    let options = Options {
-        attempts: 1,
-        learn_endpoints: false,
-        ..Options::default()
-    };
+    let options = Options { attempts: 1, learn_endpoints: false, ..Options::default() };
     let client = Client::connect_with([address], options, deps)?;
-    let request = auth::v1::CreateVisitorTokenRequest {
-        account,
-        ..Default::default()
-    };
+    let request = auth::v1::CreateVisitorTokenRequest { account, ..Default::default() };
     let created = client.call(request).await;
     let created = created.context("the flooding client cannot get a visitor token")?;
     Ok(client.with_token(&created.token)?)

@@ -46,19 +46,13 @@ struct ScriptCursor {
 impl Scripts {
     /// Creates scripts from a non-empty list of dialogues.
     pub fn new(dialogues: &Dialogues) -> Self {
-        Self {
-            dialogues: dialogues.clone(),
-            cursors: Mutex::default(),
-        }
+        Self { dialogues: dialogues.clone(), cursors: Mutex::default() }
     }
 
     /// Assigns a dialogue to a customer.
     pub fn assign(&self, customer: &str, number: usize) {
         let dialogue = self.dialogues[number % self.dialogues.len()].clone();
-        let cursor = ScriptCursor {
-            dialogue,
-            turns_sent: [0, 0],
-        };
+        let cursor = ScriptCursor { dialogue, turns_sent: [0, 0] };
         self.cursors.lock().insert(customer.to_owned(), cursor);
     }
 
@@ -69,11 +63,7 @@ impl Scripts {
         let Some(cursor) = cursors.get_mut(name) else {
             return String::new();
         };
-        let turns = cursor
-            .dialogue
-            .turns
-            .iter()
-            .filter(|turn| turn.from == side);
+        let turns = cursor.dialogue.turns.iter().filter(|turn| turn.from == side);
         let texts: Vec<&String> = turns.map(|turn| &turn.text).collect();
         let turns_sent = &mut cursor.turns_sent[usize::from(side == Speaker::Agent)];
         let text = texts.get(*turns_sent % texts.len().max(1));
@@ -89,10 +79,7 @@ mod tests {
     use super::*;
 
     fn turn(from: Speaker, text: &str) -> Turn {
-        Turn {
-            from,
-            text: text.to_owned(),
-        }
+        Turn { from, text: text.to_owned() }
     }
 
     #[test]
@@ -110,10 +97,7 @@ mod tests {
         let scripts = Scripts::new(&vec![Arc::new(dialogue)]);
         scripts.assign("ann", 5);
         let next_turn = || scripts.next("ann", Speaker::Customer);
-        assert_eq!(
-            [next_turn(), next_turn(), next_turn()],
-            ["one", "two", "one"]
-        );
+        assert_eq!([next_turn(), next_turn(), next_turn()], ["one", "two", "one"]);
         assert_eq!(scripts.next("ann.7", Speaker::Agent), "yes?");
         assert_eq!(scripts.next("bob", Speaker::Agent), "", "unknown customer");
     }

@@ -54,9 +54,7 @@ impl ScenarioRun<'_> {
     async fn replace_site(&mut self, site: &str) {
         let args = ["site", "replace", site, "--yes", "--wait", REPLACE_WAIT];
         let ended = self.command(&args).await;
-        self.record_event(format!(
-            "`antiphon site replace {site}` exit code: {ended:?}"
-        ));
+        self.record_event(format!("`antiphon site replace {site}` exit code: {ended:?}"));
         if ended != Some(0) {
             let violation =
                 format!("a single command did not replace {site}, exit code: {ended:?}");
@@ -80,16 +78,8 @@ impl ScenarioRun<'_> {
     }
 
     async fn drain(&mut self, name: String) {
-        let args = [
-            "node",
-            "drain",
-            &name,
-            "--yes",
-            "--spread",
-            DRAIN_SPREAD,
-            "--wait",
-            DRAIN_WAIT,
-        ];
+        let args =
+            ["node", "drain", &name, "--yes", "--spread", DRAIN_SPREAD, "--wait", DRAIN_WAIT];
         let outcome = DrainOutcome::from_exit_code(self.command(&args).await);
         self.record_event(format!("drain of {name}: {outcome:?}"));
         self.timeline.drains.push(outcome);
@@ -116,10 +106,7 @@ impl ScenarioRun<'_> {
     /// Runs an `antiphon` command against all nodes and returns its output.
     pub(super) async fn command_output(&self, args: &[&str]) -> anyhow::Result<Output> {
         let addresses = self.injector.cluster.urls();
-        let mut command = self
-            .network
-            .observer_placement()
-            .run(&self.options.antiphon);
+        let mut command = self.network.observer_placement().run(&self.options.antiphon);
         command.args(args).args(["--addr", &addresses]);
         command.env("ANTIPHON_TOKEN", &self.injector.cluster.token);
         command.stdin(Stdio::null()).kill_on_drop(true);

@@ -59,8 +59,7 @@ impl ScenarioRun<'_> {
         let to = dir.to_string_lossy();
         let destination = ["configure", "--to", &to, "--shared"];
         let settings = ["--every", "off", "--encrypt", "true"];
-        self.backup_command(&[destination, settings].concat())
-            .await?;
+        self.backup_command(&[destination, settings].concat()).await?;
         let (env, (stop, stopped)) = (self.network.observer.env(), watch::channel(false));
         let admin = Admin::new(env, &self.injector.cluster).await?;
         let sites = self.scenario.sites.clone();
@@ -84,11 +83,7 @@ impl ScenarioRun<'_> {
     async fn backup_command(&self, args: &[&str]) -> anyhow::Result<()> {
         let output = self.command_output(&[&["backup"], args].concat()).await?;
         let stderr = String::from_utf8_lossy(&output.stderr);
-        ensure!(
-            output.status.success(),
-            "`antiphon backup {}` failed: {stderr}",
-            args[0]
-        );
+        ensure!(output.status.success(), "`antiphon backup {}` failed: {stderr}", args[0]);
         Ok(())
     }
 
@@ -105,9 +100,7 @@ impl ScenarioRun<'_> {
         backup.stop.send_replace(true);
         let mut written = backup.writer.await??;
         written.retain(|(at_us, _)| *at_us < backup.began_us);
-        let lengths = self
-            .checker
-            .history(|it| lengths_before(it.calls(), backup.began_us));
+        let lengths = self.checker.history(|it| lengths_before(it.calls(), backup.began_us));
         let transcripts = read_transcripts(&self.client()?, &lengths).await?;
 
         self.injector.cluster.destroy().await?;
@@ -115,10 +108,7 @@ impl ScenarioRun<'_> {
         self.injector.cluster.restore(&backup.dir).await?;
         self.record_event("the restored node responds".to_owned());
         self.injector.cluster.join_others().await?;
-        self.record_check(
-            true,
-            "the other sites joined, and all nodes are healthy".to_owned(),
-        );
+        self.record_check(true, "the other sites joined, and all nodes are healthy".to_owned());
 
         self.compare((&lengths, &transcripts), &written).await?;
         self.check_reservations().await?;
@@ -141,10 +131,7 @@ impl ScenarioRun<'_> {
         let pairs = transcripts.iter().zip(&restored);
         let mut different: usize = pairs.map(|(old, new)| count_different(old, new)).sum();
         let admin = Admin::new(self.network.observer.env(), &self.injector.cluster).await?;
-        let reads = written
-            .iter()
-            .enumerate()
-            .map(|(turn, (_, it))| it.is_in(&admin, turn));
+        let reads = written.iter().enumerate().map(|(turn, (_, it))| it.is_in(&admin, turn));
         different += run_all(reads).await?.iter().filter(|same| !**same).count();
         self.report.not_restored = Some(different);
 
@@ -157,10 +144,7 @@ impl ScenarioRun<'_> {
              were acknowledged before the backup: {different} not restored",
             transcripts.len()
         );
-        self.record_check(
-            different == 0 && items.min(customers).min(files) > 0,
-            result,
-        );
+        self.record_check(different == 0 && items.min(customers).min(files) > 0, result);
         Ok(())
     }
 
@@ -170,10 +154,7 @@ impl ScenarioRun<'_> {
         let (client, restored) = (self.client()?, self.remote_reservations().await?);
         ensure!(restored > 0, "the backup has no cross-cell reservation");
         let unreserved = settle(async || overbooked_agents(&client).await, Vec::is_empty).await?;
-        ensure!(
-            unreserved.is_empty(),
-            "conversations lack a reservation on {unreserved:?}"
-        );
+        ensure!(unreserved.is_empty(), "conversations lack a reservation on {unreserved:?}");
 
         let open = client.supervisor().conversations().await?.conversations;
         run_all(open.into_iter().map(async |it| {
@@ -210,21 +191,11 @@ impl ScenarioRun<'_> {
         let (scenario, cluster, client) = (self.scenario, &self.injector.cluster, self.client()?);
         let mut load = LoadGenerator::new(scenario, &Checker::real_time(), &self.options.dialogues);
         load.shared().authenticate(cluster.token.clone());
-        load.sign_in_agents(
-            scenario,
-            &self.network.client_runtimes,
-            &addresses(cluster, scenario),
-        );
+        load.sign_in_agents(scenario, &self.network.client_runtimes, &addresses(cluster, scenario));
         let answered = run_all(scenario.sites.iter().map(|site| is_answered(&client, site))).await;
         load.shutdown().await;
-        let (count, sites) = (
-            answered?.iter().filter(|it| **it).count(),
-            scenario.sites.len(),
-        );
-        self.record_check(
-            count == sites,
-            format!("{count} of {sites} new conversations answered"),
-        );
+        let (count, sites) = (answered?.iter().filter(|it| **it).count(), scenario.sites.len());
+        self.record_check(count == sites, format!("{count} of {sites} new conversations answered"));
         Ok(())
     }
 }
@@ -245,13 +216,9 @@ async fn write(
             "details": {"name": format!("Customer {number}"), "externalId": random.uuid()},
             "identities": [{"account": format!("web-{site}"), "address": format!("known-{number}")}],
         });
-        let created = admin
-            .change("customers.v1.CustomerService/CreateCustomer", request)
-            .await?;
+        let created = admin.change("customers.v1.CustomerService/CreateCustomer", request).await?;
         let at_us = checker.now_us();
-        let customer = admin
-            .call("customers.v1.CustomerService/GetCustomer", created)
-            .await?;
+        let customer = admin.call("customers.v1.CustomerService/GetCustomer", created).await?;
         written.push((at_us, Stored::Customer(customer)));
 
         let conversation = checker.guarantees(|it| it.recent(random.next_u64()));
@@ -277,13 +244,8 @@ pub(super) async fn upload(
     content.extend(words.flat_map(u64::to_le_bytes));
     let request =
         json!({"conversationId": conversation_id, "name": "photo.png", "sizeBytes": content.len()});
-    let grant = admin
-        .call("attachments.v1.AttachmentService/CreateUpload", request)
-        .await?;
-    let put = admin
-        .http
-        .put(file_url(admin, &grant, turn)?)
-        .body(content.clone());
+    let grant = admin.call("attachments.v1.AttachmentService/CreateUpload", request).await?;
+    let put = admin.http.put(file_url(admin, &grant, turn)?).body(content.clone());
     let stored: Value = serde_json::from_slice(&admin.send(put).await?)?;
     let download = json!({"conversationId": conversation_id, "attachmentId": stored["id"]});
     Ok(Stored::Attachment { download, content })
@@ -292,10 +254,7 @@ pub(super) async fn upload(
 /// Returns the URL of an upload or a download. Successive turns use different nodes.
 fn file_url(admin: &Admin, grant: &Value, turn: usize) -> anyhow::Result<String> {
     let path = grant["path"].as_str().context("the response has no path")?;
-    Ok(format!(
-        "http://{}{path}",
-        admin.nodes[turn % admin.nodes.len()]
-    ))
+    Ok(format!("http://{}{path}", admin.nodes[turn % admin.nodes.len()]))
 }
 
 impl Stored {
@@ -321,9 +280,7 @@ impl Stored {
 fn lengths_before(calls: &[Call], before_us: u64) -> BTreeMap<String, usize> {
     let mut lengths = BTreeMap::<String, usize>::new();
     for call in calls.iter().filter(|call| call.outcome == Outcome::Ok) {
-        let sequence = call.value["sequence"]
-            .as_u64()
-            .or(call.value["last"].as_u64());
+        let sequence = call.value["sequence"].as_u64().or(call.value["last"].as_u64());
         if let Some(sequence) = sequence
             && call.return_ns.is_some_and(|ns| ns / 1_000 < before_us)
         {
@@ -379,15 +336,8 @@ async fn is_answered(client: &Client, site: &str) -> anyhow::Result<bool> {
         matches!(&item.content, Some(Content::Message(message))
             if message.author.as_ref().is_some_and(|it| it.kind() == author::Kind::Agent))
     };
-    let has_reply = async || {
-        Ok(client
-            .supervisor()
-            .transcript(&id)
-            .await?
-            .items
-            .iter()
-            .any(is_reply))
-    };
+    let has_reply =
+        async || Ok(client.supervisor().transcript(&id).await?.items.iter().any(is_reply));
     settle(has_reply, |it| *it).await
 }
 
@@ -409,22 +359,14 @@ mod tests {
             value: json!({"sequence": sequence}),
         };
         let (ok, refused) = (Outcome::Ok, Outcome::Refused);
-        let calls = [
-            send(3, 7, ok),
-            send(2, 8, ok),
-            send(4, 9, refused),
-            send(5, 10, ok),
-        ];
+        let calls = [send(3, 7, ok), send(2, 8, ok), send(4, 9, refused), send(5, 10, ok)];
         assert_eq!(lengths_before(&calls, 10), [("c1-1".to_owned(), 3)].into());
     }
 
     #[test]
     fn missing_and_changed_items_count_as_different() {
-        let item = |sequence, wall_ms| TranscriptItem {
-            sequence,
-            wall_ms,
-            ..TranscriptItem::default()
-        };
+        let item =
+            |sequence, wall_ms| TranscriptItem { sequence, wall_ms, ..TranscriptItem::default() };
         let old = [item(1, 10), item(2, 20), item(3, 30)];
         assert_eq!(count_different(&old, &old), 0);
         assert_eq!(count_different(&old, &[item(1, 10), item(2, 21)]), 2);

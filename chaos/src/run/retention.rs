@@ -34,8 +34,7 @@ impl ScenarioRun<'_> {
             let draw = admin.env.random.next_u64();
             let conversation = self.checker.guarantees(|known| known.recent(draw));
             let conversation = conversation.context("no conversation")?;
-            data.attachments
-                .push(upload(&admin, &conversation, turn).await?);
+            data.attachments.push(upload(&admin, &conversation, turn).await?);
             data.tickets.push(closed_ticket(&admin, site).await?);
         }
         let read = async || audit_entries(&admin).await;

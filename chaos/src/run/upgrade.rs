@@ -54,10 +54,7 @@ impl ScenarioRun<'_> {
             FaultAction::RollBack { refused: true, .. }
             | FaultAction::Finalize { refused: true }
                 if self.upgrade.has_new_format == Some(false) => {}
-            FaultAction::RollBack {
-                node,
-                refused: true,
-            } => {
+            FaultAction::RollBack { node, refused: true } => {
                 for at in self.injector.nodes(node, roles) {
                     self.try_old_binary(at).await?;
                 }
@@ -84,11 +81,7 @@ impl ScenarioRun<'_> {
         self.load.signal_fault();
         let cluster = &mut self.injector.cluster;
         let status = cluster.terminate(at, STOP_TIMEOUT).await?;
-        ensure!(
-            status.success(),
-            "a graceful shutdown ended with {status}\n{}",
-            cluster.logs()
-        );
+        ensure!(status.success(), "a graceful shutdown ended with {status}\n{}", cluster.logs());
         Ok(())
     }
 
@@ -109,16 +102,9 @@ impl ScenarioRun<'_> {
     /// Waits until the cluster reports that every node runs the same release.
     async fn wait_until_upgraded(&mut self) -> anyhow::Result<()> {
         let admin = Admin::new(self.network.observer.env(), &self.injector.cluster).await?;
-        let read = async || {
-            admin
-                .call("api.v1.ClusterService/GetUpgrade", json!({}))
-                .await
-        };
+        let read = async || admin.call("api.v1.ClusterService/GetUpgrade", json!({})).await;
         let upgrade = settle(read, |it| it["state"] != "UPGRADE_STATE_MIXED").await?;
-        ensure!(
-            upgrade["state"] != "UPGRADE_STATE_MIXED",
-            "the versions stay mixed: {upgrade}"
-        );
+        ensure!(upgrade["state"] != "UPGRADE_STATE_MIXED", "the versions stay mixed: {upgrade}");
         let has_new_format = upgrade["state"] == "UPGRADE_STATE_READY_TO_FINALIZE";
         if self.upgrade.has_new_format.is_none() && !has_new_format {
             let deviation = "both binaries have the same data format, so no refusal was tested";
@@ -129,9 +115,7 @@ impl ScenarioRun<'_> {
     }
 
     async fn finalize(&mut self, is_refused: bool) -> anyhow::Result<()> {
-        let output = self
-            .command_output(&["upgrade", "finalize", "--yes"])
-            .await?;
+        let output = self.command_output(&["upgrade", "finalize", "--yes"]).await?;
         let result = format!(
             "`upgrade finalize` with {} upgraded nodes, {}: {}",
             self.upgrade.upgraded.len(),

@@ -48,23 +48,15 @@ impl ScenarioRun<'_> {
         let args = ["verify", "--addr", &addresses];
         // Online verification requires all replicas to be running.
         if alive.len() == self.injector.cluster.nodes.len() {
-            self.run_verify(&placement, "all running replicas of the cell", &args)
-                .await;
+            self.run_verify(&placement, "all running replicas of the cell", &args).await;
         }
         for at in alive {
             if let Err(error) = self.injector.cluster.kill(at).await {
-                self.report
-                    .violation_details
-                    .push(format!("failed to stop a node: {error:#}"));
+                self.report.violation_details.push(format!("failed to stop a node: {error:#}"));
             }
             let data = self.injector.cluster.nodes[at].data.display().to_string();
             let what = format!("the files of {}", self.injector.cluster.nodes[at].name);
-            self.run_verify(
-                &NodeLocation::default(),
-                &what,
-                &["verify", "--data", &data],
-            )
-            .await;
+            self.run_verify(&NodeLocation::default(), &what, &["verify", "--data", &data]).await;
         }
     }
 
@@ -83,14 +75,10 @@ impl ScenarioRun<'_> {
                     .violation_details
                     .push(format!("verification failed: {what}: {output}"));
             }
-            Ok(Err(error)) => self
-                .report
-                .violation_details
-                .push(format!("verification failed: {what}: {error}")),
-            Err(_) => self
-                .report
-                .violation_details
-                .push(format!("verification timed out: {what}")),
+            Ok(Err(error)) => {
+                self.report.violation_details.push(format!("verification failed: {what}: {error}"))
+            }
+            Err(_) => self.report.violation_details.push(format!("verification timed out: {what}")),
         }
     }
 }

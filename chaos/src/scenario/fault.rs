@@ -287,18 +287,12 @@ impl FaultAction {
 
     /// Returns true if this action applies to the provider of the channel scenarios.
     pub fn is_for_provider(&self) -> bool {
-        matches!(
-            self,
-            Self::StopProvider { .. } | Self::CutProvider { .. } | Self::RestoreProvider
-        )
+        matches!(self, Self::StopProvider { .. } | Self::CutProvider { .. } | Self::RestoreProvider)
     }
 
     /// Returns true if this action is a step of a rolling upgrade.
     pub fn is_upgrade_step(&self) -> bool {
-        matches!(
-            self,
-            Self::Upgrade { .. } | Self::RollBack { .. } | Self::Finalize { .. }
-        )
+        matches!(self, Self::Upgrade { .. } | Self::RollBack { .. } | Self::Finalize { .. })
     }
 
     /// Returns the selectors of the nodes that the action applies to.

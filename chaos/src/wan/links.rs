@@ -107,9 +107,7 @@ impl Links {
 
     /// Returns the current settings for one direction of a link.
     pub fn get(&self, from: EndpointId, to: EndpointId) -> Link {
-        self.states
-            .get(&(from, to))
-            .map_or_else(Link::default, |state| state.link)
+        self.states.get(&(from, to)).map_or_else(Link::default, |state| state.link)
     }
 
     /// Returns the packet counts summed over all links.

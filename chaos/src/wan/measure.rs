@@ -38,10 +38,7 @@ pub fn round_trips(link: Link, packets: usize, seed: u64) -> anyhow::Result<Vec<
     switch.set(to, from, link);
     let echo_thread = spawn(other.path(), move || echo(packets))?;
     let probe_thread = spawn(one.path(), move || send_probes(packets))?;
-    let asked = probe_thread
-        .join()
-        .ok()
-        .context("the sender thread panicked")?;
+    let asked = probe_thread.join().ok().context("the sender thread panicked")?;
     let _answered = echo_thread.join();
     Ok(asked?)
 }
@@ -115,8 +112,5 @@ fn receive_replies(
 }
 
 fn is_timeout(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut
-    )
+    matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut)
 }

@@ -73,10 +73,7 @@ impl Namespace {
             tun::enter(&path)?;
             tun::open(DEVICE)
         });
-        let opened = opened
-            .join()
-            .ok()
-            .context("the thread that opens the TUN device panicked")?;
+        let opened = opened.join().ok().context("the thread that opens the TUN device panicked")?;
         opened.with_context(|| format!("cannot create a TUN device in {}", self.name))
     }
 }
@@ -100,10 +97,7 @@ pub fn enter(path: &std::path::Path) -> std::io::Result<()> {
 /// # Errors
 /// Returns an error that describes the missing prerequisite.
 pub fn check_support() -> anyhow::Result<()> {
-    ensure!(
-        rustix::process::geteuid().is_root(),
-        "network namespaces require root"
-    );
+    ensure!(rustix::process::geteuid().is_root(), "network namespaces require root");
     let tried = Namespace::create("trial", Ipv4Addr::new(10, 77, 255, 1));
     tried.map(drop).context("cannot create a network namespace")
 }
@@ -155,11 +149,7 @@ fn ip(words: &[&str]) -> anyhow::Result<()> {
         .context("cannot run `ip`; install iproute2")?;
     if !output.status.success() {
         let why = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        bail!(
-            "`ip {}` failed with {}: {why}",
-            words.join(" "),
-            output.status
-        );
+        bail!("`ip {}` failed with {}: {why}", words.join(" "), output.status);
     }
     Ok(())
 }

@@ -70,12 +70,7 @@ impl Switch {
         };
         let thread = std::thread::Builder::new().name("switch".to_owned());
         let thread = thread.spawn(move || switch_loop.run())?;
-        Ok(Self {
-            links,
-            ends,
-            stop,
-            thread: Some(thread),
-        })
+        Ok(Self { links, ends, stop, thread: Some(thread) })
     }
 
     /// Returns the endpoints, in the order of the machines passed to `start`.
@@ -149,14 +144,11 @@ impl SwitchLoop {
     fn wait(&self) {
         let next = self.links.lock().next_ns();
         let until = next.map_or(SLEEP_NS_MAX, |at| at.saturating_sub(self.now_ns()));
-        let timeout = Timespec {
-            tv_sec: 0,
-            tv_nsec: i64::try_from(until.min(SLEEP_NS_MAX)).unwrap_or(0),
-        };
+        let timeout =
+            Timespec { tv_sec: 0, tv_nsec: i64::try_from(until.min(SLEEP_NS_MAX)).unwrap_or(0) };
         let watched = self.devices.iter();
-        let mut watched: Vec<PollFd<'_>> = watched
-            .map(|device| PollFd::new(device, PollFlags::IN))
-            .collect();
+        let mut watched: Vec<PollFd<'_>> =
+            watched.map(|device| PollFd::new(device, PollFlags::IN)).collect();
         // The only possible error is an interruption by a signal, which just ends the sleep.
         let _interrupted = poll(&mut watched, Some(&timeout));
     }

@@ -46,11 +46,7 @@ pub fn enter(namespace: &Path) -> io::Result<()> {
 pub fn open(name: &str) -> io::Result<OwnedFd> {
     let flags = OFlags::RDWR | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let file = rustix::fs::open("/dev/net/tun", flags, Mode::empty())?;
-    let mut request = IfReq {
-        name: [0; NAME_BYTES],
-        flags: FLAGS,
-        rest: [0; 22],
-    };
+    let mut request = IfReq { name: [0; NAME_BYTES], flags: FLAGS, rest: [0; 22] };
     // Leave the last byte as the NUL terminator.
     for (to, from) in request.name[..NAME_BYTES - 1].iter_mut().zip(name.bytes()) {
         *to = from;

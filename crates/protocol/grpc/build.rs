@@ -11,29 +11,14 @@ use prost_types::FileDescriptorSet;
 const DEFAULT_CODEC: &str = "tonic_prost::ProstCodec";
 
 fn main() -> Result<(), Box<dyn Error>> {
-    generate(
-        "DEP_PROTO_API_DESCRIPTORS",
-        "antiphon.api.v1",
-        "crate::codec::SmallBuffers",
-    )?;
-    generate(
-        "DEP_PROTO_API_DESCRIPTORS",
-        "antiphon.hook.v1",
-        DEFAULT_CODEC,
-    )?;
-    generate(
-        "DEP_PROTO_INTERNAL_DESCRIPTORS",
-        "antiphon.raft.v1",
-        DEFAULT_CODEC,
-    )
+    generate("DEP_PROTO_API_DESCRIPTORS", "antiphon.api.v1", "crate::codec::SmallBuffers")?;
+    generate("DEP_PROTO_API_DESCRIPTORS", "antiphon.hook.v1", DEFAULT_CODEC)?;
+    generate("DEP_PROTO_INTERNAL_DESCRIPTORS", "antiphon.raft.v1", DEFAULT_CODEC)
 }
 
 /// Generates the services of `package`. `variable` holds the path of the descriptor set.
 fn generate(variable: &str, package: &str, codec: &str) -> Result<(), Box<dyn Error>> {
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "Cargo passes metadata in the environment"
-    )]
+    #[allow(clippy::disallowed_methods, reason = "Cargo passes metadata in the environment")]
     let path = std::env::var(variable)?;
     let mut descriptors = FileDescriptorSet::decode(&*std::fs::read(path)?)?;
     descriptors.file.retain(|file| file.package() == package);

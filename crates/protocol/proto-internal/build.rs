@@ -15,19 +15,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     files.sort();
     let descriptors = protox::compile(&files, [&root])?;
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "Cargo passes OUT_DIR in the environment"
-    )]
+    #[allow(clippy::disallowed_methods, reason = "Cargo passes OUT_DIR in the environment")]
     let path = PathBuf::from(std::env::var("OUT_DIR")?).join("descriptors.bin");
     std::fs::write(&path, prost::Message::encode_to_vec(&descriptors))?;
     // The `grpc` crate's build script generates the services from this file.
     println!("cargo::metadata=descriptors={}", path.display());
     // The imported option definitions need no Rust types.
     let mut descriptors = descriptors;
-    descriptors
-        .file
-        .retain(|file| file.package() != "google.protobuf");
+    descriptors.file.retain(|file| file.package() != "google.protobuf");
     prost_build::Config::new()
         .boxed(".antiphon.raft.v1.ForwardCall.principal")
         .boxed(".antiphon.raft.v1.ForwardStreamRequest.principal")

@@ -1,9 +1,6 @@
 //! Generates the service's messages.
 
 fn main() -> proto_build::Result<()> {
-    proto_build::public_package(
-        "antiphon.forecasting.v1",
-        &["antiphon.forecasting.store.v1"],
-    )
-    .map(drop)
+    proto_build::public_package("antiphon.forecasting.v1", &["antiphon.forecasting.store.v1"])
+        .map(drop)
 }

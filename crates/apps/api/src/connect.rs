@@ -81,10 +81,7 @@ impl<S> Layer<S> for ConnectLayer {
     type Service = Connect<S>;
 
     fn layer(&self, inner: S) -> Connect<S> {
-        Connect {
-            schemas: self.0.clone(),
-            inner,
-        }
+        Connect { schemas: self.0.clone(), inner }
     }
 }
 
@@ -113,21 +110,14 @@ where
             return Either::Left(self.inner.call(request));
         }
         let (schemas, inner) = (self.schemas.clone(), self.inner.clone());
-        Either::Right(Box::pin(async move {
-            Ok(serve(&schemas, inner, request).await)
-        }))
+        Either::Right(Box::pin(async move { Ok(serve(&schemas, inner, request).await) }))
     }
 }
 
 /// Returns the media type without its parameters.
 fn content_type(headers: &HeaderMap) -> &str {
-    let value = headers
-        .get(CONTENT_TYPE)
-        .and_then(|value| value.to_str().ok());
-    value
-        .and_then(|value| value.split(';').next())
-        .unwrap_or_default()
-        .trim()
+    let value = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    value.and_then(|value| value.split(';').next()).unwrap_or_default().trim()
 }
 
 async fn serve<S>(schemas: &Schemas, inner: S, request: Request) -> Response
@@ -135,11 +125,7 @@ where
     S: Service<Request, Response = Response, Error = Infallible>,
 {
     if request.uri().path() == OPENAPI_PATH && request.method() == Method::GET {
-        let document = || {
-            openapi::document(schemas.pool(), &schemas.schemas)
-                .to_string()
-                .into()
-        };
+        let document = || openapi::document(schemas.pool(), &schemas.schemas).to_string().into();
         return response(JSON, schemas.openapi.get_or_init(document).clone());
     }
     let request = match content_type(request.headers()).starts_with("application/connect+") {
@@ -153,9 +139,7 @@ where
     if request.method() != Method::POST {
         let mut refused =
             errors::protocol_error(StatusCode::METHOD_NOT_ALLOWED, "call an RPC with POST");
-        refused
-            .headers_mut()
-            .insert(ALLOW, HeaderValue::from_static("POST"));
+        refused.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
         return refused;
     }
     let streaming = method.is_client_streaming() || method.is_server_streaming();
@@ -164,10 +148,8 @@ where
     let Some(encoding) =
         encodings.find(|one| one.content_type(streaming).eq_ignore_ascii_case(requested))
     else {
-        let message = format!(
-            "set the content-type header to {}",
-            Encoding::Json.content_type(streaming)
-        );
+        let message =
+            format!("set the content-type header to {}", Encoding::Json.content_type(streaming));
         return errors::protocol_error(StatusCode::UNSUPPORTED_MEDIA_TYPE, &message);
     };
     let grpc = match to_grpc(request, &method, (encoding, streaming)) {
@@ -195,37 +177,17 @@ fn to_grpc(
     let headers = &mut parts.headers;
     for name in [CONTENT_ENCODING.as_str(), "connect-content-encoding"] {
         if headers.get(name).is_some_and(|value| value != "identity") {
-            return Err(Status::unimplemented(
-                "compressed requests are not supported",
-            ));
+            return Err(Status::unimplemented("compressed requests are not supported"));
         }
     }
     if let Some(timeout) = headers.remove("connect-timeout-ms") {
-        let invalid = || {
-            status(field_invalid(
-                "connect-timeout-ms",
-                "must be a positive number",
-            ))
-        };
-        let millis = timeout
-            .to_str()
-            .ok()
-            .and_then(|text| text.parse::<u64>().ok());
+        let invalid = || status(field_invalid("connect-timeout-ms", "must be a positive number"));
+        let millis = timeout.to_str().ok().and_then(|text| text.parse::<u64>().ok());
         // gRPC allows eight digits.
-        let millis = millis
-            .filter(|millis| *millis > 0)
-            .ok_or_else(invalid)?
-            .min(99_999_999);
-        headers.insert(
-            "grpc-timeout",
-            format!("{millis}m").parse().map_err(|_| invalid())?,
-        );
+        let millis = millis.filter(|millis| *millis > 0).ok_or_else(invalid)?.min(99_999_999);
+        headers.insert("grpc-timeout", format!("{millis}m").parse().map_err(|_| invalid())?);
     }
-    for name in [
-        CONTENT_LENGTH.as_str(),
-        "grpc-encoding",
-        "grpc-accept-encoding",
-    ] {
+    for name in [CONTENT_LENGTH.as_str(), "grpc-encoding", "grpc-accept-encoding"] {
         headers.remove(name);
     }
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
@@ -255,10 +217,7 @@ fn request_body(
                     let Some(message) = envelopes.next().await? else {
                         return Ok::<_, Status>(None);
                     };
-                    Ok(Some((
-                        envelope(0, &encoding.decode(&input, message)?),
-                        envelopes,
-                    )))
+                    Ok(Some((envelope(0, &encoding.decode(&input, message)?), envelopes)))
                 }
             },
         )),
@@ -278,11 +237,8 @@ async fn unary_response(
     if let Some(failed) = failure(grpc.headers()) {
         return Err(failed);
     }
-    let collected = grpc
-        .into_body()
-        .collect()
-        .await
-        .map_err(|error| Status::from_error(error.into()))?;
+    let collected =
+        grpc.into_body().collect().await.map_err(|error| Status::from_error(error.into()))?;
     if let Some(failed) = collected.trailers().and_then(failure) {
         return Err(failed);
     }
@@ -316,13 +272,7 @@ fn stream_response(grpc: Response, method: &MethodDescriptor, encoding: Encoding
                 Some(Err(failed)) => Some(failed),
                 None => failure(&envelopes.trailers),
             };
-            Some((
-                Ok(envelope(
-                    END_STREAM,
-                    &errors::end_of_stream(failed.as_ref()),
-                )),
-                None,
-            ))
+            Some((Ok(envelope(END_STREAM, &errors::end_of_stream(failed.as_ref()))), None))
         }
     });
     response(encoding.content_type(true), AxumBody::from_stream(body))
@@ -336,9 +286,7 @@ fn response(content_type: &'static str, body: impl Into<AxumBody>) -> Response {
         ("x-content-type-options", "nosniff"),
     ];
     for (name, value) in headers {
-        response
-            .headers_mut()
-            .insert(name, HeaderValue::from_static(value));
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
     response
 }

@@ -23,10 +23,7 @@ async fn node() -> (Routes, Arc<RpcMetrics>) {
 fn recorded(metrics: &RpcMetrics, method: &str) -> (Vec<(&'static str, u64)>, u64) {
     let found = metrics.methods().find(|known| known.method == method);
     let found = found.expect("a method of the schema");
-    let timed = found
-        .latency
-        .get()
-        .map_or(0, |latency| latency.get_sample_count());
+    let timed = found.latency.get().map_or(0, |latency| latency.get_sample_count());
     (found.completed().collect(), timed)
 }
 
@@ -35,30 +32,15 @@ async fn calls_are_counted_by_status_including_oversized_requests() {
     let (routes, metrics) = node().await;
     let mut operator = ClusterServiceClient::new(routes.clone());
     for _ in 0..2 {
-        operator
-            .get_status(GetStatusRequest {})
-            .await
-            .expect("the call succeeds");
+        operator.get_status(GetStatusRequest {}).await.expect("the call succeeds");
     }
     assert_eq!(recorded(&metrics, "GetStatus"), (vec![("OK", 2)], 2));
     let mut customer = ConversationServiceClient::new(routes);
-    let send = |text: &str| SendRequest {
-        text: text.to_owned(),
-        ..SendRequest::default()
-    };
-    customer
-        .send(send(""))
-        .await
-        .expect_err("the conversation ID is missing");
+    let send = |text: &str| SendRequest { text: text.to_owned(), ..SendRequest::default() };
+    customer.send(send("")).await.expect_err("the conversation ID is missing");
     let long = "x".repeat(requests::limits::RECEIVE_BYTES_MAX);
-    customer
-        .send(send(&long))
-        .await
-        .expect_err("the request is too large");
-    assert_eq!(
-        recorded(&metrics, "Send"),
-        (vec![("INVALID_ARGUMENT", 2)], 2)
-    );
+    customer.send(send(&long)).await.expect_err("the request is too large");
+    assert_eq!(recorded(&metrics, "Send"), (vec![("INVALID_ARGUMENT", 2)], 2));
 }
 
 #[tokio::test]
@@ -74,11 +56,7 @@ async fn dropped_call_is_counted_once() {
     let response = routes.call(request).await.expect("the call starts");
     drop(response);
     let (ended, _) = recorded(&metrics, "Send");
-    assert_eq!(
-        ended.iter().map(|(_, count)| count).sum::<u64>(),
-        1,
-        "{ended:?}"
-    );
+    assert_eq!(ended.iter().map(|(_, count)| count).sum::<u64>(), 1, "{ended:?}");
 }
 
 #[tokio::test]
@@ -90,21 +68,10 @@ async fn unknown_paths_share_one_label() {
             .version(http::Version::HTTP_2)
             .header("content-type", "application/grpc")
             .uri(path);
-        let request = request
-            .body(tonic::body::Body::empty())
-            .expect("well formed");
-        drop(
-            routes
-                .call(request)
-                .await
-                .expect("the call gets a response"),
-        );
+        let request = request.body(tonic::body::Body::empty()).expect("well formed");
+        drop(routes.call(request).await.expect("the call gets a response"));
     }
     let (ended, _) = recorded(&metrics, OTHER);
-    assert_eq!(
-        ended.iter().map(|(_, count)| count).sum::<u64>(),
-        3,
-        "{ended:?}"
-    );
+    assert_eq!(ended.iter().map(|(_, count)| count).sum::<u64>(), 3, "{ended:?}");
     assert_eq!(metrics.methods().count(), before);
 }

@@ -70,10 +70,7 @@ pub fn routes(
     let router = rpcs::add_routes(routes.into_axum_router(), edge, methods)
         .layer(DecodeErrorsLayer)
         .layer(GateLayer::new(edge, methods, access))
-        .layer(MetricsLayer {
-            metrics: edge.rpc().clone(),
-            tracer: edge.tracer().clone(),
-        })
+        .layer(MetricsLayer { metrics: edge.rpc().clone(), tracer: edge.tracer().clone() })
         .layer(GrpcWebLayer::new())
         .layer(crate::connect::ConnectLayer::new(methods.schemas()))
         .layer(OriginFilterLayer::new(origins));

@@ -24,18 +24,11 @@ const HOUR_MS: u64 = 3_600_000;
 /// the first of each kind per shift.
 pub(crate) fn warnings(config: &RoutingConfig, now_ms: u64) -> Vec<String> {
     let mut agents: BTreeMap<_, u32> = BTreeMap::new();
-    for name in config
-        .agents
-        .values()
-        .filter_map(|agent| agent.shift.as_ref())
-    {
+    for name in config.agents.values().filter_map(|agent| agent.shift.as_ref()) {
         *agents.entry(name).or_default() += 1;
     }
     let all_warnings = agents.into_iter().flat_map(|(name, agents)| {
-        let hours = config
-            .hours
-            .get(name)
-            .and_then(|hours| parse_hours(hours).ok());
+        let hours = config.hours.get(name).and_then(|hours| parse_hours(hours).ok());
         let found = hours.map(|hours| shift_warnings(hours, now_ms));
         let headcount = match agents {
             1 => "1 agent".to_owned(),
@@ -95,17 +88,11 @@ fn shift(
         agent: name.to_string(),
         display_name: profile.display_name.clone(),
         site: profile.site.to_string(),
-        shift: profile
-            .shift
-            .as_ref()
-            .map(ToString::to_string)
-            .unwrap_or_default(),
+        shift: profile.shift.as_ref().map(ToString::to_string).unwrap_or_default(),
         on_shift,
         next_change_wall_ms: changes_ms.unwrap_or(0),
         reserve,
-        rested_ms: may_be_called
-            .then(|| plans.ms_since_last_shift(roster, name, at_ms))
-            .flatten(),
+        rested_ms: may_be_called.then(|| plans.ms_since_last_shift(roster, name, at_ms)).flatten(),
     }
 }
 
@@ -126,10 +113,7 @@ fn shift_warnings(hours: Hours, now_ms: u64) -> impl Iterator<Item = String> {
         ScheduleWarning::Overtime { .. } => None,
     });
     let week = marks.iter().find_map(|mark| match *mark {
-        ScheduleWarning::Overtime {
-            start_ms,
-            excess_ms,
-        } => Some(format!(
+        ScheduleWarning::Overtime { start_ms, excess_ms } => Some(format!(
             "{} h in the week starting {}, more than the recommended {} h",
             (limits.max_week_ms + excess_ms) / HOUR_MS,
             zone.local(start_ms),
@@ -152,10 +136,7 @@ mod tests {
         let found = parse(&text).expect_err("the configuration is invalid");
         assert_eq!(found.len(), 1, "{found:?}");
         let line = text.lines().nth(found[0].line as usize - 1);
-        (
-            line.unwrap_or_default().to_owned(),
-            found[0].message.clone(),
-        )
+        (line.unwrap_or_default().to_owned(), found[0].message.clone())
     }
 
     #[test]
@@ -163,16 +144,10 @@ mod tests {
         assert!(parse(codec::routing_toml::SAMPLE).is_ok());
         let (line, message) = fault("daily 00:00", "dayly 00:00");
         assert!(line.starts_with("open = "), "{line}");
-        assert!(
-            message.starts_with("hours.germany.open: rule 1, column 1: "),
-            "{message}"
-        );
+        assert!(message.starts_with("hours.germany.open: rule 1, column 1: "), "{message}");
         let (line, message) = fault("Asia/Shanghai", "Asia/Shanghay");
         assert!(line.starts_with("time_zone = "), "{line}");
-        assert!(
-            message.starts_with("site.sha.time_zone: unknown time zone"),
-            "{message}"
-        );
+        assert!(message.starts_with("site.sha.time_zone: unknown time zone"), "{message}");
     }
 
     #[test]
@@ -201,12 +176,7 @@ mod tests {
                 page_size,
                 ..ListShiftsRequest::default()
             };
-            shifts(
-                &config,
-                &AgentPlans::default(),
-                &request,
-                &StaffScope::default(),
-            )
+            shifts(&config, &AgentPlans::default(), &request, &StaffScope::default())
         };
         let (evening, morning) = (at(20, 0), at(8, 1));
         let shown = evening.shifts;

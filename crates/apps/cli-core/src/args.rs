@@ -17,20 +17,10 @@ pub struct AddrArgs {
     ///
     /// Defaults to the context's addresses, or to `127.0.0.1:7400`. Only a loopback address uses
     /// plain text by default. Prefix an address with `https://` or `http://` to choose.
-    #[arg(
-        long,
-        env = "ANTIPHON_ADDR",
-        value_delimiter = ',',
-        value_name = "HOST:PORT"
-    )]
+    #[arg(long, env = "ANTIPHON_ADDR", value_delimiter = ',', value_name = "HOST:PORT")]
     pub addr: Vec<String>,
     /// API key or other bearer token. Defaults to the token that `antiphon login` saved.
-    #[arg(
-        long,
-        env = "ANTIPHON_TOKEN",
-        hide_env_values = true,
-        value_name = "TOKEN"
-    )]
+    #[arg(long, env = "ANTIPHON_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     pub token: Option<Token>,
     /// Context to use instead of the current one.
     #[arg(long, env = "ANTIPHON_CONTEXT", value_name = "NAME")]
@@ -97,18 +87,9 @@ mod tests {
     fn duration_requires_number_and_unit_within_range() {
         assert_eq!(parse_duration("90s"), Ok(Duration::from_secs(90)));
         assert_eq!(parse_duration("24h"), Ok(Duration::from_secs(86_400)));
-        for text in [
-            "",
-            "s",
-            "15",
-            "1.5h",
-            "-1s",
-            "0s",
-            "25h",
-            "9999999999999999999h",
-            "1d",
-            "1\u{e9}",
-        ] {
+        for text in
+            ["", "s", "15", "1.5h", "-1s", "0s", "25h", "9999999999999999999h", "1d", "1\u{e9}"]
+        {
             assert!(parse_duration(text).is_err(), "{text}");
         }
     }

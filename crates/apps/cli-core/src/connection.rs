@@ -34,10 +34,7 @@ pub struct CliConnection {
 impl CliConnection {
     /// Creates a client for the cluster that `args` select. It connects on the first call.
     pub fn from_args(args: &ConnectionArgs) -> Result<Self, CliError> {
-        Ok(Self {
-            client: connect(&args.nodes)?,
-            output: args.output,
-        })
+        Ok(Self { client: connect(&args.nodes)?, output: args.output })
     }
 }
 
@@ -82,12 +79,7 @@ impl Target {
     /// Creates a target without a credential.
     pub fn anonymous(addresses: Vec<String>, ca_file: Option<&Path>) -> Result<Self, CliError> {
         let read = |file| std::fs::read(file).map_err(|error| CliError::unreadable(file, &error));
-        Ok(Self {
-            addresses,
-            token: None,
-            is_saved: false,
-            ca_pem: ca_file.map(read).transpose()?,
-        })
+        Ok(Self { addresses, token: None, is_saved: false, ca_pem: ca_file.map(read).transpose()? })
     }
 
     fn resolve(args: &AddrArgs, saved: &Contexts) -> Result<Self, CliError> {
@@ -124,10 +116,7 @@ impl Target {
 
     /// Creates a client with the CLI's usual timeout.
     pub fn connect(&self) -> Result<Client, CliError> {
-        let options = Options {
-            call_budget: CALL_TIMEOUT,
-            ..Options::default()
-        };
+        let options = Options { call_budget: CALL_TIMEOUT, ..Options::default() };
         self.connect_to(&self.addresses, options)
     }
 
@@ -243,11 +232,8 @@ mod tests {
             contexts: [("prod".to_owned(), prod)].into(),
         };
         for addr in [Vec::new(), vec!["a:1".to_owned()]] {
-            let args = AddrArgs {
-                addr,
-                token: Some(Token("given".to_owned())),
-                ..AddrArgs::default()
-            };
+            let args =
+                AddrArgs { addr, token: Some(Token("given".to_owned())), ..AddrArgs::default() };
             let target = Target::resolve(&args, &saved).unwrap();
             assert_eq!(target.token, args.token);
             assert!(target.ca_pem.is_some());

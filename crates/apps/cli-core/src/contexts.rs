@@ -76,8 +76,7 @@ impl Contexts {
             CliError::new("cannot save the context, because HOME is not set")
                 .with_hint("the same command with XDG_CONFIG_HOME=DIR")
         })?;
-        self.write(&file)
-            .map_err(|error| CliError::unwritable(&file, &error))
+        self.write(&file).map_err(|error| CliError::unwritable(&file, &error))
     }
 
     fn write(&self, file: &Path) -> io::Result<()> {
@@ -117,10 +116,7 @@ impl Context {
 }
 
 /// Returns the path of the contexts file, or `None` if the user has no home directory.
-#[allow(
-    clippy::disallowed_methods,
-    reason = "the CLI may read environment variables"
-)]
+#[allow(clippy::disallowed_methods, reason = "the CLI may read environment variables")]
 fn file() -> Option<PathBuf> {
     let dir = |name: &str| {
         let value = std::env::var_os(name).map(PathBuf::from);

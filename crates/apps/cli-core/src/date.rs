@@ -70,11 +70,7 @@ mod tests {
             "2026-12-19T24:00",
             "2026-12-19T23:59:60",
         ] {
-            assert!(
-                parse_timestamp(invalid)
-                    .unwrap_err()
-                    .contains("2026-12-19T08:30")
-            );
+            assert!(parse_timestamp(invalid).unwrap_err().contains("2026-12-19T08:30"));
         }
     }
 }

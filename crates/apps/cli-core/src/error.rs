@@ -107,20 +107,12 @@ pub struct CliError {
 impl CliError {
     /// Creates a general error with exit code 1.
     pub fn new(message: impl Into<String>) -> Self {
-        Self {
-            message: message.into(),
-            reason: None,
-            hint: None,
-            exit: Exit::Error,
-        }
+        Self { message: message.into(), reason: None, hint: None, exit: Exit::Error }
     }
 
     /// Creates a usage error with exit code 2.
     pub fn usage(message: impl Into<String>) -> Self {
-        Self {
-            exit: Exit::Usage,
-            ..Self::new(message)
-        }
+        Self { exit: Exit::Usage, ..Self::new(message) }
     }
 
     /// Creates a timeout error for an operation that is still running in the cluster.
@@ -140,19 +132,16 @@ impl CliError {
                 failure.with_hint(format!("ls {}", dir.display()))
             }
             (std::io::ErrorKind::NotFound, None) => failure.with_hint("ls"),
-            (std::io::ErrorKind::InvalidData, _) => failure.with_hint(format!(
-                "file {}, to check that it is UTF-8",
-                file.display()
-            )),
+            (std::io::ErrorKind::InvalidData, _) => {
+                failure.with_hint(format!("file {}, to check that it is UTF-8", file.display()))
+            }
             _ => failure.with_hint(format!("ls -ld {}", file.display())),
         }
     }
 
     /// Creates an error for a file or directory that cannot be written.
     pub fn unwritable(path: &Path, error: &std::io::Error) -> Self {
-        let dir = path
-            .parent()
-            .filter(|parent| !parent.as_os_str().is_empty());
+        let dir = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         let dir = dir.unwrap_or(Path::new("."));
         Self::new(format!("cannot write {}: {error}", path.display()))
             .with_reason("FILE_UNWRITABLE")
@@ -166,18 +155,12 @@ impl CliError {
 
     /// Sets the suggested next step.
     pub fn with_hint(self, next: impl Into<String>) -> Self {
-        Self {
-            hint: Some(next.into()),
-            ..self
-        }
+        Self { hint: Some(next.into()), ..self }
     }
 
     /// Sets the stable reason code.
     pub fn with_reason(self, reason: impl Into<String>) -> Self {
-        Self {
-            reason: Some(reason.into()),
-            ..self
-        }
+        Self { reason: Some(reason.into()), ..self }
     }
 
     /// Sets the exit code.
@@ -370,9 +353,7 @@ mod tests {
     fn server_text_cannot_add_lines_to_an_error() {
         let mut paused = error(ErrorReason::QueuePaused, CallErrorKind::Refused);
         paused.message = "paused\r\x1b[2K".into();
-        paused
-            .metadata
-            .insert("queue".into(), "a\nreason: OK".into());
+        paused.metadata.insert("queue".into(), "a\nreason: OK".into());
         let text = CliError::from(paused).render(Terminal::plain());
         assert_eq!(text.lines().count(), 3, "{text}");
         assert!(!text.contains(['\r', '\x1b']), "{text:?}");
@@ -385,9 +366,7 @@ mod tests {
         let next = |error: CallError| CliError::from(error).hint;
         let resume = "antiphon queue resume sales --reason TEXT";
         assert_eq!(next(paused.clone()).as_deref(), Some(resume));
-        paused
-            .metadata
-            .insert("byRoutingConfig".into(), "true".into());
+        paused.metadata.insert("byRoutingConfig".into(), "true".into());
         assert_eq!(next(paused).as_deref(), Some("antiphon routing show"));
         let mut busy = error(ErrorReason::AgentAtCapacity, CallErrorKind::Refused);
         busy.metadata.insert("agent".into(), "ana".into());
@@ -406,10 +385,7 @@ mod tests {
     fn unknown_outcome_suggests_retry_with_same_request_id() {
         let mut unknown = error(ErrorReason::OutcomeUnknown, CallErrorKind::OutcomeUnknown);
         let next = |error: &CallError| CliError::from(error.clone()).hint.unwrap();
-        assert_eq!(
-            next(&unknown),
-            "antiphon status, then the same command again"
-        );
+        assert_eq!(next(&unknown), "antiphon status, then the same command again");
         unknown.metadata.insert(REQUEST_ID.into(), "r-7".into());
         assert_eq!(
             next(&unknown),
@@ -433,14 +409,8 @@ mod tests {
             let lines: Vec<&str> = text.lines().collect();
             assert_eq!(lines.len(), 3, "{text}");
             assert_eq!(lines[0], "error: it failed. more detail");
-            assert!(
-                lines[1].starts_with("reason: ") && lines[1].len() > 10,
-                "{text}"
-            );
-            assert!(
-                lines[2].starts_with("try: ") && lines[2].len() > 10,
-                "{text}"
-            );
+            assert!(lines[1].starts_with("reason: ") && lines[1].len() > 10, "{text}");
+            assert!(lines[2].starts_with("try: ") && lines[2].len() > 10, "{text}");
         }
     }
 
@@ -453,18 +423,9 @@ mod tests {
         assert_eq!(exit(CallErrorKind::TimedOut), Exit::TimedOut);
         assert_eq!(exit(CallErrorKind::RetryLater), Exit::Refused);
         assert_eq!(exit(CallErrorKind::Internal), Exit::Error);
-        let codes = [
-            Exit::Ok,
-            Exit::Error,
-            Exit::Usage,
-            Exit::Degraded,
-            Exit::Unreachable,
-        ];
+        let codes = [Exit::Ok, Exit::Error, Exit::Usage, Exit::Degraded, Exit::Unreachable];
         assert_eq!(codes.map(|exit| exit as u8), [0, 1, 2, 3, 4]);
-        assert_eq!(
-            [Exit::Refused, Exit::TimedOut].map(|exit| exit as u8),
-            [5, 6]
-        );
+        assert_eq!([Exit::Refused, Exit::TimedOut].map(|exit| exit as u8), [5, 6]);
     }
 
     #[test]
@@ -480,10 +441,7 @@ mod tests {
             assert!(failure.message.starts_with(file), "{failure:?}");
             failure.hint.unwrap()
         };
-        assert_eq!(
-            next("configs/routing.toml", ErrorKind::NotFound),
-            "ls configs"
-        );
+        assert_eq!(next("configs/routing.toml", ErrorKind::NotFound), "ls configs");
         assert_eq!(next("routing.toml", ErrorKind::NotFound), "ls");
         let denied = next("configs/routing.toml", ErrorKind::PermissionDenied);
         assert_eq!(denied, "ls -ld configs/routing.toml");

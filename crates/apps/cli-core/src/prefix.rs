@@ -29,11 +29,8 @@ fn resolve(kind: &str, input: &str, names: &[String]) -> Result<String, CliError
     if names.iter().any(|name| name == input) {
         return Ok(input.to_owned());
     }
-    let candidates: Vec<&str> = names
-        .iter()
-        .map(String::as_str)
-        .filter(|name| name.starts_with(input))
-        .collect();
+    let candidates: Vec<&str> =
+        names.iter().map(String::as_str).filter(|name| name.starts_with(input)).collect();
     let next = format!("antiphon {kind} list");
     match candidates.as_slice() {
         [one] => Ok((*one).to_owned()),
@@ -123,9 +120,7 @@ impl ResolveMode {
 /// of another ID, such as `c1-421`.
 fn is_full_id(input: &str) -> bool {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let parts = input
-        .strip_prefix('c')
-        .and_then(|rest| rest.split_once('-'));
+    let parts = input.strip_prefix('c').and_then(|rest| rest.split_once('-'));
     parts.is_some_and(|(cell, index)| is_number(cell) && is_number(index))
 }
 
@@ -135,9 +130,7 @@ pub async fn conversation(
     input: String,
     mode: ResolveMode,
 ) -> Result<String, CliError> {
-    let request = api::GetConversationRequest {
-        conversation_id: input.clone(),
-    };
+    let request = api::GetConversationRequest { conversation_id: input.clone() };
     match conn.client.supervisor().get_conversation(request).await {
         Ok(_) => return Ok(input),
         Err(error)
@@ -250,9 +243,7 @@ mod tests {
     use super::*;
 
     fn names() -> Vec<String> {
-        ["orders", "orders-vip", "refunds"]
-            .map(str::to_owned)
-            .to_vec()
+        ["orders", "orders-vip", "refunds"].map(str::to_owned).to_vec()
     }
 
     #[test]
@@ -265,10 +256,7 @@ mod tests {
     fn ambiguous_prefix_lists_candidates() {
         let failure = resolve("queue", "or", &names()).unwrap_err();
         assert_eq!(failure.exit, Exit::Usage);
-        assert_eq!(
-            failure.message,
-            "or is ambiguous; it matches orders, orders-vip"
-        );
+        assert_eq!(failure.message, "or is ambiguous; it matches orders, orders-vip");
     }
 
     #[test]
@@ -280,10 +268,7 @@ mod tests {
     }
 
     fn found(ids: &[&str], complete: bool) -> PrefixMatches {
-        PrefixMatches {
-            ids: ids.iter().map(|id| (*id).to_owned()).collect(),
-            complete,
-        }
+        PrefixMatches { ids: ids.iter().map(|id| (*id).to_owned()).collect(), complete }
     }
 
     #[test]
@@ -292,10 +277,7 @@ mod tests {
         for ids in [&["c1-421"][..], &[]] {
             let failure = found(ids, false).resolve("c1-4").unwrap_err();
             assert_eq!(failure.exit, Exit::Usage);
-            assert!(
-                failure.message.contains("cannot resolve prefix"),
-                "{failure:?}"
-            );
+            assert!(failure.message.contains("cannot resolve prefix"), "{failure:?}");
         }
         let several = found(&["c1-421", "c1-43"], false).resolve("c1-4");
         assert!(several.unwrap_err().message.contains("c1-421, c1-43"));
@@ -306,14 +288,8 @@ mod tests {
         for full_id in ["c1-42", "c12-0", "c1-4"] {
             assert!(is_full_id(full_id), "{full_id}");
             assert!(ResolveMode::Read.allows_prefix(full_id));
-            assert!(
-                !ResolveMode::for_change(false).allows_prefix(full_id),
-                "{full_id}"
-            );
-            assert!(
-                !ResolveMode::for_change(true).allows_prefix(full_id),
-                "{full_id}"
-            );
+            assert!(!ResolveMode::for_change(false).allows_prefix(full_id), "{full_id}");
+            assert!(!ResolveMode::for_change(true).allows_prefix(full_id), "{full_id}");
         }
         for prefix in ["c1-", "c1", "c", "c1-4x", "-4"] {
             assert!(!is_full_id(prefix), "{prefix}");

@@ -120,11 +120,7 @@ pub fn pluralize(number: u64, singular: &str, plural: &str) -> String {
 pub fn truncate(text: &str, width: usize) -> String {
     let clean = sanitize(text);
     match clean.chars().count() > width {
-        true => clean
-            .chars()
-            .take(width.saturating_sub(1))
-            .chain(['…'])
-            .collect(),
+        true => clean.chars().take(width.saturating_sub(1)).chain(['…']).collect(),
         false => clean,
     }
 }
@@ -151,14 +147,8 @@ mod tests {
         assert_eq!([999, 1_000].map(format_ago), ["just now", "1 s ago"]);
         assert_eq!(pluralize(1, "node", "nodes"), "1 node");
         assert_eq!(pluralize(0, "node", "nodes"), "0 nodes");
-        assert_eq!(
-            [Some(9_128), Some(10_000), None].map(format_percent),
-            ["91.2%", "100.0%", "-"]
-        );
-        assert_eq!(
-            [7, 1_000, 1_204_331].map(format_number),
-            ["7", "1 000", "1 204 331"]
-        );
+        assert_eq!([Some(9_128), Some(10_000), None].map(format_percent), ["91.2%", "100.0%", "-"]);
+        assert_eq!([7, 1_000, 1_204_331].map(format_number), ["7", "1 000", "1 204 331"]);
     }
 
     #[test]

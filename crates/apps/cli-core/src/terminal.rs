@@ -32,10 +32,7 @@ pub struct Terminal {
 
 impl Terminal {
     /// Detects the capabilities of the current process's streams.
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "the CLI may read environment variables"
-    )]
+    #[allow(clippy::disallowed_methods, reason = "the CLI may read environment variables")]
     pub fn detect() -> Self {
         let plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
         let ttys = TtyStreams {
@@ -47,11 +44,7 @@ impl Terminal {
     }
 
     fn new(ttys: TtyStreams, plain: bool) -> Self {
-        let TtyStreams {
-            stdin,
-            stdout,
-            stderr,
-        } = ttys;
+        let TtyStreams { stdin, stdout, stderr } = ttys;
         Self {
             colored: stdout && !plain,
             stderr_colored: stderr && !plain,
@@ -63,10 +56,7 @@ impl Terminal {
 
     /// Returns a copy that uses the color setting of stderr.
     pub fn for_stderr(self) -> Self {
-        Self {
-            colored: self.stderr_colored,
-            ..self
-        }
+        Self { colored: self.stderr_colored, ..self }
     }
 
     /// Returns a non-interactive terminal without color.
@@ -141,10 +131,7 @@ impl Terminal {
 }
 
 /// Returns the user name to record with a change: `$USER`, or `operator` if it is unset.
-#[allow(
-    clippy::disallowed_methods,
-    reason = "the CLI may read environment variables"
-)]
+#[allow(clippy::disallowed_methods, reason = "the CLI may read environment variables")]
 pub fn current_user() -> String {
     std::env::var("USER").unwrap_or_else(|_| "operator".to_owned())
 }
@@ -157,24 +144,14 @@ mod tests {
     #[test]
     fn color_does_not_change_text() {
         assert_eq!(Terminal::plain().bad("DOWN"), "DOWN");
-        let colored = Terminal {
-            colored: true,
-            ..Terminal::plain()
-        };
-        assert_eq!(
-            output::encode(&colored.bad("DOWN")),
-            "\x1b[31;1mDOWN\x1b[0m"
-        );
+        let colored = Terminal { colored: true, ..Terminal::plain() };
+        assert_eq!(output::encode(&colored.bad("DOWN")), "\x1b[31;1mDOWN\x1b[0m");
     }
 
     #[test]
     fn color_is_per_stream_and_disabled_by_no_color() {
         let colored = |stdout, stderr, plain| {
-            let ttys = TtyStreams {
-                stdin: true,
-                stdout,
-                stderr,
-            };
+            let ttys = TtyStreams { stdin: true, stdout, stderr };
             let terminal = Terminal::new(ttys, plain);
             [terminal, terminal.for_stderr()].map(|terminal| terminal.bad("x") != "x")
         };

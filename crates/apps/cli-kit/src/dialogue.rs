@@ -75,10 +75,8 @@ pub fn read(files: &[impl AsRef<Path>]) -> Result<Vec<Arc<Dialogue>>, ReadDialog
     let mut dialogues = Vec::new();
     for file in files {
         let file = file.as_ref();
-        let text = std::fs::read_to_string(file).map_err(|source| ReadDialoguesError::File {
-            file: file.to_owned(),
-            source,
-        })?;
+        let text = std::fs::read_to_string(file)
+            .map_err(|source| ReadDialoguesError::File { file: file.to_owned(), source })?;
         let text = text.trim_start_matches('\u{feff}');
         for (at, line) in text.lines().enumerate() {
             if line.trim().is_empty() {
@@ -107,11 +105,7 @@ fn parse(line: &str) -> Result<Dialogue, String> {
         return Err(format!("dialogue {} has no turns", dialogue.id));
     }
     if let Some(at) = dialogue.turns.iter().position(|turn| turn.text.is_empty()) {
-        return Err(format!(
-            "dialogue {}: turn {} has no text",
-            dialogue.id,
-            at + 1
-        ));
+        return Err(format!("dialogue {}: turn {} has no text", dialogue.id, at + 1));
     }
     Ok(dialogue)
 }

@@ -18,10 +18,7 @@ pub struct ProgressLine {
 impl ProgressLine {
     /// Creates a progress line, which stays hidden unless `stderr_is_tty` is true.
     pub fn new(stderr_is_tty: bool) -> Self {
-        Self {
-            enabled: stderr_is_tty,
-            step: AtomicU64::new(u64::MAX),
-        }
+        Self { enabled: stderr_is_tty, step: AtomicU64::new(u64::MAX) }
     }
 
     /// Displays `message` unless `step` is already displayed. Safe to call from several threads.

@@ -34,10 +34,7 @@ pub async fn run(args: ApiKeyArgs) -> Result<Exit, CliError> {
         ApiKeyCommand::List(conn) => list(&CliConnection::from_args(&conn)?).await?,
         ApiKeyCommand::Revoke(NameArgs { name, conn }) => {
             let conn = CliConnection::from_args(&conn)?;
-            let request = v1::RevokeApiKeyRequest {
-                name: name.clone(),
-                ..Default::default()
-            };
+            let request = v1::RevokeApiKeyRequest { name: name.clone(), ..Default::default() };
             let revoked = conn.client.call(request).await?;
             match conn.output {
                 OutputFormat::Json => json::print("RevokeApiKeyResponse", &revoked)?,
@@ -51,9 +48,7 @@ pub async fn run(args: ApiKeyArgs) -> Result<Exit, CliError> {
 async fn list(conn: &CliConnection) -> Result<(), CliError> {
     let mut all = v1::ListApiKeysResponse::default();
     loop {
-        let request = v1::ListApiKeysRequest {
-            page_token: all.next_page_token,
-        };
+        let request = v1::ListApiKeysRequest { page_token: all.next_page_token };
         let page = conn.client.call(request).await?;
         all.keys.extend(page.keys);
         all.next_page_token = page.next_page_token;
@@ -71,13 +66,7 @@ async fn list(conn: &CliConnection) -> Result<(), CliError> {
             wall_ms => date::format_timestamp(wall_ms),
         };
         let created = date::format_timestamp(key.created_wall_ms);
-        table.add_row([
-            key.name,
-            key.scopes.join(","),
-            created,
-            key.created_by,
-            expires,
-        ]);
+        table.add_row([key.name, key.scopes.join(","), created, key.created_by, expires]);
     }
     out!("{}", render_table(&table));
     Ok(())

@@ -56,14 +56,7 @@ async fn show(conn: &CliConnection) -> Result<(), CliError> {
     let mut table = new_table(&["ENDPOINT", "URL", "CHAT", "EMBEDDINGS", "SITES", "SECRET"]);
     for it in settings.endpoints {
         let sites = it.sites.join(",");
-        let row = [
-            it.name,
-            it.url,
-            it.chat_model,
-            it.embedding_model,
-            sites,
-            it.secret_name,
-        ];
+        let row = [it.name, it.url, it.chat_model, it.embedding_model, sites, it.secret_name];
         table.add_row(row.map(|cell| or_dash(&cell)));
     }
     out!("{}", render_table(&table));
@@ -120,11 +113,7 @@ async fn set_endpoint(args: AssistEndpointArgs) -> Result<(), CliError> {
 
 async fn remove_endpoint(args: AssistNameArgs) -> Result<(), CliError> {
     update(&args.conn, |settings| {
-        let Some(at) = settings
-            .endpoints
-            .iter()
-            .position(|it| it.name == args.name)
-        else {
+        let Some(at) = settings.endpoints.iter().position(|it| it.name == args.name) else {
             let message = format!("the model endpoint {} does not exist", args.name);
             let error = CliError::new(message).with_reason("NOT_FOUND");
             return Err(error.with_hint("antiphon assist show"));

@@ -23,21 +23,12 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(180);
 /// Runs `antiphon attachment`.
 pub async fn run(args: AttachmentArgs) -> Result<Exit, CliError> {
     match args.command {
-        AttachmentCommand::Upload {
-            conversation,
-            file,
-            conn,
-        } => upload(conversation, &file, &conn).await?,
-        AttachmentCommand::Download {
-            conversation,
-            id,
-            file,
-            conn,
-        } => {
-            let request = api::GetDownloadRequest {
-                conversation_id: conversation,
-                attachment_id: id,
-            };
+        AttachmentCommand::Upload { conversation, file, conn } => {
+            upload(conversation, &file, &conn).await?
+        }
+        AttachmentCommand::Download { conversation, id, file, conn } => {
+            let request =
+                api::GetDownloadRequest { conversation_id: conversation, attachment_id: id };
             download(request, &file, &conn).await?;
         }
         AttachmentCommand::Settings(args) => settings(args).await?,
@@ -114,17 +105,15 @@ pub(crate) async fn transfer(
             Ok((status, bytes)) if status.is_success() => return Ok(bytes.into()),
             Ok((status, bytes)) => {
                 let error: Value = serde_json::from_slice(&bytes).unwrap_or_default();
-                return Err(
-                    match (error["message"].as_str(), error["reason"].as_str()) {
-                        (Some(message), Some(reason @ ("NOT_ALLOWED" | "MESSAGE_TOO_LARGE"))) => {
-                            let refused = CliError::new(message).with_exit(Exit::Refused);
-                            let hint = "antiphon attachment settings, to see the limits";
-                            refused.with_reason(reason).with_hint(hint)
-                        }
-                        (Some(message), Some(reason)) => CliError::new(message).with_reason(reason),
-                        _ => CliError::new(format!("{address} responded with {status}")),
-                    },
-                );
+                return Err(match (error["message"].as_str(), error["reason"].as_str()) {
+                    (Some(message), Some(reason @ ("NOT_ALLOWED" | "MESSAGE_TOO_LARGE"))) => {
+                        let refused = CliError::new(message).with_exit(Exit::Refused);
+                        let hint = "antiphon attachment settings, to see the limits";
+                        refused.with_reason(reason).with_hint(hint)
+                    }
+                    (Some(message), Some(reason)) => CliError::new(message).with_reason(reason),
+                    _ => CliError::new(format!("{address} responded with {status}")),
+                });
             }
             Err(error) => {
                 let cause = anyhow::Error::from(error.without_url());

@@ -20,13 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub async fn run(command: ClusterBackupCommand, terminal: Terminal) -> Result<Exit, CliError> {
     match command {
         ClusterBackupCommand::Configure(args) => configure(*args).await?,
-        ClusterBackupCommand::Create {
-            full,
-            adopt,
-            no_wait,
-            idempotency,
-            conn,
-        } => {
+        ClusterBackupCommand::Create { full, adopt, no_wait, idempotency, conn } => {
             let request = api::CreateBackupRequest {
                 request_id: idempotency.request_id,
                 full,
@@ -34,17 +28,10 @@ pub async fn run(command: ClusterBackupCommand, terminal: Terminal) -> Result<Ex
             };
             return create(&CliConnection::from_args(&conn)?, request, no_wait).await;
         }
-        ClusterBackupCommand::RotateKey {
-            yes,
-            idempotency,
-            conn,
-        } => {
+        ClusterBackupCommand::RotateKey { yes, idempotency, conn } => {
             let (conn, request_id) = (CliConnection::from_args(&conn)?, idempotency.request_id);
             terminal.confirm("Replace the recovery key for all future backups?", yes)?;
-            let rotated = conn
-                .client
-                .call(api::RotateRecoveryKeyRequest { request_id })
-                .await?;
+            let rotated = conn.client.call(api::RotateRecoveryKeyRequest { request_id }).await?;
             match conn.output {
                 OutputFormat::Json => json::print("RotateRecoveryKeyResponse", &rotated)?,
                 OutputFormat::Table => outln!("{}", rotated.recovery_key),
@@ -64,10 +51,7 @@ pub async fn run(command: ClusterBackupCommand, terminal: Terminal) -> Result<Ex
             let question =
                 "Send pending replies and webhooks, and start fetching the channels' messages?";
             terminal.confirm_if_interactive(question, yes)?;
-            let resumed = conn
-                .client
-                .call(api::ResumeOutboundRequest::default())
-                .await?;
+            let resumed = conn.client.call(api::ResumeOutboundRequest::default()).await?;
             match conn.output {
                 OutputFormat::Json => json::print("ResumeOutboundResponse", &resumed)?,
                 OutputFormat::Table => {
@@ -200,10 +184,7 @@ fn settings_table(current: &api::GetBackupSettingsResponse) -> String {
     let mut table = new_table(&["SETTING", "VALUE"]);
     table.add_row(["destination", &describe(&settings.destination)]);
     for it in &settings.cells {
-        table.add_row([
-            format!("destination of {}", it.cell),
-            describe(&it.destination),
-        ]);
+        table.add_row([format!("destination of {}", it.cell), describe(&it.destination)]);
     }
     let schedule = match settings.interval_ms {
         0 => "off".to_owned(),
@@ -252,10 +233,8 @@ async fn create(
         false => wait_for(conn, &started.backup_id).await?,
     };
     if backup.state() == BackupState::Failed {
-        let failure = CliError::new(format!(
-            "backup {} failed: {}",
-            backup.backup_id, backup.error
-        ));
+        let failure =
+            CliError::new(format!("backup {} failed: {}", backup.backup_id, backup.error));
         if !backup.unmarked_url.is_empty() {
             return Err(destination_missing(failure));
         }
@@ -290,10 +269,7 @@ pub fn exit_for_warning(backup: &api::Backup) -> Exit {
 
 /// Has the cluster read a backup back, or the newest one if `backup_id` is empty.
 pub async fn verify(conn: &CliConnection, backup_id: String) -> Result<Exit, CliError> {
-    let request = api::VerifyBackupRequest {
-        request_id: String::new(),
-        backup_id,
-    };
+    let request = api::VerifyBackupRequest { request_id: String::new(), backup_id };
     let backup = wait_for(conn, &conn.client.call(request).await?.backup_id).await?;
     if backup.verification() == VerificationState::Failed {
         let failure = CliError::new(format!(
@@ -324,10 +300,7 @@ pub fn print_verified(backup: &api::Backup, output: OutputFormat) -> Result<Exit
 
 /// Lists the backups in the cluster's catalog.
 pub async fn list(conn: &CliConnection) -> Result<Exit, CliError> {
-    print_list(
-        conn.client.call(api::ListBackupsRequest {}).await?.backups,
-        conn.output,
-    )?;
+    print_list(conn.client.call(api::ListBackupsRequest {}).await?.backups, conn.output)?;
     warn_if_paused(&conn.client.call(api::GetBackupSettingsRequest {}).await?);
     Ok(Exit::Ok)
 }
@@ -341,16 +314,8 @@ pub fn print_list(backups: Vec<api::Backup>, output: OutputFormat) -> Result<(),
         outln!("  no backups");
         return Ok(());
     }
-    let mut table = new_table(&[
-        "BACKUP",
-        "STATE",
-        "TOOK>",
-        "SIZE>",
-        "UPLOADED>",
-        "ENCRYPTED",
-        "KEY",
-        "NOTE",
-    ]);
+    let mut table =
+        new_table(&["BACKUP", "STATE", "TOOK>", "SIZE>", "UPLOADED>", "ENCRYPTED", "KEY", "NOTE"]);
     for it in backups {
         let state = match (it.state(), it.verification()) {
             (BackupState::Complete, VerificationState::Passed) => "verified",
@@ -376,15 +341,8 @@ pub fn print_list(backups: Vec<api::Backup>, output: OutputFormat) -> Result<(),
 }
 
 fn parts_table(backup: &api::Backup) -> String {
-    let mut table = new_table(&[
-        "GROUP",
-        "LOG INDEX>",
-        "FILES>",
-        "SIZE>",
-        "UPLOADED>",
-        "NODE",
-        "DESTINATION",
-    ]);
+    let mut table =
+        new_table(&["GROUP", "LOG INDEX>", "FILES>", "SIZE>", "UPLOADED>", "NODE", "DESTINATION"]);
     for part in &backup.parts {
         table.add_row([
             part.group.clone(),

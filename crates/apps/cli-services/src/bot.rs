@@ -24,26 +24,18 @@ pub async fn run(args: BotArgs) -> Result<Exit, CliError> {
             let conn = CliConnection::from_args(&bot.conn)?;
             let account = bot.account;
             Terminal::detect().confirm(&format!("Delete the bot of {account}?"), yes)?;
-            let request = api::DeleteBotRequest {
-                request_id: String::new(),
-                account: account.clone(),
-            };
+            let request =
+                api::DeleteBotRequest { request_id: String::new(), account: account.clone() };
             let deleted = conn.client.call(request).await?;
             match conn.output {
                 OutputFormat::Json => json::print("DeleteBotResponse", &deleted)?,
                 OutputFormat::Table => eprintln!("deleted the bot of {account}"),
             }
         }
-        BotCommand::Chat {
-            bot,
-            language,
-            customer,
-        } => chat::run(bot, language, customer).await?,
+        BotCommand::Chat { bot, language, customer } => chat::run(bot, language, customer).await?,
         BotCommand::HandOff { conversation, conn } => {
             let conn = CliConnection::from_args(&conn)?;
-            let request = api::HandOffConversationRequest {
-                conversation_id: conversation.clone(),
-            };
+            let request = api::HandOffConversationRequest { conversation_id: conversation.clone() };
             let done = conn.client.call(request).await?;
             match conn.output {
                 OutputFormat::Json => json::print("HandOffConversationResponse", &done)?,
@@ -114,10 +106,7 @@ async fn show(conn: &CliConnection, account: &str) -> Result<(), CliError> {
         api::BotKind::Llm => {
             add("instructions", &bot.instructions);
             add("reply-tokens", &number(bot.reply_tokens_max, ""));
-            add(
-                "conversation-tokens",
-                &number(bot.conversation_tokens_max, ""),
-            );
+            add("conversation-tokens", &number(bot.conversation_tokens_max, ""));
         }
         api::BotKind::Webhook | api::BotKind::Grpc => {
             add("url", &bot.url);
@@ -126,10 +115,7 @@ async fn show(conn: &CliConnection, account: &str) -> Result<(), CliError> {
     }
     add("timeout", &number(bot.timeout_ms, "ms"));
     add("order-lookup", &bot.order_lookup.to_string());
-    add(
-        "answer-while-waiting",
-        &bot.answer_while_waiting.to_string(),
-    );
+    add("answer-while-waiting", &bot.answer_while_waiting.to_string());
     add("ticket-when-closed", &bot.ticket_when_closed.to_string());
     for (language, texts) in std::collections::BTreeMap::from_iter(&bot.texts) {
         add(&format!("greeting {language}"), &texts.greeting);
@@ -220,10 +206,7 @@ fn add_field(bot: &mut api::Bot, key: &str, question: String) -> Result<(), CliE
         _ => return Err(CliError::usage(usage)),
     };
     if bot.fields.iter().all(|field| field.name != name) {
-        bot.fields.push(api::BotField {
-            name: name.to_owned(),
-            ..api::BotField::default()
-        });
+        bot.fields.push(api::BotField { name: name.to_owned(), ..api::BotField::default() });
     }
     if let Some(field) = bot.fields.iter_mut().find(|field| field.name == name) {
         field.set_format(format);

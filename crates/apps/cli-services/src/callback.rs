@@ -30,14 +30,7 @@ async fn list(conn: &CliConnection) -> Result<(), CliError> {
         json::print("ListCallbacksResponse", &listed)?;
         return Ok(());
     }
-    let mut table = new_table(&[
-        "CONVERSATION",
-        "REQUESTED",
-        "QUEUE",
-        "NAME",
-        "PHONE",
-        "EMAIL",
-    ]);
+    let mut table = new_table(&["CONVERSATION", "REQUESTED", "QUEUE", "NAME", "PHONE", "EMAIL"]);
     for callback in listed.callbacks {
         table.add_row([
             callback.conversation_id,
@@ -75,9 +68,7 @@ async fn request(args: CallbackRequestArgs) -> Result<(), CliError> {
 
 async fn settings(args: CallbackSettingsArgs) -> Result<(), CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
-    let read = api::GetCallbackSettingsRequest {
-        account: args.account.clone(),
-    };
+    let read = api::GetCallbackSettingsRequest { account: args.account.clone() };
     let mut found = conn.client.call(read.clone()).await?;
     if args.phone.is_some() || args.email_account.is_some() {
         let current = found.settings.unwrap_or_default();

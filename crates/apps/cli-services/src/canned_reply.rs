@@ -16,19 +16,9 @@ const TEXT_WIDTH_MAX: usize = 72;
 pub async fn run(args: CannedReplyArgs) -> Result<Exit, CliError> {
     match args.command {
         CannedReplyCommand::List { conn } => list(&CliConnection::from_args(&conn)?).await?,
-        CannedReplyCommand::Set {
-            shortcut,
-            text,
-            personal,
-            idempotency,
-            conn,
-        } => {
+        CannedReplyCommand::Set { shortcut, text, personal, idempotency, conn } => {
             let conn = CliConnection::from_args(&conn)?;
-            let reply = api::CannedReply {
-                shortcut: shortcut.clone(),
-                text,
-                shared: !personal,
-            };
+            let reply = api::CannedReply { shortcut: shortcut.clone(), text, shared: !personal };
             let request = api::SetCannedReplyRequest {
                 request_id: idempotency.request_id,
                 reply: Some(reply),
@@ -39,12 +29,7 @@ pub async fn run(args: CannedReplyArgs) -> Result<Exit, CliError> {
                 OutputFormat::Table => eprintln!("saved /{shortcut}"),
             }
         }
-        CannedReplyCommand::Delete {
-            shortcut,
-            personal,
-            idempotency,
-            conn,
-        } => {
+        CannedReplyCommand::Delete { shortcut, personal, idempotency, conn } => {
             let conn = CliConnection::from_args(&conn)?;
             let request = api::DeleteCannedReplyRequest {
                 request_id: idempotency.request_id,

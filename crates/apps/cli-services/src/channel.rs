@@ -151,10 +151,7 @@ async fn delete(args: ChannelAccountArgs, yes: bool, terminal: Terminal) -> Resu
     let question = format!("Disconnect {account} and delete its secrets?");
     terminal.confirm(&question, yes)?;
     let message = format!("disconnected {account}");
-    let request = api::DeleteChannelRequest {
-        request_id: String::new(),
-        account,
-    };
+    let request = api::DeleteChannelRequest { request_id: String::new(), account };
     let done = conn.client.call(request).await?;
     confirm(&conn, ("DeleteChannelResponse", &done), &message)
 }
@@ -223,11 +220,7 @@ async fn adapters(conn: &CliConnection, name: Option<String>) -> Result<(), CliE
         }
         let mut table = new_table(&["ADAPTER", "DESCRIPTION"]);
         for it in listed.adapters {
-            let note = if it.experimental {
-                " (experimental)"
-            } else {
-                ""
-            };
+            let note = if it.experimental { " (experimental)" } else { "" };
             table.add_row([it.name + note, it.description]);
         }
         out!("{}", render_table(&table));

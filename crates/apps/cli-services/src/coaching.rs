@@ -56,9 +56,7 @@ fn time_or_dash(wall_ms: u64) -> String {
 }
 
 fn skill_list<'a>(skills: impl IntoIterator<Item = &'a api::TrainedSkill>) -> String {
-    let skills = skills
-        .into_iter()
-        .map(|it| format!("{} {}", it.skill, it.level));
+    let skills = skills.into_iter().map(|it| format!("{} {}", it.skill, it.level));
     or_dash(&Vec::from_iter(skills).join(", "))
 }
 
@@ -68,10 +66,7 @@ async fn read_month(
 ) -> Result<(api::GetScorecardsResponse, OutputFormat), CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
     let month = args.month.unwrap_or_default();
-    let found = conn
-        .client
-        .call(api::GetScorecardsRequest { month, csv })
-        .await?;
+    let found = conn.client.call(api::GetScorecardsRequest { month, csv }).await?;
     if !found.missing_sites.is_empty() {
         let sites = found.missing_sites.join(", ");
         eprintln!("warning: the figures lack data from these sites: {sites}");
@@ -144,14 +139,7 @@ async fn settings(args: CoachingSettingsArgs) -> Result<(), CliError> {
         goal.weight = args.weight.unwrap_or(goal.weight);
         goal.target = args.target.unwrap_or(goal.target);
     }
-    let [
-        first_reply,
-        handle_time,
-        resolution,
-        csat,
-        quality,
-        adherence,
-    ] = goals.map(Some);
+    let [first_reply, handle_time, resolution, csat, quality, adherence] = goals.map(Some);
     let new = api::CoachingSettings {
         first_reply,
         handle_time,
@@ -177,11 +165,7 @@ async fn settings(args: CoachingSettingsArgs) -> Result<(), CliError> {
     }
     let mut table = new_table(&["MEASURE", "WEIGHT>", "TARGET>"]);
     for (goal, (name, unit)) in goals.into_iter().zip(MEASURES) {
-        table.add_row([
-            name,
-            &goal.weight.to_string(),
-            &format!("{}{unit}", goal.target),
-        ]);
+        table.add_row([name, &goal.weight.to_string(), &format!("{}{unit}", goal.target)]);
     }
     out!("{}", render_table(&table));
     outln!("ranked from: {} conversations", new.ranked_from_handled);
@@ -204,15 +188,7 @@ fn print_training<'a>(
         };
         let (due, raises) = (time_or_dash(it.due_wall_ms), skill_list(&it.raises));
         let (minutes, title) = (it.minutes.to_string(), truncate(&it.title, 60));
-        let row: [&str; 7] = [
-            &it.training_id,
-            &it.agent,
-            state,
-            &minutes,
-            &due,
-            &raises,
-            &title,
-        ];
+        let row: [&str; 7] = [&it.training_id, &it.agent, state, &minutes, &due, &raises, &title];
         table.add_row(row);
     }
     out!("{}", render_table(&table));
@@ -279,13 +255,8 @@ async fn cancel(args: CoachingTrainingArgs) -> Result<(), CliError> {
 fn print_plans<'a>(
     plans: impl IntoIterator<Item = &'a api::DevelopmentPlan>,
 ) -> Result<(), CliError> {
-    let mut table = new_table(&[
-        "AGENT",
-        "AT ONCE>",
-        "ONBOARDING UNTIL",
-        "PER DAY>",
-        "EARNED SKILLS",
-    ]);
+    let mut table =
+        new_table(&["AGENT", "AT ONCE>", "ONBOARDING UNTIL", "PER DAY>", "EARNED SKILLS"]);
     for it in plans {
         table.add_row([
             it.agent.clone(),
@@ -301,10 +272,7 @@ fn print_plans<'a>(
 
 async fn limits(conn: &ConnectionArgs) -> Result<(), CliError> {
     let conn = CliConnection::from_args(conn)?;
-    let listed = conn
-        .client
-        .call(api::ListDevelopmentPlansRequest {})
-        .await?;
+    let listed = conn.client.call(api::ListDevelopmentPlansRequest {}).await?;
     match conn.output {
         OutputFormat::Json => json::print("ListDevelopmentPlansResponse", &listed),
         OutputFormat::Table => print_plans(&listed.plans),

@@ -29,19 +29,9 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 pub async fn run(args: CustomerArgs, terminal: Terminal) -> Result<Exit, CliError> {
     use CustomerCommand as C;
     match args.command {
-        C::List {
-            query,
-            page_token,
-            conn,
-        } => list(&connect(&conn)?, query, page_token).await,
+        C::List { query, page_token, conn } => list(&connect(&conn)?, query, page_token).await,
         C::Show { customer, conn } => show(&connect(&conn)?, &customer).await,
-        C::Create {
-            identities,
-            verified,
-            details,
-            idempotency,
-            conn,
-        } => {
+        C::Create { identities, verified, details, idempotency, conn } => {
             let identities = identities.into_iter().map(|it| identity(it, verified));
             let request = api::CreateCustomerRequest {
                 request_id: idempotency.request_id,
@@ -50,42 +40,21 @@ pub async fn run(args: CustomerArgs, terminal: Terminal) -> Result<Exit, CliErro
             };
             create(&connect(&conn)?, request).await
         }
-        C::Update {
-            customer,
-            details,
-            conn,
-        } => update(&connect(&conn)?, &customer, details).await,
-        C::Link {
-            customer,
-            identity: added,
-            verified,
-            conn,
-        } => link(&connect(&conn)?, &customer, identity(added, verified)).await,
+        C::Update { customer, details, conn } => update(&connect(&conn)?, &customer, details).await,
+        C::Link { customer, identity: added, verified, conn } => {
+            link(&connect(&conn)?, &customer, identity(added, verified)).await
+        }
         C::Unlink { identity, conn } => unlink(&connect(&conn)?, identity.0).await,
-        C::Verify {
-            identity,
-            code,
-            conversation,
-            conn,
-        } => verify(&connect(&conn)?, identity.0, code.zip(conversation)).await,
-        C::Merge {
-            customer,
-            into,
-            conn,
-        } => merge(&connect(&conn)?, &customer, &into).await,
+        C::Verify { identity, code, conversation, conn } => {
+            verify(&connect(&conn)?, identity.0, code.zip(conversation)).await
+        }
+        C::Merge { customer, into, conn } => merge(&connect(&conn)?, &customer, &into).await,
         C::Unmerge { id, conn } => unmerge(&connect(&conn)?, id).await,
-        C::Import {
-            file,
-            dry_run,
-            conn,
-        } => import::run(&connect(&conn)?, &file, dry_run).await,
+        C::Import { file, dry_run, conn } => import::run(&connect(&conn)?, &file, dry_run).await,
         C::Export { customer, to, conn } => export::run(&conn, &customer, &to).await,
-        C::Erase {
-            customer,
-            reason,
-            yes,
-            conn,
-        } => erase(&connect(&conn)?, &customer, reason, (terminal, yes)).await,
+        C::Erase { customer, reason, yes, conn } => {
+            erase(&connect(&conn)?, &customer, reason, (terminal, yes)).await
+        }
         C::Crm(args) => crm::run(args).await,
     }
 }
@@ -135,11 +104,7 @@ async fn submit<R: Rpc>(conn: &CliConnection, request: R, done: &str) -> Result<
 }
 
 fn identity(IdentityArg(key): IdentityArg, verified: bool) -> api::Identity {
-    api::Identity {
-        account: key.account,
-        address: key.address,
-        verified,
-    }
+    api::Identity { account: key.account, address: key.address, verified }
 }
 
 fn apply(args: DetailsArgs, mut before: api::CustomerDetails) -> api::CustomerDetails {
@@ -336,10 +301,7 @@ async fn unmerge(conn: &CliConnection, id: String) -> Result<Exit, CliError> {
         return Err(error.with_hint(format!("antiphon customer show {id}, which lists them")));
     }
     let done = format!("restored {id}");
-    let request = api::UnmergeCustomerRequest {
-        request_id: String::new(),
-        merged_customer_id: id,
-    };
+    let request = api::UnmergeCustomerRequest { request_id: String::new(), merged_customer_id: id };
     submit(conn, request, &done).await
 }
 

@@ -21,19 +21,10 @@ pub async fn run(command: DeliveryCommand, terminal: Terminal) -> Result<Exit, C
         DeliveryCommand::Delivery { id, conn } => {
             show(&CliConnection::from_args(&conn)?, id, terminal).await?;
         }
-        DeliveryCommand::Move {
-            target,
-            account,
-            address,
-        } => move_to(target, account, address).await?,
-        DeliveryCommand::Start {
-            account,
-            address,
-            name,
-            agent,
-            idempotency,
-            conn,
-        } => {
+        DeliveryCommand::Move { target, account, address } => {
+            move_to(target, account, address).await?
+        }
+        DeliveryCommand::Start { account, address, name, agent, idempotency, conn } => {
             let request = api::StartConversationRequest {
                 request_id: idempotency.request_id,
                 account,
@@ -44,12 +35,7 @@ pub async fn run(command: DeliveryCommand, terminal: Terminal) -> Result<Exit, C
             start(&CliConnection::from_args(&conn)?, request).await?;
         }
         DeliveryCommand::ResumeLink(target) => resume_link(target).await?,
-        DeliveryCommand::Template {
-            target,
-            name,
-            language,
-            parameter,
-        } => {
+        DeliveryCommand::Template { target, name, language, parameter } => {
             let conn = CliConnection::from_args(&target.conn)?;
             let message = format!("queued the template {name} for {}", target.id);
             let request = api::SendTemplateRequest {

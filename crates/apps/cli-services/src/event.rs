@@ -16,12 +16,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Runs `antiphon event`.
 pub async fn run(args: EventArgs) -> Result<Exit, CliError> {
-    let EventCommand::Tail {
-        filter,
-        from_start,
-        limit,
-        nodes,
-    } = args.command;
+    let EventCommand::Tail { filter, from_start, limit, nodes } = args.command;
     let output = OutputFormat::Json;
     let conn = CliConnection::from_args(&ConnectionArgs { nodes, output })?;
     let mut request = ListEventsRequest {

@@ -18,17 +18,10 @@ use crate::args::forecast::{
 pub async fn run(args: ForecastArgs) -> Result<Exit, CliError> {
     match args.command {
         ForecastCommand::Show { target, from, days } => return show(target, from, days).await,
-        ForecastCommand::Import {
-            target,
-            file,
-            replace,
-        } => import(target, file.as_deref(), replace).await?,
-        ForecastCommand::Settings {
-            target,
-            time_zone,
-            reset,
-            staffing,
-        } => {
+        ForecastCommand::Import { target, file, replace } => {
+            import(target, file.as_deref(), replace).await?
+        }
+        ForecastCommand::Settings { target, time_zone, reset, staffing } => {
             let change = |it: &mut api::ForecastSettings| {
                 let old = it.staffing.filter(|_| !reset).unwrap_or_default();
                 it.staffing = Some(assumptions(&staffing, old)).filter(|it| *it != <_>::default());
@@ -37,12 +30,7 @@ pub async fn run(args: ForecastArgs) -> Result<Exit, CliError> {
             edit(target, false, change).await?;
         }
         ForecastCommand::Campaign(args) => campaign(args).await?,
-        ForecastCommand::Holiday {
-            target,
-            date,
-            name,
-            delete,
-        } => {
+        ForecastCommand::Holiday { target, date, name, delete } => {
             let change = |it: &mut api::ForecastSettings| {
                 it.holidays.retain(|old| old.date != date);
                 (it.holidays).extend(name.map(|name| api::ForecastHoliday { date, name }));
@@ -50,16 +38,12 @@ pub async fn run(args: ForecastArgs) -> Result<Exit, CliError> {
             edit(target, delete, change).await?;
         }
         ForecastCommand::Override(args) => set_override(args).await?,
-        ForecastCommand::Staffing {
-            per_hour,
-            staffing,
-            output,
-        } => calculate(per_hour, &staffing, output)?,
-        ForecastCommand::Evaluate {
-            arrivals,
-            holidays,
-            output,
-        } => evaluate(&arrivals, holidays.as_deref(), output)?,
+        ForecastCommand::Staffing { per_hour, staffing, output } => {
+            calculate(per_hour, &staffing, output)?
+        }
+        ForecastCommand::Evaluate { arrivals, holidays, output } => {
+            evaluate(&arrivals, holidays.as_deref(), output)?
+        }
     }
     Ok(Exit::Ok)
 }
@@ -91,18 +75,13 @@ fn calculate(per_hour: f64, args: &StaffingArgs, output: OutputFormat) -> Result
         return Err(CliError::usage("--per-hour must be from 0 to 200000"));
     }
     if given.erlang_a != given.patience_s.is_some() {
-        return Err(CliError::usage(
-            "--model erlang-a and --patience require each other",
-        ));
+        return Err(CliError::usage("--model erlang-a and --patience require each other"));
     }
     let agents = model.required_agents(per_hour, handle_s);
     let level = model.service_level(per_hour, handle_s, agents.into());
     match output {
         OutputFormat::Json => {
-            outln!(
-                "{:#}",
-                serde_json::json!({ "agents": agents, "service_level": level })
-            );
+            outln!("{:#}", serde_json::json!({ "agents": agents, "service_level": level }));
         }
         OutputFormat::Table => {
             let (percent, within_s) = (100.0 * level, model.within_s);
@@ -147,11 +126,8 @@ fn evaluate(
 
 async fn show(target: ForecastTarget, from: Option<String>, days: u32) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(&target.conn)?;
-    let request = api::GetForecastRequest {
-        queue: target.queue,
-        start_date: from.unwrap_or_default(),
-        days,
-    };
+    let request =
+        api::GetForecastRequest { queue: target.queue, start_date: from.unwrap_or_default(), days };
     let found = conn.client.call(request).await?;
     if !found.missing_sites.is_empty() {
         let sites = found.missing_sites.join(", ");
@@ -184,15 +160,7 @@ fn print_forecast(found: &api::GetForecastResponse, is_detailed: bool) {
         true => ("TIME", "80% INTERVAL>"),
         false => ("DATE", "AGENT HOURS>"),
     };
-    let columns = [
-        period,
-        "FORECAST>",
-        "ACTUAL>",
-        "AHT>",
-        "AGENTS>",
-        detail,
-        "EVENTS",
-    ];
+    let columns = [period, "FORECAST>", "ACTUAL>", "AHT>", "AGENTS>", detail, "EVENTS"];
     let mut table = new_table(&columns);
     let name = |it: &api::ForecastInterval| {
         let (date, time) = it.local_time.split_once('T').unwrap_or_default();
@@ -201,9 +169,7 @@ fn print_forecast(found: &api::GetForecastResponse, is_detailed: bool) {
     for rows in found.intervals.chunk_by(|a, b| name(a) == name(b)) {
         let sum = |of: fn(&api::ForecastInterval) -> f64| rows.iter().map(of).sum::<f64>();
         let (first, contacts) = (&rows[0], sum(|it| it.contacts));
-        let actual = first
-            .actual
-            .map(|_| sum(|it| it.actual.unwrap_or_default()));
+        let actual = first.actual.map(|_| sum(|it| it.actual.unwrap_or_default()));
         let handle_s = (contacts > 0.0).then(|| sum(|it| it.contacts * it.handle_s) / contacts);
         let agents = rows.iter().map(|it| it.agents).max().unwrap_or_default();
         let mut events = first.events.clone();
@@ -224,10 +190,7 @@ fn print_forecast(found: &api::GetForecastResponse, is_detailed: bool) {
     out!("{}", render_table(&table));
     outln!("time zone: {}", found.time_zone);
     if let Some(factor) = found.reforecast_factor {
-        outln!(
-            "re-forecast of the rest of today: {:+.0}%",
-            100.0 * (factor - 1.0)
-        );
+        outln!("re-forecast of the rest of today: {:+.0}%", 100.0 * (factor - 1.0));
     }
     if let Some(accuracy) = &found.accuracy {
         outln!("{}", accuracy_text(accuracy));
@@ -294,9 +257,7 @@ async fn edit(
     change: impl FnOnce(&mut api::ForecastSettings),
 ) -> Result<(), CliError> {
     let (conn, queue) = (CliConnection::from_args(&target.conn)?, target.queue);
-    let get = api::GetForecastSettingsRequest {
-        queue: queue.clone(),
-    };
+    let get = api::GetForecastSettingsRequest { queue: queue.clone() };
     let mut found = conn.client.call(get.clone()).await?;
     let mut settings = found.settings.clone().unwrap_or_default();
     change(&mut settings);
@@ -342,18 +303,11 @@ fn print_settings(settings: &api::ForecastSettings) {
     }
     for it in &settings.campaigns {
         let days = format!("{} to {}", it.first_date, it.last_date);
-        table.add_row([
-            "campaign",
-            &format!("{days}: {}, {:+}%", it.name, it.uplift_percent),
-        ]);
+        table.add_row(["campaign", &format!("{days}: {}, {:+}%", it.name, it.uplift_percent)]);
     }
     for it in &settings.overrides {
         let period = format!("{} {}-{}", it.date, it.start_time, it.end_time);
-        let values = format!(
-            "contacts {}, handle time {}",
-            text(it.contacts),
-            text(it.handle_s)
-        );
+        let values = format!("contacts {}, handle time {}", text(it.contacts), text(it.handle_s));
         table.add_row(["override", &format!("{period}: {values}")]);
     }
     out!("{}", render_table(&table));

@@ -89,10 +89,8 @@ async fn set(args: HotlineSetArgs) -> Result<(), CliError> {
 }
 
 async fn delete(conn: &CliConnection, account: &str) -> Result<(), CliError> {
-    let request = api::DeleteHotlineRequest {
-        request_id: String::new(),
-        account: account.to_owned(),
-    };
+    let request =
+        api::DeleteHotlineRequest { request_id: String::new(), account: account.to_owned() };
     let deleted = conn.client.call(request).await?;
     match conn.output {
         OutputFormat::Json => json::print("DeleteHotlineResponse", &deleted)?,

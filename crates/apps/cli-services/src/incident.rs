@@ -22,26 +22,12 @@ pub async fn run(args: IncidentArgs, terminal: Terminal) -> Result<Exit, CliErro
     match args.command {
         IncidentCommand::List { all, conn } => list(&CliConnection::from_args(&conn)?, all).await,
         IncidentCommand::Show(args) => show(args).await,
-        IncidentCommand::Open {
-            title,
-            details,
-            idempotency,
-            conn,
-        } => {
-            open(
-                &CliConnection::from_args(&conn)?,
-                idempotency.request_id,
-                title,
-                *details,
-            )
-            .await
+        IncidentCommand::Open { title, details, idempotency, conn } => {
+            open(&CliConnection::from_args(&conn)?, idempotency.request_id, title, *details).await
         }
-        IncidentCommand::Update {
-            target,
-            title,
-            no_notice,
-            details,
-        } => update(target, (title, no_notice), *details).await,
+        IncidentCommand::Update { target, title, no_notice, details } => {
+            update(target, (title, no_notice), *details).await
+        }
         IncidentCommand::Note { target, text } => {
             let request = |request_id, incident_id| api::AddIncidentNoteRequest {
                 request_id,
@@ -68,12 +54,7 @@ pub async fn run(args: IncidentArgs, terminal: Terminal) -> Result<Exit, CliErro
             change(target, request, "resolved").await
         }
         IncidentCommand::Customers(args) => customers(args).await,
-        IncidentCommand::FollowUp {
-            target,
-            text,
-            compensation,
-            yes,
-        } => {
+        IncidentCommand::FollowUp { target, text, compensation, yes } => {
             terminal.confirm(&format!("Write to the customers of {}?", target.id), yes)?;
             follow_up(target, &text, compensation.unwrap_or_default()).await
         }
@@ -165,10 +146,9 @@ fn merge(details: &mut api::IncidentDetails, args: IncidentDetailsArgs) {
     set(&mut scope.accounts, names(args.accounts));
     set(&mut scope.queues, names(args.queues));
     let mut notice = details.notice.clone().unwrap_or_default();
-    for (texts, given) in [
-        (&mut notice.texts, &args.notice),
-        (&mut notice.workarounds, &args.workaround),
-    ] {
+    for (texts, given) in
+        [(&mut notice.texts, &args.notice), (&mut notice.workarounds, &args.workaround)]
+    {
         for (language, text) in by_language(given) {
             match text.is_empty() {
                 true => texts.remove(&language),
@@ -197,10 +177,7 @@ async fn open(
         ..Default::default()
     };
     merge(&mut details, args);
-    let request = api::OpenIncidentRequest {
-        request_id,
-        details: Some(details),
-    };
+    let request = api::OpenIncidentRequest { request_id, details: Some(details) };
     let opened = conn.client.call(request).await?;
     match conn.output {
         OutputFormat::Json => json::print("OpenIncidentResponse", &opened)?,
@@ -254,36 +231,21 @@ async fn follow_up(
     let request = |request_id, incident_id| api::SendFollowUpRequest {
         request_id,
         incident_id,
-        follow_up: Some(api::FollowUp {
-            texts,
-            compensation,
-        }),
+        follow_up: Some(api::FollowUp { texts, compensation }),
     };
     change(target, request, "queued the follow-up").await
 }
 
 /// Converts an enum value such as `SEVERITY_MAJOR` to `major`.
 fn label(value: &str) -> String {
-    let prefixes = [
-        "SEVERITY_",
-        "INCIDENT_KIND_",
-        "INCIDENT_STATE_",
-        "FOLLOW_UP_STATE_",
-    ];
+    let prefixes = ["SEVERITY_", "INCIDENT_KIND_", "INCIDENT_STATE_", "FOLLOW_UP_STATE_"];
     let name = prefixes.iter().find_map(|it| value.strip_prefix(it));
     let name = name.filter(|name| *name != "UNSPECIFIED").unwrap_or("-");
     name.to_lowercase().replace('_', "-")
 }
 
 fn incident_table(incidents: &[api::Incident]) -> String {
-    let mut table = new_table(&[
-        "INCIDENT",
-        "STATE",
-        "SEVERITY",
-        "SINCE (UTC)",
-        "SCOPE",
-        "TITLE",
-    ]);
+    let mut table = new_table(&["INCIDENT", "STATE", "SEVERITY", "SINCE (UTC)", "SCOPE", "TITLE"]);
     for incident in incidents {
         let details = incident.details.clone().unwrap_or_default();
         let scope = details.scope.clone().unwrap_or_default();
@@ -293,11 +255,7 @@ fn incident_table(incidents: &[api::Incident]) -> String {
             label(incident.state().as_str_name()),
             label(details.severity().as_str_name()),
             format_timestamp(incident.opened_wall_ms.max(details.starts_wall_ms)),
-            if scope.is_empty() {
-                "everything".to_owned()
-            } else {
-                scope.join(",")
-            },
+            if scope.is_empty() { "everything".to_owned() } else { scope.join(",") },
             details.title,
         ]);
     }
@@ -307,10 +265,8 @@ fn incident_table(incidents: &[api::Incident]) -> String {
 async fn list(conn: &CliConnection, all: bool) -> Result<Exit, CliError> {
     let mut listed = api::ListIncidentsResponse::default();
     loop {
-        let request = api::ListIncidentsRequest {
-            active_only: !all,
-            page_token: listed.next_page_token,
-        };
+        let request =
+            api::ListIncidentsRequest { active_only: !all, page_token: listed.next_page_token };
         let page = conn.client.call(request).await?;
         listed.incidents.extend(page.incidents);
         listed.next_page_token = page.next_page_token;
@@ -340,16 +296,11 @@ fn detail_table(incident: &api::Incident, scripts: &[api::Script]) -> String {
     add("responders", &details.responders.join(","));
     add("playbook", &details.playbook);
     add("ends (UTC)", &format_timestamp(details.ends_wall_ms));
-    add(
-        "recovery (UTC)",
-        &format_timestamp(notice.expected_recovery_wall_ms),
-    );
+    add("recovery (UTC)", &format_timestamp(notice.expected_recovery_wall_ms));
     add("hotline", &notice.hotline);
     add("announcement", &notice.announcement_uri);
-    let mut all = vec![
-        ("notice".to_owned(), &notice.texts),
-        ("workaround".to_owned(), &notice.workarounds),
-    ];
+    let mut all =
+        vec![("notice".to_owned(), &notice.texts), ("workaround".to_owned(), &notice.workarounds)];
     for script in scripts {
         let is_pinned = incident.script.as_ref().map(|it| it.version) == Some(script.version);
         let mark = if is_pinned { ", pinned" } else { "" };
@@ -357,10 +308,7 @@ fn detail_table(incident: &api::Incident, scripts: &[api::Script]) -> String {
     }
     for (name, texts) in all {
         for language in LANGUAGES {
-            add(
-                &format!("{name} ({language})"),
-                texts.get(language).map_or("", String::as_str),
-            );
+            add(&format!("{name} ({language})"), texts.get(language).map_or("", String::as_str));
         }
     }
     render_table(&table)
@@ -368,10 +316,7 @@ fn detail_table(incident: &api::Incident, scripts: &[api::Script]) -> String {
 
 async fn show(args: IncidentReadArgs) -> Result<Exit, CliError> {
     let (conn, incident_id) = (CliConnection::from_args(&args.conn)?, args.id);
-    let found = conn
-        .client
-        .call(api::GetIncidentRequest { incident_id })
-        .await?;
+    let found = conn.client.call(api::GetIncidentRequest { incident_id }).await?;
     if matches!(conn.output, OutputFormat::Json) {
         json::print("GetIncidentResponse", &found)?;
         return Ok(Exit::Ok);
@@ -381,12 +326,7 @@ async fn show(args: IncidentReadArgs) -> Result<Exit, CliError> {
     out!("{}\n", detail_table(&incident, &found.scripts));
     let mut table = new_table(&["TIME (UTC)", "BY", "EVENT", "DETAILS"]);
     for entry in found.timeline {
-        table.add_row([
-            format_timestamp(entry.wall_ms),
-            entry.by,
-            entry.kind,
-            entry.text,
-        ]);
+        table.add_row([format_timestamp(entry.wall_ms), entry.by, entry.kind, entry.text]);
     }
     out!("{}", render_table(&table));
     Ok(Exit::Ok)
@@ -394,18 +334,10 @@ async fn show(args: IncidentReadArgs) -> Result<Exit, CliError> {
 
 async fn customers(args: IncidentReadArgs) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
-    let mut request = api::ListAffectedCustomersRequest {
-        incident_id: args.id,
-        page_token: String::new(),
-    };
-    let mut table = new_table(&[
-        "ACCOUNT",
-        "CUSTOMER",
-        "NAME",
-        "CONVERSATION",
-        "FOLLOW-UP",
-        "COMPENSATION",
-    ]);
+    let mut request =
+        api::ListAffectedCustomersRequest { incident_id: args.id, page_token: String::new() };
+    let mut table =
+        new_table(&["ACCOUNT", "CUSTOMER", "NAME", "CONVERSATION", "FOLLOW-UP", "COMPENSATION"]);
     let mut missing = Vec::new();
     loop {
         let page = conn.client.call(request.clone()).await?;
@@ -436,10 +368,7 @@ async fn customers(args: IncidentReadArgs) -> Result<Exit, CliError> {
 
 async fn review(args: IncidentReadArgs) -> Result<Exit, CliError> {
     let (conn, incident_id) = (CliConnection::from_args(&args.conn)?, args.id);
-    let review = conn
-        .client
-        .call(api::GetIncidentReviewRequest { incident_id })
-        .await?;
+    let review = conn.client.call(api::GetIncidentReviewRequest { incident_id }).await?;
     match conn.output {
         OutputFormat::Json => json::print("GetIncidentReviewResponse", &review)?,
         OutputFormat::Table => out!("{}", review.markdown),

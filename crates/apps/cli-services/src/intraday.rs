@@ -29,50 +29,28 @@ pub async fn run(args: IntradayArgs) -> Result<Exit, CliError> {
         Command::Shifts { agent, days, conn } => shifts(agent, days, &conn).await,
         Command::Calendar { revoke, conn } => calendar(!revoke, &conn).await,
         Command::Requests { awaiting, conn } => list(awaiting, &conn).await,
-        Command::TimeOff {
-            agent,
-            period,
-            request,
-        } => create(over(Kind::TimeOff, Vec::new(), period), agent, request).await,
-        Command::Swap {
-            colleague,
-            give,
-            take,
-            agent,
-            request,
-        } => {
-            let mut swap = over(
-                Kind::Swap,
-                vec![colleague],
-                PeriodArgs { from: give, to: 0 },
-            );
+        Command::TimeOff { agent, period, request } => {
+            create(over(Kind::TimeOff, Vec::new(), period), agent, request).await
+        }
+        Command::Swap { colleague, give, take, agent, request } => {
+            let mut swap = over(Kind::Swap, vec![colleague], PeriodArgs { from: give, to: 0 });
             swap.return_start_wall_ms = take.unwrap_or_default();
             create(swap, agent, request).await
         }
-        Command::Overtime {
-            agents,
-            period,
-            request,
-        } => create(over(Kind::Overtime, agents, period), None, request).await,
-        Command::CallIn {
-            agent,
-            period,
-            request,
-        } => create(over(Kind::CallIn, vec![agent], period), None, request).await,
-        Command::Answer {
-            id,
-            action,
-            idempotency,
-            conn,
-        } => answer(id, action, idempotency.request_id, &conn).await,
+        Command::Overtime { agents, period, request } => {
+            create(over(Kind::Overtime, agents, period), None, request).await
+        }
+        Command::CallIn { agent, period, request } => {
+            create(over(Kind::CallIn, vec![agent], period), None, request).await
+        }
+        Command::Answer { id, action, idempotency, conn } => {
+            answer(id, action, idempotency.request_id, &conn).await
+        }
         Command::Candidates { period, site } => candidates(period, site).await,
         Command::Adherence(site) => adherence(site).await,
-        Command::Payroll {
-            first_date,
-            last_date,
-            csv,
-            site,
-        } => payroll(first_date, last_date, csv, site).await,
+        Command::Payroll { first_date, last_date, csv, site } => {
+            payroll(first_date, last_date, csv, site).await
+        }
     }?;
     Ok(Exit::Ok)
 }
@@ -128,11 +106,7 @@ async fn shifts(agent: Option<String>, days: u64, conn: &ConnectionArgs) -> Resu
 
 async fn calendar(enabled: bool, conn: &ConnectionArgs) -> Result<(), CliError> {
     let (conn, request_id) = (CliConnection::from_args(conn)?, String::new());
-    (conn.client.call(api::SetCalendarFeedRequest {
-        request_id,
-        enabled,
-    }))
-    .await?;
+    (conn.client.call(api::SetCalendarFeedRequest { request_id, enabled })).await?;
     let found = conn.client.call(schedule_request(None, 1)).await?;
     match conn.output {
         OutputFormat::Json => json::print("GetAgentScheduleResponse", &found)?,
@@ -143,16 +117,8 @@ async fn calendar(enabled: bool, conn: &ConnectionArgs) -> Result<(), CliError> 
 }
 
 fn print_requests(requests: impl IntoIterator<Item = api::ShiftRequest>) {
-    let mut table = new_table(&[
-        "ID",
-        "KIND",
-        "STATE",
-        "AGENT",
-        "ASKED",
-        "START (UTC)",
-        "END (UTC)",
-        "NOTE",
-    ]);
+    let mut table =
+        new_table(&["ID", "KIND", "STATE", "AGENT", "ASKED", "START (UTC)", "END (UTC)", "NOTE"]);
     for it in requests {
         let [kind, state] =
             [it.kind().as_str_name(), it.state().as_str_name()].map(|name| word(name, 3));
@@ -166,11 +132,8 @@ fn print_requests(requests: impl IntoIterator<Item = api::ShiftRequest>) {
 
 async fn list(awaiting_only: bool, conn: &ConnectionArgs) -> Result<(), CliError> {
     let (conn, own_only) = (CliConnection::from_args(conn)?, false);
-    let listed = (conn.client.call(api::ListShiftRequestsRequest {
-        awaiting_only,
-        own_only,
-    }))
-    .await?;
+    let listed =
+        (conn.client.call(api::ListShiftRequestsRequest { awaiting_only, own_only })).await?;
     match conn.output {
         OutputFormat::Json => json::print("ListShiftRequestsResponse", &listed)?,
         OutputFormat::Table => print_requests(listed.requests),
@@ -208,12 +171,8 @@ async fn answer(
         AnswerArg::Reject => Action::Reject,
         AnswerArg::Cancel => Action::Cancel,
     });
-    let answered = (conn.client.call(api::AnswerShiftRequestRequest {
-        request_id,
-        id,
-        action,
-    }))
-    .await?;
+    let answered =
+        (conn.client.call(api::AnswerShiftRequestRequest { request_id, id, action })).await?;
     match conn.output {
         OutputFormat::Json => json::print("AnswerShiftRequestResponse", &answered)?,
         OutputFormat::Table => print_requests(answered.request),
@@ -234,38 +193,22 @@ async fn candidates(period: PeriodArgs, args: SiteFilterArgs) -> Result<(), CliE
     }
     let mut table = new_table(&["AGENT", "SITE", "RESERVE", "OBSTACLE"]);
     for it in listed.candidates {
-        let (agent, reserve) = (
-            it.agent.unwrap_or_default(),
-            if it.reserve { "yes" } else { "no" },
-        );
-        table.add_row([
-            agent.id,
-            agent.site,
-            reserve.to_owned(),
-            or_dash(&it.obstacle),
-        ]);
+        let (agent, reserve) =
+            (it.agent.unwrap_or_default(), if it.reserve { "yes" } else { "no" });
+        table.add_row([agent.id, agent.site, reserve.to_owned(), or_dash(&it.obstacle)]);
     }
     out!("{}", render_table(&table));
     Ok(())
 }
 
 async fn adherence(args: SiteFilterArgs) -> Result<(), CliError> {
-    let (conn, site) = (
-        CliConnection::from_args(&args.conn)?,
-        args.site.unwrap_or_default(),
-    );
+    let (conn, site) = (CliConnection::from_args(&args.conn)?, args.site.unwrap_or_default());
     let found = conn.client.call(api::GetAdherenceRequest { site }).await?;
     describe_history(&found.missing_sites, found.sample);
     if matches!(conn.output, OutputFormat::Json) {
         return json::print("GetAdherenceResponse", &found);
     }
-    let mut table = new_table(&[
-        "AGENT",
-        "SCHEDULED",
-        "STATUS",
-        "DEVIATING SINCE (UTC)",
-        "TODAY>",
-    ]);
+    let mut table = new_table(&["AGENT", "SCHEDULED", "STATUS", "DEVIATING SINCE (UTC)", "TODAY>"]);
     for it in found.agents {
         let [activity, status] =
             [it.activity().as_str_name(), it.status().as_str_name()].map(|name| word(name, 2));
@@ -286,16 +229,9 @@ async fn payroll(
     as_csv: bool,
     args: SiteFilterArgs,
 ) -> Result<(), CliError> {
-    let (conn, site) = (
-        CliConnection::from_args(&args.conn)?,
-        args.site.unwrap_or_default(),
-    );
-    let found = (conn.client.call(api::ExportPayrollRequest {
-        first_date,
-        last_date,
-        site,
-    }))
-    .await?;
+    let (conn, site) = (CliConnection::from_args(&args.conn)?, args.site.unwrap_or_default());
+    let found =
+        (conn.client.call(api::ExportPayrollRequest { first_date, last_date, site })).await?;
     describe_history(&found.missing_sites, found.sample);
     if as_csv {
         out!("{}", found.csv);
@@ -308,24 +244,11 @@ async fn payroll(
     let hours = |hours: Option<f64>| hours.map_or_else(|| "-".to_owned(), |it| format!("{it:.2}"));
     for row in found.rows {
         let both = |part: fn(api::PayrollHours) -> f64| {
-            format!(
-                "{} / {}",
-                hours(row.signed_in.map(part)),
-                hours(row.scheduled.map(part))
-            )
+            format!("{} / {}", hours(row.signed_in.map(part)), hours(row.scheduled.map(part)))
         };
-        let [regular, overtime, night] = [
-            both(|it| it.regular),
-            both(|it| it.overtime),
-            both(|it| it.night),
-        ];
-        table.add_row([
-            id_of(row.agent),
-            regular,
-            overtime,
-            night,
-            hours(row.unscheduled_hours),
-        ]);
+        let [regular, overtime, night] =
+            [both(|it| it.regular), both(|it| it.overtime), both(|it| it.night)];
+        table.add_row([id_of(row.agent), regular, overtime, night, hours(row.unscheduled_hours)]);
     }
     out!("{}", render_table(&table));
     outln!("hours: signed in / scheduled");

@@ -26,11 +26,9 @@ const TITLE_WIDTH: usize = 48;
 pub async fn run(args: KnowledgeArgs) -> Result<Exit, CliError> {
     match args.command {
         Command::List(args) => list(args).await?,
-        Command::Show {
-            article,
-            at_version,
-            conn,
-        } => show(&article, at_version.unwrap_or(0), &conn).await?,
+        Command::Show { article, at_version, conn } => {
+            show(&article, at_version.unwrap_or(0), &conn).await?
+        }
         Command::History { article, conn } => history(&article, &conn).await?,
         Command::Search(args) => search(args).await?,
         Command::Save(args) => files::save(args).await?,
@@ -49,10 +47,7 @@ pub async fn run(args: KnowledgeArgs) -> Result<Exit, CliError> {
 }
 
 async fn get(client: &Client, id: &str, version: u32) -> Result<api::GetArticleResponse, CliError> {
-    let request = api::GetArticleRequest {
-        article_id: id.to_owned(),
-        version,
-    };
+    let request = api::GetArticleRequest { article_id: id.to_owned(), version };
     Ok(client.call(request).await?)
 }
 
@@ -86,12 +81,7 @@ fn state(article: &api::Article) -> String {
 }
 
 fn visibility(article: &api::Article) -> String {
-    if article.internal {
-        "internal"
-    } else {
-        "public"
-    }
-    .to_owned()
+    if article.internal { "internal" } else { "public" }.to_owned()
 }
 
 fn summary(article: &api::Article) -> String {
@@ -269,10 +259,7 @@ fn labeled_questions(file: &Path) -> Result<Vec<(String, String)>, CliError> {
 }
 
 fn evaluate(args: &KnowledgeEvaluateArgs) -> Result<(), CliError> {
-    let (train, test) = (
-        labeled_questions(&args.train)?,
-        labeled_questions(&args.test)?,
-    );
+    let (train, test) = (labeled_questions(&args.train)?, labeled_questions(&args.test)?);
     let phrases = args.phrases.map_or(usize::MAX, |it| it as usize);
     let counts = knowledge::evaluate(&train, &test, phrases).map_err(anyhow::Error::from)?;
     let share = |part: usize, total: usize| part as f64 / total.max(1) as f64;

@@ -19,11 +19,7 @@ pub async fn run(args: PlaybookArgs) -> Result<Exit, CliError> {
             apply(target, name, "applying the playbook").await
         }
         PlaybookCommand::Undo(target) => apply(target, String::new(), "undoing the playbook").await,
-        PlaybookCommand::Remove {
-            name,
-            idempotency,
-            conn,
-        } => {
+        PlaybookCommand::Remove { name, idempotency, conn } => {
             let conn = CliConnection::from_args(&conn)?;
             let request = api::DeletePlaybookRequest {
                 request_id: idempotency.request_id,
@@ -40,11 +36,8 @@ pub async fn run(args: PlaybookArgs) -> Result<Exit, CliError> {
 }
 
 async fn apply(target: IncidentWriteArgs, name: String, outcome: &str) -> Result<Exit, CliError> {
-    let request = |request_id, incident_id| api::ApplyPlaybookRequest {
-        request_id,
-        incident_id,
-        name,
-    };
+    let request =
+        |request_id, incident_id| api::ApplyPlaybookRequest { request_id, incident_id, name };
     incident::change(target, request, outcome).await
 }
 
@@ -73,14 +66,8 @@ async fn set(args: PlaybookSetArgs) -> Result<Exit, CliError> {
 }
 
 fn playbook_table(playbooks: Vec<api::Playbook>) -> String {
-    let mut table = new_table(&[
-        "PLAYBOOK",
-        "REINFORCE",
-        "PAUSE",
-        "CALLBACKS",
-        "RETURN LATER",
-        "DESCRIPTION",
-    ]);
+    let mut table =
+        new_table(&["PLAYBOOK", "REINFORCE", "PAUSE", "CALLBACKS", "RETURN LATER", "DESCRIPTION"]);
     let flag = |is_set: bool| if is_set { "yes" } else { "no" }.to_owned();
     for playbook in playbooks {
         let describe =

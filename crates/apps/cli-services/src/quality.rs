@@ -20,16 +20,9 @@ pub async fn run(args: QualityArgs) -> Result<Exit, CliError> {
     match *args.command {
         QualityCommand::List(args) => list(args).await?,
         QualityCommand::Show { id, conn } => show(&CliConnection::from_args(&conn)?, id).await?,
-        QualityCommand::Create {
-            calibration,
-            target,
-        } => {
+        QualityCommand::Create { calibration, target } => {
             let (conn, conversation_id, request_id) = connect(target)?;
-            let request = api::CreateReviewRequest {
-                request_id,
-                conversation_id,
-                calibration,
-            };
+            let request = api::CreateReviewRequest { request_id, conversation_id, calibration };
             show(&conn, conn.client.call(request).await?.review_id).await?;
         }
         QualityCommand::Score(args) => score(args).await?,
@@ -45,11 +38,7 @@ pub async fn run(args: QualityArgs) -> Result<Exit, CliError> {
             conn.client.call(request).await?;
             show(&conn, id).await?;
         }
-        QualityCommand::Train {
-            title,
-            minutes,
-            target,
-        } => {
+        QualityCommand::Train { title, minutes, target } => {
             let (conn, id, request_id) = connect(target)?;
             let request = api::AssignReviewTrainingRequest {
                 request_id,
@@ -107,9 +96,7 @@ async fn list(args: ReviewListArgs) -> Result<(), CliError> {
     if matches!(conn.output, OutputFormat::Json) {
         return json::print("ListReviewsResponse", &listed);
     }
-    let mut table = new_table(&[
-        "ID", "SELECTED", "AGENT", "QUEUE", "REASON", "STATE", "SCORE>",
-    ]);
+    let mut table = new_table(&["ID", "SELECTED", "AGENT", "QUEUE", "REASON", "STATE", "SCORE>"]);
     for it in &listed.reviews {
         table.add_row([
             &it.review_id,
@@ -201,11 +188,7 @@ async fn score(args: ReviewScoreArgs) -> Result<(), CliError> {
 
 async fn respond(target: ReviewTarget, appeal: Option<String>) -> Result<(), CliError> {
     let (conn, id, request_id) = connect(target)?;
-    let request = api::RespondToReviewRequest {
-        request_id,
-        review_id: id.clone(),
-        appeal,
-    };
+    let request = api::RespondToReviewRequest { request_id, review_id: id.clone(), appeal };
     conn.client.call(request).await?;
     show(&conn, id).await
 }

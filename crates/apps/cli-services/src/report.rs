@@ -24,12 +24,7 @@ pub async fn run(mut args: HistoricalReportArgs) -> Result<Exit, CliError> {
     match args.command.take() {
         None => return report(args).await,
         Some(ReportCommand::Topics(selection)) => return topics(selection).await,
-        Some(ReportCommand::Conversations {
-            measure,
-            limit,
-            page_token,
-            selection,
-        }) => {
+        Some(ReportCommand::Conversations { measure, limit, page_token, selection }) => {
             let request = api::DrillDownReportRequest {
                 query: Some(query(selection.period, selection.scope)),
                 measure,
@@ -42,11 +37,7 @@ pub async fn run(mut args: HistoricalReportArgs) -> Result<Exit, CliError> {
         Some(ReportCommand::Measures(conn)) => measures(&conn).await?,
         Some(ReportCommand::Subscriptions(conn)) => subscriptions(&conn).await?,
         Some(ReportCommand::Subscribe(args)) => subscribe(args).await?,
-        Some(ReportCommand::Unsubscribe {
-            name,
-            idempotency,
-            conn,
-        }) => {
+        Some(ReportCommand::Unsubscribe { name, idempotency, conn }) => {
             let (conn, request_id) = (CliConnection::from_args(&conn)?, idempotency.request_id);
             let request = api::DeleteReportSubscriptionRequest { request_id, name };
             let done = conn.client.call(request).await?;
@@ -55,11 +46,9 @@ pub async fn run(mut args: HistoricalReportArgs) -> Result<Exit, CliError> {
                 OutputFormat::Table => outln!("deleted the subscription"),
             }
         }
-        Some(ReportCommand::Sample {
-            action,
-            idempotency,
-            conn,
-        }) => sample(action, idempotency.request_id, &conn).await?,
+        Some(ReportCommand::Sample { action, idempotency, conn }) => {
+            sample(action, idempotency.request_id, &conn).await?
+        }
     }
     Ok(Exit::Ok)
 }
@@ -114,10 +103,7 @@ async fn resolve_name(conn: &CliConnection, by: ReportByArg, name: String) -> St
 }
 
 async fn report(args: HistoricalReportArgs) -> Result<Exit, CliError> {
-    let conn = CliConnection {
-        client: connect(&args.nodes)?,
-        output: OutputFormat::Table,
-    };
+    let conn = CliConnection { client: connect(&args.nodes)?, output: OutputFormat::Table };
     let mut query = with_rows(query(args.period, args.scope), &args.rows);
     if let Some(name) = args.name {
         query.filters.push(api::ReportFilter {
@@ -132,28 +118,17 @@ async fn report(args: HistoricalReportArgs) -> Result<Exit, CliError> {
     if args.output == ReportOutput::Csv {
         let found = conn.client.call(api::ExportReportRequest { query }).await?;
         out!("{}", found.csv);
-        return Ok(conclude(
-            &found.missing_sites,
-            &found.gaps,
-            found.has_sample,
-        ));
+        return Ok(conclude(&found.missing_sites, &found.gaps, found.has_sample));
     }
     let found = (conn.client.call(api::RunReportRequest { query, compare })).await?;
     if args.output == ReportOutput::Json {
         json::print("RunReportResponse", &found)?;
     } else {
         let all = conn.client.call(api::ListReportMeasuresRequest {}).await?;
-        out!(
-            "{}",
-            table(&found, group_by, &choose(all.measures, &args.measures)?)
-        );
+        out!("{}", table(&found, group_by, &choose(all.measures, &args.measures)?));
         eprintln!("{}", found.total.as_ref().map_or("", |it| &it.label));
     }
-    Ok(conclude(
-        &found.missing_sites,
-        &found.gaps,
-        found.has_sample,
-    ))
+    Ok(conclude(&found.missing_sites, &found.gaps, found.has_sample))
 }
 
 fn choose(
@@ -199,11 +174,7 @@ fn table(
         table.add_row(cells);
     };
     for row in (report.rows.iter()).filter(|row| is_grouped || !row.label.is_empty()) {
-        let key = if row.key.is_empty() {
-            "(none)"
-        } else {
-            &row.key
-        };
+        let key = if row.key.is_empty() { "(none)" } else { &row.key };
         let label = has_labels.then(|| row.label.clone());
         add(label.into_iter().chain([key.to_owned()]).collect(), row);
     }
@@ -241,11 +212,7 @@ async fn topics(args: ReportSelectionArgs) -> Result<Exit, CliError> {
         }
         out!("{}", render_table(&table));
     }
-    Ok(conclude(
-        &found.missing_sites,
-        &found.gaps,
-        found.has_sample,
-    ))
+    Ok(conclude(&found.missing_sites, &found.gaps, found.has_sample))
 }
 
 async fn conversations(
@@ -259,9 +226,8 @@ async fn conversations(
         json::print("DrillDownReportResponse", &found)?;
         return Ok(conclude(&found.missing_sites, &found.gaps, has_sample));
     }
-    let mut table = new_table(&[
-        "ID", "OPENED", "QUEUE", "AGENT", "TOPIC", "WAIT>", "HANDLED>", "SCORE>",
-    ]);
+    let mut table =
+        new_table(&["ID", "OPENED", "QUEUE", "AGENT", "TOPIC", "WAIT>", "HANDLED>", "SCORE>"]);
     let time = |seconds: &f64| format_value(api::ReportUnit::Seconds, *seconds);
     for it in &found.conversations {
         let cells = [
@@ -341,10 +307,7 @@ async fn sample(
     let is_json = matches!(conn.output, OutputFormat::Json);
     match action {
         SampleAction::Create => {
-            let request = api::CreateSampleHistoryRequest {
-                request_id,
-                days: 0,
-            };
+            let request = api::CreateSampleHistoryRequest { request_id, days: 0 };
             let done = conn.client.call(request).await?;
             match is_json {
                 true => json::print("CreateSampleHistoryResponse", &done)?,

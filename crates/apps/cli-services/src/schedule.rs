@@ -29,10 +29,9 @@ pub async fn run(args: ScheduleArgs) -> Result<Exit, CliError> {
         ScheduleCommand::Generate { time_limit, week } => generate(&week, time_limit).await?,
         ScheduleCommand::Set(args) => set(args).await?,
         ScheduleCommand::Copy { from, week } => copy(week, from).await?,
-        ScheduleCommand::Publish {
-            accept_violations,
-            week,
-        } => publish(week, accept_violations).await?,
+        ScheduleCommand::Publish { accept_violations, week } => {
+            publish(week, accept_violations).await?
+        }
         ScheduleCommand::Settings { file, conn } => {
             settings(&CliConnection::from_args(&conn)?, file.as_deref()).await?;
         }
@@ -80,17 +79,9 @@ fn show(conn: &CliConnection, found: &api::GetScheduleResponse) -> Result<(), Cl
     for row in &found.rows {
         let site = found.sites.iter().find(|site| site.id == row.site);
         let zone = site.map_or("UTC", |site| &site.time_zone);
-        let days = row
-            .days
-            .iter()
-            .map(|day| day_cell(day, zone, row.published));
+        let days = row.days.iter().map(|day| day_cell(day, zone, row.published));
         let hours = format!("{:.1}", f64::from(row.paid_minutes) / 60.0);
-        table.add_row(
-            [row.agent.clone(), row.site.clone()]
-                .into_iter()
-                .chain(days)
-                .chain([hours]),
-        );
+        table.add_row([row.agent.clone(), row.site.clone()].into_iter().chain(days).chain([hours]));
     }
     out!("{}", render_table(&table));
     if !found.gaps.is_empty() {
@@ -125,15 +116,7 @@ fn day_cell(day: &api::RosterDay, zone: &str, is_published: bool) -> String {
 }
 
 fn show_gaps(gaps: &[api::ScheduleGap], zone: &str) {
-    let mut table = new_table(&[
-        "FROM",
-        "TO",
-        "QUEUE",
-        "SHORT>",
-        "SERVICE LEVEL>",
-        "CAUSE",
-        "FIX",
-    ]);
+    let mut table = new_table(&["FROM", "TO", "QUEUE", "SHORT>", "SERVICE LEVEL>", "CAUSE", "FIX"]);
     for gap in gaps {
         let fix = gap.fix.as_ref().map(|fix| match fix.kind() {
             ScheduleFixKind::CallIn => format!("call in {}", fix.agent),
@@ -155,11 +138,7 @@ fn show_gaps(gaps: &[api::ScheduleGap], zone: &str) {
 
 fn warn(violations: &[api::ScheduleViolation]) {
     for it in violations {
-        eprintln!(
-            "warning: {}: {}",
-            it.rule,
-            cli_core::table::truncate(&it.message, 200)
-        );
+        eprintln!("warning: {}: {}", it.rule, cli_core::table::truncate(&it.message, 200));
     }
 }
 
@@ -197,11 +176,7 @@ async fn generate(args: &ScheduleWeekArgs, time_limit_seconds: u32) -> Result<()
 }
 
 async fn set(args: ScheduleSetArgs) -> Result<(), CliError> {
-    let week = ScheduleWeekArgs {
-        week: Some(args.date),
-        site: None,
-        conn: args.conn,
-    };
+    let week = ScheduleWeekArgs { week: Some(args.date), site: None, conn: args.conn };
     let (conn, found) = read(&week).await?;
     let row = found.rows.iter().find(|row| row.agent == args.agent);
     let minutes = |hour: i8, minute: i8| {
@@ -212,13 +187,7 @@ async fn set(args: ScheduleSetArgs) -> Result<(), CliError> {
         revision: row.map_or(0, |row| row.revision),
         week: found.week,
         agent: args.agent,
-        days: vec![
-            args.date
-                .weekday()
-                .to_monday_zero_offset()
-                .unsigned_abs()
-                .into(),
-        ],
+        days: vec![args.date.weekday().to_monday_zero_offset().unsigned_abs().into()],
         template: args.template.unwrap_or_default(),
         start_minute: args.start.map(|it| minutes(it.hour(), it.minute())),
         overtime_minutes: args.overtime.unwrap_or_default(),

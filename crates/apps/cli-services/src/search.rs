@@ -13,10 +13,7 @@ use crate::args::SearchArgs;
 /// Runs `antiphon search`.
 pub async fn run(args: SearchArgs) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
-    let request = api::SearchTranscriptsRequest {
-        query: args.words.join(" "),
-        limit: args.limit,
-    };
+    let request = api::SearchTranscriptsRequest { query: args.words.join(" "), limit: args.limit };
     let found = conn.client.call(request).await?;
     if !found.missing_cells.is_empty() {
         let cells = found.missing_cells.join(", ");

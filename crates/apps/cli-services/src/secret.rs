@@ -35,10 +35,7 @@ pub async fn run(args: SecretArgs) -> Result<Exit, CliError> {
         SecretCommand::List(conn) => list(&CliConnection::from_args(&conn)?).await?,
         SecretCommand::Delete(NameArgs { name, conn }) => {
             let conn = CliConnection::from_args(&conn)?;
-            let request = v1::DeleteSecretRequest {
-                name: name.clone(),
-                ..Default::default()
-            };
+            let request = v1::DeleteSecretRequest { name: name.clone(), ..Default::default() };
             let deleted = conn.client.call(request).await?;
             match conn.output {
                 OutputFormat::Json => json::print("DeleteSecretResponse", &deleted)?,
@@ -54,9 +51,7 @@ fn read_value() -> Result<String, CliError> {
         return user::read_hidden("Value: ");
     }
     let mut text = String::new();
-    std::io::stdin()
-        .take(READ_BYTES_MAX)
-        .read_to_string(&mut text)?;
+    std::io::stdin().take(READ_BYTES_MAX).read_to_string(&mut text)?;
     let value = text.strip_suffix("\r\n").or(text.strip_suffix('\n'));
     Ok(value.unwrap_or(&text).to_owned())
 }
@@ -64,9 +59,7 @@ fn read_value() -> Result<String, CliError> {
 async fn list(conn: &CliConnection) -> Result<(), CliError> {
     let mut all = v1::ListSecretsResponse::default();
     loop {
-        let request = v1::ListSecretsRequest {
-            page_token: all.next_page_token,
-        };
+        let request = v1::ListSecretsRequest { page_token: all.next_page_token };
         let page = conn.client.call(request).await?;
         all.secrets.extend(page.secrets);
         all.next_page_token = page.next_page_token;

@@ -14,11 +14,9 @@ use crate::args::survey::{SurveyAnswerArgs, SurveyCommand, SurveyFilterArgs, Sur
 /// Runs `antiphon survey`.
 pub async fn run(args: SurveyArgs) -> Result<Exit, CliError> {
     match args.command {
-        SurveyCommand::List {
-            limit,
-            page_token,
-            filter,
-        } => list(filter, limit, page_token.unwrap_or_default()).await?,
+        SurveyCommand::List { limit, page_token, filter } => {
+            list(filter, limit, page_token.unwrap_or_default()).await?
+        }
         SurveyCommand::Summary(filter) => summary(filter).await?,
         SurveyCommand::Answer(args) => answer(args).await?,
         SurveyCommand::Settings(args) => settings(args).await?,
@@ -48,11 +46,7 @@ fn warn_of_missing(cells: &[String]) {
 
 async fn list(args: SurveyFilterArgs, page_size: u32, page_token: String) -> Result<(), CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
-    let request = api::ListSurveysRequest {
-        filter: filter(args),
-        page_size,
-        page_token,
-    };
+    let request = api::ListSurveysRequest { filter: filter(args), page_size, page_token };
     let listed = conn.client.call(request).await?;
     warn_of_missing(&listed.missing_cells);
     if matches!(conn.output, OutputFormat::Json) {
@@ -145,9 +139,7 @@ async fn answer(args: SurveyAnswerArgs) -> Result<(), CliError> {
 
 async fn settings(args: SurveySettingsArgs) -> Result<(), CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
-    let read = api::GetSurveySettingsRequest {
-        account: args.account.clone(),
-    };
+    let read = api::GetSurveySettingsRequest { account: args.account.clone() };
     let mut found = conn.client.call(read.clone()).await?;
     let old = found.settings.unwrap_or_default();
     let new = api::SurveySettings {

@@ -14,9 +14,7 @@ use crate::args::{NoteArgs, TagArgs};
 pub async fn run(args: TagArgs) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
     let tagged = if args.add.is_empty() && args.remove.is_empty() {
-        let request = api::GetAnnotationsRequest {
-            conversation_id: args.id,
-        };
+        let request = api::GetAnnotationsRequest { conversation_id: args.id };
         let tags = conn.client.call(request).await?.tags;
         api::TagConversationResponse { tags }
     } else {
@@ -51,9 +49,7 @@ pub async fn note(args: NoteArgs) -> Result<Exit, CliError> {
         };
         conn.client.call(request).await?;
     }
-    let request = api::GetAnnotationsRequest {
-        conversation_id: args.id,
-    };
+    let request = api::GetAnnotationsRequest { conversation_id: args.id };
     let found = conn.client.call(request).await?;
     match conn.output {
         OutputFormat::Json => json::print("GetAnnotationsResponse", &found)?,

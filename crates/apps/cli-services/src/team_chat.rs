@@ -25,18 +25,10 @@ pub async fn run(args: TeamChatArgs) -> Result<Exit, CliError> {
             };
             read(&CliConnection::from_args(&conn)?, request).await?;
         }
-        TeamChatCommand::Post {
-            room,
-            text,
-            idempotency,
-            conn,
-        } => {
+        TeamChatCommand::Post { room, text, idempotency, conn } => {
             let conn = CliConnection::from_args(&conn)?;
-            let request = api::PostTeamMessageRequest {
-                request_id: idempotency.request_id,
-                room,
-                text,
-            };
+            let request =
+                api::PostTeamMessageRequest { request_id: idempotency.request_id, room, text };
             let posted = conn.client.call(request).await?;
             match conn.output {
                 OutputFormat::Json => json::print("PostTeamMessageResponse", &posted)?,
@@ -80,13 +72,7 @@ async fn read(conn: &CliConnection, request: api::ListTeamMessagesRequest) -> Re
     }
     for message in &listed.messages {
         let time = format_timestamp(message.wall_ms);
-        outln!(
-            "{:>5}  {}  {}: {}",
-            message.number,
-            time,
-            message.user,
-            message.text
-        );
+        outln!("{:>5}  {}  {}: {}", message.number, time, message.user, message.text);
     }
     Ok(())
 }

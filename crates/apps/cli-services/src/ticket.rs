@@ -33,16 +33,8 @@ pub async fn run(args: TicketArgs) -> Result<Exit, CliError> {
         C::Update(args) => update(args).await,
         C::Approve(args) => decide(args, true).await,
         C::Reject(args) => decide(args, false).await,
-        C::Comment {
-            target,
-            text,
-            public,
-        } => comment(target, new_comment(text, public)).await,
-        C::Escalate {
-            target,
-            reason,
-            supervisor,
-        } => {
+        C::Comment { target, text, public } => comment(target, new_comment(text, public)).await,
+        C::Escalate { target, reason, supervisor } => {
             let request = |request_id, ticket_id| api::EscalateTicketRequest {
                 request_id,
                 ticket_id,
@@ -52,24 +44,16 @@ pub async fn run(args: TicketArgs) -> Result<Exit, CliError> {
             change(target, request, |_| "escalated".to_owned()).await
         }
         C::Report { target, note } => {
-            let request = |request_id, ticket_id| api::ReportProblemRequest {
-                request_id,
-                ticket_id,
-                note,
-            };
+            let request =
+                |request_id, ticket_id| api::ReportProblemRequest { request_id, ticket_id, note };
             change(target, request, |_| "reported".to_owned()).await
         }
-        C::Compensate {
-            target,
-            amount_minor,
-            reason,
-        } => compensate(target, amount_minor, reason).await,
-        C::FollowUp {
-            target,
-            at,
-            note,
-            user,
-        } => follow_up(target, at, note, user.unwrap_or_default()).await,
+        C::Compensate { target, amount_minor, reason } => {
+            compensate(target, amount_minor, reason).await
+        }
+        C::FollowUp { target, at, note, user } => {
+            follow_up(target, at, note, user.unwrap_or_default()).await
+        }
         C::CancelFollowUp { target, number } => {
             let request = |request_id, ticket_id| api::CancelFollowUpRequest {
                 request_id,
@@ -104,11 +88,7 @@ async fn change<R: Rpc>(
 }
 
 fn new_comment(text: String, public: bool) -> api::NewComment {
-    api::NewComment {
-        text,
-        public,
-        attachment_ids: Vec::new(),
-    }
+    api::NewComment { text, public, attachment_ids: Vec::new() }
 }
 
 async fn comment(target: Target, comment: api::NewComment) -> Result<Exit, CliError> {
@@ -129,10 +109,7 @@ async fn compensate(target: Target, amount_minor: u64, reason: String) -> Result
         reason,
     };
     let outcome = |response: api::RequestCompensationResponse| {
-        let new = response
-            .ticket
-            .and_then(|mut it| it.compensations.pop())
-            .unwrap_or_default();
+        let new = response.ticket.and_then(|mut it| it.compensations.pop()).unwrap_or_default();
         format!(
             "compensation {} of {} is {}",
             new.number,
@@ -153,10 +130,7 @@ async fn decide(args: DecisionArgs, approve: bool) -> Result<Exit, CliError> {
         note,
     };
     let verb = if approve { "approved" } else { "rejected" };
-    change(args.target, request, |_| {
-        format!("{verb} compensation {number}")
-    })
-    .await
+    change(args.target, request, |_| format!("{verb} compensation {number}")).await
 }
 
 async fn follow_up(
@@ -192,10 +166,7 @@ fn changes(args: ChangeArgs) -> (api::TicketChanges, Option<api::NewComment>) {
         problem_id: args.link_problem,
         ..Default::default()
     };
-    (
-        changes,
-        args.comment.map(|text| new_comment(text, args.public)),
-    )
+    (changes, args.comment.map(|text| new_comment(text, args.public)))
 }
 
 async fn create(args: CreateArgs) -> Result<Exit, CliError> {
@@ -231,50 +202,24 @@ async fn update(args: UpdateArgs) -> Result<Exit, CliError> {
     (changes.subject, changes.remove_tags) = (args.subject, args.untag);
     changes.link_conversation_id = args.link_conversation.unwrap_or_default();
     if changes == api::TicketChanges::default() && comment.is_none() {
-        return Err(CliError::usage(
-            "nothing to change; see --help for the options",
-        ));
+        return Err(CliError::usage("nothing to change; see --help for the options"));
     }
     let mut tickets = Vec::new();
     for ticket_id in args.ids {
-        let read = api::GetTicketRequest {
-            ticket_id: ticket_id.clone(),
-            before_sequence: 1,
-        };
+        let read = api::GetTicketRequest { ticket_id: ticket_id.clone(), before_sequence: 1 };
         let revision = match args.revision {
             Some(revision) => revision,
-            None => {
-                conn.client
-                    .call(read)
-                    .await?
-                    .ticket
-                    .unwrap_or_default()
-                    .revision
-            }
+            None => conn.client.call(read).await?.ticket.unwrap_or_default().revision,
         };
-        tickets.push(api::TicketRevision {
-            ticket_id,
-            revision,
-        });
+        tickets.push(api::TicketRevision { ticket_id, revision });
     }
     let changes = Some(changes);
     let [only] = &tickets[..] else {
-        let request = api::BulkUpdateTicketsRequest {
-            request_id,
-            tickets,
-            changes,
-            comment,
-        };
+        let request = api::BulkUpdateTicketsRequest { request_id, tickets, changes, comment };
         return bulk_update(&conn, request).await;
     };
     let (ticket_id, revision) = (only.ticket_id.clone(), only.revision);
-    let request = api::UpdateTicketRequest {
-        request_id,
-        ticket_id,
-        revision,
-        changes,
-        comment,
-    };
+    let request = api::UpdateTicketRequest { request_id, ticket_id, revision, changes, comment };
     let response = conn.client.call(request).await?;
     match conn.output {
         OutputFormat::Json => print::<api::UpdateTicketRequest>(&response)?,
@@ -313,11 +258,7 @@ fn bulk_error(response: &api::BulkUpdateTicketsResponse) -> Option<CliError> {
         "check with `antiphon ticket show {}`, then repeat the command for the listed tickets only",
         first.ticket_id
     );
-    Some(
-        CliError::new(message)
-            .with_reason(&first.reason)
-            .with_hint(hint),
-    )
+    Some(CliError::new(message).with_reason(&first.reason).with_hint(hint))
 }
 
 async fn settings(conn: &CliConnection, file: Option<&Path>) -> Result<Exit, CliError> {
@@ -332,9 +273,6 @@ async fn settings(conn: &CliConnection, file: Option<&Path>) -> Result<Exit, Cli
     let found = conn.client.call(api::GetTicketSettingsRequest {}).await?;
     let settings = json::to_value("TicketSettings", &found.settings.unwrap_or_default())?;
     let revision = found.revision.to_string();
-    out!(
-        "{:#}\n",
-        serde_json::json!({ "revision": revision, "settings": settings })
-    );
+    out!("{:#}\n", serde_json::json!({ "revision": revision, "settings": settings }));
     Ok(Exit::Ok)
 }

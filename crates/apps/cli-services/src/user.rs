@@ -24,29 +24,13 @@ pub async fn run(args: UserArgs) -> Result<Exit, CliError> {
         UserCommand::List(conn) => list(&conn).await?,
         UserCommand::Disable(NameArgs { name, conn }) => {
             let conn = CliConnection::from_args(&conn)?;
-            let request = v1::DisableUserRequest {
-                name,
-                ..Default::default()
-            };
-            report(
-                &conn,
-                conn.client.call(request).await?.user,
-                "disabled",
-                None,
-            )?;
+            let request = v1::DisableUserRequest { name, ..Default::default() };
+            report(&conn, conn.client.call(request).await?.user, "disabled", None)?;
         }
         UserCommand::Enable(NameArgs { name, conn }) => {
             let conn = CliConnection::from_args(&conn)?;
-            let request = v1::EnableUserRequest {
-                name,
-                ..Default::default()
-            };
-            report(
-                &conn,
-                conn.client.call(request).await?.user,
-                "enabled",
-                None,
-            )?;
+            let request = v1::EnableUserRequest { name, ..Default::default() };
+            report(&conn, conn.client.call(request).await?.user, "enabled", None)?;
         }
         UserCommand::SetRole { user, rights } => set_role(user, rights).await?,
         UserCommand::ResetPassword { user, password } => reset_password(user, &password).await?,
@@ -54,10 +38,7 @@ pub async fn run(args: UserArgs) -> Result<Exit, CliError> {
         UserCommand::Totp(TotpCommand::Enroll(conn)) => enroll_totp(&conn).await?,
         UserCommand::Totp(TotpCommand::Reset(NameArgs { name, conn })) => {
             let conn = CliConnection::from_args(&conn)?;
-            let request = v1::ResetTotpRequest {
-                name,
-                ..Default::default()
-            };
+            let request = v1::ResetTotpRequest { name, ..Default::default() };
             let user = conn.client.call(request).await?.user;
             report(&conn, user, "removed the second factor of", None)?;
         }
@@ -105,9 +86,7 @@ async fn list(args: &ConnectionArgs) -> Result<(), CliError> {
     let conn = CliConnection::from_args(args)?;
     let mut all = v1::ListUsersResponse::default();
     loop {
-        let request = v1::ListUsersRequest {
-            page_token: all.next_page_token,
-        };
+        let request = v1::ListUsersRequest { page_token: all.next_page_token };
         let page = conn.client.call(request).await?;
         all.users.extend(page.users);
         all.next_page_token = page.next_page_token;
@@ -118,9 +97,7 @@ async fn list(args: &ConnectionArgs) -> Result<(), CliError> {
     if conn.output == OutputFormat::Json {
         return json::print("ListUsersResponse", &all);
     }
-    let mut table = new_table(&[
-        "NAME", "ROLE", "AGENT", "SITES", "QUEUES", "SIGN-IN", "STATE",
-    ]);
+    let mut table = new_table(&["NAME", "ROLE", "AGENT", "SITES", "QUEUES", "SIGN-IN", "STATE"]);
     for user in &all.users {
         let method = match (user.sso, user.totp) {
             (true, _) => "sso",
@@ -129,10 +106,7 @@ async fn list(args: &ConnectionArgs) -> Result<(), CliError> {
         };
         table.add_row([
             user.name.clone(),
-            user.role()
-                .as_str_name()
-                .trim_start_matches("ROLE_")
-                .to_lowercase(),
+            user.role().as_str_name().trim_start_matches("ROLE_").to_lowercase(),
             or_dash(&user.agent),
             or_dash(&user.sites.join(",")),
             or_dash(&user.queues.join(",")),
@@ -154,22 +128,13 @@ async fn set_role(user: NameArgs, rights: RightsArgs) -> Result<(), CliError> {
         queues: rights.queues,
         ..Default::default()
     };
-    report(
-        &conn,
-        conn.client.call(request).await?.user,
-        "set the role of",
-        None,
-    )
+    report(&conn, conn.client.call(request).await?.user, "set the role of", None)
 }
 
 async fn reset_password(user: NameArgs, source: &PasswordArgs) -> Result<(), CliError> {
     let conn = CliConnection::from_args(&user.conn)?;
     let (password, generated) = new_password(source)?;
-    let request = v1::ResetPasswordRequest {
-        name: user.name,
-        password,
-        ..Default::default()
-    };
+    let request = v1::ResetPasswordRequest { name: user.name, password, ..Default::default() };
     let user = conn.client.call(request).await?.user;
     report(&conn, user, "reset the password of", generated)
 }
@@ -191,10 +156,8 @@ async fn change_password(args: &ConnectionArgs) -> Result<(), CliError> {
 
 async fn enroll_totp(args: &ConnectionArgs) -> Result<(), CliError> {
     let conn = CliConnection::from_args(args)?;
-    let request = v1::EnrollTotpRequest {
-        password: read_hidden("Password: ")?,
-        ..Default::default()
-    };
+    let request =
+        v1::EnrollTotpRequest { password: read_hidden("Password: ")?, ..Default::default() };
     let enrollment = conn.client.call(request).await?;
     eprintln!("add this secret or URI to your authenticator app:");
     match conn.output {

@@ -69,11 +69,7 @@ fn render(board: &api::GetWallboardResponse) -> String {
     if !board.alerts.is_empty() {
         let mut alerts = new_table(&["ALERT", "SCOPE", "CONDITION"]);
         for alert in &board.alerts {
-            let severity = if alert.critical {
-                "critical"
-            } else {
-                "warning"
-            };
+            let severity = if alert.critical { "critical" } else { "warning" };
             let scope = match (alert.site.as_str(), alert.queue.as_str()) {
                 ("", "") => "total".to_owned(),
                 ("", queue) => format!("queue {queue}"),
@@ -187,9 +183,6 @@ mod tests {
             ..api::GetWallboardResponse::default()
         });
         assert!(text.contains("queue travel"), "{text}");
-        assert!(
-            text.contains("service level 74.2% is below 80.0%"),
-            "{text}"
-        );
+        assert!(text.contains("service level 74.2% is below 80.0%"), "{text}");
     }
 }

@@ -35,12 +35,7 @@ pub async fn run(args: WebhookArgs, terminal: Terminal) -> Result<Exit, CliError
             };
             replay(&CliConnection::from_args(&conn)?, request).await
         }
-        WebhookCommand::Remove {
-            id,
-            yes,
-            idempotency,
-            conn,
-        } => {
+        WebhookCommand::Remove { id, yes, idempotency, conn } => {
             let conn = CliConnection::from_args(&conn)?;
             terminal.confirm(&format!("Remove {id} and discard its deliveries?"), yes)?;
             let request = api::RemoveWebhookRequest {

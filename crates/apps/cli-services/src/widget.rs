@@ -70,9 +70,7 @@ async fn set(args: WidgetSetArgs) -> Result<(), CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
     let logo = args.logo.as_deref().map(data_url).transpose()?;
     let account = args.account;
-    let read = api::GetWidgetSettingsRequest {
-        account: account.clone(),
-    };
+    let read = api::GetWidgetSettingsRequest { account: account.clone() };
     let current = conn.client.call(read).await?;
     let mut settings = current.settings.unwrap_or_default();
     replace(&mut settings.enabled, args.enabled);
@@ -80,10 +78,7 @@ async fn set(args: WidgetSetArgs) -> Result<(), CliError> {
     settings.allowed_origins.retain(|origin| !origin.is_empty());
     let appearance = settings.appearance.get_or_insert_default();
     replace(&mut appearance.color, args.accent);
-    replace(
-        &mut appearance.logo,
-        logo.or(args.no_logo.then(String::new)),
-    );
+    replace(&mut appearance.logo, logo.or(args.no_logo.then(String::new)));
     replace(&mut appearance.ask_name, args.ask_name);
     replace(&mut appearance.ask_email, args.ask_email);
     let texts = appearance.texts.entry(args.language).or_default();
@@ -91,11 +86,7 @@ async fn set(args: WidgetSetArgs) -> Result<(), CliError> {
     replace(&mut texts.greeting, args.greeting);
     replace(&mut texts.closed, args.closed);
     (appearance.texts).retain(|_, texts| *texts != api::WidgetTexts::default());
-    let state = if settings.enabled {
-        "enabled"
-    } else {
-        "disabled"
-    };
+    let state = if settings.enabled { "enabled" } else { "disabled" };
     let request = api::SetWidgetSettingsRequest {
         request_id: String::new(),
         account: account.clone(),
@@ -116,36 +107,17 @@ fn data_url(file: &Path) -> Result<String, CliError> {
     let kind = match image.as_slice() {
         [0x89, b'P', b'N', b'G', ..] => "png",
         [0xff, 0xd8, ..] => "jpeg",
-        [
-            b'R',
-            b'I',
-            b'F',
-            b'F',
-            _,
-            _,
-            _,
-            _,
-            b'W',
-            b'E',
-            b'B',
-            b'P',
-            ..,
-        ] => "webp",
+        [b'R', b'I', b'F', b'F', _, _, _, _, b'W', b'E', b'B', b'P', ..] => "webp",
         _ => {
             let message = format!("{} is not a PNG, JPEG or WebP image", file.display());
             return Err(CliError::new(message));
         }
     };
-    Ok(format!(
-        "data:image/{kind};base64,{}",
-        STANDARD.encode(image)
-    ))
+    Ok(format!("data:image/{kind};base64,{}", STANDARD.encode(image)))
 }
 
 async fn embed(conn: &CliConnection, account: String) -> Result<(), CliError> {
-    let request = api::GetWidgetRequest {
-        account: account.clone(),
-    };
+    let request = api::GetWidgetRequest { account: account.clone() };
     let site = conn.client.call(request).await?.site;
     let endpoints = conn.client.call(GetConsoleInfoRequest {}).await?.endpoints;
     let home = endpoints.iter().find(|endpoint| endpoint.site == site);

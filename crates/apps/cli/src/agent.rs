@@ -61,18 +61,10 @@ async fn show(conn: &CliConnection, agent: String, terminal: Terminal) -> Result
     let agent = response.agent.unwrap_or_default();
     out!("{}", agent_table(std::slice::from_ref(&agent), terminal));
     if !agent.status_set_by.is_empty() {
-        outln!(
-            "  status set by {}: {}",
-            agent.status_set_by,
-            agent.status_set_reason
-        );
+        outln!("  status set by {}: {}", agent.status_set_by, agent.status_set_reason);
     }
     if !agent.reassigned_by.is_empty() {
-        outln!(
-            "  moved by {}: {}",
-            agent.reassigned_by,
-            agent.reassign_reason
-        );
+        outln!("  moved by {}: {}", agent.reassigned_by, agent.reassign_reason);
     }
     let mut table = new_table(&["CONVERSATION", "STATE", "QUEUE", "CUSTOMER", "AGE>"]);
     for conversation in &response.conversations {
@@ -95,20 +87,8 @@ async fn set_status(args: AgentSetArgs, terminal: Terminal) -> Result<Exit, CliE
     let conn = CliConnection::from_args(&args.conn)?;
     let agent = prefix::agent(&conn, args.name, ResolveMode::for_change(args.yes)).await?;
     let (status, status_label) = match args.not_ready {
-        Some(reason) => (
-            api::AgentStatus {
-                ready: false,
-                reason,
-            },
-            "not ready",
-        ),
-        None => (
-            api::AgentStatus {
-                ready: true,
-                reason: String::new(),
-            },
-            "ready",
-        ),
+        Some(reason) => (api::AgentStatus { ready: false, reason }, "not ready"),
+        None => (api::AgentStatus { ready: true, reason: String::new() }, "ready"),
     };
     terminal.confirm(&format!("Set agent {agent} to {status_label}?"), args.yes)?;
     let request = api::SetAgentStatusRequest {
@@ -208,11 +188,8 @@ fn agent_table(agents: &[api::AgentSummary], terminal: Terminal) -> String {
 /// default one, and by the supervisor who reassigned the agent, if any.
 fn format_team(agent: &api::AgentSummary) -> String {
     let pool = Some(agent.pool.as_str()).filter(|pool| !matches!(*pool, "" | "frontline"));
-    let parts: Vec<&str> = [agent.team.as_str()]
-        .into_iter()
-        .chain(pool)
-        .filter(|label| !label.is_empty())
-        .collect();
+    let parts: Vec<&str> =
+        [agent.team.as_str()].into_iter().chain(pool).filter(|label| !label.is_empty()).collect();
     match agent.reassigned_by.as_str() {
         "" => or_dash(&parts.join(", ")),
         supervisor => format!("{} (by {supervisor})", or_dash(&parts.join(", "))),
@@ -246,10 +223,8 @@ fn status(agent: &api::AgentSummary) -> String {
 }
 
 fn format_levels(by_name: &std::collections::HashMap<String, u32>) -> String {
-    let mut parts: Vec<String> = by_name
-        .iter()
-        .map(|(name, level)| format!("{name} {level}"))
-        .collect();
+    let mut parts: Vec<String> =
+        by_name.iter().map(|(name, level)| format!("{name} {level}")).collect();
     parts.sort();
     or_dash(&parts.join(", "))
 }

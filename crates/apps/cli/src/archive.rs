@@ -123,29 +123,17 @@ mod tests {
 
     #[test]
     fn incomplete_page_warns_and_suggests_next_step() {
-        let page = |damaged| api::SearchArchiveResponse {
-            damaged,
-            ..Default::default()
-        };
+        let page = |damaged| api::SearchArchiveResponse { damaged, ..Default::default() };
         assert_eq!(incomplete_warning(&page(0)), None);
         let warning = incomplete_warning(&page(3)).expect("a warning for corrupt conversations");
-        assert!(
-            warning.starts_with("omitted 3 conversations that are corrupt"),
-            "{warning}"
-        );
+        assert!(warning.starts_with("omitted 3 conversations that are corrupt"), "{warning}");
         assert!(warning.contains("\ntry: the same command"), "{warning}");
         let warning = incomplete_warning(&api::SearchArchiveResponse {
             lost: vec!["c1-7".to_owned()],
             ..Default::default()
         });
         let warning = warning.expect("a warning for lost conversations");
-        assert!(
-            warning.starts_with("omitted because every archive copy is corrupt"),
-            "{warning}"
-        );
-        assert!(
-            warning.contains("corrupt: c1-7; try: antiphon status"),
-            "{warning}"
-        );
+        assert!(warning.starts_with("omitted because every archive copy is corrupt"), "{warning}");
+        assert!(warning.contains("corrupt: c1-7; try: antiphon status"), "{warning}");
     }
 }

@@ -500,12 +500,7 @@ pub enum ConversationCommand {
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
         limit: u32,
         /// Continue a previous listing from its `nextPageToken`. Use the same filters.
-        #[arg(
-            long,
-            default_value = "",
-            hide_default_value = true,
-            value_name = "TOKEN"
-        )]
+        #[arg(long, default_value = "", hide_default_value = true, value_name = "TOKEN")]
         page_token: String,
         #[command(flatten)]
         conn: ConnectionArgs,
@@ -564,23 +559,13 @@ pub enum ConversationCommand {
 #[derive(Debug, Args)]
 pub struct SearchArgs {
     /// Filter by customer ID. Requires --account.
-    #[arg(
-        long,
-        default_value = "",
-        hide_default_value = true,
-        requires = "account"
-    )]
+    #[arg(long, default_value = "", hide_default_value = true, requires = "account")]
     pub customer: String,
     /// Channel account (chat widget, mailbox or phone number) that the customer contacted.
     #[arg(long, default_value = "", hide_default_value = true)]
     pub account: String,
     /// Filter by an agent who took part in the conversation.
-    #[arg(
-        long,
-        default_value = "",
-        hide_default_value = true,
-        conflicts_with = "customer"
-    )]
+    #[arg(long, default_value = "", hide_default_value = true, conflicts_with = "customer")]
     pub agent: String,
     /// Include only conversations that ended in the last DAYS days.
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=3_650))]
@@ -599,12 +584,7 @@ pub struct SearchArgs {
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=256))]
     pub limit: u32,
     /// Continue a previous search from its `nextPageToken`. Use the same filters.
-    #[arg(
-        long,
-        default_value = "",
-        hide_default_value = true,
-        value_name = "TOKEN"
-    )]
+    #[arg(long, default_value = "", hide_default_value = true, value_name = "TOKEN")]
     pub page_token: String,
     #[command(flatten)]
     pub conn: ConnectionArgs,
@@ -639,10 +619,7 @@ mod tests {
     #[test]
     fn top_level_commands_match_expected_list() {
         let root = Cli::command();
-        let names: Vec<&str> = root
-            .get_subcommands()
-            .map(clap::Command::get_name)
-            .collect();
+        let names: Vec<&str> = root.get_subcommands().map(clap::Command::get_name).collect();
         let expected = "dev init serve join token bootstrap-secret backup upgrade profile key recover \
          login logout whoami context user \
          api-key secret status verify preflight routing intents wallboard queue agent shift \
@@ -668,9 +645,7 @@ mod tests {
     fn every_runbook_command_parses() {
         let runbook = include_str!("../../../../deploy/runbook.md").replace('\n', " ");
         let quoted = runbook.split('`').skip(1).step_by(2);
-        let lines: Vec<&str> = quoted
-            .filter(|text| text.starts_with("antiphon "))
-            .collect();
+        let lines: Vec<&str> = quoted.filter(|text| text.starts_with("antiphon ")).collect();
         assert!(lines.len() >= 12, "{lines:?}");
         for line in lines {
             let parsed = parse(&fill_placeholders(line));
@@ -678,10 +653,7 @@ mod tests {
         }
         // The runbook must not describe actions that have no command.
         for action in ["drain the", "remove it", "remove the"] {
-            assert!(
-                !runbook.to_lowercase().contains(action),
-                "the runbook contains: {action}"
-            );
+            assert!(!runbook.to_lowercase().contains(action), "the runbook contains: {action}");
         }
     }
 
@@ -689,9 +661,7 @@ mod tests {
     fn addr_accepts_comma_separated_list() {
         let cli =
             parse("antiphon replay a.jsonl --addr h1:1,h2:2,h3:3 --speed 4 --agents 8").unwrap();
-        let Command::Replay(args) = cli.command else {
-            panic!("expected the replay command")
-        };
+        let Command::Replay(args) = cli.command else { panic!("expected the replay command") };
         assert_eq!(args.conn.nodes.addr, ["h1:1", "h2:2", "h3:3"]);
         assert_eq!(args.speed, ReplaySpeed::Times(4.0));
         assert_eq!(args.agents, Some(8));

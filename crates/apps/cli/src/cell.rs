@@ -18,12 +18,7 @@ use crate::args::{CellArgs, CellCommand};
 pub async fn run(args: CellArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {
         CellCommand::Show { conn } => show(&CliConnection::from_args(&conn)?, terminal).await,
-        CellCommand::Abandon {
-            cell,
-            accept_data_loss,
-            idempotency,
-            conn,
-        } => {
+        CellCommand::Abandon { cell, accept_data_loss, idempotency, conn } => {
             if !accept_data_loss {
                 return Err(data_loss_not_accepted(&cell));
             }
@@ -34,25 +29,15 @@ pub async fn run(args: CellArgs, terminal: Terminal) -> Result<Exit, CliError> {
             };
             abandon(&CliConnection::from_args(&conn)?, request).await
         }
-        CellCommand::Skip {
-            cell,
-            index,
-            reason,
-            yes,
-            conn,
-        } => {
+        CellCommand::Skip { cell, index, reason, yes, conn } => {
             let conn = CliConnection::from_args(&conn)?;
             let question = format!(
                 "Permanently skip log entry {index} of cell {cell} on every replica? Its changes \
                  will never be applied."
             );
             terminal.confirm(&question, yes)?;
-            let request = api::SkipEntryRequest {
-                cell,
-                index,
-                requested_by: String::new(),
-                reason,
-            };
+            let request =
+                api::SkipEntryRequest { cell, index, requested_by: String::new(), reason };
             skip(&conn, request).await
         }
     }
@@ -88,11 +73,7 @@ async fn show(conn: &CliConnection, terminal: Terminal) -> Result<Exit, CliError
         OutputFormat::Json => json::print("GetStatusResponse", &status)?,
         OutputFormat::Table => {
             out!("{}", replica_table(&status.groups, terminal));
-            for next in status
-                .next_steps
-                .iter()
-                .filter(|next| next.starts_with("antiphon cell "))
-            {
+            for next in status.next_steps.iter().filter(|next| next.starts_with("antiphon cell ")) {
                 eprintln!("{next}");
             }
         }
@@ -186,11 +167,8 @@ mod tests {
             halted,
             ..Default::default()
         };
-        let halt = api::HaltView {
-            index: 1_234,
-            reason: "the machine panicked".into(),
-            skippable: true,
-        };
+        let halt =
+            api::HaltView { index: 1_234, reason: "the machine panicked".into(), skippable: true };
         let group = api::GroupView {
             group: "main".into(),
             leader: "sha-n1".into(),
@@ -200,14 +178,8 @@ mod tests {
             ..Default::default()
         };
         let text = replica_table(&[group], Terminal::plain());
-        assert!(
-            text.contains("leader") && text.contains("o running"),
-            "{text}"
-        );
+        assert!(text.contains("leader") && text.contains("o running"), "{text}");
         assert!(text.contains("x halted at 1 234"), "{text}");
-        assert!(
-            text.ends_with("main fra-n1: the machine panicked\n"),
-            "{text}"
-        );
+        assert!(text.ends_with("main fra-n1: the machine panicked\n"), "{text}");
     }
 }

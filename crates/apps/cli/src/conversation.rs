@@ -45,9 +45,7 @@ pub async fn run(args: ConversationArgs, terminal: Terminal) -> Result<Exit, Cli
             let request = api::ListConversationsRequest {
                 queue: prefix::queue(&conn, queue, ResolveMode::Read).await?,
                 agent: prefix::agent(&conn, agent, ResolveMode::Read).await?,
-                state: state
-                    .map_or(ConversationState::Unspecified, to_api_state)
-                    .into(),
+                state: state.map_or(ConversationState::Unspecified, to_api_state).into(),
                 page_size: limit,
                 page_token,
                 include_synthetic,
@@ -143,9 +141,7 @@ async fn list(
 
 async fn show(conn: &CliConnection, conversation_id: String) -> Result<Exit, CliError> {
     let supervisor = conn.client.supervisor();
-    let request = api::GetConversationRequest {
-        conversation_id: conversation_id.clone(),
-    };
+    let request = api::GetConversationRequest { conversation_id: conversation_id.clone() };
     let response = supervisor.get_conversation(request).await?;
     let transcript = supervisor.transcript(&conversation_id).await?;
     if conn.output == OutputFormat::Json {
@@ -164,10 +160,7 @@ async fn show(conn: &CliConnection, conversation_id: String) -> Result<Exit, Cli
     print_summary(&response.conversation.unwrap_or_default());
     print_decisions(&response.routing_decisions);
     outln!("TRANSCRIPT (times in UTC)");
-    transcript
-        .items
-        .iter()
-        .for_each(|item| outln!("  {}", format_item(item)));
+    transcript.items.iter().for_each(|item| outln!("  {}", format_item(item)));
     if !transcript.notes.is_empty() {
         outln!("NOTES");
         for note in &transcript.notes {
@@ -223,11 +216,7 @@ fn print_summary(conversation: &api::ConversationSummary) {
         );
     }
     if let Some(wait) = &conversation.wait_estimate {
-        outln!(
-            "  EWT         {} to {}",
-            format_clock(wait.p50_ms),
-            format_clock(wait.p80_ms)
-        );
+        outln!("  EWT         {} to {}", format_clock(wait.p50_ms), format_clock(wait.p80_ms));
     }
     if conversation.score > 0 {
         outln!("  CSAT        {} of 5", conversation.score);
@@ -245,8 +234,7 @@ fn free_text_lines(conversation: &api::ConversationSummary) -> Vec<String> {
         ("name", &conversation.customer_display_name),
     ];
     let set = fields.into_iter().filter(|(_, text)| !text.is_empty());
-    set.map(|(label, text)| format!("{label:<12}{}", sanitize(text)))
-        .collect()
+    set.map(|(label, text)| format!("{label:<12}{}", sanitize(text))).collect()
 }
 
 /// Formats the customer's attributes, such as `level gold, tag vip`.
@@ -308,10 +296,7 @@ async fn tail(conn: &CliConnection, id: &str) -> Result<Exit, CliError> {
 /// Returns true if no more transcript items will follow `page`.
 fn is_final_page(page: &api::SupervisorServiceGetTranscriptResponse) -> bool {
     let state = page.conversation.as_ref().map(|summary| summary.state());
-    let has_ended = matches!(
-        state,
-        Some(ConversationState::Closed | ConversationState::Abandoned)
-    );
+    let has_ended = matches!(state, Some(ConversationState::Closed | ConversationState::Abandoned));
     has_ended && !page.has_more
 }
 
@@ -340,11 +325,7 @@ fn format_author(author: Option<&api::Author>) -> String {
     let Some(author) = author else {
         return "-".to_owned();
     };
-    let kind = author
-        .kind()
-        .as_str_name()
-        .trim_start_matches("KIND_")
-        .to_lowercase();
+    let kind = author.kind().as_str_name().trim_start_matches("KIND_").to_lowercase();
     match (author.display_name.as_str(), author.name.as_str()) {
         ("", "") => kind,
         ("", name) | (name, _) => format!("{kind} {name}"),
@@ -421,11 +402,8 @@ mod tests {
             content: Some(content),
             ..Default::default()
         };
-        let message = api::Message {
-            author: author.clone(),
-            text: "Hello".into(),
-            ..Default::default()
-        };
+        let message =
+            api::Message { author: author.clone(), text: "Hello".into(), ..Default::default() };
         let change = api::ConversationChange {
             kind: api::conversation_change::Kind::Joined.into(),
             by: author,

@@ -107,9 +107,7 @@ pub async fn drain(
                 &format!("{name} is still draining"),
                 args.operation.wait,
             );
-            return Err(failure
-                .with_reason("STILL_DRAINING")
-                .with_hint("antiphon node list"));
+            return Err(failure.with_reason("STILL_DRAINING").with_hint("antiphon node list"));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -233,11 +231,8 @@ mod tests {
             streams,
             ..Default::default()
         };
-        let member = |name: &str| api::MemberView {
-            node: name.into(),
-            voter: true,
-            ..Default::default()
-        };
+        let member =
+            |name: &str| api::MemberView { node: name.into(), voter: true, ..Default::default() };
         let mut status = api::GetStatusResponse {
             nodes: vec![node("fra-n1", 2), node("sha-n1", 7)],
             groups: vec![api::GroupView {
@@ -252,41 +247,25 @@ mod tests {
         let site_progress = |status: &_| {
             DrainProgress::from_status(status, |node| DrainScope::Site.includes("fra", node))
         };
-        assert_eq!(
-            site_progress(&status).summary(),
-            "leads fra-c1 and has 2 streams"
-        );
+        assert_eq!(site_progress(&status).summary(), "leads fra-c1 and has 2 streams");
         status.groups[0].leader = "sha-n1".into();
         status.nodes[0].streams = 0;
         let progress = site_progress(&status);
         assert!(progress.is_complete());
         let summary = progress.shutdown_advice(DrainScope::Node);
-        assert!(
-            summary.ends_with("leaving fra-c1 with one voter fewer"),
-            "{summary}"
-        );
+        assert!(summary.ends_with("leaving fra-c1 with one voter fewer"), "{summary}");
         let summary = progress.shutdown_advice(DrainScope::Site);
         assert!(summary.contains("it still votes in fra-c1"), "{summary}");
         status.groups[0].tolerated_node_failures = 0;
         let summary = site_progress(&status).shutdown_advice(DrainScope::Site);
-        assert!(
-            summary.starts_with("; do not shut it down: fra-c1"),
-            "{summary}"
-        );
+        assert!(summary.starts_with("; do not shut it down: fra-c1"), "{summary}");
     }
 
     #[test]
     fn unreachable_site_is_drained_only_when_declared_down() {
-        let node = api::NodeView {
-            node: "fra-n1".into(),
-            site: "fra".into(),
-            ..Default::default()
-        };
-        let voter = api::MemberView {
-            node: "fra-n1".into(),
-            voter: true,
-            ..Default::default()
-        };
+        let node =
+            api::NodeView { node: "fra-n1".into(), site: "fra".into(), ..Default::default() };
+        let voter = api::MemberView { node: "fra-n1".into(), voter: true, ..Default::default() };
         let group = api::GroupView {
             group: "fra-c1".into(),
             members: vec![voter],
@@ -305,17 +284,11 @@ mod tests {
         let summary = "has 0 streams; no leader in fra-c1; unreachable: fra-n1";
         assert_eq!(site_progress(&status).summary(), summary);
         assert!(!site_progress(&status).is_complete());
-        let mut down = api::SiteView {
-            site: "fra".into(),
-            ..Default::default()
-        };
+        let mut down = api::SiteView { site: "fra".into(), ..Default::default() };
         down.set_state(api::SiteState::Down);
         status.stats.as_mut().unwrap().sites.push(down);
         assert!(site_progress(&status).is_complete());
         status.nodes[0].reachable = true;
-        assert!(
-            !site_progress(&status).is_complete(),
-            "a reachable node could be elected"
-        );
+        assert!(!site_progress(&status).is_complete(), "a reachable node could be elected");
     }
 }

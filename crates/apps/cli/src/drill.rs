@@ -54,10 +54,7 @@ async fn run_end_drill(args: DrillEndArgs) -> Result<Exit, CliError> {
 }
 
 async fn end_drill(client: &Client, site: &str) -> Result<(), CliError> {
-    let request = api::EndDrillRequest {
-        site: site.to_owned(),
-        requested_by: String::new(),
-    };
+    let request = api::EndDrillRequest { site: site.to_owned(), requested_by: String::new() };
     client.operator().end_drill(request).await?;
     Ok(())
 }
@@ -78,10 +75,7 @@ impl DrillNodes {
     fn split(status: &GetStatusResponse, site: &str) -> Self {
         let nodes = status.nodes.iter().cloned();
         let (isolated, remaining) = nodes.partition(|node| node.site == site);
-        Self {
-            isolated,
-            remaining,
-        }
+        Self { isolated, remaining }
     }
 
     fn is_isolated(&self, node: &str) -> bool {
@@ -108,10 +102,7 @@ impl DrillNodes {
     /// drill that it had not reported before.
     fn completed_drill(&self, status: &GetStatusResponse) -> Option<api::DrillView> {
         let before = |node: &api::NodeView| {
-            let known = self
-                .isolated
-                .iter()
-                .find(|isolated| isolated.node == node.node);
+            let known = self.isolated.iter().find(|isolated| isolated.node == node.node);
             known.map(|known| known.drill.clone())
         };
         let mut nodes = status.nodes.iter().filter(|node| node.reachable);
@@ -163,13 +154,7 @@ async fn run_site_drill(args: DrillSiteArgs, terminal: Terminal) -> Result<Exit,
     let executor = Executor::new("drill", tokio::runtime::Handle::current());
     let probing = probes.start(&executor);
     let until = Instant::now() + args.duration;
-    let cells = monitor(
-        &via_others,
-        (&status, &drill_nodes),
-        until,
-        (signals, &executor),
-    )
-    .await?;
+    let cells = monitor(&via_others, (&status, &drill_nodes), until, (signals, &executor)).await?;
     let during = DrillSnapshot::capture(&via_others, &part).await?;
     let is_recovered = recovered(&via_others, &drill_nodes).await;
     let probe_results = probing.end().await;
@@ -180,18 +165,8 @@ async fn run_site_drill(args: DrillSiteArgs, terminal: Terminal) -> Result<Exit,
         duration_ms: args.duration.as_secs() * 1_000,
         ..api::DrillView::default()
     });
-    let record = DrillRecord::new(
-        (&status, site, drill),
-        cells,
-        probe_results,
-        (&before, &during),
-    );
-    print_and_save(
-        &record,
-        &DrillHistory::new(args.record),
-        connection.output,
-        site,
-    );
+    let record = DrillRecord::new((&status, site, drill), cells, probe_results, (&before, &during));
+    print_and_save(&record, &DrillHistory::new(args.record), connection.output, site);
     exit_status(&record, is_recovered, unread)
 }
 
@@ -230,9 +205,7 @@ fn exit_status(record: &DrillRecord, is_recovered: bool, unread: u64) -> Result<
             let message = format!(
                 "could not verify {unread} conversations because they were unreadable after the drill"
             );
-            Err(CliError::new(message)
-                .with_exit(Exit::Degraded)
-                .with_hint("antiphon status"))
+            Err(CliError::new(message).with_exit(Exit::Degraded).with_hint("antiphon status"))
         }
         (true, 0) => Ok(Exit::Ok),
         (_, 1..) => Err(CliError::new("acknowledged messages were lost").with_hint(
@@ -279,11 +252,8 @@ fn probe_client(
     args: &AddrArgs,
     addresses: impl IntoIterator<Item = String>,
 ) -> Result<Client, CliError> {
-    let options = Options {
-        call_budget: CALL_TIMEOUT,
-        learn_endpoints: false,
-        ..Options::default()
-    };
+    let options =
+        Options { call_budget: CALL_TIMEOUT, learn_endpoints: false, ..Options::default() };
     let addresses: Vec<String> = addresses.into_iter().collect();
     Target::from_args(args)?.connect_to(&addresses, options)
 }

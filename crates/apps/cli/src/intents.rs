@@ -75,9 +75,8 @@ fn phrases_from_csv(file: &Path) -> Result<LabeledPhrases, CliError> {
 /// no queue selection (intake) rule uses.
 fn phrases_from_config(text: &str) -> Result<LabeledPhrases, CliError> {
     let config = text.parse::<toml::Table>().map_err(|error| {
-        let failure = CliError::usage(format!(
-            "the routing configuration is not valid TOML: {error}"
-        ));
+        let failure =
+            CliError::usage(format!("the routing configuration is not valid TOML: {error}"));
         failure.with_hint("antiphon routing check FILE, to locate the error")
     })?;
     let mut found = Vec::new();
@@ -119,11 +118,7 @@ fn render_tables(found: &Evaluation) -> String {
     let all = found.accuracy_by_confidence(0..=1_000).total;
     for permille in CONFIDENCE_THRESHOLDS_PERMILLE {
         let accuracy = found.accuracy_by_confidence(permille..=1_000);
-        let coverage = Accuracy {
-            correct: accuracy.total,
-            total: all,
-            ..Accuracy::default()
-        };
+        let coverage = Accuracy { correct: accuracy.total, total: all, ..Accuracy::default() };
         thresholds.add_row([
             format!("{}%", permille / 10),
             format_accuracy(coverage),
@@ -186,10 +181,8 @@ mod tests {
         let pairs = pairs.map(|(intent, phrase)| (intent.as_str(), phrase.as_str()));
         let found = Evaluation::held_out(pairs, 0).unwrap();
         let text = render_tables(&found);
-        let rows: Vec<Vec<&str>> = text
-            .lines()
-            .map(|line| line.split_whitespace().collect())
-            .collect();
+        let rows: Vec<Vec<&str>> =
+            text.lines().map(|line| line.split_whitespace().collect()).collect();
         assert_eq!(rows[1], ["parcel", "2", "100.0%"], "{text}");
         assert_eq!(rows[2], ["refund", "2", "100.0%"], "{text}");
         assert_eq!(rows[4], ["0%", "100.0%", "100.0%"], "{text}");
@@ -202,15 +195,9 @@ mod tests {
     fn training_error_quotes_unusable_phrase() {
         let phrases = [("a", "one"), ("b", "?!")];
         let phrases = phrases.map(|(intent, phrase)| (intent.to_owned(), phrase.to_owned()));
-        let error = TrainError::InvalidPhrase {
-            phrase: 2,
-            chars: 2,
-        };
+        let error = TrainError::InvalidPhrase { phrase: 2, chars: 2 };
         let output = training_error(&error, &phrases);
-        assert!(
-            output.message.ends_with(": \"?!\" in intent b"),
-            "{output:?}"
-        );
+        assert!(output.message.ends_with(": \"?!\" in intent b"), "{output:?}");
         assert_eq!(output.exit, Exit::Usage);
     }
 }

@@ -23,36 +23,16 @@ pub async fn run(args: LayoutArgs, terminal: Terminal) -> Result<Exit, CliError>
     match args.command {
         LayoutCommand::Show { conn } => show(&CliConnection::from_args(&conn)?).await,
         LayoutCommand::History { conn } => history(&CliConnection::from_args(&conn)?).await,
-        LayoutCommand::Assign {
-            cell,
-            sites,
-            auto: _,
-            idempotency,
-            conn,
-        } => {
+        LayoutCommand::Assign { cell, sites, auto: _, idempotency, conn } => {
             let change = Change::Assign(api::CellVoterSites { cell, sites });
-            stage(
-                &CliConnection::from_args(&conn)?,
-                change,
-                idempotency.request_id,
-            )
-            .await
+            stage(&CliConnection::from_args(&conn)?, change, idempotency.request_id).await
         }
-        LayoutCommand::Revert {
-            to,
-            idempotency,
-            conn,
-        } => {
+        LayoutCommand::Revert { to, idempotency, conn } => {
             let change = match to {
                 Some(version) => Change::Restore(version),
                 None => Change::Discard(api::DiscardLayout {}),
             };
-            stage(
-                &CliConnection::from_args(&conn)?,
-                change,
-                idempotency.request_id,
-            )
-            .await
+            stage(&CliConnection::from_args(&conn)?, change, idempotency.request_id).await
         }
         LayoutCommand::Apply(args) => apply(args, terminal).await,
     }
@@ -140,11 +120,8 @@ async fn history(conn: &CliConnection) -> Result<Exit, CliError> {
 }
 
 async fn stage(conn: &CliConnection, change: Change, request_id: String) -> Result<Exit, CliError> {
-    let request = api::StageLayoutRequest {
-        request_id,
-        change: Some(change),
-        requested_by: String::new(),
-    };
+    let request =
+        api::StageLayoutRequest { request_id, change: Some(change), requested_by: String::new() };
     conn.client.operator().stage_layout(request).await?;
     show(conn).await
 }
@@ -162,10 +139,7 @@ async fn apply(args: LayoutApplyArgs, terminal: Terminal) -> Result<Exit, CliErr
         requested_by: String::new(),
     };
     conn.client.operator().apply_layout(request).await?;
-    eprintln!(
-        "layout version {} is active; moving voters one at a time",
-        args.version
-    );
+    eprintln!("layout version {} is active; moving voters one at a time", args.version);
     let started = Instant::now();
     let mut printed = Vec::new();
     loop {
@@ -184,9 +158,7 @@ async fn apply(args: LayoutApplyArgs, terminal: Terminal) -> Result<Exit, CliErr
         if started.elapsed() >= args.operation.wait {
             let failure =
                 CliError::still_in_progress("voters are still moving", args.operation.wait);
-            return Err(failure
-                .with_reason("STILL_MOVING")
-                .with_hint("antiphon layout show"));
+            return Err(failure.with_reason("STILL_MOVING").with_hint("antiphon layout show"));
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -194,30 +166,15 @@ async fn apply(args: LayoutApplyArgs, terminal: Terminal) -> Result<Exit, CliErr
 
 /// Describes the voter changes in progress in a cell, or returns `None` if there are none.
 fn pending_moves(cell: &CellLayout) -> Option<String> {
-    let new = cell
-        .target_sites
-        .iter()
-        .filter(|site| !cell.sites.contains(site));
-    let old = cell
-        .sites
-        .iter()
-        .filter(|site| !cell.target_sites.contains(site));
+    let new = cell.target_sites.iter().filter(|site| !cell.sites.contains(site));
+    let old = cell.sites.iter().filter(|site| !cell.target_sites.contains(site));
     let (new, old): (Vec<_>, Vec<_>) = (new.cloned().collect(), old.cloned().collect());
     let joined = |sites: &[String]| sites.join(", ");
     match (&new[..], &old[..]) {
         ([], []) => None,
         (new, []) => Some(format!("{}: adding a voter at {}", cell.cell, joined(new))),
-        ([], old) => Some(format!(
-            "{}: removing the voter at {}",
-            cell.cell,
-            joined(old)
-        )),
-        (new, old) => Some(format!(
-            "{}: {} is replacing {}",
-            cell.cell,
-            joined(new),
-            joined(old)
-        )),
+        ([], old) => Some(format!("{}: removing the voter at {}", cell.cell, joined(old))),
+        (new, old) => Some(format!("{}: {} is replacing {}", cell.cell, joined(new), joined(old))),
     }
 }
 
@@ -244,16 +201,10 @@ mod tests {
             ..GetLayoutResponse::default()
         };
         let text = table(&layout);
-        assert!(
-            text.contains("fra, iad, sha") && text.contains("unchanged"),
-            "{text}"
-        );
+        assert!(text.contains("fra, iad, sha") && text.contains("unchanged"), "{text}");
         assert!(text.trim_end().ends_with("fra, lon, sha"), "{text}");
         assert_eq!(pending_moves(&cell), None);
         cell.target_sites = cell.staged_sites.clone();
-        assert_eq!(
-            pending_moves(&cell).unwrap(),
-            "fra-c1: lon is replacing iad"
-        );
+        assert_eq!(pending_moves(&cell).unwrap(), "fra-c1: lon is replacing iad");
     }
 }

@@ -51,9 +51,7 @@ pub fn init(mut args: InitArgs) -> Result<Exit, CliError> {
     let routing_note = routing_note(routing_config.as_deref());
     let pending = PendingFile::prepare(&file, &layered)?;
     let options = InitOptions {
-        profile: args
-            .profile
-            .and_then(|profile| TimingProfile::from_name(profile.as_str())),
+        profile: args.profile.and_then(|profile| TimingProfile::from_name(profile.as_str())),
         routing_config,
         one_cell: args.one_cell,
         single_node: args.single_node,
@@ -66,18 +64,12 @@ pub fn init(mut args: InitArgs) -> Result<Exit, CliError> {
     if let Some(warning) = restrict_data_dir(Path::new(&layered.config.node.data_dir)) {
         eprintln!("warning: {warning}");
     }
-    eprintln!(
-        "initialized cluster {} ({})",
-        layered.config.cluster.name, identity.cluster_id
-    );
+    eprintln!("initialized cluster {} ({})", layered.config.cluster.name, identity.cluster_id);
     eprintln!(
         "  profile {}, first node {} at site {}",
         identity.profile, identity.node_name, identity.site
     );
-    eprintln!(
-        "next, start this node: antiphon serve --config {}",
-        file.display()
-    );
+    eprintln!("next, start this node: antiphon serve --config {}", file.display());
     if args.single_node {
         eprintln!(
             "warning: a single node has no redundancy: if it stops, service stops, and if its disk fails, only a backup has the data"
@@ -149,27 +141,18 @@ pub fn join(mut args: JoinArgs) -> Result<Exit, CliError> {
     args.node = settings::with_default_api_tls(args.node)?;
     let file = settings::config_path(&args.node);
     let mut overrides = vec![("cluster.join".to_owned(), args.members.join(","))];
-    overrides.extend(
-        args.token
-            .map(|token| (config::JOIN_TOKEN_KEY.to_owned(), token)),
-    );
+    overrides.extend(args.token.map(|token| (config::JOIN_TOKEN_KEY.to_owned(), token)));
     let layered = settings::load_new(&args.node, &overrides)?;
     let mut pending = PendingFile::prepare(&file, &layered)?;
     let data = PathBuf::from(&layered.config.node.data_dir);
     let was_member = is_member(&data);
     let members = args.members.join(", ");
     eprintln!("joining through {members}; this process will then run the node");
-    eprintln!(
-        "to restart it later: antiphon serve --config {}",
-        file.display()
-    );
+    eprintln!("to restart it later: antiphon serve --config {}", file.display());
     let mut save = || {
         if let Some(Err(failure)) = pending.take().as_ref().map(PendingFile::save) {
             let reason = failure.message;
-            tracing::error!(
-                reason,
-                "restart this node with the same `antiphon join` command"
-            );
+            tracing::error!(reason, "restart this node with the same `antiphon join` command");
         }
     };
     let layers = ConfigLayers::new(args.node, overrides).with_file();
@@ -197,10 +180,7 @@ pub fn check_data_format(production: &Production, dir: &Path) -> Result<(), CliE
 
 /// Returns the configured data directory, for commands that read it while the node is stopped.
 pub fn data_dir(config: Option<&Path>) -> Result<PathBuf, CliError> {
-    let args = NodeConfigArgs {
-        config: config.map(Path::to_owned),
-        ..NodeConfigArgs::default()
-    };
+    let args = NodeConfigArgs { config: config.map(Path::to_owned), ..NodeConfigArgs::default() };
     let layered = settings::load(&args)?;
     Ok(PathBuf::from(layered.config.node.data_dir))
 }
@@ -229,9 +209,7 @@ fn check_config(node: &NodeConfigArgs) -> Result<(), CliError> {
     match problems.len() {
         0 => Ok(()),
         1 => Err(settings::invalid("the configuration has one problem")),
-        many => Err(settings::invalid(&format!(
-            "the configuration has {many} problems"
-        ))),
+        many => Err(settings::invalid(&format!("the configuration has {many} problems"))),
     }
 }
 
@@ -297,9 +275,9 @@ fn node_failure(error: impl Borrow<NodeError>) -> CliError {
         NodeError::RoutingConfig(_) => failure
             .with_exit(Exit::Refused)
             .with_hint("fix the routing configuration, then run the command again"),
-        NodeError::ReleaseTooOld { .. } => failure
-            .with_exit(Exit::Refused)
-            .with_hint("the same command with a newer release"),
+        NodeError::ReleaseTooOld { .. } => {
+            failure.with_exit(Exit::Refused).with_hint("the same command with a newer release")
+        }
         NodeError::Listen { .. } | NodeError::OpenFileLimit { .. } | NodeError::Certificate(_) => {
             failure.with_hint("antiphon preflight")
         }
@@ -345,10 +323,7 @@ mod tests {
         let (limit, needed, dir) = (64, 1_024, "/data".to_owned());
         let unreadable = std::io::ErrorKind::NotFound.into();
         for (error, reason) in [
-            (
-                NodeError::OpenFileLimit { limit, needed },
-                "OPEN_FILE_LIMIT",
-            ),
+            (NodeError::OpenFileLimit { limit, needed }, "OPEN_FILE_LIMIT"),
             (NodeError::RolledBack { dir }, "ROLLED_BACK"),
             (NodeError::Certificate(unreadable), "CERTIFICATE_INVALID"),
         ] {

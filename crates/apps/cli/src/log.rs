@@ -16,13 +16,7 @@ use client::api;
 use crate::args::{LogArgs, LogCommand};
 
 pub async fn run(args: LogArgs) -> Result<Exit, CliError> {
-    let LogCommand::Level {
-        filter,
-        duration,
-        reset,
-        node,
-        conn,
-    } = args.command;
+    let LogCommand::Level { filter, duration, reset, node, conn } = args.command;
     let conn = CliConnection::from_args(&conn)?;
     match (filter, reset) {
         (None, false) => show(&conn, node.unwrap_or_default()).await,
@@ -112,14 +106,9 @@ fn render_reload(response: &api::ReloadConfigResponse) -> String {
         let (key, old, new) = (&change.key, &change.old_value, &change.new_value);
         format!("{what} {key} {old} -> {new}\n")
     };
-    let reloaded = response
-        .applied
-        .iter()
-        .map(|change| line("reloaded:", change));
-    let needs_restart = response
-        .restart_required
-        .iter()
-        .map(|change| line("requires restart:", change));
+    let reloaded = response.applied.iter().map(|change| line("reloaded:", change));
+    let needs_restart =
+        response.restart_required.iter().map(|change| line("requires restart:", change));
     match response.applied.is_empty() && response.restart_required.is_empty() {
         true => format!("{}: no changes\n", response.node),
         false => reloaded.chain(needs_restart).collect(),
@@ -155,15 +144,9 @@ mod tests {
             configured: "info".into(),
             reverts_in_ms: 600_000,
         };
-        assert_eq!(
-            describe_filter(&level),
-            "fra-n1: temporary for 10 min, then reverts to info"
-        );
+        assert_eq!(describe_filter(&level), "fra-n1: temporary for 10 min, then reverts to info");
         level.reverts_in_ms = 0;
-        assert_eq!(
-            describe_filter(&level),
-            "fra-n1: using the configured filter"
-        );
+        assert_eq!(describe_filter(&level), "fra-n1: using the configured filter");
     }
 
     #[test]
@@ -191,10 +174,7 @@ mod tests {
 
     #[test]
     fn remaining_time_is_rounded_up() {
-        let level = api::LogLevelView {
-            reverts_in_ms: 990,
-            ..Default::default()
-        };
+        let level = api::LogLevelView { reverts_in_ms: 990, ..Default::default() };
         assert!(describe_filter(&level).contains("temporary for 1 s"));
     }
 }

@@ -101,11 +101,8 @@ async fn sign_in_with_password(
         }
         (false, false) => return Err(not_interactive()),
     };
-    let mut request = SignInRequest {
-        name,
-        password,
-        totp_code: args.totp.clone().unwrap_or_default(),
-    };
+    let mut request =
+        SignInRequest { name, password, totp_code: args.totp.clone().unwrap_or_default() };
     let mut result = client.call(request.clone()).await;
     if can_prompt && matches!(&result, Err(it) if it.reason == ErrorReason::SecondFactorRequired) {
         request.totp_code = read_line("One-time code: ")?;
@@ -147,10 +144,7 @@ pub async fn logout(args: LogoutArgs) -> Result<Exit, CliError> {
             return Ok(Exit::Ok);
         }
     };
-    let client = connect(&AddrArgs {
-        context: Some(name.clone()),
-        ..AddrArgs::default()
-    })?;
+    let client = connect(&AddrArgs { context: Some(name.clone()), ..AddrArgs::default() })?;
     let already_invalid = [ErrorReason::Unauthenticated, ErrorReason::TokenExpired];
     if let Err(error) = client.call(SignOutRequest::default()).await
         && !already_invalid.contains(&error.reason)
@@ -186,10 +180,7 @@ pub async fn whoami(args: WhoamiArgs) -> Result<Exit, CliError> {
         ("sites", principal.sites.join(", ")),
         ("queues", principal.queues.join(", ")),
         ("scopes", principal.scopes.join(", ")),
-        (
-            "expires",
-            expires.map(|at| at.to_string()).unwrap_or_default(),
-        ),
+        ("expires", expires.map(|at| at.to_string()).unwrap_or_default()),
     ];
     for (label, value) in fields.iter().filter(|(_, value)| !value.is_empty()) {
         outln!("{label:<8} {value}");
@@ -208,18 +199,13 @@ mod tests {
 
     #[test]
     fn login_uses_the_given_address_and_the_context_keeps_the_others() {
-        let prod = Context {
-            addresses: vec!["a:1".to_owned(), "b:1".to_owned()],
-            ..Context::default()
-        };
+        let prod =
+            Context { addresses: vec!["a:1".to_owned(), "b:1".to_owned()], ..Context::default() };
         let saved = Contexts {
             current: Some("prod".to_owned()),
             contexts: [("prod".to_owned(), prod)].into(),
         };
-        let args = AddrArgs {
-            addr: vec!["b:1".to_owned()],
-            ..AddrArgs::default()
-        };
+        let args = AddrArgs { addr: vec!["b:1".to_owned()], ..AddrArgs::default() };
         let (name, context) = context_for(&args, &saved).unwrap();
         assert_eq!((name.as_str(), context.addresses.len()), ("prod", 2));
         assert_eq!(sign_in_target(&args, &context).unwrap().addresses, ["b:1"]);

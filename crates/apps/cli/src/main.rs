@@ -111,10 +111,7 @@ fn handle_parse_error(error: clap::Error, terminal: Terminal) -> Exit {
 /// Dispatches a command. Commands that start a node build their own runtimes, and API clients run
 /// through `run_as_client`.
 fn run(cli: Cli, terminal: Terminal) -> Result<Exit, CliError> {
-    if matches!(
-        cli.command,
-        Command::Dev(_) | Command::Serve(_) | Command::Join(_)
-    ) {
+    if matches!(cli.command, Command::Dev(_) | Command::Serve(_) | Command::Join(_)) {
         stdio::detach()?;
     }
     match cli.command {
@@ -231,10 +228,7 @@ fn version(args: &args::VersionArgs) -> Result<Exit, CliError> {
     match args.output {
         OutputFormat::Table => outln!("antiphon {version}   api antiphon.api.v1"),
         OutputFormat::Json => {
-            outln!(
-                "{}",
-                serde_json::json!({"version": version, "api": "antiphon.api.v1"})
-            );
+            outln!("{}", serde_json::json!({"version": version, "api": "antiphon.api.v1"}));
         }
     }
     Ok(Exit::Ok)

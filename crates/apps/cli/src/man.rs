@@ -55,9 +55,7 @@ fn pages(mut program: Command) -> Result<Vec<ManPage>, CliError> {
     let mut pages = Vec::new();
     let mut pending = vec![program];
     while let Some(command) = pending.pop() {
-        let children = command
-            .get_subcommands()
-            .filter(|children| !children.is_hide_set());
+        let children = command.get_subcommands().filter(|children| !children.is_hide_set());
         // Clap's built-in `help` subcommand duplicates the whole tree.
         let children = children.filter(|children| children.get_name() != "help");
         pending.extend(children.cloned());
@@ -69,10 +67,7 @@ fn pages(mut program: Command) -> Result<Vec<ManPage>, CliError> {
             text: String::from_utf8_lossy(&text).into_owned(),
         });
     }
-    pages
-        .get_mut(1..)
-        .into_iter()
-        .for_each(|rest| rest.sort_by(|a, b| a.file.cmp(&b.file)));
+    pages.get_mut(1..).into_iter().for_each(|rest| rest.sort_by(|a, b| a.file.cmp(&b.file)));
     Ok(pages)
 }
 
@@ -116,15 +111,10 @@ mod tests {
         for (name, command) in tree {
             let file = format!("{}.1", name.replace(' ', "-"));
             let page = pages.iter().find(|page| page.file == file);
-            let text = page
-                .map(|page| page.text.replace('\\', ""))
-                .unwrap_or_default();
+            let text = page.map(|page| page.text.replace('\\', "")).unwrap_or_default();
             assert!(text.contains(".SH SYNOPSIS"), "{file}: {text}");
             for argument in command.get_arguments().filter_map(clap::Arg::get_long) {
-                assert!(
-                    text.contains(&format!("--{argument}")),
-                    "{file}: {argument}"
-                );
+                assert!(text.contains(&format!("--{argument}")), "{file}: {argument}");
             }
         }
     }
@@ -137,13 +127,7 @@ mod tests {
 
     #[test]
     fn every_shell_completes_every_command() {
-        for shell in [
-            Shell::Bash,
-            Shell::Zsh,
-            Shell::Fish,
-            Shell::PowerShell,
-            Shell::Elvish,
-        ] {
+        for shell in [Shell::Bash, Shell::Zsh, Shell::Fish, Shell::PowerShell, Shell::Elvish] {
             let script = script(shell);
             for (name, _) in tree() {
                 let word = name.rsplit(' ').next().unwrap_or_default();
@@ -166,38 +150,24 @@ mod tests {
         }
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), input).unwrap();
-        let bash = std::process::Command::new("bash")
-            .arg("--norc")
-            .arg(file.path())
-            .output()
-            .unwrap();
+        let bash =
+            std::process::Command::new("bash").arg("--norc").arg(file.path()).output().unwrap();
         let completions = String::from_utf8(bash.stdout).unwrap();
         for (name, command) in tree() {
-            let line = completions
-                .lines()
-                .find_map(|line| line.strip_prefix(&format!("{name}|")));
+            let line = completions.lines().find_map(|line| line.strip_prefix(&format!("{name}|")));
             let words: Vec<&str> = line.unwrap_or_default().split([' ', '|']).collect();
             for argument in command.get_arguments().filter_map(clap::Arg::get_long) {
                 let option = format!("--{argument}");
-                assert!(
-                    words.contains(&option.as_str()),
-                    "{name} {option}: {words:?}"
-                );
+                assert!(words.contains(&option.as_str()), "{name} {option}: {words:?}");
             }
-            let has = |long: &str| {
-                command
-                    .get_arguments()
-                    .any(|one| one.get_long() == Some(long))
-            };
+            let has = |long: &str| command.get_arguments().any(|one| one.get_long() == Some(long));
             assert_eq!(words.contains(&"--dry-run"), has("dry-run"), "{name}");
         }
     }
 
     #[test]
     fn error_names_unwritable_directory() {
-        let args = ManArgs {
-            dir: Some("/dev/null/man".into()),
-        };
+        let args = ManArgs { dir: Some("/dev/null/man".into()) };
         let failure = man(&args).unwrap_err();
         assert!(failure.message.starts_with("cannot write /dev/null/man"));
         assert_eq!(failure.hint.as_deref(), Some("ls -ld /dev/null"));

@@ -29,10 +29,9 @@ pub async fn run(args: NodesArgs, terminal: Terminal) -> Result<Exit, CliError> 
         }
         NodeCommand::Resume(again) => drain::resume(DrainScope::Node, again).await,
         NodeCommand::Remove(remove) => remove_node(remove, String::new(), terminal).await,
-        NodeCommand::Replace {
-            remove,
-            replacement,
-        } => remove_node(remove, replacement, terminal).await,
+        NodeCommand::Replace { remove, replacement } => {
+            remove_node(remove, replacement, terminal).await
+        }
         NodeCommand::ConfirmClock { yes, conn } => {
             let conn = CliConnection::from_args(&conn)?;
             let question = "Is the clock right? Data that has expired by it is deleted.";
@@ -66,16 +65,8 @@ async fn list(conn: &CliConnection, terminal: Terminal) -> Result<Exit, CliError
 fn node_table(status: &api::GetStatusResponse, terminal: Terminal) -> String {
     let mut nodes: Vec<&api::NodeView> = status.nodes.iter().collect();
     nodes.sort_by_key(|node| node.reachable);
-    let mut table = new_table(&[
-        "NODE",
-        "SITE",
-        "STATE",
-        "LEADER OF",
-        "VOTER IN",
-        "UPTIME>",
-        "VERSION",
-        "ID>",
-    ]);
+    let mut table =
+        new_table(&["NODE", "SITE", "STATE", "LEADER OF", "VOTER IN", "UPTIME>", "VERSION", "ID>"]);
     for node in nodes {
         let state = match (node.decommissioning, node.reachable) {
             (true, _) => terminal.warn("! leaving"),
@@ -137,12 +128,7 @@ async fn remove_node(
     for vote in &leaving.replacements {
         eprintln!("{} replaces {node} as a voter in {}", vote.node, vote.group);
     }
-    wait_until_removed(
-        &conn,
-        std::slice::from_ref(node),
-        (started, args.operation.wait),
-    )
-    .await?;
+    wait_until_removed(&conn, std::slice::from_ref(node), (started, args.operation.wait)).await?;
     match conn.output {
         OutputFormat::Json => json::print("RemoveNodeResponse", &leaving)?,
         OutputFormat::Table => {
@@ -195,16 +181,11 @@ mod tests {
     #[test]
     fn node_row_ends_with_the_numeric_id() {
         let status = api::GetStatusResponse {
-            nodes: vec![api::NodeView {
-                node_id: 42,
-                ..Default::default()
-            }],
+            nodes: vec![api::NodeView { node_id: 42, ..Default::default() }],
             ..Default::default()
         };
         let text = node_table(&status, Terminal::plain());
-        let last = text
-            .lines()
-            .filter_map(|line| line.split_whitespace().last());
+        let last = text.lines().filter_map(|line| line.split_whitespace().last());
         assert_eq!(last.collect::<Vec<_>>(), ["ID", "42"]);
     }
 
@@ -217,11 +198,8 @@ mod tests {
             reachable,
             ..Default::default()
         };
-        let member = |node: &str, voter| api::MemberView {
-            node: node.into(),
-            voter,
-            ..Default::default()
-        };
+        let member =
+            |node: &str, voter| api::MemberView { node: node.into(), voter, ..Default::default() };
         let group = |name: &str, members| api::GroupView {
             group: name.into(),
             leader: "fra-n1".into(),
@@ -231,28 +209,18 @@ mod tests {
         let status = api::GetStatusResponse {
             nodes: vec![node("fra-n1", false, true), node("sha-n1", true, false)],
             groups: vec![
-                group(
-                    "control",
-                    vec![member("fra-n1", true), member("sha-n1", false)],
-                ),
+                group("control", vec![member("fra-n1", true), member("sha-n1", false)]),
                 group("main", vec![member("fra-n1", true), member("sha-n1", true)]),
             ],
             ..Default::default()
         };
         let text = node_table(&status, Terminal::plain());
-        let lines: Vec<Vec<&str>> = text
-            .lines()
-            .map(|line| line.split_whitespace().collect())
-            .collect();
-        assert_eq!(
-            lines[1][..6],
-            ["sha-n1", "sha", "!", "leaving", "-", "main"]
-        );
+        let lines: Vec<Vec<&str>> =
+            text.lines().map(|line| line.split_whitespace().collect()).collect();
+        assert_eq!(lines[1][..6], ["sha-n1", "sha", "!", "leaving", "-", "main"]);
         assert_eq!(
             lines[2][..8],
-            [
-                "fra-n1", "fra", "o", "up", "control,", "main", "control,", "main"
-            ]
+            ["fra-n1", "fra", "o", "up", "control,", "main", "control,", "main"]
         );
     }
 }

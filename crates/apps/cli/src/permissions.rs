@@ -15,15 +15,8 @@ const GROUP_AND_OTHERS: u32 = 0o077;
 /// The sticky bit, which marks a directory that all users share, such as `/tmp`.
 const STICKY: u32 = 0o1000;
 /// The directories that a node's own volume contains, in addition to `damaged-ID`.
-const OWN_DIRS: &[&str] = &[
-    "archive",
-    "journal",
-    "log",
-    "lost+found",
-    "search",
-    "snapshots",
-    "spool",
-];
+const OWN_DIRS: &[&str] =
+    &["archive", "journal", "log", "lost+found", "search", "snapshots", "spool"];
 
 /// Makes this process create files with mode 0600 and directories with mode 0700.
 pub fn restrict_new_files() {

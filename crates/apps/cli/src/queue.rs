@@ -79,9 +79,7 @@ async fn resume(args: QueueActionArgs, terminal: Terminal) -> Result<Exit, CliEr
 
 /// Fetches and prints the state of a queue after it was paused or resumed.
 async fn print_queue_state(conn: &CliConnection, queue: String) -> Result<Exit, CliError> {
-    let request = api::GetQueueRequest {
-        queue: queue.clone(),
-    };
+    let request = api::GetQueueRequest { queue: queue.clone() };
     let response = match conn.client.supervisor().get_queue(request).await {
         Err(error) if error.reason == api::ErrorReason::QueueNotFound => {
             eprintln!("{queue} is no longer in the routing configuration");
@@ -106,16 +104,11 @@ async fn print_queue_state(conn: &CliConnection, queue: String) -> Result<Exit, 
 /// Describes which supervisor or configuration paused the queue, or returns `None` if it is not
 /// paused.
 pub fn pause_note(queue: &api::QueueView) -> Option<String> {
-    let by_supervisor = queue
-        .supervisor_override
-        .as_ref()
-        .filter(|queue_override| queue_override.paused);
+    let by_supervisor =
+        queue.supervisor_override.as_ref().filter(|queue_override| queue_override.paused);
     match (by_supervisor, queue.paused_by_config) {
         (None, false) => None,
-        (None, true) => Some(format!(
-            "{} is paused in the routing configuration",
-            queue.queue
-        )),
+        (None, true) => Some(format!("{} is paused in the routing configuration", queue.queue)),
         (Some(queue_override), by_config) => {
             let since = format_ago(queue_override.age_ms);
             let (name, supervisor) = (&queue.queue, &queue_override.supervisor);
@@ -124,9 +117,7 @@ pub fn pause_note(queue: &api::QueueView) -> Option<String> {
                 true => "; it is also paused in the routing configuration",
                 false => "",
             };
-            Some(format!(
-                "{supervisor} paused {name} {since}: {reason}{also}"
-            ))
+            Some(format!("{supervisor} paused {name} {since}: {reason}{also}"))
         }
     }
 }
@@ -141,11 +132,7 @@ fn unstaffed_warning(queue: &api::QueueView) -> Option<String> {
     if queue.waiting == 0 || !has_no_ready_agents(queue) {
         return None;
     }
-    let wait = pluralize(
-        queue.waiting.into(),
-        "customer is waiting",
-        "customers are waiting",
-    );
+    let wait = pluralize(queue.waiting.into(), "customer is waiting", "customers are waiting");
     let staffing = queue.staffing.unwrap_or_default();
     let agents = |count: u32, why: &str| {
         (count > 0).then(|| format!("{} {why}", pluralize(count.into(), "agent", "agents")))
@@ -162,9 +149,7 @@ fn unstaffed_warning(queue: &api::QueueView) -> Option<String> {
         false => format!("no agent is ready: {}", reasons.join(", ")),
     };
     let name = &queue.queue;
-    Some(format!(
-        "{wait} in {name}, and {why}; try: antiphon agent list"
-    ))
+    Some(format!("{wait} in {name}, and {why}; try: antiphon agent list"))
 }
 
 /// Returns a warning if so many offers expire that agent clients may not be displaying them.
@@ -215,11 +200,7 @@ pub fn queue_table(queues: &[api::QueueView], terminal: Terminal) -> String {
         ]);
     }
     let lines = queues.iter().flat_map(|queue| {
-        let lines = [
-            pause_note(queue),
-            unstaffed_warning(queue),
-            expired_offers_warning(queue),
-        ];
+        let lines = [pause_note(queue), unstaffed_warning(queue), expired_offers_warning(queue)];
         lines.into_iter().flatten()
     });
     let lines = lines.map(|line| format!("  {}\n", sanitize(&line)));
@@ -232,11 +213,9 @@ pub fn format_ewt(wait: Option<api::WaitEstimate>) -> String {
     match wait {
         None => "-".to_owned(),
         Some(wait) if wait.p80_ms < 1_000 => "no wait".to_owned(),
-        Some(wait) => format!(
-            "{} to {}",
-            format_duration(wait.p50_ms),
-            format_duration(wait.p80_ms)
-        ),
+        Some(wait) => {
+            format!("{} to {}", format_duration(wait.p50_ms), format_duration(wait.p80_ms))
+        }
     }
 }
 
@@ -258,9 +237,7 @@ pub fn format_service_level(level: &api::ServiceLevel) -> String {
 }
 
 fn state(queue: &api::QueueView, level: &api::ServiceLevel, terminal: Terminal) -> String {
-    let missed = level
-        .basis_points
-        .is_some_and(|points| points < level.target_basis_points);
+    let missed = level.basis_points.is_some_and(|points| points < level.target_basis_points);
     let late = level.threshold_ms > 0 && queue.longest_wait_ms > level.threshold_ms;
     match queue.paused {
         true => terminal.warn("|| paused"),
@@ -277,11 +254,7 @@ mod tests {
     use super::*;
 
     fn staffing(ready: u32, not_ready: u32) -> api::QueueStaffing {
-        api::QueueStaffing {
-            ready,
-            not_ready,
-            ..Default::default()
-        }
+        api::QueueStaffing { ready, not_ready, ..Default::default() }
     }
 
     fn recent(basis_points: u32) -> api::RecentStats {
@@ -332,10 +305,7 @@ mod tests {
         assert_eq!(wait(0, 0), "no wait");
         assert_eq!(wait(45_000, 130_000), "45 s to 2 min");
         let share = |used_units, total_units| {
-            format_occupancy(Some(api::Occupancy {
-                used_units,
-                total_units,
-            }))
+            format_occupancy(Some(api::Occupancy { used_units, total_units }))
         };
         assert_eq!((share(50, 200), share(0, 0)), ("25%".into(), "-".into()));
     }
@@ -344,11 +314,7 @@ mod tests {
     fn unstaffed_queue_with_waiting_customers_shows_warning() {
         let mut unstaffed = queue();
         unstaffed.staffing = Some(staffing(0, 0));
-        assert_eq!(
-            unstaffed_warning(&unstaffed),
-            None,
-            "no customers are waiting"
-        );
+        assert_eq!(unstaffed_warning(&unstaffed), None, "no customers are waiting");
         unstaffed.waiting = 3;
         let last_line = |queue: &api::QueueView| {
             let text = queue_table(std::slice::from_ref(queue), Terminal::plain());
@@ -375,10 +341,7 @@ mod tests {
             age_ms: 120_000,
             ..Default::default()
         };
-        let mut queue = api::QueueView {
-            queue: "sales".into(),
-            ..Default::default()
-        };
+        let mut queue = api::QueueView { queue: "sales".into(), ..Default::default() };
         assert_eq!(pause_note(&queue), None);
         queue.supervisor_override = Some(queue_override);
         let line = pause_note(&queue).unwrap();

@@ -53,34 +53,12 @@ fn row(arg: &Arg) -> String {
         }
     };
     let choices = arg.get_possible_values();
-    add(
-        "Values",
-        choices
-            .iter()
-            .map(|value| value.get_name().to_owned())
-            .collect(),
-    );
+    add("Values", choices.iter().map(|value| value.get_name().to_owned()).collect());
     add(
         "Default",
-        arg.get_default_values()
-            .iter()
-            .map(|value| value.display().to_string())
-            .collect(),
+        arg.get_default_values().iter().map(|value| value.display().to_string()).collect(),
     );
-    add(
-        "Environment",
-        arg.get_env()
-            .iter()
-            .map(|name| name.display().to_string())
-            .collect(),
-    );
-    let short = arg
-        .get_short()
-        .map(|short| format!("`-{short}`, "))
-        .unwrap_or_default();
-    format!(
-        "| {short}`{}` | {} |\n",
-        table_cell(&arg.to_string()),
-        table_cell(&text)
-    )
+    add("Environment", arg.get_env().iter().map(|name| name.display().to_string()).collect());
+    let short = arg.get_short().map(|short| format!("`-{short}`, ")).unwrap_or_default();
+    format!("| {short}`{}` | {} |\n", table_cell(&arg.to_string()), table_cell(&text))
 }

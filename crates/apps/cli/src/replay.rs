@@ -82,13 +82,7 @@ async fn replay(
     let executor = Executor::new("replay", tokio::runtime::Handle::current());
     let context = Arc::new(set_up(&args, clients, terminal, &executor, dialogues).await?);
     let began = Instant::now();
-    let played = play_all(
-        &context,
-        &executor,
-        dialogues,
-        usize::try_from(args.concurrency)?,
-    )
-    .await;
+    let played = play_all(&context, &executor, dialogues, usize::try_from(args.concurrency)?).await;
     let took = began.elapsed();
     context.progress_bar.finish_and_clear();
     let mismatches = compare(&context, dialogues, &played).await;
@@ -113,11 +107,7 @@ async fn confirm_if_customers_present(
         page_size: OPEN_CONVERSATIONS_CHECKED,
         ..Default::default()
     };
-    let open = connection
-        .client
-        .supervisor()
-        .list_conversations(open)
-        .await?;
+    let open = connection.client.supervisor().list_conversations(open).await?;
     // Conversations left over from another replay need no confirmation. They will be closed.
     let is_replayed =
         |one: &api::ConversationSummary| one.customer.starts_with(agents::CUSTOMER_PREFIX);
@@ -137,11 +127,7 @@ async fn set_up(
     dialogues: &[Arc<Dialogue>],
 ) -> anyhow::Result<ReplayContext> {
     let request = api::GetRoutingConfigRequest { version: 0 };
-    let active = clients
-        .reader
-        .operator()
-        .get_routing_config(request)
-        .await?;
+    let active = clients.reader.operator().get_routing_config(request).await?;
     let accounts = ChannelAccounts::from_routing_config(&active.toml)?;
     let all = clients.reader.supervisor().agents("").await?;
     let queues = QueueRequirements::from_routing_config(&active.toml)?;
@@ -150,10 +136,7 @@ async fn set_up(
         anyhow::bail!("the routing configuration has no agents; add one to replay dialogues");
     }
     for queue in queues.unserved(&agents) {
-        eprintln!(
-            "none of the {} selected agents can serve queue {queue}",
-            agents.len()
-        );
+        eprintln!("none of the {} selected agents can serve queue {queue}", agents.len());
     }
     let event_router = Arc::new(AgentEventRouter::default());
     let synthetic = !args.count_as_real;
@@ -206,22 +189,19 @@ async fn compare(
     dialogues: &[Arc<Dialogue>],
     played: &[DialogueOutcome],
 ) -> u64 {
-    let checks = dialogues
-        .iter()
-        .zip(played)
-        .map(|(dialogue, played)| async move {
-            let mut found: Vec<String> = played.failure.iter().cloned().collect();
-            if !played.conversation_id.is_empty() {
-                match context.read_back(&played.conversation_id).await {
-                    Ok(read) => {
-                        found.extend(verify::differences(&played.sent, &read.items));
-                        found.extend(rating_mismatch(played, &read.conversation));
-                    }
-                    Err(error) => found.push(format!("{error:#}")),
+    let checks = dialogues.iter().zip(played).map(|(dialogue, played)| async move {
+        let mut found: Vec<String> = played.failure.iter().cloned().collect();
+        if !played.conversation_id.is_empty() {
+            match context.read_back(&played.conversation_id).await {
+                Ok(read) => {
+                    found.extend(verify::differences(&played.sent, &read.items));
+                    found.extend(rating_mismatch(played, &read.conversation));
                 }
+                Err(error) => found.push(format!("{error:#}")),
             }
-            (dialogue, played, found)
-        });
+        }
+        (dialogue, played, found)
+    });
     let mut checks = futures::stream::iter(checks).buffer_unordered(READ_CONCURRENCY);
     let mut count = 0;
     while let Some((dialogue, played, found)) = checks.next().await {
@@ -245,22 +225,15 @@ fn read_failure(error: ReadDialoguesError) -> CliError {
         ReadDialoguesError::Line { file, line, .. } => CliError::new(message)
             .with_reason("DIALOGUE_INVALID")
             .with_hint(format!("fix line {line} of {}", file.display())),
-        ReadDialoguesError::Empty => CliError::usage(message)
-            .with_reason("NO_DIALOGUE")
-            .with_hint(
-                "pass a file with one JSON object per line, as described in tests/data/README.md",
-            ),
+        ReadDialoguesError::Empty => CliError::usage(message).with_reason("NO_DIALOGUE").with_hint(
+            "pass a file with one JSON object per line, as described in tests/data/README.md",
+        ),
     }
 }
 
 fn rating_mismatch(played: &DialogueOutcome, read: &api::ConversationSummary) -> Option<String> {
     let lost = played.score != 0 && read.score != played.score;
-    lost.then(|| {
-        format!(
-            "rating: sent {}, but read back {}",
-            played.score, read.score
-        )
-    })
+    lost.then(|| format!("rating: sent {}, but read back {}", played.score, read.score))
 }
 
 fn bar(dialogues: &[Arc<Dialogue>], terminal: Terminal) -> anyhow::Result<ProgressBar> {

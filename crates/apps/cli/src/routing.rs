@@ -35,14 +35,7 @@ pub async fn run(args: RoutingConfigArgs, terminal: Terminal) -> Result<Exit, Cl
         RoutingCommand::History { conn } => {
             history::history(&CliConnection::from_args(&conn)?).await
         }
-        RoutingCommand::Revert {
-            to,
-            expect,
-            dry_run,
-            yes,
-            idempotency,
-            conn,
-        } => {
+        RoutingCommand::Revert { to, expect, dry_run, yes, idempotency, conn } => {
             let options = history::RevertOptions {
                 to,
                 expect,
@@ -52,21 +45,9 @@ pub async fn run(args: RoutingConfigArgs, terminal: Terminal) -> Result<Exit, Cl
             };
             history::revert(&CliConnection::from_args(&conn)?, options, terminal).await
         }
-        RoutingCommand::Apply {
-            file,
-            expect,
-            dry_run,
-            yes,
-            idempotency,
-            conn,
-        } => {
-            let options = ApplyOptions {
-                file,
-                expect,
-                dry_run,
-                yes,
-                request_id: idempotency.request_id,
-            };
+        RoutingCommand::Apply { file, expect, dry_run, yes, idempotency, conn } => {
+            let options =
+                ApplyOptions { file, expect, dry_run, yes, request_id: idempotency.request_id };
             apply(&CliConnection::from_args(&conn)?, options, terminal).await
         }
     }
@@ -74,10 +55,7 @@ pub async fn run(args: RoutingConfigArgs, terminal: Terminal) -> Result<Exit, Cl
 
 async fn show(conn: &CliConnection, version: u64) -> Result<Exit, CliError> {
     let operator = conn.client.operator();
-    let config = match operator
-        .get_routing_config(api::GetRoutingConfigRequest { version })
-        .await
-    {
+    let config = match operator.get_routing_config(api::GetRoutingConfigRequest { version }).await {
         Ok(config) => config,
         Err(error) if version > 0 && error.reason == ErrorReason::FieldInvalid => {
             let active = api::GetRoutingConfigRequest { version: 0 };
@@ -103,9 +81,7 @@ fn version_not_found(version: u64, active: u64) -> CliError {
         false => format!("version {version} is no longer retained; the active version is {active}"),
     };
     let failure = CliError::new(message).with_reason(reason_name(ErrorReason::FieldInvalid));
-    failure
-        .with_exit(Exit::Refused)
-        .with_hint("antiphon routing show")
+    failure.with_exit(Exit::Refused).with_hint("antiphon routing show")
 }
 
 /// Validates a file with the cluster, or on its own if no node responds.
@@ -131,11 +107,7 @@ async fn check(conn: &ConnectionArgs, file: &Path) -> Result<Exit, CliError> {
         json::print("CheckRoutingConfigResponse", &checked)?;
     }
     if !checked.errors.is_empty() {
-        return Err(validation_failure(
-            file,
-            &checked.errors,
-            checked.current_version,
-        ));
+        return Err(validation_failure(file, &checked.errors, checked.current_version));
     }
     if conn.output == OutputFormat::Json {
         return Ok(Exit::Ok);
@@ -173,11 +145,7 @@ async fn apply(
         .check_routing_config(api::CheckRoutingConfigRequest { toml: toml.clone() })
         .await?;
     if !checked.errors.is_empty() {
-        return Err(validation_failure(
-            &options.file,
-            &checked.errors,
-            checked.current_version,
-        ));
+        return Err(validation_failure(&options.file, &checked.errors, checked.current_version));
     }
     print_warnings(&checked.warnings);
     let expected_version = options.expect.unwrap_or(checked.current_version);
@@ -201,11 +169,7 @@ async fn apply(
         json::print("ApplyRoutingConfigResponse", &applied)?;
     }
     if !applied.errors.is_empty() {
-        return Err(validation_failure(
-            &options.file,
-            &applied.errors,
-            applied.version,
-        ));
+        return Err(validation_failure(&options.file, &applied.errors, applied.version));
     }
     if conn.output == OutputFormat::Table {
         print_changes(&applied.changes);
@@ -238,17 +202,14 @@ fn not_adopted_error(version: u64, cells: &[String]) -> CliError {
     let message =
         format!("version {version} is active, but these cells have not adopted it yet: {cells}");
     let failure = CliError::new(message).with_reason("ROUTING_CONFIG_BEHIND");
-    failure
-        .with_exit(Exit::TimedOut)
-        .with_hint("antiphon status")
+    failure.with_exit(Exit::TimedOut).with_hint("antiphon status")
 }
 
 fn print_version(applied: &api::ApplyRoutingConfigResponse, dry_run: bool) {
     match dry_run {
-        true => eprintln!(
-            "dry run: nothing was changed; version {} is still active",
-            applied.version
-        ),
+        true => {
+            eprintln!("dry run: nothing was changed; version {} is still active", applied.version)
+        }
         false => eprintln!(
             "version {} is active; adopted by {}",
             applied.version,
@@ -284,10 +245,7 @@ fn validation_failure(file: &Path, faults: &[api::ValidationError], version: u64
         0 => format!("the routing configuration has {count}"),
         _ => format!("the routing configuration has {count}; version {version} is still active"),
     };
-    let next = format!(
-        "fix the errors above, then antiphon routing apply {}",
-        file.display()
-    );
+    let next = format!("fix the errors above, then antiphon routing apply {}", file.display());
     let failure = CliError::new(message).with_reason("PLAN_INVALID");
     failure.with_exit(Exit::Refused).with_hint(next)
 }
@@ -353,16 +311,9 @@ mod tests {
     #[test]
     fn distinguishes_future_version_from_expired_version() {
         let never = version_not_found(99, 3);
-        assert_eq!(
-            never.message,
-            "version 99 does not exist; the active version is 3"
-        );
+        assert_eq!(never.message, "version 99 does not exist; the active version is 3");
         assert_eq!(never.exit, Exit::Refused);
-        assert!(
-            version_not_found(1, 30)
-                .message
-                .contains("no longer retained")
-        );
+        assert!(version_not_found(1, 30).message.contains("no longer retained"));
     }
 
     #[test]

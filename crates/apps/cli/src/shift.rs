@@ -17,20 +17,14 @@ use crate::args::{ShiftArgs, ShiftCommand};
 pub async fn run(args: ShiftArgs) -> Result<Exit, CliError> {
     let ShiftCommand::Show { at, site, conn } = args.command;
     let conn = CliConnection::from_args(&conn)?;
-    let mut response = conn
-        .client
-        .supervisor()
-        .shifts(at.unwrap_or(0), &site)
-        .await?;
+    let mut response = conn.client.supervisor().shifts(at.unwrap_or(0), &site).await?;
     response.shifts.sort_by_key(call_in_order);
     match conn.output {
         OutputFormat::Json => json::print("ListShiftsResponse", &response)?,
         OutputFormat::Table => {
             out!("{}", shift_table(&response));
-            let (at, version) = (
-                date::format_timestamp(response.at_wall_ms),
-                response.routing_config_version,
-            );
+            let (at, version) =
+                (date::format_timestamp(response.at_wall_ms), response.routing_config_version);
             eprintln!("as of {at} (UTC), routing configuration version {version}");
             if response.shifts.is_empty() {
                 eprintln!(
@@ -54,15 +48,8 @@ fn call_in_order(shift: &api::ShiftView) -> (bool, Reverse<u64>) {
 }
 
 fn shift_table(response: &api::ListShiftsResponse) -> String {
-    let mut table = new_table(&[
-        "AGENT",
-        "NAME",
-        "SITE",
-        "SHIFT",
-        "STATUS",
-        "UNTIL (UTC)",
-        "RESTED>",
-    ]);
+    let mut table =
+        new_table(&["AGENT", "NAME", "SITE", "SHIFT", "STATUS", "UNTIL (UTC)", "RESTED>"]);
     for shift in &response.shifts {
         let now = match (shift.on_shift, shift.reserve) {
             (true, _) => "on shift",
@@ -76,9 +63,7 @@ fn shift_table(response: &api::ListShiftsResponse) -> String {
             or_dash(&shift.shift),
             now.to_owned(),
             date::format_timestamp(shift.next_change_wall_ms),
-            shift
-                .rested_ms
-                .map_or_else(|| "-".to_owned(), format_duration),
+            shift.rested_ms.map_or_else(|| "-".to_owned(), format_duration),
         ]);
     }
     render_table(&table)

@@ -112,11 +112,7 @@ mod tests {
             ..Default::default()
         };
         let status = api::GetStatusResponse {
-            nodes: vec![
-                node("fra-n1", false),
-                node("fra-n2", true),
-                node("sha-n1", false),
-            ],
+            nodes: vec![node("fra-n1", false), node("fra-n2", true), node("sha-n1", false)],
             ..Default::default()
         };
         let prompt = |replacement| replace_prompt(&status, ("fra", replacement));

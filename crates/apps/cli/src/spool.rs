@@ -103,18 +103,14 @@ fn find_copies(
         let names = owners.iter().take(MAX_CUSTOMERS_SHOWN);
         let names = names.map(|(account, customer)| format!("{customer} on {account}"));
         let names = names.collect::<Vec<_>>().join(", ");
-        let error_message = format!(
-            "message ID {} matches several customers: {names}",
-            args.message
-        );
+        let error_message =
+            format!("message ID {} matches several customers: {names}", args.message);
         return Err(CliError::usage(error_message)
             .with_hint("the same command with --customer CUSTOMER --account ACCOUNT"));
     }
     let Some(owners) = owners.pop_first() else {
-        let error_message = format!(
-            "message {} is not spooled on any reachable node",
-            args.message
-        );
+        let error_message =
+            format!("message {} is not spooled on any reachable node", args.message);
         return Err(CliError::new(error_message).with_hint("antiphon spool list"));
     };
     Ok((nodes, owners))
@@ -164,10 +160,7 @@ fn warn_unreachable(unreachable: &[String]) -> Exit {
     if unreachable.is_empty() {
         return Exit::Ok;
     }
-    eprintln!(
-        "results may be incomplete; unreachable nodes: {}",
-        unreachable.join(", ")
-    );
+    eprintln!("results may be incomplete; unreachable nodes: {}", unreachable.join(", "));
     Exit::Degraded
 }
 
@@ -209,9 +202,7 @@ mod tests {
         else {
             panic!("expected the spool command")
         };
-        let SpoolCommand::Drop(args) = args.command else {
-            panic!("expected the drop subcommand")
-        };
+        let SpoolCommand::Drop(args) = args.command else { panic!("expected the drop subcommand") };
         args
     }
 
@@ -248,10 +239,7 @@ mod tests {
     #[test]
     fn unreachable_node_does_not_fail_listing() {
         let refused = |reason: ErrorReason| {
-            let refusal = api::Refusal {
-                reason: reason.into(),
-                ..Default::default()
-            };
+            let refusal = api::Refusal { reason: reason.into(), ..Default::default() };
             skip_if_unreachable(Err::<(), _>(CallError::from_refusal(&refusal)))
         };
         assert_eq!(refused(ErrorReason::NodeUnreachable), Ok(None));

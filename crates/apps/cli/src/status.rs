@@ -88,10 +88,7 @@ fn with_transitions(mut status: api::GetStatusResponse) -> api::GetStatusRespons
         });
     let leaving = status.nodes.iter().filter(|node| node.decommissioning);
     let leaving = leaving.map(|node| format!("node {} is being removed", node.node));
-    let joint = status
-        .groups
-        .iter()
-        .filter(|group| !group.joint_voters.is_empty());
+    let joint = status.groups.iter().filter(|group| !group.joint_voters.is_empty());
     let joint = joint.map(|group| format!("group {} is changing its voters", group.group));
     let transitions: Vec<String> = returning.chain(leaving).chain(joint).collect();
     if !transitions.is_empty() {
@@ -138,10 +135,7 @@ fn print(
         }
         OutputFormat::Table => {
             let cluster = view::render(status, args.verbose, terminal);
-            out!(
-                "{cluster}{}",
-                providers::render(listed, args.verbose, terminal)
-            );
+            out!("{cluster}{}", providers::render(listed, args.verbose, terminal));
         }
     }
     Ok(())
@@ -169,16 +163,10 @@ mod tests {
     #[test]
     fn cluster_is_not_healthy_while_a_site_is_returning() {
         let exit = |state: SiteState| {
-            let site = api::SiteView {
-                state: state.into(),
-                ..Default::default()
-            };
+            let site = api::SiteView { state: state.into(), ..Default::default() };
             exit_for_health(&with_transitions(api::GetStatusResponse {
                 health: Health::Ok.into(),
-                stats: Some(api::RealtimeStats {
-                    sites: vec![site],
-                    ..Default::default()
-                }),
+                stats: Some(api::RealtimeStats { sites: vec![site], ..Default::default() }),
                 ..Default::default()
             }))
         };

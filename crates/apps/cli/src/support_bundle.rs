@@ -35,10 +35,7 @@ pub async fn run(args: SupportBundleArgs) -> Result<Exit, CliError> {
         OutputFormat::Json => out!("{:#}\n", diagnostics.to_json(&file)),
         OutputFormat::Table => outln!("{}", file.display()),
     }
-    eprintln!(
-        "wrote {written} files from {} nodes",
-        diagnostics.node_reports.len()
-    );
+    eprintln!("wrote {written} files from {} nodes", diagnostics.node_reports.len());
     for missing in &diagnostics.missing {
         eprintln!("missing: {} ({})", missing.what, missing.why);
     }
@@ -58,10 +55,7 @@ struct MissingItem {
 
 impl MissingItem {
     fn from_error(what: &str, error: &client::CallError) -> Self {
-        Self {
-            what: what.to_owned(),
-            why: format!("{}: {}", error.reason_name(), error.message),
-        }
+        Self { what: what.to_owned(), why: format!("{}: {}", error.reason_name(), error.message) }
     }
 }
 
@@ -91,9 +85,7 @@ impl Diagnostics {
         let operator = conn.client.operator();
         let status = operator.get_status(api::GetStatusRequest {}).await?;
         let requests = status.nodes.iter().map(|node| {
-            let request = api::GetSupportBundleRequest {
-                node: node.node.clone(),
-            };
+            let request = api::GetSupportBundleRequest { node: node.node.clone() };
             operator.get_support_bundle(request)
         });
         let (routing_config, history, responses) = tokio::join!(
@@ -116,33 +108,18 @@ impl Diagnostics {
                     node_reports.push(report);
                 }
                 Err(error) => {
-                    missing.push(MissingItem::from_error(
-                        &format!("node {}", node.node),
-                        &error,
-                    ));
+                    missing.push(MissingItem::from_error(&format!("node {}", node.node), &error));
                 }
             }
         }
-        Ok(Self {
-            status,
-            routing_config,
-            history,
-            node_reports,
-            missing,
-        })
+        Ok(Self { status, routing_config, history, node_reports, missing })
     }
 
     /// Returns the default file name. The cluster name is free text, so characters that are unsafe
     /// in a file name are removed.
     fn default_file_name(&self) -> PathBuf {
         let is_plain = |letter: &char| letter.is_ascii_alphanumeric() || "-_".contains(*letter);
-        let cluster: String = self
-            .status
-            .cluster
-            .chars()
-            .filter(is_plain)
-            .take(64)
-            .collect();
+        let cluster: String = self.status.cluster.chars().filter(is_plain).take(64).collect();
         let seconds = self.status.wall_ms / 1_000;
         PathBuf::from(format!("antiphon-support-{cluster}-{seconds}.tar.gz"))
     }
@@ -150,10 +127,7 @@ impl Diagnostics {
     fn bundle(&self) -> Result<BundleFiles, CliError> {
         let mut bundle = BundleFiles::default();
         bundle.add_json("meta.json", &self.meta());
-        bundle.add_json(
-            "status.json",
-            &json::to_value("GetStatusResponse", &self.status)?,
-        );
+        bundle.add_json("status.json", &json::to_value("GetStatusResponse", &self.status)?);
         if let Some(config) = &self.routing_config {
             bundle.add("routing.toml", config.toml.clone().into_bytes());
         }
@@ -170,11 +144,8 @@ impl Diagnostics {
     }
 
     fn meta(&self) -> Value {
-        let nodes: Vec<&str> = self
-            .node_reports
-            .iter()
-            .map(|report| report.node.as_str())
-            .collect();
+        let nodes: Vec<&str> =
+            self.node_reports.iter().map(|report| report.node.as_str()).collect();
         json!({
             "format": 1,
             "program": env!("CARGO_PKG_VERSION"),
@@ -197,11 +168,8 @@ impl Diagnostics {
     }
 
     fn to_json(&self, file: &Path) -> Value {
-        let nodes: Vec<&str> = self
-            .node_reports
-            .iter()
-            .map(|report| report.node.as_str())
-            .collect();
+        let nodes: Vec<&str> =
+            self.node_reports.iter().map(|report| report.node.as_str()).collect();
         json!({
             "file": file.display().to_string(),
             "sha256": file_sha256(file).ok(),
@@ -216,10 +184,7 @@ mod tests {
     use super::*;
 
     fn diagnostics() -> Diagnostics {
-        let file = api::BundleFile {
-            name: "log.txt".to_owned(),
-            content: "a line\n".into(),
-        };
+        let file = api::BundleFile { name: "log.txt".to_owned(), content: "a line\n".into() };
         Diagnostics {
             status: api::GetStatusResponse {
                 cluster: "acme / support".to_owned(),
@@ -243,10 +208,7 @@ mod tests {
     #[test]
     fn default_file_name_omits_unsafe_characters() {
         let name = diagnostics().default_file_name();
-        assert_eq!(
-            name,
-            Path::new("antiphon-support-acmesupport-1795800000.tar.gz")
-        );
+        assert_eq!(name, Path::new("antiphon-support-acmesupport-1795800000.tar.gz"));
     }
 
     #[test]
@@ -260,9 +222,7 @@ mod tests {
             missing: vec![gap],
             ..Default::default()
         };
-        let items: Vec<_> = missing_from_node(&report)
-            .map(|gap| (gap.what, gap.why))
-            .collect();
+        let items: Vec<_> = missing_from_node(&report).map(|gap| (gap.what, gap.why)).collect();
         let expected = ("metrics.txt from node fra-n1", "the port did not answer");
         assert_eq!(items, [(expected.0.to_owned(), expected.1.to_owned())]);
     }
@@ -270,18 +230,10 @@ mod tests {
     #[test]
     fn missing_items_are_listed_with_reason() {
         let bundle = diagnostics().bundle().unwrap();
-        assert_eq!(
-            bundle.names(),
-            ["meta.json", "status.json", "nodes/fra-n1/log.txt"]
-        );
+        assert_eq!(bundle.names(), ["meta.json", "status.json", "nodes/fra-n1/log.txt"]);
         let meta = diagnostics().meta();
         assert_eq!(meta["nodes"][0], "fra-n1");
         assert_eq!(meta["missing"][0]["what"], "node iad-n1");
-        assert!(
-            meta["missing"][0]["why"]
-                .as_str()
-                .unwrap()
-                .starts_with("NODE_UNREACHABLE")
-        );
+        assert!(meta["missing"][0]["why"].as_str().unwrap().starts_with("NODE_UNREACHABLE"));
     }
 }

@@ -17,10 +17,7 @@ pub async fn run(command: UpgradeCommand, terminal: Terminal) -> Result<Exit, Cl
         UpgradeCommand::Status(conn) => status(&CliConnection::from_args(&conn)?).await?,
         UpgradeCommand::Finalize { yes, conn } => {
             let conn = CliConnection::from_args(&conn)?;
-            terminal.confirm(
-                "Finalize the upgrade? No node can be rolled back afterward.",
-                yes,
-            )?;
+            terminal.confirm("Finalize the upgrade? No node can be rolled back afterward.", yes)?;
             let done = conn.client.call(FinalizeUpgradeRequest::default()).await;
             let done = done.map_err(explain_old_node)?;
             match conn.output {

@@ -18,14 +18,8 @@ pub fn for_command_line(failure: CliError, words: impl Iterator<Item = OsString>
     for word in words {
         command = command.find_subcommand(&word).cloned().unwrap_or(command);
     }
-    let has_flag = command
-        .get_arguments()
-        .any(|flag| flag.get_long() == Some("request-id"));
-    if has_flag {
-        failure
-    } else {
-        failure.with_hint(REPEAT)
-    }
+    let has_flag = command.get_arguments().any(|flag| flag.get_long() == Some("request-id"));
+    if has_flag { failure } else { failure.with_hint(REPEAT) }
 }
 
 /// Converts a clap parse error to the standard three-line error format.
@@ -74,11 +68,8 @@ fn command_from_args(args: impl Iterator<Item = String>) -> String {
 
 /// Returns clap's "did you mean" suggestion, if any.
 fn suggestion(error: &clap::Error) -> Option<String> {
-    let kinds = [
-        ContextKind::SuggestedArg,
-        ContextKind::SuggestedSubcommand,
-        ContextKind::SuggestedValue,
-    ];
+    let kinds =
+        [ContextKind::SuggestedArg, ContextKind::SuggestedSubcommand, ContextKind::SuggestedValue];
     let value = kinds.into_iter().find_map(|kind| error.get(kind))?;
     match value {
         ContextValue::String(one) => Some(one.clone()),
@@ -100,9 +91,7 @@ mod tests {
         let hint = format!("{REPEAT} with --request-id r-7");
         let after = |line: &str| {
             let failure = CliError::new("the outcome is unknown").with_hint(&hint);
-            for_command_line(failure, line.split(' ').map(Into::into))
-                .hint
-                .unwrap()
+            for_command_line(failure, line.split(' ').map(Into::into)).hint.unwrap()
         };
         assert_eq!(after("antiphon user disable bob"), REPEAT);
         assert_eq!(after("antiphon queue pause help"), hint);
@@ -118,17 +107,11 @@ mod tests {
         let argument = failure("antiphon routing show --verson 3");
         assert_eq!(argument.exit, Exit::Usage);
         assert_eq!(argument.message, "unexpected argument '--verson' found");
-        assert_eq!(
-            argument.hint.as_deref(),
-            Some("--version, or antiphon routing show --help")
-        );
+        assert_eq!(argument.hint.as_deref(), Some("--version, or antiphon routing show --help"));
         let command = failure("antiphon routng");
         assert_eq!(command.hint.as_deref(), Some("routing, or antiphon --help"));
         let missing = failure("antiphon routing diff");
-        assert_eq!(
-            missing.hint.as_deref(),
-            Some("antiphon routing diff --help")
-        );
+        assert_eq!(missing.hint.as_deref(), Some("antiphon routing diff --help"));
         assert!(
             missing
                 .render(Terminal::plain())

@@ -37,9 +37,7 @@ pub fn run_on_directory(args: &VerifyArgs, terminal: Terminal) -> Result<Exit, C
     let production = server::production(Threads::default())?;
     crate::local::check_data_format(&production, dir)?;
     let verification = verify_directory(production.env().disk, dir);
-    let report = production
-        .block_on(verification)
-        .map_err(|error| read_failure(&error))?;
+    let report = production.block_on(verification).map_err(|error| read_failure(&error))?;
     let reports = &report.groups;
     match args.conn.output {
         OutputFormat::Json => out!(
@@ -51,16 +49,13 @@ pub fn run_on_directory(args: &VerifyArgs, terminal: Terminal) -> Result<Exit, C
         ),
         OutputFormat::Table => {
             out!("{}", directory_rows(reports, terminal));
-            out!(
-                "{}",
-                journal::rows(&report.journal, SystemClock.now_ms(), terminal)
-            );
+            out!("{}", journal::rows(&report.journal, SystemClock.now_ms(), terminal));
         }
     }
     match first_violation(reports) {
-        None if reports.is_empty() => Err(CliError::new(
-            "the log is empty, so there is nothing to verify",
-        )),
+        None if reports.is_empty() => {
+            Err(CliError::new("the log is empty, so there is nothing to verify"))
+        }
         None => journal::failure(&report.journal).map_or(Ok(Exit::Ok), Err),
         Some(broken) => Err(broken),
     }
@@ -70,10 +65,7 @@ pub fn run_on_directory(args: &VerifyArgs, terminal: Terminal) -> Result<Exit, C
 pub fn first_violation(reports: &[VerifyReport]) -> Option<CliError> {
     let message = reports.iter().find_map(|report| {
         let violation = report.violation.as_ref()?;
-        let before = violation
-            .recent_entries()
-            .iter()
-            .map(|line| format!("\n    {line}"));
+        let before = violation.recent_entries().iter().map(|line| format!("\n    {line}"));
         let before: String = before.collect();
         Some(format!("{}, {violation}{before}", group_name(report.group)))
     })?;
@@ -86,9 +78,9 @@ pub fn first_violation(reports: &[VerifyReport]) -> Option<CliError> {
 pub fn read_failure(error: &VerifyError) -> CliError {
     let failure = CliError::new(error.to_string());
     match error {
-        VerifyError::InUse { .. } => failure
-            .with_exit(Exit::Refused)
-            .with_hint("antiphon verify --addr HOST:PORT"),
+        VerifyError::InUse { .. } => {
+            failure.with_exit(Exit::Refused).with_hint("antiphon verify --addr HOST:PORT")
+        }
         VerifyError::NotFound { .. } => CliError::usage(failure.message),
         VerifyError::Log(_) | VerifyError::Snapshot(_) => failure.with_reason("VERIFY_FAILED"),
         VerifyError::Io(_) => failure,
@@ -189,9 +181,7 @@ fn directory_rows(reports: &[VerifyReport], terminal: Terminal) -> String {
                 1 => "entry is".to_owned(),
                 count => format!("{} entries are", format_number(count)),
             };
-            notes.push_str(&format!(
-                "{name}: the last {last} not known to be committed\n"
-            ));
+            notes.push_str(&format!("{name}: the last {last} not known to be committed\n"));
         }
     }
     format!("{}{notes}", render_table(&table))
@@ -237,10 +227,7 @@ pub async fn run(args: &VerifyArgs, terminal: Terminal) -> Result<Exit, CliError
 /// not verify it.
 fn cell_names(status: &api::GetStatusResponse) -> Vec<String> {
     let cells = status.groups.iter().map(|group| &group.group);
-    cells
-        .filter(|name| *name != CONTROL_NAME)
-        .cloned()
-        .collect()
+    cells.filter(|name| *name != CONTROL_NAME).cloned().collect()
 }
 
 /// Starts a verification of `cell` and polls until every replica has finished, or `MAX_POLLS` is
@@ -273,10 +260,7 @@ fn cells_json(
 ) -> Result<serde_json::Value, CliError> {
     let mut cells = serde_json::Map::new();
     for (cell, response) in reports {
-        cells.insert(
-            cell.clone(),
-            json::to_value("VerifyCellResponse", response)?,
-        );
+        cells.insert(cell.clone(), json::to_value("VerifyCellResponse", response)?);
     }
     Ok(serde_json::json!({ "cells": cells }))
 }
@@ -286,9 +270,7 @@ fn cells_json(
 fn evaluate_cells(reports: &[(String, api::VerifyCellResponse)]) -> Result<Exit, CliError> {
     if reports.is_empty() {
         let failure = CliError::new("the cluster reported no cells, so nothing was verified");
-        return Err(failure
-            .with_exit(Exit::Degraded)
-            .with_hint("antiphon status"));
+        return Err(failure.with_exit(Exit::Degraded).with_hint("antiphon status"));
     }
     let failures = reports.iter().filter_map(|(cell, response)| {
         let mut failure = evaluate_cell(response).err()?;
@@ -351,36 +333,22 @@ fn replica_rows(response: &api::VerifyCellResponse, terminal: Terminal) -> Strin
 /// different hashes of their data, or a replica was not verified.
 fn evaluate_cell(response: &api::VerifyCellResponse) -> Result<Exit, CliError> {
     let failed = |message: String| CliError::new(message).with_reason("VERIFY_FAILED");
-    let first_violation = response
-        .replicas
-        .iter()
-        .find(|one| one.state() == State::Violation);
+    let first_violation = response.replicas.iter().find(|one| one.state() == State::Violation);
     if let Some(first_violation) = first_violation {
-        let message = format!(
-            "the replica on {}: {}",
-            first_violation.node, first_violation.problem
-        );
+        let message =
+            format!("the replica on {}: {}", first_violation.node, first_violation.problem);
         return Err(failed(message).with_hint("antiphon cell show"));
     }
-    let mut verified = response
-        .replicas
-        .iter()
-        .filter(|one| one.state() == State::Passed);
+    let mut verified = response.replicas.iter().filter(|one| one.state() == State::Passed);
     let first = verified.next();
     let key = |one: &api::ReplicaVerification| {
-        (
-            one.log_chain.clone(),
-            one.machine_chain.clone(),
-            one.state_hash.clone(),
-        )
+        (one.log_chain.clone(), one.machine_chain.clone(), one.state_hash.clone())
     };
     if let Some(first) = first
         && let Some(other) = verified.find(|other| key(other) != key(first))
     {
-        let message = format!(
-            "{} and {} differ at log index {}",
-            first.node, other.node, response.index
-        );
+        let message =
+            format!("{} and {} differ at log index {}", first.node, other.node, response.index);
         return Err(failed(message).with_hint("antiphon cell show"));
     }
     let unverified: Vec<&str> = response
@@ -393,9 +361,7 @@ fn evaluate_cell(response: &api::VerifyCellResponse) -> Result<Exit, CliError> {
         return Ok(Exit::Ok);
     }
     let message = format!("not verified: {}", unverified.join(", "));
-    Err(CliError::new(message)
-        .with_exit(Exit::Degraded)
-        .with_hint("antiphon status"))
+    Err(CliError::new(message).with_exit(Exit::Degraded).with_hint("antiphon status"))
 }
 
 #[cfg(test)]
@@ -425,19 +391,13 @@ mod tests {
         let first_violation = replica("c", State::Violation, "");
         assert_eq!(exit(vec![done("a"), first_violation]), Exit::Error);
         for state in [State::Unreachable, State::Busy, State::Failed] {
-            assert_eq!(
-                exit(vec![done("a"), replica("c", state, "")]),
-                Exit::Degraded
-            );
+            assert_eq!(exit(vec![done("a"), replica("c", state, "")]), Exit::Degraded);
         }
         assert_eq!(exit(Vec::new()), Exit::Degraded);
     }
     #[test]
     fn verifies_all_cells_and_reports_violations_first() {
-        let group = |name: &str| api::GroupView {
-            group: name.into(),
-            ..Default::default()
-        };
+        let group = |name: &str| api::GroupView { group: name.into(), ..Default::default() };
         let status = api::GetStatusResponse {
             groups: vec![group("control"), group("main"), group("west")],
             ..Default::default()
@@ -445,10 +405,7 @@ mod tests {
         assert_eq!(cell_names(&status), ["main", "west"]);
         let of = |cell: &str, state| {
             let replicas = vec![replica("a", State::Passed, "aa"), replica("b", state, "aa")];
-            (
-                cell.to_owned(),
-                api::VerifyCellResponse { index: 9, replicas },
-            )
+            (cell.to_owned(), api::VerifyCellResponse { index: 9, replicas })
         };
         let evaluate_cell = |reports: &[_]| match evaluate_cells(reports) {
             Ok(exit) => (exit, String::new()),
@@ -458,10 +415,7 @@ mod tests {
         assert_eq!(evaluate_cell(&[main.clone(), west.clone()]).0, Exit::Ok);
         let unverified = of("main", State::Unreachable);
         let (exit, message) = evaluate_cell(&[unverified.clone(), west]);
-        assert_eq!(
-            (exit, &message[..]),
-            (Exit::Degraded, "main: not verified: b")
-        );
+        assert_eq!((exit, &message[..]), (Exit::Degraded, "main: not verified: b"));
         let (exit, message) = evaluate_cell(&[unverified, of("west", State::Violation)]);
         assert_eq!(exit, Exit::Error);
         assert!(message.starts_with("west: the replica on b"), "{message}");

@@ -52,9 +52,7 @@ const SUMMARY_ROWS: [(&str, CellFormatter); 8] = [
     ("mean wait", |stats| format_clock(stats.mean_wait_ms)),
     ("p80 wait", |stats| format_clock(stats.p80_wait_ms)),
     ("overtaken", |stats| format_number(stats.overtaken)),
-    ("served by another site", |stats| {
-        format_number(stats.served_remotely)
-    }),
+    ("served by another site", |stats| format_number(stats.served_remotely)),
     ("load fairness", |stats| format!("{:.3}", stats.fairness)),
 ];
 
@@ -77,10 +75,7 @@ pub fn run(args: &WhatifArgs, terminal: Terminal) -> Result<Exit, CliError> {
         read_backup(args, requested.clone())?
     };
     let round_trip_ms = args.round_trip_ms.into();
-    let links = CellLatency {
-        round_trip_ms,
-        commit_ms: round_trip_ms,
-    };
+    let links = CellLatency { round_trip_ms, commit_ms: round_trip_ms };
     let covered = recorder.covered_period();
     let late_start = Some(covered.start).filter(|begins| *begins > args.from);
     let report_progress =
@@ -135,9 +130,7 @@ fn source_notes(args: &WhatifArgs, decisions: &ReplayedDecisions) -> Vec<String>
         return vec![note.to_owned()];
     }
     let offers = format_number(decisions.offers);
-    let mut notes = vec![format!(
-        "{offers} logged offers were recomputed, and all matched"
-    )];
+    let mut notes = vec![format!("{offers} logged offers were recomputed, and all matched")];
     notes.extend((decisions.choices > 0).then(|| describe_cell_choices(decisions)));
     notes
 }
@@ -146,10 +139,7 @@ fn source_notes(args: &WhatifArgs, decisions: &ReplayedDecisions) -> Vec<String>
 fn read_backup(args: &WhatifArgs, requested: Range<u64>) -> Result<Recorder, CliError> {
     let stored = StoredBackupArgs {
         id: args.backup_id.clone(),
-        sources: SourceArgs {
-            from: args.backup.clone(),
-            s3: args.s3.clone(),
-        },
+        sources: SourceArgs { from: args.backup.clone(), s3: args.s3.clone() },
         recovery_key_file: args.recovery_key_file.clone(),
     };
     let recorder = Recorder::new(requested).include_synthetic(args.include_synthetic);
@@ -158,9 +148,7 @@ fn read_backup(args: &WhatifArgs, requested: Range<u64>) -> Result<Recorder, Cli
     production.block_on(async {
         let env = production.env();
         let backup = local::backups::open(&env, &stored).await?;
-        let cells = server::read_backup_cells(&backup)
-            .await
-            .map_err(local::backups::failure)?;
+        let cells = server::read_backup_cells(&backup).await.map_err(local::backups::failure)?;
         let mut recorder = BackupRecorder::new(recorder, &cells, backup.summary().started_wall_ms);
         let from_ms = recorder.earliest_close_ms();
         server::read_backup_archive((&env, scratch.path()), &backup, from_ms, &mut |one| {
@@ -175,10 +163,7 @@ fn read_backup(args: &WhatifArgs, requested: Range<u64>) -> Result<Recorder, Cli
 /// Returns notes for the user on what the simulation's results cover and what they omit.
 fn notes(recorder: &Recorder, answer: &WhatIfReport, requested: Range<u64>) -> Vec<String> {
     let covered = recorder.covered_period();
-    let (from, to) = (
-        date::format_timestamp(covered.start),
-        date::format_timestamp(covered.end),
-    );
+    let (from, to) = (date::format_timestamp(covered.start), date::format_timestamp(covered.end));
     let mut notes = vec![format!(
         "{}, {}, {from} to {to} (UTC)",
         pluralize(answer.customers, "customer", "customers"),
@@ -210,9 +195,7 @@ fn notes(recorder: &Recorder, answer: &WhatIfReport, requested: Range<u64>) -> V
     }
     if answer.handled_by_bots > 0 {
         let bot_only = pluralize(answer.handled_by_bots, "conversation", "conversations");
-        notes.push(format!(
-            "excluded {bot_only} that a bot handled without queueing"
-        ));
+        notes.push(format!("excluded {bot_only} that a bot handled without queueing"));
     }
     if let Some((first, more)) = answer.agents_without_shift.split_first() {
         let more = match more.len() {
@@ -272,10 +255,7 @@ fn read_history(
         let replayed = replayed.map_err(|error| read_failure(&error))?;
         if let Some(violation) = verify::first_violation(&replayed.groups) {
             let message = format!("{}: {}", dir.display(), violation.message);
-            return Err(CliError {
-                message,
-                ..violation
-            });
+            return Err(CliError { message, ..violation });
         }
         let logs = (cells_present.into_keys(), newest_ms);
         recorder.finish_directory((replayed.node, replayed.control), logs);
@@ -397,38 +377,24 @@ fn tables(answer: &WhatIfReport) -> String {
     for name in names {
         let stats = scenarios.map(|stats| stats.queues.get(name).cloned().unwrap_or_default());
         let abandoned = stats.each_ref().map(|queue| queue.abandoned.to_string());
-        let mut levels = stats
-            .each_ref()
-            .map(|queue| format_percent(queue.service_level));
+        let mut levels = stats.each_ref().map(|queue| format_percent(queue.service_level));
         levels[0] = queue_service_level(&stats[0]);
         let waits = stats.each_ref().map(format_mean_wait);
         let arrivals = match stats[0].arrived == stats[2].arrived {
             true => stats[0].arrived.to_string(),
             false => format!("{} -> {}", stats[0].arrived, stats[2].arrived),
         };
-        let cells = [name.clone(), arrivals]
-            .into_iter()
-            .chain(abandoned)
-            .chain(levels);
+        let cells = [name.clone(), arrivals].into_iter().chain(abandoned).chain(levels);
         queues.add_row(cells.chain(waits));
     }
-    format!(
-        "{}\n{}{}",
-        render_table(&table),
-        render_table(&queues),
-        warning(answer)
-    )
+    format!("{}\n{}{}", render_table(&table), render_table(&queues), warning(answer))
 }
 
 /// Formats the number of abandoned conversations and the abandonment rate.
 fn abandoned(stats: &RunSummary) -> String {
     let share = (10_000 * stats.abandoned).checked_div(stats.served + stats.abandoned);
     let share = share.and_then(|share| u32::try_from(share).ok());
-    format!(
-        "{} ({})",
-        format_number(stats.abandoned),
-        format_percent(share)
-    )
+    format!("{} ({})", format_number(stats.abandoned), format_percent(share))
 }
 
 /// Formats a queue's service level with its definition and threshold, which are the same for the
@@ -472,10 +438,7 @@ mod tests {
         std::fs::write(&config, "[node]\ndata_dir = \"/data/fra\"\n").unwrap();
         let dirs = |data: &[&str]| directories(&args(&config, data)).unwrap();
         assert_eq!(dirs(&[]), [PathBuf::from("/data/fra")]);
-        assert_eq!(
-            dirs(&["/a", "/b"]),
-            [PathBuf::from("/a"), PathBuf::from("/b")]
-        );
+        assert_eq!(dirs(&["/a", "/b"]), [PathBuf::from("/a"), PathBuf::from("/b")]);
     }
 
     #[test]
@@ -510,22 +473,11 @@ mod tests {
             warnings: vec!["service level of <b>".to_owned()],
         };
         let page = html::render(&report, &["<script>".to_owned()]);
-        for part in [
-            UNRELIABLE,
-            "of &lt;b&gt;",
-            "&lt;script&gt;",
-            "<td>95.0%</td>",
-        ] {
+        for part in [UNRELIABLE, "of &lt;b&gt;", "&lt;script&gt;", "<td>95.0%</td>"] {
             assert!(page.contains(part), "{part}:\n{page}");
         }
         let shown = tables(&report);
-        for part in [
-            "12 (12.0%)",
-            "3 (3.0%)",
-            "82.6% in 20 s",
-            "95.0%",
-            UNRELIABLE,
-        ] {
+        for part in ["12 (12.0%)", "3 (3.0%)", "82.6% in 20 s", "95.0%", UNRELIABLE] {
             assert!(shown.contains(part), "{part}:\n{shown}");
         }
     }
@@ -534,10 +486,7 @@ mod tests {
     fn hint_appends_missing_data_directories() {
         let dirs = [PathBuf::from("/data/fra")];
         let next = more_data_hint(&dirs, &["syd-n1".to_owned()]);
-        assert!(
-            next.starts_with("the same command with --data /data/fra --data DIR, "),
-            "{next}"
-        );
+        assert!(next.starts_with("the same command with --data /data/fra --data DIR, "), "{next}");
         assert!(next.contains("of syd-n1"), "{next}");
         let next = more_data_hint(&dirs, &["syd-n1".to_owned(), "nrt-n1".to_owned()]);
         assert!(next.contains(" --data DIR --data DIR, "), "{next}");

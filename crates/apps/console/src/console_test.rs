@@ -88,8 +88,5 @@ async fn public_url_is_published_once_the_quorum_returns() {
     memory.groups[0].set_quorum(true);
     tokio::time::sleep(Duration::from_secs(10)).await;
     let published = console.context.store.local_control().get::<PublicUrl>("1");
-    assert_eq!(
-        published.unwrap().unwrap().value.url,
-        "http://127.0.0.1:7400"
-    );
+    assert_eq!(published.unwrap().unwrap().value.url, "http://127.0.0.1:7400");
 }

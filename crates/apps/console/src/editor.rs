@@ -56,18 +56,12 @@ pub(crate) fn edit(
 
 fn parse(field: &str, text: &str) -> Result<DocumentMut, Refusal> {
     check_nesting(text).map_err(|error| {
-        field_invalid(
-            field,
-            format!("is {} at line {}", error.message, error.line),
-        )
+        field_invalid(field, format!("is {} at line {}", error.message, error.line))
     })?;
     text.parse().map_err(|error: toml_edit::TomlError| {
         let before = text.bytes().take(error.span().map_or(0, |span| span.start));
         let line = before.filter(|byte| *byte == b'\n').count() + 1;
-        field_invalid(
-            field,
-            format!("is not valid TOML at line {line}: {}", error.message()),
-        )
+        field_invalid(field, format!("is not valid TOML at line {line}: {}", error.message()))
     })
 }
 
@@ -190,10 +184,7 @@ fn merge(table: &mut Item, fields: &Map<String, Json>, depth: usize) -> Result<(
 fn find_unchanged(old: impl Iterator<Item = Json>, items: &[Json]) -> Vec<Option<usize>> {
     let mut indexes = BTreeMap::<String, VecDeque<usize>>::new();
     for (index, json) in old.enumerate() {
-        indexes
-            .entry(json.to_string())
-            .or_default()
-            .push_back(index);
+        indexes.entry(json.to_string()).or_default().push_back(index);
     }
     let find = |json: &Json| indexes.get_mut(&json.to_string())?.pop_front();
     items.iter().map(find).collect()
@@ -204,9 +195,7 @@ fn update_tables(tables: &mut ArrayOfTables, items: &[Json]) -> Result<(), Refus
     let positions: Vec<_> = tables.iter().map(Table::position).collect();
     let unchanged = find_unchanged(tables.iter().map(table_json), items);
     let mut old: Vec<Option<Table>> = std::mem::take(tables).into_iter().map(Some).collect();
-    let kept: Vec<_> = (unchanged.into_iter())
-        .map(|index| old.get_mut(index?)?.take())
-        .collect();
+    let kept: Vec<_> = (unchanged.into_iter()).map(|index| old.get_mut(index?)?.take()).collect();
     for (index, (kept, json)) in kept.into_iter().zip(items).enumerate() {
         let edited = || old.get_mut(index)?.take();
         let mut item = Item::Table(kept.or_else(edited).unwrap_or_default());

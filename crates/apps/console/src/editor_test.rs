@@ -35,9 +35,7 @@ fn edited(toml: &str, path: &str, value_json: &str) -> Result<String, Refusal> {
 #[test]
 fn replacing_a_table_changes_only_the_values_that_differ() {
     let queue = r#"{"waiting_max": 9, "skills": {"tax": 1, "law": 2}}"#;
-    let expected = FILE
-        .replace("= 5", "= 9")
-        .replace("tax = 1", "tax = 1, law = 2");
+    let expected = FILE.replace("= 5", "= 9").replace("tax = 1", "tax = 1, law = 2");
     assert_eq!(edited(FILE, "queue.billing", queue).unwrap(), expected);
 }
 
@@ -63,10 +61,7 @@ fn reordered_rules_keep_their_comments_below_the_section_heading() {
 #[test]
 fn removing_a_table_keeps_the_section_heading() {
     let text = edited(FILE, "queue.billing", "").unwrap();
-    assert!(
-        text.contains("# Queues") && !text.contains("illing"),
-        "{text}"
-    );
+    assert!(text.contains("# Queues") && !text.contains("illing"), "{text}");
 }
 
 #[test]
@@ -80,11 +75,7 @@ fn malformed_input_is_refused() {
         (FILE, "a.b.c.d.e.f.g.h.i", "1"),
     ] {
         let refusal = edited(toml, path, value).unwrap_err();
-        assert_eq!(
-            refusal.reason(),
-            ErrorReason::FieldInvalid,
-            "{path} {value}"
-        );
+        assert_eq!(refusal.reason(), ErrorReason::FieldInvalid, "{path} {value}");
     }
 }
 

@@ -32,9 +32,7 @@ impl Console {
     /// Returns true if a page from `origin` may call the API with a request that is sent to `host`.
     pub fn allows_origin(&self, origin: &str, host: &str) -> bool {
         let is_same_origin = config::is_origin(origin)
-            && origin
-                .split_once("://")
-                .is_some_and(|(_, own)| own.eq_ignore_ascii_case(host));
+            && origin.split_once("://").is_some_and(|(_, own)| own.eq_ignore_ascii_case(host));
         // With DNS rebinding, any page can be same-origin. That gains it nothing unless the node
         // accepts well-known credentials.
         if is_same_origin && (!self.node.dev_credentials || is_loopback(host)) {
@@ -76,18 +74,15 @@ impl Console {
     /// Returns the origins of the cluster's own pages: the public URLs and their loopback aliases.
     pub(crate) fn own_origins(&self) -> BTreeSet<String> {
         let urls = self.public_urls().into_iter();
-        urls.flat_map(|(_, url)| loopback_alias(&url).into_iter().chain([url]))
-            .collect()
+        urls.flat_map(|(_, url)| loopback_alias(&url).into_iter().chain([url])).collect()
     }
 
     /// Makes this node's record match its configuration, and deletes the records of removed nodes.
     async fn update_record(&self) -> Result<(), Refusal> {
         let (node, store) = (&self.node, &self.context.store);
         let is_implied = node.public_url == config::origin_of(&node.api_address, false);
-        let wanted = (!is_implied).then(|| PublicUrl {
-            node_id: node.id,
-            url: node.public_url.clone(),
-        });
+        let wanted =
+            (!is_implied).then(|| PublicUrl { node_id: node.id, url: node.public_url.clone() });
         let id = node.id.to_string();
         let current = store.get::<PublicUrl>(CONTROL_GROUP, &id).await?;
         if current.map(|current| current.value) == wanted {

@@ -94,10 +94,8 @@ fn status_page(console: &Console, request: &Request) -> Response {
 }
 
 fn widget_loader(console: &Console, request: &Request) -> Response {
-    let headers = [
-        ("access-control-allow-origin", "*"),
-        ("cross-origin-resource-policy", "cross-origin"),
-    ];
+    let headers =
+        [("access-control-allow-origin", "*"), ("cross-origin-resource-policy", "cross-origin")];
     let loader = console.files.asset("widget/loader.js", request.headers());
     (headers, loader).into_response()
 }

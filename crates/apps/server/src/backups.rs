@@ -119,26 +119,15 @@ pub async fn restore(
     for cell in &cells {
         backup.verify(*cell).await?;
     }
-    let backup::v1::Backup {
-        backup_id,
-        finished_wall_ms,
-        ..
-    } = backup.summary();
+    let backup::v1::Backup { backup_id, finished_wall_ms, .. } = backup.summary();
     let (keyring, pause) = (backup.cluster_key()?, OutboundPause { backup_id }.to_txn());
-    let mut restore = plan
-        .begin((config, env), (&keyring, finished_wall_ms), pause)
-        .await?;
+    let mut restore = plan.begin((config, env), (&keyring, finished_wall_ms), pause).await?;
     for cell in cells {
         restore.add_cell(cell, state(cell).await?).await?;
-        backup
-            .extract_files(cell, Path::new(&config.node.data_dir))
-            .await?;
+        backup.extract_files(cell, Path::new(&config.node.data_dir)).await?;
     }
     let identity = restore.finish(crate::archive_options(config)).await?;
-    Ok(Restored {
-        identity,
-        abandoned_cells,
-    })
+    Ok(Restored { identity, abandoned_cells })
 }
 
 /// Decodes the state of every cell in a backup, which includes the conversations not yet archived.
@@ -179,14 +168,8 @@ async fn scan(
     from_wall_ms: u64,
     visit: &mut dyn FnMut(&Conversation),
 ) -> Result<(), BackupError> {
-    let scope = SearchScope {
-        cell: None,
-        closed_ms: from_wall_ms..=u64::MAX,
-    };
-    let mut page = PageRequest {
-        after: None,
-        records_max: PAGE_RECORDS_MAX,
-    };
+    let scope = SearchScope { cell: None, closed_ms: from_wall_ms..=u64::MAX };
+    let mut page = PageRequest { after: None, records_max: PAGE_RECORDS_MAX };
     let deadline = Instant::now() + INDEX_TIMEOUT;
     loop {
         let found = match archive.by_time(scope.clone(), page).await {

@@ -117,20 +117,11 @@ async fn start_control(
         node_id: identity.node_id,
         profile,
     };
-    let host = Host::new(
-        env.clone(),
-        raft_identity,
-        directory.clone(),
-        storage.guard.clone(),
-    );
+    let host = Host::new(env.clone(), raft_identity, directory.clone(), storage.guard.clone());
     let bootstrap = BootstrapSpec::load(env, &storage.dir, identity.node_id).await?;
     let group = GroupId(CONTROL_GROUP);
-    let start_context = GroupStartContext {
-        env,
-        dir: &storage.dir,
-        wal: &storage.wal,
-        host: &host,
-    };
+    let start_context =
+        GroupStartContext { env, dir: &storage.dir, wal: &storage.wal, host: &host };
     group_markers::prepare_group(start_context, group, ("the control group", false)).await?;
     let (machine, state, routing_config) = control_machine();
     let spec = GroupSpec {
@@ -142,13 +133,8 @@ async fn start_control(
     };
     let group = host.start_group(spec, machine).await?;
     if bootstrap.is_some() && !group.is_initialized().await {
-        let member = Member {
-            name: identity.node_name.clone(),
-            site: identity.site.clone(),
-        };
-        group
-            .initialize(BTreeMap::from([(identity.node_id, member)]))
-            .await?;
+        let member = Member { name: identity.node_name.clone(), site: identity.site.clone() };
+        group.initialize(BTreeMap::from([(identity.node_id, member)])).await?;
     }
     tracing::info!(
         at_node = identity.node_name,
@@ -158,14 +144,7 @@ async fn start_control(
         peer = %addresses.peer,
         "started the {CONTROL_NAME} group replica"
     );
-    Ok(ControlPlane {
-        host,
-        directory,
-        group,
-        state,
-        routing_config,
-        bootstrap,
-    })
+    Ok(ControlPlane { host, directory, group, state, routing_config, bootstrap })
 }
 
 fn new_verifications(
@@ -254,26 +233,15 @@ fn services(
     let control_sync = ControlSync::spawn(env, control.group.clone(), stop.clone());
     let (synced, edges) = ((control, &control_sync), (&forwarder, &connected_edges));
     let cells = build_cells(env, storage, synced, edges, (stop, deps));
-    let proposer = Proposer::new(
-        Arc::new(control.group.clone()),
-        control.state.clone(),
-        env.clone(),
-    );
-    let handler = ControlHandler {
-        proposer: proposer.clone(),
-        cells: cells.clone(),
-    };
+    let proposer =
+        Proposer::new(Arc::new(control.group.clone()), control.state.clone(), env.clone());
+    let handler = ControlHandler { proposer: proposer.clone(), cells: cells.clone() };
     forwarder.register_group(CONTROL_GROUP, Arc::new(handler), control.group.leadership());
     let streams = StreamRegistry::new(requests::limits::STREAMS_MAX);
     let spool = spool(env, storage, control, (&forwarder, &cells), stop);
     let drills = DrillRegistry::default();
     let node_info = (deps, identity, addresses);
-    let node_admin = node_admin(
-        (env, stop),
-        node_info,
-        (control, &forwarder, &drills),
-        &spool,
-    );
+    let node_admin = node_admin((env, stop), node_info, (control, &forwarder, &drills), &spool);
     let registry = streams.clone();
     let node_status = Arc::new(NodeStatus {
         env: env.clone(),
@@ -470,9 +438,7 @@ fn connect_keys(
     (control, inner): (&ControlPlane, &NodeServices),
     context: &ServiceContext,
 ) -> Arc<ConnectedKeys> {
-    storage
-        .keys
-        .spawn_tasks(control.state.clone(), context.stop.clone());
+    storage.keys.spawn_tasks(control.state.clone(), context.stop.clone());
     Arc::new(ConnectedKeys {
         keys: storage.keys.clone(),
         context: context.clone(),
@@ -502,18 +468,11 @@ async fn serve_clients(
     cells.set_audit_log(&features.audit);
     let known = (control.state.clone(), control.routing_config.clone());
     let quorum_probe = control.quorum_probe(&cells);
-    let local_site = (
-        storage.identity.site.clone(),
-        quorum_probe,
-        services.control_sync.clone(),
-    );
+    let local_site = (storage.identity.site.clone(), quorum_probe, services.control_sync.clone());
     let stats_source = Arc::new(NodeRealtimeStats::new(cells, known, forwarder, local_site));
     let state = control.state.clone();
-    let cluster = Arc::new(ClusterView::new(
-        storage.identity.clone(),
-        state,
-        services.forwarder.clone(),
-    ));
+    let cluster =
+        Arc::new(ClusterView::new(storage.identity.clone(), state, services.forwarder.clone()));
     let aggregator = Arc::new(StatusAggregator {
         node_status: services.node_status.clone(),
         realtime_stats: stats_source.clone(),
@@ -624,10 +583,7 @@ fn serve_admin(
         quorum_probe,
         dir: storage.dir.clone(),
         log_output: deps.logs.as_ref().and_then(|logs| logs.output.clone()),
-        labels: NodeLabels {
-            site: identity.site.clone(),
-            node: identity.node_name.clone(),
-        },
+        labels: NodeLabels { site: identity.site.clone(), node: identity.node_name.clone() },
     };
     let metrics = Arc::new((metrics, features.runner.clone(), deps.certificate.clone()));
     let render = move |is_ready| {
@@ -664,13 +620,9 @@ pub(crate) async fn build_node(
     let hosts = (keys.clone() as _, control.replicas(&inner.cells));
     let features = crate::services::start(&context, hosts, console).await?;
     cluster.console.set(&features.console);
-    let client_services = serve_clients(
-        (config, env),
-        listeners.api,
-        (&storage, &control, &inner),
-        &features,
-    )
-    .await?;
+    let client_services =
+        serve_clients((config, env), listeners.api, (&storage, &control, &inner), &features)
+            .await?;
     let readiness_state = ReadinessState::default();
     let probe = control.quorum_probe(&inner.cells);
     let admin = serve_admin(
@@ -767,10 +719,7 @@ fn spawn_timekeeping(env: &Env, running: &RunningNode, node: &NodeStatus, dir: P
 async fn follow_profile(mut control: ControlStateWatch, host: Host) {
     loop {
         let state = control.latest_and_mark_seen();
-        let name = state
-            .cluster
-            .as_ref()
-            .map(|cluster| cluster.profile.as_str());
+        let name = state.cluster.as_ref().map(|cluster| cluster.profile.as_str());
         if let Some(profile) = name.and_then(Profile::from_name)
             && profile != host.profile()
         {
@@ -836,9 +785,7 @@ fn spawn_discovery(env: &Env, running: &RunningNode, advertised: AdvertisedAddre
         seeds: running.live.subscribe().borrow().cluster.join.clone(),
         peer_address: advertised.peer.clone(),
     };
-    env.edge
-        .spawn("discovery", discovery.clone().run())
-        .detach();
+    env.edge.spawn("discovery", discovery.clone().run()).detach();
     let (local_id, stop) = (running.identity.node_id, running.stop.token().clone());
     let announce = watcher::announce(env.clone(), local_id, advertised, discovery, stop);
     env.edge.spawn("announce", announce).detach();
@@ -901,9 +848,7 @@ fn spawn_control_watchers(
         control_sync,
         observations,
     };
-    env.edge
-        .spawn("readiness", readiness.run(stop.clone()))
-        .detach();
+    env.edge.spawn("readiness", readiness.run(stop.clone())).detach();
 }
 
 /// Applies reloaded connection limits to the API server until `stop` is canceled.

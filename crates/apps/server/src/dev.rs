@@ -33,11 +33,8 @@ pub use disk::MEMORY_ROOT;
 pub use wan::{WanLinks, one_way};
 
 /// The name and region of each site, in the order of node IDs and ports.
-pub const SITES: [(&str, &str); 3] = [
-    ("sha", "cn-east"),
-    ("fra", "eu-central"),
-    ("iad", "us-east"),
-];
+pub const SITES: [(&str, &str); 3] =
+    [("sha", "cn-east"), ("fra", "eu-central"), ("iad", "us-east")];
 /// Difference between the ports of consecutive nodes.
 const PORT_STEP: u16 = 10;
 /// The highest value of `DevOptions::port` that leaves room for the ports of all three nodes.
@@ -117,11 +114,7 @@ impl DevOptions {
     #[must_use]
     pub fn profile(&self) -> TimingProfile {
         let fitting = || {
-            if self.wan {
-                wan::profile()
-            } else {
-                TimingProfile::Lan
-            }
+            if self.wan { wan::profile() } else { TimingProfile::Lan }
         };
         self.profile.unwrap_or_else(fitting)
     }
@@ -143,10 +136,7 @@ impl DevCluster {
     /// Returns the API addresses, in the order of [`SITES`].
     #[must_use]
     pub fn api_addresses(&self) -> Vec<String> {
-        self.nodes
-            .iter()
-            .map(|node| node.addresses().api.to_string())
-            .collect()
+        self.nodes.iter().map(|node| node.addresses().api.to_string()).collect()
     }
 
     /// Waits until every node is ready to serve clients.
@@ -203,10 +193,8 @@ pub async fn dev_with(
 ) -> Result<DevCluster, NodeError> {
     let links = WanLinks::new(options.wan);
     let mut configs: Vec<Config> = (0..SITES.len()).map(|at| config(&options, at)).collect();
-    let envs: Vec<Env> = configs
-        .iter()
-        .map(|config| node_env(&env, &options, &links, config))
-        .collect();
+    let envs: Vec<Env> =
+        configs.iter().map(|config| node_env(&env, &options, &links, config)).collect();
     let sample = || SAMPLE_ROUTING_CONFIG.to_owned();
     let init_options = InitOptions {
         profile: Some(options.profile()),
@@ -214,10 +202,7 @@ pub async fn dev_with(
         one_cell: options.one_cell,
         single_node: false,
     };
-    match init(&configs[0], &envs[0], init_options)
-        .instrument(envs[0].edge.span().clone())
-        .await
-    {
+    match init(&configs[0], &envs[0], init_options).instrument(envs[0].edge.span().clone()).await {
         // Reuse the data directory from an earlier run.
         Ok(_) | Err(NodeError::AlreadyInitialized { .. }) => {}
         Err(error) => return Err(error),
@@ -236,9 +221,7 @@ pub async fn dev_with(
         joining.push(start(config, env));
     }
     match try_join_all(joining).await {
-        Ok(others) => Ok(DevCluster {
-            nodes: std::iter::once(first).chain(others).collect(),
-        }),
+        Ok(others) => Ok(DevCluster { nodes: std::iter::once(first).chain(others).collect() }),
         Err(error) => {
             first.shutdown().await;
             Err(error)
@@ -255,19 +238,14 @@ async fn start(
 ) -> Result<Node, NodeError> {
     let span = env.edge.span().clone();
     let layered = LayeredConfig::from_program(config);
-    let mode = RunMode {
-        dev_credentials: true,
-        drills_reset_clients: options.drills_reset_clients,
-    };
+    let mode =
+        RunMode { dev_credentials: true, drills_reset_clients: options.drills_reset_clients };
     let running = run_with_archive_options(layered, env, options.process.clone(), archive, mode);
     running.instrument(span).await
 }
 
 fn node_env(env: &Env, options: &DevOptions, links: &WanLinks, config: &Config) -> Env {
-    let context = LogContext {
-        site: config.site.name.clone(),
-        node: config.node_name(),
-    };
+    let context = LogContext { site: config.site.name.clone(), node: config.node_name() };
     let mut node = env.clone().with_span(&context.span());
     node.random = env.random.fork();
     if options.data.is_none() {
@@ -286,18 +264,10 @@ pub fn config(options: &DevOptions, at: usize) -> Config {
     config.site.name = site.to_owned();
     config.site.region = region.to_owned();
     let memory = Path::new(disk::MEMORY_ROOT);
-    config.node.data_dir = options
-        .data
-        .as_deref()
-        .unwrap_or(memory)
-        .join(site)
-        .display()
-        .to_string();
-    config.limits.log_segment_mib = if options.data.is_some() {
-        DISK_SEGMENT_MIB
-    } else {
-        MEMORY_SEGMENT_MIB
-    };
+    config.node.data_dir =
+        options.data.as_deref().unwrap_or(memory).join(site).display().to_string();
+    config.limits.log_segment_mib =
+        if options.data.is_some() { DISK_SEGMENT_MIB } else { MEMORY_SEGMENT_MIB };
     if options.data.is_none() {
         // Disable the journal, because in-memory data is lost when the process exits and would
         // never be read.

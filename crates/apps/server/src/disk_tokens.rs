@@ -38,10 +38,7 @@ pub async fn first_recovery_key(env: &Env, dir: &Path) -> io::Result<backup::Rec
 
 async fn read(env: &Env, dir: &Path) -> io::Result<(Keyring, String)> {
     let failed = |cause: String| {
-        io::Error::other(format!(
-            "cannot read the data directory {}: {cause}",
-            dir.display()
-        ))
+        io::Error::other(format!("cannot read the data directory {}: {cause}", dir.display()))
     };
     let identity = storage::read_identity_from(&*env.disk, dir).await;
     let identity = identity.map_err(|error| failed(error.to_string()))?;

@@ -39,10 +39,7 @@ impl RunningNode {
             return;
         }
         let until = Instant::now() + deadline.saturating_sub(CLOSE_TIMEOUT);
-        tracing::info!(
-            at_node = self.identity.node_name,
-            "the node is shutting down"
-        );
+        tracing::info!(at_node = self.identity.node_name, "the node is shutting down");
         self.readiness_state.is_ready.send_replace(false);
         self.health.set_ready(false).await;
         self.api.stop_accepting();
@@ -156,15 +153,12 @@ async fn transfer_leadership_and_wait<M: StateMachine>(
     if !leadership.borrow().is_self {
         return;
     }
-    let transfer = match timeout_at(
-        until,
-        transfer_to_successor((forwarder, name), group, state, home),
-    )
-    .await
-    {
-        Ok(transfer) => transfer,
-        Err(_) => group.transfer_leadership().await,
-    };
+    let transfer =
+        match timeout_at(until, transfer_to_successor((forwarder, name), group, state, home)).await
+        {
+            Ok(transfer) => transfer,
+            Err(_) => group.transfer_leadership().await,
+        };
     match transfer {
         Ok(()) => {}
         Err(TransferLeadershipError::NotLeader { .. }) => return,

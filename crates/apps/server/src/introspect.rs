@@ -130,11 +130,7 @@ impl NodeInspector {
     /// disk prevents the write.
     #[must_use]
     pub fn is_written(&self, group: u32, index: u64) -> bool {
-        self.running
-            .wal
-            .group(GroupId(group))
-            .chain(index)
-            .is_some()
+        self.running.wal.group(GroupId(group)).chain(index).is_some()
     }
 
     /// Returns the index of the last entry purged from the group's local log, or 0 if none was
@@ -192,11 +188,7 @@ impl NodeInspector {
     /// Returns `None` if this node is not serving the cell.
     #[must_use]
     pub fn unattended(&self, cell: CellId) -> Option<(u64, Vec<ConversationId>)> {
-        self.running
-            .cells
-            .get(cell)?
-            .view
-            .customers_without_streams()
+        self.running.cells.get(cell)?.view.customers_without_streams()
     }
 
     /// Returns the local control state, which includes its last applied index.
@@ -213,9 +205,7 @@ impl NodeInspector {
         let records = entries.unwrap_or_default().into_iter();
         let entry =
             |record: LogRecord| codec::cell::decode_entry(decode_command(&record.payload)?).ok();
-        records
-            .filter_map(|(record, _)| Some(entry(record)?.command))
-            .collect()
+        records.filter_map(|(record, _)| Some(entry(record)?.command)).collect()
     }
 
     /// Delivers a call to the local replica of a cell, simulating a delayed or duplicated message
@@ -230,12 +220,7 @@ impl NodeInspector {
     pub async fn propose_late(&self, cell: CellId, term: u64) -> Option<u64> {
         let cell = self.running.cells.get(cell)?;
         let wall_ms = cell.view.with(|cell, _| cell.state().meta().wall_ms);
-        let entry = Entry {
-            at: cell.view.now(),
-            wall_ms,
-            command: Command::MatchMore,
-            txn: None,
-        };
+        let entry = Entry { at: cell.view.now(), wall_ms, command: Command::MatchMore, txn: None };
         let payload = Bytes::from(codec::cell::encode_entry(&entry));
         let proposed = cell.group.propose(term, payload).await;
         proposed.ok().map(|committed| committed.index)

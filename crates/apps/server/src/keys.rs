@@ -37,11 +37,8 @@ impl ConnectedKeys {
     async fn fetch(&self, id: KeyId) -> io::Result<()> {
         for node in self.forwarder.connected() {
             let call =
-                self.forwarder
-                    .call_node(node, CONTROL_GROUP, FetchKeysRequest {}, KEY_TIMEOUT);
-            let theirs = call
-                .await
-                .and_then(|found| Keyring::decode(&found.keyring).ok());
+                self.forwarder.call_node(node, CONTROL_GROUP, FetchKeysRequest {}, KEY_TIMEOUT);
+            let theirs = call.await.and_then(|found| Keyring::decode(&found.keyring).ok());
             let Some(theirs) = theirs.filter(|theirs| theirs.export(id).is_some()) else {
                 continue;
             };
@@ -79,9 +76,7 @@ impl KeyHost for ConnectedKeys {
         }
         let key = key.to_vec().into();
         let request = StoreKeyRequest { key_id, key };
-        let call = self
-            .forwarder
-            .call_node(node, CONTROL_GROUP, request, KEY_TIMEOUT);
+        let call = self.forwarder.call_node(node, CONTROL_GROUP, request, KEY_TIMEOUT);
         call.await.is_some()
     }
 
@@ -117,8 +112,6 @@ impl PeerKeys for ConnectedKeys {
     }
 
     fn fetch_keys(&self) -> FetchKeysResponse {
-        FetchKeysResponse {
-            keyring: self.keys.keyring().encode().into(),
-        }
+        FetchKeysResponse { keyring: self.keys.keyring().encode().into() }
     }
 }

@@ -85,9 +85,7 @@ impl ClusterView for LocalCluster {
         };
         let state = self.control.latest();
         let previous = state.previous_owners(&site, CellId(current));
-        let existing = previous
-            .iter()
-            .filter(|cell| state.cells.contains_key(cell));
+        let existing = previous.iter().filter(|cell| state.cells.contains_key(cell));
         existing.rev().map(|cell| cell.0).collect()
     }
 

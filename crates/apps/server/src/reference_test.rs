@@ -41,9 +41,7 @@ fn api_page_is_current() {
         }
     }
     page += "\n## Messages\n";
-    for message in pool
-        .all_messages()
-        .filter(|one| is_own(one.full_name()) && !one.is_map_entry())
+    for message in pool.all_messages().filter(|one| is_own(one.full_name()) && !one.is_map_entry())
     {
         let about = comment(&message.parent_file(), message.path());
         page += &format!("\n### {}\n\n{about}\n", short_name(message.full_name()));
@@ -54,9 +52,7 @@ fn api_page_is_current() {
     }
     page += "\n## Enums\n";
     page.extend(
-        pool.all_enums()
-            .filter(|one| is_own(one.full_name()))
-            .map(|one| enum_section(&one)),
+        pool.all_enums().filter(|one| is_own(one.full_name())).map(|one| enum_section(&one)),
     );
     assert_page("api.md", &page);
 }
@@ -141,9 +137,7 @@ fn link(full_name: &str) -> String {
 }
 
 fn short_name(full_name: &str) -> &str {
-    full_name
-        .trim_start_matches("antiphon.api.v1.")
-        .trim_start_matches("antiphon.")
+    full_name.trim_start_matches("antiphon.api.v1.").trim_start_matches("antiphon.")
 }
 
 /// Returns the comment above the element at `path`.

@@ -100,10 +100,8 @@ pub(crate) fn connect(
     edge: &Edge,
     methods: &MethodTable,
 ) -> Arc<dyn Dispatcher> {
-    let dispatcher: Arc<dyn Dispatcher> = Arc::new(EdgeDispatcher {
-        edge: edge.clone(),
-        methods: methods.clone(),
-    });
+    let dispatcher: Arc<dyn Dispatcher> =
+        Arc::new(EdgeDispatcher { edge: edge.clone(), methods: methods.clone() });
     services.api.connect(&dispatcher);
     dispatcher
 }

@@ -117,9 +117,7 @@ impl Node {
     #[must_use]
     pub fn leads_a_cell(&self) -> bool {
         let cells = self.running.cells.all();
-        cells
-            .iter()
-            .any(|cell| cell.group.leadership().borrow().is_self)
+        cells.iter().any(|cell| cell.group.leadership().borrow().is_self)
     }
 
     /// Returns an inspector for this node's replicas, for harnesses that run several nodes in one
@@ -147,11 +145,7 @@ impl Node {
     /// Waits until the node fails fatally and returns the error.
     pub async fn failure(&self) -> Arc<NodeError> {
         let mut failure = self.running.failure.subscribe();
-        match failure
-            .wait_for(Option::is_some)
-            .await
-            .map(|failure| failure.clone())
-        {
+        match failure.wait_for(Option::is_some).await.map(|failure| failure.clone()) {
             Ok(Some(error)) => error,
             _ => std::future::pending().await,
         }
@@ -238,12 +232,7 @@ pub(crate) struct NodeStorage {
 /// # Errors
 /// See [`NodeError`]. No tasks are left running after an error.
 pub async fn run(config: Config, env: Env) -> Result<Node, NodeError> {
-    run_in_process(
-        LayeredConfig::from_program(config),
-        env,
-        ProcessHandles::default(),
-    )
-    .await
+    run_in_process(LayeredConfig::from_program(config), env, ProcessHandles::default()).await
 }
 
 /// Starts a node like [`run`], and also lets operators change the log filter and reload the
@@ -287,10 +276,7 @@ pub(crate) async fn run_with_archive_options(
     let guard = stop.clone().drop_guard();
     let isolation = NetworkIsolation::new(&env);
     let clock = ClusterClock::load(&env, config.node.data_dir.as_ref()).await;
-    let env = Env {
-        clock: clock.clone(),
-        ..isolation.wrap_env(env)
-    };
+    let env = Env { clock: clock.clone(), ..isolation.wrap_env(env) };
     let deps = NodeDeps {
         certificate: CertificateExpiry::new(&env),
         clock,
@@ -332,21 +318,13 @@ async fn start(
     let dates = (&deps.clock, &deps.certificate);
     listeners.api = api_tls::secure((config, env), listeners.api, dates, stop.token()).await?;
     let dir = storage.dir.clone();
-    let env = &Env {
-        network: storage.keys.secure(&env.network),
-        ..env.clone()
-    };
-    deps.isolation
-        .wrap_bypass(|network| storage.keys.secure(network));
+    let env = &Env { network: storage.keys.secure(&env.network), ..env.clone() };
+    deps.isolation.wrap_bypass(|network| storage.keys.secure(network));
     let cluster_key = storage.keys.keyring().clone();
     let running = build_node((config, env), (listeners, storage), telemetry, deps, stop).await?;
     spawn_config_watcher(env, &running);
     let follow = data_format::follow(env.clone(), dir.clone(), running.cluster.watch_control());
-    let follow = running
-        .stop
-        .token()
-        .clone()
-        .run_until_cancelled_owned(follow);
+    let follow = running.stop.token().clone().run_until_cancelled_owned(follow);
     env.edge.spawn("data format", follow).detach();
     replace::spawn_tasks(
         env,
@@ -356,10 +334,7 @@ async fn start(
         running.forwarder.clone(),
         running.stop.token().clone(),
     );
-    Ok(Node {
-        running,
-        cluster_key,
-    })
+    Ok(Node { running, cluster_key })
 }
 
 /// Fails if the open file limit is too low for a node, and warns if it is too low for
@@ -386,11 +361,7 @@ fn check_open_file_limit(config: &Config, env: &Env) -> Result<(), NodeError> {
 async fn bind(config: &Config, env: &Env) -> Result<BoundListeners, NodeError> {
     let listen = |key, address| async move {
         let listened = env.network.listen(address).await;
-        let listener = listened.map_err(|source| NodeError::Listen {
-            key,
-            address,
-            source,
-        })?;
+        let listener = listened.map_err(|source| NodeError::Listen { key, address, source })?;
         let address = listener.local_addr()?;
         Ok::<_, NodeError>((listener, address))
     };
@@ -403,11 +374,7 @@ async fn bind(config: &Config, env: &Env) -> Result<BoundListeners, NodeError> {
     };
     let (admin, admin_address) = admin.unzip();
     let or_bound = |set: &str, own: SocketAddr| {
-        if set.is_empty() {
-            own.to_string()
-        } else {
-            set.to_owned()
-        }
+        if set.is_empty() { own.to_string() } else { set.to_owned() }
     };
     let advertised = AdvertisedAddresses {
         api: or_bound(&config.listen.advertise_api, api_address),
@@ -423,11 +390,7 @@ async fn bind(config: &Config, env: &Env) -> Result<BoundListeners, NodeError> {
     Ok(BoundListeners {
         api,
         peer,
-        addresses: ListenAddresses {
-            api: api_address,
-            peer: peer_address,
-            admin: admin_address,
-        },
+        addresses: ListenAddresses { api: api_address, peer: peer_address, admin: admin_address },
         admin,
         advertised,
     })
@@ -450,9 +413,7 @@ async fn open(
             identity
         }
         None if config.cluster.join.is_empty() => {
-            return Err(NodeError::NoCluster {
-                dir: config.node.data_dir.clone(),
-            });
+            return Err(NodeError::NoCluster { dir: config.node.data_dir.clone() });
         }
         None => {
             let (identity, members) = secret::join(config, env, &dir, advertised).await?;

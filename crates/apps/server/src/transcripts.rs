@@ -82,10 +82,7 @@ impl search::Cells for LocalReplicas {
         let (record, dropped_upto) = (local.archive.archive_record(), local.archive.dropped_upto());
         let kept = record.ranges.iter().filter(|it| it.after.0 >= dropped_upto);
         let days = Vec::from_iter(kept.map(|it| it.after.0 + 1..it.upto.0 + 1));
-        Retained {
-            expired_upto: days.first().map_or(record.upto.0, |day| day.start - 1),
-            days,
-        }
+        Retained { expired_upto: days.first().map_or(record.upto.0, |day| day.start - 1), days }
     }
 
     async fn archived(&self, cell: u32, after: Position, upto: u64) -> io::Result<ArchivePage> {
@@ -93,10 +90,7 @@ impl search::Cells for LocalReplicas {
         let local = self.cells.voting_replica(CellId(cell));
         let local = local.filter(|local| local.archive.is_complete());
         let archive = local.ok_or_else(incomplete)?.archive.clone();
-        let after = SealPosition {
-            sealed: after.0,
-            conversation: after.1,
-        };
+        let after = SealPosition { sealed: after.0, conversation: after.1 };
         let store = &archive.shared.node_archive.store;
         let mut page = store.in_seal_order(cell, after, upto).await;
         if page.as_ref().is_ok_and(|page| page.damaged > 0) {

@@ -198,13 +198,7 @@ mod tests {
     #[test]
     fn public_and_explicitly_allowed_addresses_are_accepted() {
         let guard = guard(&["10.1.0.0/16", "::1"]).unwrap();
-        for host in [
-            "8.8.8.8",
-            "172.32.0.1",
-            "[2606:4700::1]",
-            "10.1.2.3",
-            "[::1]",
-        ] {
+        for host in ["8.8.8.8", "172.32.0.1", "[2606:4700::1]", "10.1.2.3", "[::1]"] {
             assert!(guard.parse(&format!("https://{host}/")).is_ok(), "{host}");
         }
         assert!(guard.parse("https://10.2.0.1/").is_err());
@@ -212,12 +206,7 @@ mod tests {
 
     #[test]
     fn other_schemes_and_credentials_are_refused() {
-        for url in [
-            "",
-            "file:///etc/passwd",
-            "ftp://8.8.8.8/",
-            "http://a:b@8.8.8.8/",
-        ] {
+        for url in ["", "file:///etc/passwd", "ftp://8.8.8.8/", "http://a:b@8.8.8.8/"] {
             assert!(guard(&[]).unwrap().parse(url).is_err(), "{url}");
         }
     }

@@ -45,10 +45,7 @@ pub(super) fn problems(config: &Config) -> Vec<ConfigProblem> {
 }
 
 pub(crate) fn push(found: &mut Vec<ConfigProblem>, key: &str, message: impl Into<String>) {
-    found.push(ConfigProblem {
-        key: key.to_owned(),
-        message: message.into(),
-    });
+    found.push(ConfigProblem { key: key.to_owned(), message: message.into() });
 }
 
 fn check_names(config: &Config, found: &mut Vec<ConfigProblem>) {
@@ -100,19 +97,13 @@ fn name_problem(name: &str) -> Option<String> {
 
 fn check_addresses(config: &Config, found: &mut Vec<ConfigProblem>) {
     let listen = &config.listen;
-    let each = [
-        ("api", listen.api, &listen.advertise_api),
-        ("peer", listen.peer, &listen.advertise_peer),
-    ];
+    let each =
+        [("api", listen.api, &listen.advertise_api), ("peer", listen.peer, &listen.advertise_peer)];
     for (name, address, advertised) in each {
         let key = format!("listen.advertise_{name}");
         if advertised.is_empty() {
             if let Some(problem) = ip_problem(address.ip()) {
-                push(
-                    found,
-                    &key,
-                    format!("is required because {address} {problem}"),
-                );
+                push(found, &key, format!("is required because {address} {problem}"));
             }
         } else if let Some(problem) = dial_problem(advertised) {
             push(found, &key, format!("\"{advertised}\" {problem}"));
@@ -166,21 +157,13 @@ fn check_port_conflicts(config: &Config, found: &mut Vec<ConfigProblem>) {
         push(found, "listen.sip", message);
     }
     if same_port(listen.api, listen.peer) {
-        push(
-            found,
-            "listen.peer",
-            format!("{} is already used by listen.api", listen.peer),
-        );
+        push(found, "listen.peer", format!("{} is already used by listen.api", listen.peer));
     }
 }
 
 fn check_services(config: &Config, found: &mut Vec<ConfigProblem>) {
     let (telemetry, intake) = (&config.telemetry, &config.intake);
-    check_service(
-        "telemetry.otlp",
-        (&telemetry.otlp, &telemetry.otlp_ca_file),
-        found,
-    );
+    check_service("telemetry.otlp", (&telemetry.otlp, &telemetry.otlp_ca_file), found);
     check_service("intake.hook", (&intake.hook, &intake.hook_ca_file), found);
 }
 

@@ -11,11 +11,7 @@ fn file(text: &str) -> ConfigSources {
 }
 
 fn load_errors(sources: &ConfigSources) -> Vec<String> {
-    LayeredConfig::load(sources)
-        .unwrap_err()
-        .iter()
-        .map(ToString::to_string)
-        .collect()
+    LayeredConfig::load(sources).unwrap_err().iter().map(ToString::to_string).collect()
 }
 
 #[test]
@@ -24,34 +20,22 @@ fn default_toml_matches_defaults_and_lists_every_key() {
     let layered = LayeredConfig::load(&file(&text)).unwrap();
     assert_eq!(layered.config, Config::default());
     let lines: Vec<&str> = text.lines().collect();
-    for Key {
-        section, name: key, ..
-    } in keys::all()
-    {
+    for Key { section, name: key, .. } in keys::all() {
         let origin = layered.origin(&format!("{section}.{key}"));
         let Some(ConfigOrigin::File { path, line }) = origin else {
             panic!("{section}.{key} comes from {origin:?}");
         };
         assert_eq!(path, "antiphon.toml");
         let text_at_key = lines[line - 1];
-        assert!(
-            text_at_key.starts_with(&format!("{key} = ")),
-            "{line}: {text_at_key}"
-        );
+        assert!(text_at_key.starts_with(&format!("{key} = ")), "{line}: {text_at_key}");
     }
     assert_eq!(layered.values().len(), keys::all().count());
 }
 
 #[test]
-#[allow(
-    clippy::disallowed_methods,
-    reason = "a developer sets UPDATE_DOCS to regenerate the page"
-)]
+#[allow(clippy::disallowed_methods, reason = "a developer sets UPDATE_DOCS to regenerate the page")]
 fn reference_page_is_up_to_date() {
-    let path = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../../docs/reference/configuration.md"
-    );
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/configuration.md");
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(path, Config::reference()).unwrap();
     }
@@ -64,19 +48,10 @@ fn reference_page_is_up_to_date() {
 #[test]
 fn precedence_is_flag_then_env_then_file_then_default() {
     let mut sources = file("[site]\nname = \"fra\"\nregion = \"eu\"\n[limits]\nconnections = 7\n");
-    sources
-        .env
-        .push((env_name("site", "region"), "eu-west".to_owned()));
-    sources
-        .env
-        .push((env_name("cluster", "join"), "a:1, b:2".to_owned()));
-    sources.env.push((
-        "ANTIPHON_ADDR".to_owned(),
-        "not a node configuration key".to_owned(),
-    ));
-    sources
-        .flags
-        .push(("site.name".to_owned(), "sha".to_owned()));
+    sources.env.push((env_name("site", "region"), "eu-west".to_owned()));
+    sources.env.push((env_name("cluster", "join"), "a:1, b:2".to_owned()));
+    sources.env.push(("ANTIPHON_ADDR".to_owned(), "not a node configuration key".to_owned()));
+    sources.flags.push(("site.name".to_owned(), "sha".to_owned()));
     let layered = LayeredConfig::load(&sources).unwrap();
     assert_eq!(layered.config.site.name, "sha");
     assert_eq!(layered.origin("site.name"), Some(&ConfigOrigin::Flag));
@@ -164,10 +139,7 @@ fn misspelled_flag_is_reported_with_suggestion() {
         flags: vec![("log.levle".to_owned(), "debug".to_owned())],
         ..ConfigSources::default()
     };
-    assert_eq!(
-        load_errors(&sources),
-        ["flag log.levle: unknown key; did you mean log.level?"]
-    );
+    assert_eq!(load_errors(&sources), ["flag log.levle: unknown key; did you mean log.level?"]);
 }
 
 #[test]
@@ -186,10 +158,7 @@ fn reloadable_keys_are_marked_live_in_default_toml() {
             "log.level"
         ]
     );
-    assert_eq!(
-        Config::default_toml().matches("\n# (live) ").count(),
-        live.len()
-    );
+    assert_eq!(Config::default_toml().matches("\n# (live) ").count(), live.len());
     let schema = Config::schema();
     for name in names {
         let (section, key) = name.split_once('.').unwrap();
@@ -231,11 +200,7 @@ fn non_loopback_api_listener_requires_tls_or_a_proxy() {
     config.site.name = "fra".to_owned();
     assert_eq!(config.problems(), []);
     config.listen.api = "0.0.0.0:7400".parse().unwrap();
-    let keys: Vec<String> = config
-        .problems()
-        .into_iter()
-        .map(|problem| problem.key)
-        .collect();
+    let keys: Vec<String> = config.problems().into_iter().map(|problem| problem.key).collect();
     assert_eq!(keys, ["listen.api", "listen.advertise_api"]);
     config.tls.api = "proxy".to_owned();
     config.listen.advertise_api = "fra.example:7400".to_owned();
@@ -249,20 +214,10 @@ fn every_problem_is_reported_with_its_key() {
     config.cluster.join = vec!["nowhere".to_owned()];
     config.limits.connections = 0;
     config.listen.peer = config.listen.api;
-    let keys: Vec<String> = config
-        .problems()
-        .into_iter()
-        .map(|problem| problem.key)
-        .collect();
+    let keys: Vec<String> = config.problems().into_iter().map(|problem| problem.key).collect();
     assert_eq!(
         keys,
-        [
-            "site.name",
-            "cluster.profile",
-            "cluster.join",
-            "listen.peer",
-            "limits.connections"
-        ]
+        ["site.name", "cluster.profile", "cluster.join", "listen.peer", "limits.connections"]
     );
 }
 
@@ -291,16 +246,9 @@ fn segment_size_of_zero_selects_minimum() {
 fn only_canonical_origins_are_accepted() {
     let mut config = Config::default();
     config.site.name = "fra".to_owned();
-    assert!(
-        config.cors.allowed_origins.is_empty(),
-        "no origin is allowed by default"
-    );
-    let good = [
-        "https://desk.example",
-        "http://localhost:5173",
-        "http://[::1]:8080",
-        "https://[::1]",
-    ];
+    assert!(config.cors.allowed_origins.is_empty(), "no origin is allowed by default");
+    let good =
+        ["https://desk.example", "http://localhost:5173", "http://[::1]:8080", "https://[::1]"];
     let bad = [
         "*",
         "null",
@@ -335,9 +283,7 @@ fn sample_ratio_is_exact_and_range_checked() {
         assert!(load_ratio(wrong).is_err(), "{wrong}");
     }
     let mut sources = ConfigSources::default();
-    sources
-        .env
-        .push((env_name("telemetry", "sample_ratio"), "0.5".to_owned()));
+    sources.env.push((env_name("telemetry", "sample_ratio"), "0.5".to_owned()));
     let layered = LayeredConfig::load(&sources).unwrap();
     assert_eq!(layered.config.telemetry.sample_ratio.millionths(), 500_000);
 }
@@ -368,10 +314,7 @@ fn collector_address_must_not_contain_credentials() {
         let found = config.problems();
         assert_eq!(found.len(), problems, "{otlp}");
         let messages = found.iter().map(ToString::to_string).collect::<String>();
-        assert!(
-            !otlp.contains('@') || !messages.contains("s3cret"),
-            "{messages}"
-        );
+        assert!(!otlp.contains('@') || !messages.contains("s3cret"), "{messages}");
     }
 }
 
@@ -387,10 +330,7 @@ fn ca_file_requires_https_collector() {
 }
 
 fn with_env(name: &str, value: &str) -> ConfigSources {
-    ConfigSources {
-        env: vec![(name.to_owned(), value.to_owned())],
-        ..ConfigSources::default()
-    }
+    ConfigSources { env: vec![(name.to_owned(), value.to_owned())], ..ConfigSources::default() }
 }
 
 #[test]

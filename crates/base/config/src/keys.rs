@@ -197,9 +197,7 @@ pub(crate) fn sections() -> impl Iterator<Item = &'static str> {
 
 /// Returns the names of the keys in `section`, in order.
 pub(crate) fn section_keys(section: &str) -> impl Iterator<Item = &'static str> {
-    all()
-        .filter(move |key| key.section == section)
-        .map(|key| key.name)
+    all().filter(move |key| key.section == section).map(|key| key.name)
 }
 
 /// Returns the name of the environment variable that sets a key.

@@ -84,11 +84,7 @@ impl fmt::Display for ConfigError {
 
 impl From<ConfigProblem> for ConfigError {
     fn from(problem: ConfigProblem) -> Self {
-        Self {
-            location: problem.key,
-            message: problem.message,
-            suggestion: None,
-        }
+        Self { location: problem.key, message: problem.message, suggestion: None }
     }
 }
 
@@ -219,18 +215,12 @@ struct LayerMerger {
 
 impl LayerMerger {
     fn add_error(&mut self, location: String, message: String, suggestion: Option<String>) {
-        self.errors.push(ConfigError {
-            location,
-            message,
-            suggestion,
-        });
+        self.errors.push(ConfigError { location, message, suggestion });
     }
 
     fn set(&mut self, section: &str, key: &str, value: Value, origin: ConfigOrigin) {
-        let table = self
-            .values
-            .entry(section.to_owned())
-            .or_insert_with(|| Value::Table(Table::new()));
+        let table =
+            self.values.entry(section.to_owned()).or_insert_with(|| Value::Table(Table::new()));
         if let Value::Table(table) = table {
             table.insert(key.to_owned(), value);
         }
@@ -245,21 +235,15 @@ impl LayerMerger {
                 self.report_unknown_keys(path, text, table.get_ref());
                 lines = key_lines(text, table.get_ref());
             }
-            Err(error) => self.add_error(
-                at(path, text, error.span()),
-                error.message().to_owned(),
-                None,
-            ),
+            Err(error) => {
+                self.add_error(at(path, text, error.span()), error.message().to_owned(), None)
+            }
         }
         if self.errors.len() > before {
             return;
         }
         if let Err(error) = toml::from_str::<Config>(text) {
-            self.add_error(
-                at(path, text, error.span()),
-                first_line(error.message()),
-                None,
-            );
+            self.add_error(at(path, text, error.span()), first_line(error.message()), None);
             return;
         }
         let table: Table = text.parse().unwrap_or_default();
@@ -267,10 +251,7 @@ impl LayerMerger {
             let Value::Table(keys) = keys else { continue };
             for (key, value) in keys {
                 let line = lines.get(&(section.clone(), key.clone())).copied();
-                let origin = ConfigOrigin::File {
-                    path: path.to_owned(),
-                    line: line.unwrap_or(1),
-                };
+                let origin = ConfigOrigin::File { path: path.to_owned(), line: line.unwrap_or(1) };
                 self.set(&section, &key, value, origin);
             }
         }
@@ -284,27 +265,15 @@ impl LayerMerger {
             if !keys::sections().any(|known| known == name) {
                 let suggestion =
                     nearest(name, keys::sections()).map(|suggestion| format!("[{suggestion}]"));
-                found.push((
-                    section.span(),
-                    format!("unknown section [{name}]"),
-                    suggestion,
-                ));
+                found.push((section.span(), format!("unknown section [{name}]"), suggestion));
                 continue;
             }
-            let keys = value
-                .get_ref()
-                .as_table()
-                .into_iter()
-                .flat_map(|table| table.iter());
+            let keys = value.get_ref().as_table().into_iter().flat_map(|table| table.iter());
             for (key, _) in keys {
                 let word = key.get_ref().as_ref();
                 if keys::section_keys(name).all(|known| known != word) {
                     let suggestion = nearest(word, keys::section_keys(name)).map(str::to_owned);
-                    found.push((
-                        key.span(),
-                        format!("unknown key {word} in [{name}]"),
-                        suggestion,
-                    ));
+                    found.push((key.span(), format!("unknown key {word} in [{name}]"), suggestion));
                 }
             }
         }
@@ -392,11 +361,9 @@ impl LayerMerger {
         let parsed = Config::deserialize_table(single_key);
         match (value, parsed) {
             (Some(value), Ok(_)) => self.set(section, key, value, origin),
-            (None, _) => self.add_error(
-                location,
-                format!("\"{text}\" is not {}", kind.phrase()),
-                None,
-            ),
+            (None, _) => {
+                self.add_error(location, format!("\"{text}\" is not {}", kind.phrase()), None)
+            }
             (_, Err(error)) => self.add_error(
                 location,
                 format!("\"{text}\": {}", first_line(error.message())),
@@ -431,10 +398,7 @@ impl Config {
 }
 
 fn parse_list(text: &str) -> Vec<Value> {
-    let parts = text
-        .split(',')
-        .map(str::trim)
-        .filter(|part| !part.is_empty());
+    let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
     parts.map(|part| Value::String(part.to_owned())).collect()
 }
 

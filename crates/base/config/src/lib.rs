@@ -100,9 +100,7 @@ impl TryFrom<f64> for SampleRatio {
     fn try_from(ratio: f64) -> Result<Self, InvalidSampleRatio> {
         match (0.0..=1.0).contains(&ratio) {
             // The cast is safe because the ratio is between 0 and 1.
-            true => Ok(Self {
-                millionths: (ratio * MILLION).round() as u32,
-            }),
+            true => Ok(Self { millionths: (ratio * MILLION).round() as u32 }),
             false => Err(InvalidSampleRatio(ratio)),
         }
     }
@@ -153,9 +151,7 @@ impl ListenConfig {
         let bound = [Some(self.api), Some(self.peer), self.admin().ok().flatten()];
         let mut bound = bound.into_iter().flatten();
         let advertised = [&self.advertise_api, &self.advertise_peer];
-        advertised
-            .iter()
-            .any(|own| own.eq_ignore_ascii_case(target))
+        advertised.iter().any(|own| own.eq_ignore_ascii_case(target))
             || bound.any(|own| address::reaches(target, own))
     }
 }

@@ -83,9 +83,8 @@ impl LiveConfig {
         }
         let mut effective = self.effective.lock();
         let changes = effective.changes(&later.config);
-        let (applied, requires_restart): (Vec<_>, Vec<_>) = changes
-            .into_iter()
-            .partition(|change| Config::is_live(&change.key));
+        let (applied, requires_restart): (Vec<_>, Vec<_>) =
+            changes.into_iter().partition(|change| Config::is_live(&change.key));
         *effective = effective.with_live_keys_from(&later);
         let config = effective.config.clone();
         self.config.send_if_modified(|before| {
@@ -93,10 +92,7 @@ impl LiveConfig {
             *before = config;
             differs
         });
-        Ok(ReloadResult {
-            applied,
-            requires_restart,
-        })
+        Ok(ReloadResult { applied, requires_restart })
     }
 }
 
@@ -141,39 +137,21 @@ mod tests {
             .to_owned();
         let reloaded = live.reload().unwrap();
         assert_eq!(keys(&reloaded.applied), ["limits.connections", "log.level"]);
+        assert_eq!(keys(&reloaded.requires_restart), ["site.region", "limits.log_segment_mib"]);
         assert_eq!(
-            keys(&reloaded.requires_restart),
-            ["site.region", "limits.log_segment_mib"]
-        );
-        assert_eq!(
-            (
-                reloaded.applied[0].old.as_str(),
-                reloaded.applied[0].new.as_str()
-            ),
+            (reloaded.applied[0].old.as_str(), reloaded.applied[0].new.as_str()),
             ("10", "20")
         );
         assert!(subscriber.has_changed().unwrap());
         let config = subscriber.borrow_and_update().clone();
-        assert_eq!(
-            (config.limits.connections, config.limits.log_segment_mib),
-            (20, 64)
-        );
+        assert_eq!((config.limits.connections, config.limits.log_segment_mib), (20, 64));
         let shown = live.layered();
-        assert_eq!(
-            shown.origin("limits.connections").unwrap().to_string(),
-            "antiphon.toml:6"
-        );
-        assert_eq!(
-            shown.origin("site.region"),
-            Some(&super::super::ConfigOrigin::Default)
-        );
+        assert_eq!(shown.origin("limits.connections").unwrap().to_string(), "antiphon.toml:6");
+        assert_eq!(shown.origin("site.region"), Some(&super::super::ConfigOrigin::Default));
         // Keys that need a restart are reported on every reload. Applied keys are reported once.
         let again = live.reload().unwrap();
         assert_eq!(keys(&again.applied), [""; 0]);
-        assert_eq!(
-            keys(&again.requires_restart),
-            ["site.region", "limits.log_segment_mib"]
-        );
+        assert_eq!(keys(&again.requires_restart), ["site.region", "limits.log_segment_mib"]);
         assert!(!subscriber.has_changed().unwrap());
     }
 
@@ -237,10 +215,7 @@ mod tests {
     fn removed_key_reverts_to_default() {
         let (file, live) = running(BEFORE);
         *file.0.lock() = "[site]\nname = \"fra\"\n".to_owned();
-        assert_eq!(
-            keys(&live.reload().unwrap().applied),
-            ["limits.connections"]
-        );
+        assert_eq!(keys(&live.reload().unwrap().applied), ["limits.connections"]);
         assert_eq!(live.layered().config.limits.connections, 4_096);
         assert_eq!(
             live.layered().origin("limits.connections"),

@@ -16,20 +16,14 @@ const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 pub fn directives(text: &str) -> Result<Vec<&str>, String> {
     if text.len() > FILTER_BYTES_MAX {
         let bytes = text.len();
-        return Err(format!(
-            "the filter is {bytes} bytes long; the limit is {FILTER_BYTES_MAX}"
-        ));
+        return Err(format!("the filter is {bytes} bytes long; the limit is {FILTER_BYTES_MAX}"));
     }
     let directives: Vec<&str> = text.split(',').map(str::trim).collect();
     if directives.len() > DIRECTIVES_MAX {
         let count = directives.len();
-        return Err(format!(
-            "the filter has {count} directives; the limit is {DIRECTIVES_MAX}"
-        ));
+        return Err(format!("the filter has {count} directives; the limit is {DIRECTIVES_MAX}"));
     }
-    directives
-        .iter()
-        .try_for_each(|part| check_directive(part))?;
+    directives.iter().try_for_each(|part| check_directive(part))?;
     Ok(directives)
 }
 
@@ -39,17 +33,13 @@ fn check_directive(part: &str) -> Result<(), String> {
     match part.split_once('=') {
         None if part.is_empty() => Err("the filter has an empty directive".to_owned()),
         None if is_level(part) => Ok(()),
-        None => Err(format!(
-            "`{part}` is neither a level nor MODULE=LEVEL{}",
-            level_hint(part)
-        )),
-        Some((module, _)) if !is_module(module) => Err(format!(
-            "in `{part}`, `{module}` is not a valid module name"
-        )),
-        Some((_, level)) if !is_level(level) => Err(format!(
-            "in `{part}`, `{level}` is not a valid level{}",
-            level_hint(level)
-        )),
+        None => Err(format!("`{part}` is neither a level nor MODULE=LEVEL{}", level_hint(part))),
+        Some((module, _)) if !is_module(module) => {
+            Err(format!("in `{part}`, `{module}` is not a valid module name"))
+        }
+        Some((_, level)) if !is_level(level) => {
+            Err(format!("in `{part}`, `{level}` is not a valid level{}", level_hint(level)))
+        }
         Some(_) => Ok(()),
     }
 }

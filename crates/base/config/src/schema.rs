@@ -52,10 +52,7 @@ mod tests {
     #[test]
     fn schema_describes_every_key_with_its_default() {
         let schema = schema();
-        for Key {
-            section, name: key, ..
-        } in keys::all()
-        {
+        for Key { section, name: key, .. } in keys::all() {
             let property = &schema["properties"][*section]["properties"][*key];
             let described = property["description"].as_str().unwrap_or_default();
             assert!(described.len() > 10, "{section}.{key}: {property}");
@@ -66,22 +63,13 @@ mod tests {
         assert_eq!(level["x-live"], true);
         let peer = &schema["properties"]["listen"]["properties"]["advertise_peer"];
         assert!(
-            peer["description"]
-                .as_str()
-                .unwrap()
-                .starts_with("The `host:port` that other nodes")
+            peer["description"].as_str().unwrap().starts_with("The `host:port` that other nodes")
         );
     }
 
     #[test]
     fn schema_enum_values_are_accepted() {
-        for Key {
-            section,
-            name: key,
-            choices,
-            ..
-        } in keys::all()
-        {
+        for Key { section, name: key, choices, .. } in keys::all() {
             for word in *choices {
                 let text = format!("[site]\nname = \"fra\"\n[{section}]\n{key} = \"{word}\"\n");
                 let mut config: Config = toml::from_str(&text).unwrap();

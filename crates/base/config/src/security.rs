@@ -65,10 +65,7 @@ pub(crate) fn check(config: &Config, found: &mut Vec<ConfigProblem>) {
     check_bucket(&config.attachments, found);
     for (key, entries) in [
         ("proxy.trusted", &config.proxy.trusted),
-        (
-            "webhooks.allowed_networks",
-            &config.webhooks.allowed_networks,
-        ),
+        ("webhooks.allowed_networks", &config.webhooks.allowed_networks),
     ] {
         for entry in entries.iter().filter(|it| parse_network(it).is_none()) {
             let message =
@@ -101,11 +98,7 @@ fn check_bucket(config: &crate::AttachmentsConfig, found: &mut Vec<ConfigProblem
         "attachments.endpoint",
         "must be an origin such as https://s3.example.com",
     );
-    require(
-        is_name(&config.region),
-        "attachments.region",
-        "must be a name such as eu-central-1",
-    );
+    require(is_name(&config.region), "attachments.region", "must be a name such as eu-central-1");
     require(
         is_name(&config.access_key_id),
         "attachments.access_key_id",
@@ -117,11 +110,7 @@ fn check_tls(config: &Config, found: &mut Vec<ConfigProblem>) {
     let tls = &config.tls;
     if !API_TLS_CHOICES.contains(&tls.api.as_str()) {
         let choices = API_TLS_CHOICES.join(", ");
-        return push(
-            found,
-            "tls.api",
-            format!("\"{}\" is not one of {choices}", tls.api),
-        );
+        return push(found, "tls.api", format!("\"{}\" is not one of {choices}", tls.api));
     }
     if config.needs_api_tls_choice() {
         let message = format!(
@@ -133,10 +122,7 @@ fn check_tls(config: &Config, found: &mut Vec<ConfigProblem>) {
         push(found, "listen.api", message);
     }
     let uses_files = tls.api_mode() == ApiTlsMode::Files;
-    for (key, file) in [
-        ("tls.cert_file", &tls.cert_file),
-        ("tls.key_file", &tls.key_file),
-    ] {
+    for (key, file) in [("tls.cert_file", &tls.cert_file), ("tls.key_file", &tls.key_file)] {
         if uses_files && file.is_empty() {
             push(found, key, "is required to serve TLS from files");
         } else if !uses_files && !file.is_empty() {
@@ -149,11 +135,7 @@ fn check_tls(config: &Config, found: &mut Vec<ConfigProblem>) {
 fn check_oidc(oidc: &OidcConfig, found: &mut Vec<ConfigProblem>) {
     if oidc.issuer.is_empty() {
         if *oidc != OidcConfig::default() {
-            push(
-                found,
-                "oidc.issuer",
-                "is required if other oidc keys are set",
-            );
+            push(found, "oidc.issuer", "is required if other oidc keys are set");
         }
         return;
     }
@@ -166,11 +148,7 @@ fn check_oidc(oidc: &OidcConfig, found: &mut Vec<ConfigProblem>) {
     if oidc.client_id.is_empty() {
         push(found, "oidc.client_id", "is required if oidc.issuer is set");
     }
-    let groups = [
-        &oidc.admin_groups,
-        &oidc.supervisor_groups,
-        &oidc.agent_groups,
-    ];
+    let groups = [&oidc.admin_groups, &oidc.supervisor_groups, &oidc.agent_groups];
     if groups.iter().all(|groups| groups.is_empty()) {
         let message = "admits no users; set oidc.admin_groups, oidc.supervisor_groups or \
                        oidc.agent_groups";
@@ -222,19 +200,10 @@ mod tests {
 
     #[test]
     fn issuer_needs_https_unless_it_is_on_loopback() {
-        for valid in [
-            "https://id.example/realms/a",
-            "http://127.0.0.1:9000",
-            "http://localhost",
-        ] {
+        for valid in ["https://id.example/realms/a", "http://127.0.0.1:9000", "http://localhost"] {
             assert!(is_issuer(valid), "{valid}");
         }
-        for invalid in [
-            "id.example",
-            "http://id.example",
-            "https://a:b@id.example",
-            "https://",
-        ] {
+        for invalid in ["id.example", "http://id.example", "https://a:b@id.example", "https://"] {
             assert!(!is_issuer(invalid), "{invalid}");
         }
     }

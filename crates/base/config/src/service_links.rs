@@ -19,8 +19,6 @@ pub(crate) fn is_service_link(name: &str, value: &str) -> bool {
 
 /// Returns true if `value` is `/container/alias`, and the alias gives the variable prefix `prefix`.
 fn is_link_path(value: &str, prefix: &str) -> bool {
-    let path = value
-        .strip_prefix('/')
-        .and_then(|path| path.split_once('/'));
+    let path = value.strip_prefix('/').and_then(|path| path.split_once('/'));
     path.is_some_and(|(_, alias)| alias.replace('-', "_").eq_ignore_ascii_case(prefix))
 }

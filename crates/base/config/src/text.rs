@@ -66,9 +66,7 @@ pub(crate) fn reference() -> String {
 
 fn default_value(key: &Key) -> String {
     let defaults = to_table(&Config::default());
-    key.value_in(&defaults)
-        .map(ToString::to_string)
-        .unwrap_or_default()
+    key.value_in(&defaults).map(ToString::to_string).unwrap_or_default()
 }
 
 /// Breaks `text` into lines that start with `prefix`.

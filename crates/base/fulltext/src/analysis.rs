@@ -37,14 +37,8 @@ pub fn words(text: &str) -> Vec<Word> {
         true => text.to_ascii_lowercase(),
         false => fold(text.chars()).map(simplified).collect(),
     };
-    let (english, german) = (
-        Stemmer::new(Algorithm::English),
-        Stemmer::new(Algorithm::German),
-    );
-    let unstemmed = |term| Word {
-        term,
-        alternative: None,
-    };
+    let (english, german) = (Stemmer::new(Algorithm::English), Stemmer::new(Algorithm::German));
+    let unstemmed = |term| Word { term, alternative: None };
     let (mut words, mut word, mut previous) = (Vec::new(), String::new(), None);
     for character in folded.chars().chain([' ']) {
         if character.is_alphanumeric() && !is_unspaced(character) {

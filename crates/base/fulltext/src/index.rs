@@ -139,11 +139,7 @@ impl Index {
         index.tokenizers().register(TOKENIZER, WordTokenizer);
         let reader = index.reader_builder().reload_policy(ReloadPolicy::Manual);
         let reader = reader.try_into()?;
-        Ok(Self {
-            index,
-            reader,
-            fields,
-        })
+        Ok(Self { index, reader, fields })
     }
 
     /// Returns the only writer.
@@ -157,10 +153,7 @@ impl Index {
         let mut policy = LogMergePolicy::default();
         policy.set_del_docs_ratio_before_merge(DELETED_SHARE_MAX);
         writer.set_merge_policy(Box::new(policy));
-        Ok(Writer {
-            writer,
-            index: self.clone(),
-        })
+        Ok(Writer { writer, index: self.clone() })
     }
 
     /// Returns the text that was given to the last [`Writer::commit`]. Empty for a new index.
@@ -221,10 +214,7 @@ impl Index {
         let has = |term: &str| term_query(self.fields.filter, term);
         if !conditions.iter().any(|it| it.starts_with('!')) {
             let any = BooleanQuery::union(conditions.iter().map(|it| has(it)).collect());
-            return (
-                Occur::Must,
-                Box::new(ConstScoreQuery::new(Box::new(any), 0.0)),
-            );
+            return (Occur::Must, Box::new(ConstScoreQuery::new(Box::new(any), 0.0)));
         }
         // Excluding the documents that fail every condition avoids a walk over all the others.
         let fails = conditions.iter().map(|it| match it.strip_prefix('!') {
@@ -280,14 +270,12 @@ impl Writer {
 
     /// Removes the document with this ID.
     pub fn delete(&mut self, id: &str) {
-        self.writer
-            .delete_term(Term::from_field_text(self.index.fields.id, id));
+        self.writer.delete_term(Term::from_field_text(self.index.fields.id, id));
     }
 
     /// Removes every document that has this filter term.
     pub fn delete_matching(&mut self, filter: &str) {
-        self.writer
-            .delete_term(Term::from_field_text(self.index.fields.filter, filter));
+        self.writer.delete_term(Term::from_field_text(self.index.fields.filter, filter));
     }
 
     /// Makes the changes searchable, and stores `checkpoint` with them atomically.
@@ -313,10 +301,7 @@ impl Tokenizer for WordTokenizer {
     fn token_stream(&mut self, text: &str) -> TermStream {
         let terms = words(text).into_iter();
         let terms = terms.flat_map(|word| std::iter::once(word.term).chain(word.alternative));
-        TermStream {
-            terms: Vec::from_iter(terms).into_iter(),
-            token: Token::default(),
-        }
+        TermStream { terms: Vec::from_iter(terms).into_iter(), token: Token::default() }
     }
 }
 
@@ -352,14 +337,7 @@ mod tests {
             ("c", "", "Verspätete Flüge", "open"),
         ] {
             let filters = &[filter.to_owned()];
-            writer
-                .put(&Document {
-                    id,
-                    title,
-                    text,
-                    filters,
-                })
-                .unwrap();
+            writer.put(&Document { id, title, text, filters }).unwrap();
         }
         writer.commit("4").unwrap();
         // The replaced document starts a merge, which creates and deletes files in the background.
@@ -367,12 +345,7 @@ mod tests {
     }
 
     fn found(index: &Index, text: &str, any_word: bool, filters: &[Vec<String>]) -> String {
-        let hits = index.search(&Query {
-            text,
-            any_word,
-            filters,
-            limit: 10,
-        });
+        let hits = index.search(&Query { text, any_word, filters, limit: 10 });
         hits.unwrap().into_iter().map(|hit| hit.id).collect()
     }
 
@@ -381,16 +354,10 @@ mod tests {
         let index = Index::in_memory().unwrap();
         fill(&index);
         assert_eq!(found(&index, "lost bag", false, &[]), "ab");
-        assert_eq!(
-            found(&index, "lost bag", false, &[vec!["closed".into()]]),
-            "b"
-        );
-        for (conditions, ids) in [
-            ("!closed", "a"),
-            ("!open open", "ab"),
-            ("!open x", "b"),
-            ("", ""),
-        ] {
+        assert_eq!(found(&index, "lost bag", false, &[vec!["closed".into()]]), "b");
+        for (conditions, ids) in
+            [("!closed", "a"), ("!open open", "ab"), ("!open x", "b"), ("", "")]
+        {
             let list = conditions.split_whitespace().map(str::to_owned).collect();
             assert_eq!(found(&index, "lost bag", false, &[list]), ids);
         }
@@ -403,10 +370,7 @@ mod tests {
     fn a_directory_keeps_its_checkpoint_and_damage_is_detected() {
         let directory = tempfile::tempdir().unwrap();
         fill(&Index::open(directory.path()).unwrap());
-        assert_eq!(
-            Index::open(directory.path()).unwrap().checkpoint().unwrap(),
-            "4"
-        );
+        assert_eq!(Index::open(directory.path()).unwrap().checkpoint().unwrap(), "4");
         #[allow(clippy::disallowed_methods, reason = "tantivy uses the real disk")]
         for file in std::fs::read_dir(directory.path()).unwrap() {
             let path = file.unwrap().path();

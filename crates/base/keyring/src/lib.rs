@@ -101,10 +101,7 @@ impl Keyring {
     /// Derives the key for `purpose` from the cluster key `id`, as HMAC-SHA-256 of the purpose.
     pub fn derive(&self, id: KeyId, purpose: &str) -> Option<Key> {
         let key = hmac::Key::new(hmac::HMAC_SHA256, &self.export(id)?);
-        hmac::sign(&key, purpose.as_bytes())
-            .as_ref()
-            .try_into()
-            .ok()
+        hmac::sign(&key, purpose.as_bytes()).as_ref().try_into().ok()
     }
 
     /// Derives the key for `purpose` from the active cluster key, and returns that key's ID too.
@@ -138,15 +135,11 @@ impl Keyring {
     pub fn open(&self, name: &str, sealed: &[u8]) -> Result<Vec<u8>, KeyringError> {
         let (id, rest) = split_id(sealed)?;
         let (nonce, ciphertext) = rest.split_first_chunk().ok_or(KeyringError::Corrupt)?;
-        let key = self
-            .derive(id, SEALING)
-            .ok_or(KeyringError::UnknownKey(id))?;
+        let key = self.derive(id, SEALING).ok_or(KeyringError::UnknownKey(id))?;
         let mut buffer = ciphertext.to_vec();
         let nonce = Nonce::assume_unique_for_key(*nonce);
         let opened = cipher(&key).open_in_place(nonce, Aad::from(name), &mut buffer);
-        opened
-            .map(|plaintext| plaintext.to_vec())
-            .map_err(|_| KeyringError::Corrupt)
+        opened.map(|plaintext| plaintext.to_vec()).map_err(|_| KeyringError::Corrupt)
     }
 
     /// Returns the ID of the key that encrypted a value, or `None` if the value is truncated.
@@ -218,10 +211,7 @@ mod tests {
     fn rotation_changes_derived_keys_and_still_opens_old_values() {
         let random = Random::from_seed(1);
         let keyring = Keyring::generate(&random);
-        let (sealed, before) = (
-            keyring.seal("a", b"x", &random),
-            keyring.derive_active("tokens"),
-        );
+        let (sealed, before) = (keyring.seal("a", b"x", &random), keyring.derive_active("tokens"));
         assert_eq!(keyring.activate(2), Err(KeyringError::UnknownKey(2)));
         keyring.insert(2, [7; KEY_BYTES]);
         keyring.activate(2).unwrap();
@@ -229,9 +219,6 @@ mod tests {
         let restored = Keyring::decode(&keyring.encode()).unwrap();
         assert_ne!(restored.derive_active("tokens").1, before.1);
         assert_eq!(restored.open("a", &sealed).unwrap(), b"x");
-        assert_eq!(
-            Keyring::sealed_by(&restored.seal("a", b"x", &random)),
-            Some(2)
-        );
+        assert_eq!(Keyring::sealed_by(&restored.seal("a", b"x", &random)), Some(2));
     }
 }

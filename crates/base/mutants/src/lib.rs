@@ -87,9 +87,7 @@ impl FromStr for Mutant {
 
     fn from_str(name: &str) -> Result<Self, UnknownMutant> {
         let found = ALL.iter().find(|bug| bug.name == name);
-        found
-            .map(|bug| bug.mutant)
-            .ok_or_else(|| UnknownMutant(name.to_owned()))
+        found.map(|bug| bug.mutant).ok_or_else(|| UnknownMutant(name.to_owned()))
     }
 }
 

@@ -50,6 +50,5 @@ pub(super) async fn read(env: &Env, (key, named): (&str, &str)) -> io::Result<By
 }
 
 fn contains_certificate(pem: &Bytes) -> bool {
-    pem.windows(PEM_CERTIFICATE_HEADER.len())
-        .any(|window| window == PEM_CERTIFICATE_HEADER)
+    pem.windows(PEM_CERTIFICATE_HEADER.len()).any(|window| window == PEM_CERTIFICATE_HEADER)
 }

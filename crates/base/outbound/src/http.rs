@@ -62,9 +62,7 @@ pub async fn read_body(mut response: reqwest::Response, bytes_max: usize) -> io:
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(io::Error::other)? {
         if body.len() + chunk.len() > bytes_max {
-            return Err(io::Error::other(format!(
-                "the response exceeds {bytes_max} bytes"
-            )));
+            return Err(io::Error::other(format!("the response exceeds {bytes_max} bytes")));
         }
         body.extend_from_slice(&chunk);
     }

@@ -48,22 +48,15 @@ impl HttpConnector for Connector {
 /// Fails if the CA file cannot be read, or if an option is invalid.
 pub async fn client(env: &Env, options: BucketOptions<'_>) -> io::Result<AmazonS3> {
     // `object_store` panics on values that cannot be part of a URL or a header.
-    let plain = |text: &str| {
-        text.bytes()
-            .all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it))
-    };
+    let plain =
+        |text: &str| text.bytes().all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it));
     let is_url = |text: &str| {
-        text.parse::<tonic::transport::Uri>()
-            .is_ok_and(|it| it.scheme().is_some())
+        text.parse::<tonic::transport::Uri>().is_ok_and(|it| it.scheme().is_some())
             && reqwest::Url::parse(text).is_ok()
     };
     if !plain(options.bucket)
         || !plain(options.region)
-        || !options
-            .credentials
-            .0
-            .bytes()
-            .all(|it| it.is_ascii_graphic())
+        || !options.credentials.0.bytes().all(|it| it.is_ascii_graphic())
         || !(options.endpoint.is_empty() || is_url(options.endpoint))
     {
         let message = "the bucket, its region, its endpoint or the access key ID is malformed";

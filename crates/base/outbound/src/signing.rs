@@ -64,9 +64,8 @@ pub fn verify(
         let value = headers.get(name).and_then(|value| value.to_str().ok());
         value.ok_or("a signature header is missing")
     };
-    let timestamp_s: u64 = header("webhook-timestamp")?
-        .parse()
-        .map_err(|_| "the timestamp is malformed")?;
+    let timestamp_s: u64 =
+        header("webhook-timestamp")?.parse().map_err(|_| "the timestamp is malformed")?;
     if timestamp_s.abs_diff(now_s) > TOLERANCE_S {
         return Err("the timestamp is more than 5 minutes from the node's clock");
     }

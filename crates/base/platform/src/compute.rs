@@ -44,9 +44,7 @@ impl Compute {
                 .spawn(move || worker_loop(&queue))?;
         }
         let capacity = Arc::new(Semaphore::new(QUEUED_JOBS_MAX));
-        Ok(Self {
-            pool: Some(Arc::new(Pool { jobs, capacity })),
-        })
+        Ok(Self { pool: Some(Arc::new(Pool { jobs, capacity })) })
     }
 
     /// Creates a `Compute` that runs each job in the awaiting task. Used by tests and the
@@ -86,12 +84,8 @@ impl Pool {
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
-        let capacity = self
-            .capacity
-            .clone()
-            .acquire_owned()
-            .await
-            .expect("the semaphore is never closed");
+        let capacity =
+            self.capacity.clone().acquire_owned().await.expect("the semaphore is never closed");
         let (reply, result) = oneshot::channel();
         let guarded = Box::new(move || {
             // If the caller has stopped waiting, the result is dropped.
@@ -99,13 +93,8 @@ impl Pool {
             drop(capacity);
         });
         // This never blocks, because the semaphore admits no more jobs than the channel can hold.
-        self.jobs
-            .send(guarded)
-            .expect("worker threads live as long as the pool");
-        match result
-            .await
-            .expect("a job always sends a result, even if it panics")
-        {
+        self.jobs.send(guarded).expect("worker threads live as long as the pool");
+        match result.await.expect("a job always sends a result, even if it panics") {
             Ok(value) => value,
             Err(panic) => resume_unwind(panic),
         }

@@ -36,11 +36,7 @@ mod tests {
 
     #[test]
     fn days_round_trip_and_invalid_dates_are_rejected() {
-        for (day, text) in [
-            (0, "1970-01-01"),
-            (11_016, "2000-02-29"),
-            (20_784, "2026-11-27"),
-        ] {
+        for (day, text) in [(0, "1970-01-01"), (11_016, "2000-02-29"), (20_784, "2026-11-27")] {
             assert_eq!(format_day(day), text);
         }
         for day in 0..=u16::MAX {

@@ -69,10 +69,7 @@ pub trait Disk: Send + Sync + 'static {
     /// Reads up to `len` bytes from the start of a file. Unlike `open`, this needs no permission to
     /// write, so it suits files that the operator provides.
     async fn read(&self, path: &Path, len: usize) -> io::Result<Bytes> {
-        let options = OpenFileOptions {
-            create: CreateMode::Never,
-            queue: DiskQueue::Bulk,
-        };
+        let options = OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk };
         self.open(path, options).await?.read_at(0, len).await
     }
 
@@ -100,10 +97,7 @@ pub trait Disk: Send + Sync + 'static {
 }
 
 /// An open file. Dropping it closes it.
-#[allow(
-    clippy::len_without_is_empty,
-    reason = "reading the length is a disk operation"
-)]
+#[allow(clippy::len_without_is_empty, reason = "reading the length is a disk operation")]
 #[async_trait]
 pub trait DiskFile: Send + Sync + 'static {
     /// Writes `bytes` at `offset`, extending the file if necessary.
@@ -133,9 +127,7 @@ pub struct DiskLock {
 impl DiskLock {
     /// Wraps `guard`, which must release the lock when it is dropped.
     pub fn new(guard: impl Any + Send + Sync) -> Self {
-        Self {
-            _guard: Box::new(guard),
-        }
+        Self { _guard: Box::new(guard) }
     }
 }
 
@@ -147,8 +139,5 @@ impl fmt::Debug for DiskLock {
 
 /// Adds the operation and path to an error's message, preserving its kind.
 pub(crate) fn with_path_context(error: io::Error, operation: &str, path: &Path) -> io::Error {
-    io::Error::new(
-        error.kind(),
-        format!("cannot {operation} {}: {error}", path.display()),
-    )
+    io::Error::new(error.kind(), format!("cannot {operation} {}: {error}", path.display()))
 }

@@ -26,21 +26,14 @@ pub struct Executor {
 impl Executor {
     /// Creates an executor that spawns tasks on the runtime of `handle`.
     pub fn new(name: &'static str, handle: Handle) -> Self {
-        Self {
-            name,
-            handle,
-            span: Span::none(),
-        }
+        Self { name, handle, span: Span::none() }
     }
 
     /// Returns a copy of this executor whose tasks log within `span`. This identifies a node that
     /// shares its process with others. A single-node process needs no span and avoids the overhead.
     #[must_use]
     pub fn with_span(&self, span: Span) -> Self {
-        Self {
-            span,
-            ..self.clone()
-        }
+        Self { span, ..self.clone() }
     }
 
     /// Returns the span that this executor's tasks log within, for use by tasks that libraries
@@ -60,10 +53,7 @@ impl Executor {
     }
 
     /// Spawns `future`. Dropping the returned task does not stop it.
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "all tasks are spawned through this method"
-    )]
+    #[allow(clippy::disallowed_methods, reason = "all tasks are spawned through this method")]
     pub fn spawn<T, F>(&self, name: &'static str, future: F) -> Task<T>
     where
         T: Send + 'static,
@@ -77,9 +67,7 @@ impl Executor {
                 TaskError::Panicked
             })
         });
-        Task {
-            join: self.handle.spawn(guarded.instrument(self.span.clone())),
-        }
+        Task { join: self.handle.spawn(guarded.instrument(self.span.clone())) }
     }
 }
 

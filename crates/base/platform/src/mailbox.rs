@@ -35,9 +35,7 @@ pub fn bounded<T>(name: &'static str, bound: usize) -> (Sender<T>, Receiver<T>) 
             receiver_state: ReceiverState::Open,
         }),
     });
-    let sender = Sender {
-        shared: Arc::clone(&shared),
-    };
+    let sender = Sender { shared: Arc::clone(&shared) };
     (sender, Receiver { shared })
 }
 
@@ -173,9 +171,7 @@ pub struct Sender<T> {
 impl<T> Clone for Sender<T> {
     fn clone(&self) -> Self {
         self.shared.state.lock().senders += 1;
-        Self {
-            shared: Arc::clone(&self.shared),
-        }
+        Self { shared: Arc::clone(&self.shared) }
     }
 }
 
@@ -259,10 +255,7 @@ impl<T> Sender<T> {
         let name = self.shared.name;
         let permit = self.shared.permits.acquire().await;
         permit.map_err(|_| Closed { name })?.forget();
-        Ok(Permit {
-            shared: &self.shared,
-            filled: false,
-        })
+        Ok(Permit { shared: &self.shared, filled: false })
     }
 
     /// Returns the number of queued messages plus reserved slots.

@@ -180,10 +180,7 @@ mod tests {
     #[tokio::test]
     async fn preamble_round_trips_and_leaves_following_bytes_unread() {
         let network = MemoryNetwork::default();
-        let mut listener = network
-            .listen("127.0.0.1:0".parse().unwrap())
-            .await
-            .unwrap();
+        let mut listener = network.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let addr = listener.local_addr().unwrap().to_string();
         for purpose in [ConnPurpose::Consensus, ConnPurpose::Forwarding] {
             let mut near = purpose.dial(&network, &addr).await.unwrap();
@@ -199,10 +196,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn unreachable_node_is_connected_soon_after_it_returns() {
         let network = MemoryNetwork::default();
-        let listener = network
-            .listen("127.0.0.1:0".parse().unwrap())
-            .await
-            .unwrap();
+        let listener = network.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let addr = listener.local_addr().unwrap().to_string();
         let reach = |within| ConnPurpose::Forwarding.dial_with_retry(&network, &addr, within);
         network.partition();
@@ -238,9 +232,7 @@ mod tests {
         let within = Duration::from_millis(1_900);
         for (addr, dialed) in [("10.2.0.1:7401", 8), ("fra-n1:7401", 2)] {
             let network = BlackholeNetwork::default();
-            let reached = ConnPurpose::Consensus
-                .dial_with_retry(&network, addr, within)
-                .await;
+            let reached = ConnPurpose::Consensus.dial_with_retry(&network, addr, within).await;
             assert!(reached.is_err());
             assert_eq!(network.0.into_inner(), dialed, "{addr}");
         }
@@ -256,21 +248,9 @@ mod tests {
             parse(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await,
             Err(PreambleError::Missing)
         ));
-        assert!(matches!(
-            parse(b"GET / HTTP/1.1\r\n\r\n").await,
-            Err(PreambleError::BadMagic)
-        ));
-        assert!(matches!(
-            parse(&newer).await,
-            Err(PreambleError::Version(2))
-        ));
-        assert!(matches!(
-            parse(&other).await,
-            Err(PreambleError::UnknownPurpose(9))
-        ));
-        assert!(matches!(
-            parse(b"antiphon\0\0").await,
-            Err(PreambleError::Ended(_))
-        ));
+        assert!(matches!(parse(b"GET / HTTP/1.1\r\n\r\n").await, Err(PreambleError::BadMagic)));
+        assert!(matches!(parse(&newer).await, Err(PreambleError::Version(2))));
+        assert!(matches!(parse(&other).await, Err(PreambleError::UnknownPurpose(9))));
+        assert!(matches!(parse(b"antiphon\0\0").await, Err(PreambleError::Ended(_))));
     }
 }

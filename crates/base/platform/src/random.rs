@@ -51,14 +51,7 @@ impl Random {
         bytes[6] = (bytes[6] & 0x0f) | 0x40;
         bytes[8] = (bytes[8] & 0x3f) | 0x80;
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        [
-            &hex[..8],
-            &hex[8..12],
-            &hex[12..16],
-            &hex[16..20],
-            &hex[20..],
-        ]
-        .join("-")
+        [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
     }
 
     /// Fills `bytes` with random data.
@@ -83,9 +76,7 @@ impl Random {
     }
 
     fn from_rng(generator: StdRng) -> Self {
-        Self {
-            generator: Arc::new(Mutex::new(generator)),
-        }
+        Self { generator: Arc::new(Mutex::new(generator)) }
     }
 }
 

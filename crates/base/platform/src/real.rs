@@ -26,15 +26,9 @@ use crate::{Compute, Env, Executor, Random, Tracer, WallClock};
 pub struct SystemClock;
 
 impl WallClock for SystemClock {
-    #[allow(
-        clippy::disallowed_methods,
-        clippy::disallowed_types,
-        reason = "the production clock"
-    )]
+    #[allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "the production clock")]
     fn now_ms(&self) -> u64 {
-        let since = std::time::SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
+        let since = std::time::SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
     }
 }

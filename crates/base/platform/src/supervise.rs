@@ -22,11 +22,7 @@ where
     let supervised = AssertUnwindSafe(future).catch_unwind().map(move |ended| {
         // Discard the panic message, because it may contain customer data.
         if ended.is_err() {
-            tracing::error!(
-                executor = executor_name,
-                task = name,
-                "a supervised task panicked"
-            );
+            tracing::error!(executor = executor_name, task = name, "a supervised task panicked");
             on_panic();
         }
     });

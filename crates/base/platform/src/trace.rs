@@ -130,11 +130,7 @@ struct TracerInner {
 
 impl fmt::Debug for Tracer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0.is_some() {
-            "Tracer"
-        } else {
-            "Tracer(off)"
-        })
+        f.write_str(if self.0.is_some() { "Tracer" } else { "Tracer(off)" })
     }
 }
 
@@ -236,10 +232,7 @@ impl TracerInner {
 
     fn start(self: &Arc<Self>, span: SpanBuilder, at: Instant, parent: &Context) -> ActiveSpan {
         let span = span.with_start_time(UNIX_EPOCH + self.unix_time_at(at));
-        ActiveSpan {
-            span: self.tracer.build_with_context(span, parent),
-            shared: self.clone(),
-        }
+        ActiveSpan { span: self.tracer.build_with_context(span, parent), shared: self.clone() }
     }
 
     fn unix_time_at(&self, at: Instant) -> Duration {

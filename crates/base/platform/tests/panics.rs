@@ -9,10 +9,7 @@ struct LogBuffer(Arc<Mutex<Vec<u8>>>);
 
 impl io::Write for LogBuffer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0
-            .lock()
-            .expect("the lock is not poisoned")
-            .extend_from_slice(bytes);
+        self.0.lock().expect("the lock is not poisoned").extend_from_slice(bytes);
         Ok(bytes.len())
     }
 
@@ -25,9 +22,7 @@ impl io::Write for LogBuffer {
 fn panic_log_has_the_location_but_not_the_message() {
     let memory = LogBuffer::default();
     let out = memory.clone();
-    let subscriber = tracing_subscriber::fmt()
-        .with_writer(move || out.clone())
-        .finish();
+    let subscriber = tracing_subscriber::fmt().with_writer(move || out.clone()).finish();
     platform::panics::install_hook();
     let customer_text = "what a customer wrote";
     let line = line!() + 2;

@@ -6,9 +6,8 @@ mod lib_test;
 use telemetry::printable;
 
 /// The characters that start a spreadsheet formula, with their full-width and small forms.
-const FORMULA_STARTS: [char; 12] = [
-    '=', '+', '-', '@', '＝', '＋', '－', '＠', '﹦', '﹢', '﹣', '﹫',
-];
+const FORMULA_STARTS: [char; 12] =
+    ['=', '+', '-', '@', '＝', '＋', '－', '＠', '﹦', '﹢', '﹣', '﹫'];
 
 /// Puts an apostrophe before every part of a CSV field that a spreadsheet could run as a formula
 /// (OWASP, "CSV Injection").
@@ -27,9 +26,7 @@ pub fn escape_formula(name: &str) -> String {
     };
     let cells = name.split_inclusive([',', ';', '\t', '\r', '\n']);
     let cells = cells.map(|cell| {
-        let is_formula = cell
-            .trim_start_matches(is_dropped)
-            .starts_with(FORMULA_STARTS);
+        let is_formula = cell.trim_start_matches(is_dropped).starts_with(FORMULA_STARTS);
         let apostrophe = if is_formula { "'" } else { "" };
         format!("{apostrophe}{}", printable::line(cell))
     });

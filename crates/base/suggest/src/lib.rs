@@ -27,11 +27,8 @@ pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
 /// swaps of adjacent characters.
 fn edit_distance(left: &str, right: &str) -> usize {
     let left: Vec<char> = left.chars().flat_map(char::to_lowercase).collect();
-    let right: Vec<char> = right
-        .chars()
-        .take(WORD_CHARS_MAX * 2)
-        .flat_map(char::to_lowercase)
-        .collect();
+    let right: Vec<char> =
+        right.chars().take(WORD_CHARS_MAX * 2).flat_map(char::to_lowercase).collect();
     let mut before_last: Vec<usize> = Vec::new();
     let mut last: Vec<usize> = (0..=right.len()).collect();
     for (row, from) in left.iter().enumerate() {

@@ -31,10 +31,7 @@ impl HealthState {
     fn healthz_response(&self) -> (StatusCode, String) {
         match &*self.failure.borrow() {
             None => (StatusCode::OK, "ok\n".to_owned()),
-            Some(reason) => (
-                StatusCode::SERVICE_UNAVAILABLE,
-                format!("failed\n{reason}\n"),
-            ),
+            Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("failed\n{reason}\n")),
         }
     }
 
@@ -69,13 +66,7 @@ where
     let not_found = "not found: try /metrics, /healthz or /readyz\n";
     Router::new()
         .route("/metrics", get(metrics))
-        .route(
-            "/healthz",
-            get(move || async move { liveness.healthz_response() }),
-        )
-        .route(
-            "/readyz",
-            get(move || async move { health.readyz_response() }),
-        )
+        .route("/healthz", get(move || async move { liveness.healthz_response() }))
+        .route("/readyz", get(move || async move { health.readyz_response() }))
         .fallback((StatusCode::NOT_FOUND, not_found))
 }

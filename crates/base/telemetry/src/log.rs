@@ -99,8 +99,7 @@ impl<S: Subscriber + for<'l> LookupSpan<'l>> FormatEvent<S, JsonFields> for Json
     ) -> fmt::Result {
         let LogContext { site, node } = &self.context;
         let mut line = String::new();
-        self.json
-            .format_event(spans, Writer::new(&mut line), event)?;
+        self.json.format_event(spans, Writer::new(&mut line), event)?;
         let line = printable::lines(&line);
         if node.is_empty() {
             return out.write_str(&line);
@@ -140,12 +139,7 @@ impl LogOptions {
     /// Returns options for JSON output with the given filter and no context.
     #[must_use]
     pub fn new(filter: &str) -> Self {
-        Self {
-            filter: filter.to_owned(),
-            json: true,
-            color: false,
-            context: LogContext::default(),
-        }
+        Self { filter: filter.to_owned(), json: true, color: false, context: LogContext::default() }
     }
 }
 
@@ -171,24 +165,15 @@ where
             .map_event_format(|json| JsonWithContext { json, context })
             .boxed()
     } else {
-        base.with_ansi(options.color)
-            .with_target(false)
-            .fmt_fields(PrintableFields)
-            .boxed()
+        base.with_ansi(options.color).with_target(false).fmt_fields(PrintableFields).boxed()
     };
     let recent = tracing_subscriber::fmt::layer()
         .with_writer(ring.clone())
         .with_ansi(false)
         .fmt_fields(PrintableFields)
         .with_filter(level::parse_filter(RECENT_LOG_FILTER)?);
-    let subscriber = Registry::default()
-        .with(layer.with_filter(filter))
-        .with(recent);
-    let handles = LogHandles {
-        levels,
-        ring,
-        output: None,
-    };
+    let subscriber = Registry::default().with(layer.with_filter(filter)).with(recent);
+    let handles = LogHandles { levels, ring, output: None };
     Ok((Box::new(subscriber), handles))
 }
 
@@ -216,10 +201,7 @@ mod tests {
     }
 
     fn context(node: &str) -> LogContext {
-        LogContext {
-            site: "fra".to_owned(),
-            node: node.to_owned(),
-        }
+        LogContext { site: "fra".to_owned(), node: node.to_owned() }
     }
 
     /// Runs a closure and returns the lines that it logged, parsed as JSON.
@@ -244,16 +226,11 @@ mod tests {
         let lines = capture_lines("info", context("fra-n1"), || {
             tracing::info!(count = 3, what = "a \"b\"\n", "hello");
         });
-        let [line] = &lines[..] else {
-            panic!("{lines:?}")
-        };
+        let [line] = &lines[..] else { panic!("{lines:?}") };
         assert!(line["timestamp"].as_str().unwrap().ends_with('Z'), "{line}");
-        for (key, value) in [
-            ("level", "INFO"),
-            ("target", module_path!()),
-            ("site", "fra"),
-            ("node", "fra-n1"),
-        ] {
+        for (key, value) in
+            [("level", "INFO"), ("target", module_path!()), ("site", "fra"), ("node", "fra-n1")]
+        {
             assert_eq!(line[key], value, "{key}");
         }
         let fields = serde_json::json!({"message": "hello", "count": 3, "what": "a \"b\"\n"});
@@ -319,10 +296,7 @@ mod tests {
         for json in [false, true] {
             let memory = MemoryWriter::default();
             let out = memory.clone();
-            let options = LogOptions {
-                json,
-                ..LogOptions::new("info")
-            };
+            let options = LogOptions { json, ..LogOptions::new("info") };
             let (subscriber, logs) = subscriber(options, move || out.clone()).unwrap();
             let text = "\n\r\x1b[2J\x7f\u{9b}\u{202e}";
             tracing::subscriber::with_default(subscriber, || tracing::info!(%text, "a{text}"));
@@ -354,17 +328,11 @@ mod tests {
             tracing::info!("third");
         });
         let written = String::from_utf8(memory.0.lock().clone()).unwrap();
-        assert!(
-            !written.contains("first") && !written.contains("third"),
-            "{written}"
-        );
+        assert!(!written.contains("first") && !written.contains("third"), "{written}");
         assert!(written.contains("second"), "{written}");
         let (recent, dropped) = logs.ring.text();
         assert_eq!(dropped, 0);
-        assert!(
-            recent.contains("first") && recent.contains("third"),
-            "{recent}"
-        );
+        assert!(recent.contains("first") && recent.contains("third"), "{recent}");
         assert!(!recent.contains("second"), "{recent}");
     }
 }

@@ -17,14 +17,12 @@ pub use prometheus::core::Collector;
 pub use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, Registry};
 
 /// Histogram bucket upper bounds for disk operations, in seconds.
-pub const DISK_BUCKETS: &[f64] = &[
-    0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0,
-];
+pub const DISK_BUCKETS: &[f64] =
+    &[0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0];
 /// Histogram bucket upper bounds for network calls, in seconds. The last bound equals the call
 /// deadline.
-pub const CALL_BUCKETS: &[f64] = &[
-    0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0,
-];
+pub const CALL_BUCKETS: &[f64] =
+    &[0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0];
 /// The panic message for a declaration that Prometheus does not accept.
 const INVALID: &str = "a metric's name, labels and buckets are valid constants";
 

@@ -90,10 +90,7 @@ pub struct Telemetry {
 
 impl Default for Telemetry {
     fn default() -> Self {
-        Self {
-            sent: SPANS_SENT.counter(),
-            dropped: SPANS_DROPPED.counter(),
-        }
+        Self { sent: SPANS_SENT.counter(), dropped: SPANS_DROPPED.counter() }
     }
 }
 

@@ -188,9 +188,7 @@ impl Authority {
 
     fn sign(&self, mut params: CertificateParams, key: &KeyPair) -> io::Result<rcgen::Certificate> {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params
-            .extended_key_usages
-            .push(ExtendedKeyUsagePurpose::ServerAuth);
+        params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         params.use_authority_key_identifier_extension = true;
         let issuer = Issuer::from_ca_cert_der(&self.der, key_pair(&self.key)?);
         let issuer = issuer.map_err(io::Error::other)?;

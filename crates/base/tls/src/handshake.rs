@@ -113,10 +113,7 @@ impl PeerSecurity for MemberTls {
             Some(wanted) if wanted != found => {
                 Err(refused(format!("this is node {found}, not node {wanted}")))
             }
-            _ => Ok(Box::new(TlsConn {
-                stream,
-                member: None,
-            })),
+            _ => Ok(Box::new(TlsConn { stream, member: None })),
         }
     }
 
@@ -160,10 +157,7 @@ impl GuestTls {
     /// # Errors
     /// Fails if TLS 1.3 is unavailable.
     pub fn anonymous() -> io::Result<Self> {
-        Ok(Self {
-            config: client_config(None)?,
-            expected: None,
-        })
+        Ok(Self { config: client_config(None)?, expected: None })
     }
 }
 
@@ -174,10 +168,7 @@ impl PeerSecurity for GuestTls {
         if let Some((authority, now_ms)) = &self.expected {
             Claim::verify(peer_chain(&stream), authority, *now_ms)?;
         }
-        Ok(Box::new(TlsConn {
-            stream,
-            member: None,
-        }))
+        Ok(Box::new(TlsConn { stream, member: None }))
     }
 
     async fn accept(&self, _conn: BoxConn) -> io::Result<(BoxConn, PeerIdentity)> {
@@ -232,9 +223,7 @@ impl Claim {
 
 /// Returns a certificate's Ed25519 key, as read by the parser that verified the handshake.
 fn public_key(certificate: &CertificateDer<'_>) -> Option<PublicKey> {
-    let info = ParsedCertificate::try_from(certificate)
-        .ok()?
-        .subject_public_key_info();
+    let info = ParsedCertificate::try_from(certificate).ok()?.subject_public_key_info();
     let info: &[u8] = info.as_ref();
     info.strip_prefix(SPKI_PREFIX)?.try_into().ok()
 }
@@ -248,9 +237,7 @@ fn refused(message: impl Into<String>) -> io::Error {
 }
 
 fn not_a_member(node_id: u64) -> io::Error {
-    refused(format!(
-        "the peer's key is not that of a member with node ID {node_id}"
-    ))
+    refused(format!("the peer's key is not that of a member with node ID {node_id}"))
 }
 
 fn algorithms() -> WebPkiSupportedAlgorithms {
@@ -287,9 +274,9 @@ fn client_config(identity: Option<(Chain, &NodeKey)>) -> io::Result<Arc<ClientCo
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(KeyPossession(algorithms())));
     let mut config = match identity {
-        Some((chain, key)) => builder
-            .with_client_auth_cert(chain, key.der())
-            .map_err(io::Error::other)?,
+        Some((chain, key)) => {
+            builder.with_client_auth_cert(chain, key.der()).map_err(io::Error::other)?
+        }
         None => builder.with_no_client_auth(),
     };
     config.resumption = Resumption::disabled();

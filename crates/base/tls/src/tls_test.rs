@@ -49,12 +49,8 @@ impl Cluster {
     }
 
     fn claiming(&self, node_id: u64, key: NodeKey, admission: Admission) -> MemberTls {
-        let name = NodeName {
-            cluster_id: "c".to_owned(),
-            site: "fra".to_owned(),
-            node_id,
-            admission,
-        };
+        let name =
+            NodeName { cluster_id: "c".to_owned(), site: "fra".to_owned(), node_id, admission };
         let clock: Arc<dyn WallClock> = self.1.clone();
         MemberTls::new(self.0.clone(), (name, key), pins(4, &[1, 2]), (clock, 1)).unwrap()
     }
@@ -66,10 +62,7 @@ async fn dial(
     wanted: Option<u64>,
 ) -> io::Result<(BoxConn, BoxConn, PeerIdentity)> {
     let (near, far) = duplex(64 * 1024);
-    let (near, far) = tokio::join!(
-        from.connect(Box::new(near), wanted),
-        to.accept(Box::new(far))
-    );
+    let (near, far) = tokio::join!(from.connect(Box::new(near), wanted), to.accept(Box::new(far)));
     let (near, (far, identity)) = (near?, far?);
     Ok((near, far, identity))
 }
@@ -108,11 +101,7 @@ async fn removed_node_is_refused_in_both_directions_under_any_id() {
 #[tokio::test]
 async fn member_cannot_answer_for_another_member() {
     let cluster = Cluster::new();
-    assert!(
-        dial(&cluster.node(1), &cluster.node(2), Some(1))
-            .await
-            .is_err()
-    );
+    assert!(dial(&cluster.node(1), &cluster.node(2), Some(1)).await.is_err());
 }
 
 #[tokio::test]
@@ -134,10 +123,7 @@ async fn joining_node_proves_its_key_and_checks_the_ca() {
     let cluster = Cluster::new();
     let joining = GuestTls::joining(&key(7), cluster.0.fingerprint(), NOW_MS).unwrap();
     let (_, _, identity) = dial(&joining, &cluster.node(1), None).await.unwrap();
-    assert_eq!(
-        (identity.member, identity.public_key),
-        (None, Some(key(7).public()))
-    );
+    assert_eq!((identity.member, identity.public_key), (None, Some(key(7).public())));
     assert!(dial(&joining, &Cluster::new().node(1), None).await.is_err());
     let probe = GuestTls::anonymous().unwrap();
     assert_eq!(member_seen(&probe, &cluster.node(1)).await, None);

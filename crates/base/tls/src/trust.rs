@@ -33,8 +33,7 @@ pub struct Pins {
 impl Pins {
     /// Adds the joins and removals that `other` knows of. An older view changes nothing.
     pub fn merge(&mut self, other: &Self) {
-        self.members
-            .retain(|id, _| *id >= other.next_id || other.members.contains_key(id));
+        self.members.retain(|id, _| *id >= other.next_id || other.members.contains_key(id));
         self.members.extend(other.members.range(self.next_id..));
         self.next_id = self.next_id.max(other.next_id);
     }

@@ -16,9 +16,7 @@ const COMBINING_DOT_ABOVE: char = '\u{307}';
 /// Sorted pairs of a traditional Chinese character and its simplified form.
 static SIMPLIFIED: LazyLock<Vec<(char, char)>> = LazyLock::new(|| {
     let table = include_str!("simplified.txt").lines();
-    let pairs = table
-        .filter(|line| !line.starts_with('#'))
-        .flat_map(str::split_whitespace);
+    let pairs = table.filter(|line| !line.starts_with('#')).flat_map(str::split_whitespace);
     let mut pairs: Vec<(char, char)> = pairs
         .filter_map(|pair| {
             let mut chars = pair.chars();
@@ -55,8 +53,7 @@ pub fn is_invisible(character: char) -> bool {
 /// Returns true if `text` has no visible character. A combining mark does not count, because it only
 /// modifies another character.
 pub fn is_blank(text: &str) -> bool {
-    text.chars()
-        .all(|character| is_invisible(character) || is_combining_mark(character))
+    text.chars().all(|character| is_invisible(character) || is_combining_mark(character))
 }
 
 /// Removes whitespace and [ignorable](is_ignorable) characters from both ends of `text`.
@@ -78,9 +75,7 @@ pub fn fold(text: impl Iterator<Item = char>) -> impl Iterator<Item = char> {
     // The acute accent is often typed as an apostrophe. NFKD would turn it into a space and a mark.
     let visible = visible.map(|character| if character == '´' { '\'' } else { character });
     let folded = visible.nfkd().default_case_fold().nfkd();
-    let folded = folded
-        .filter(|character| !is_optional(*character))
-        .map(plain_punctuation);
+    let folded = folded.filter(|character| !is_optional(*character)).map(plain_punctuation);
     let mut base = ' ';
     let merged = folded.filter_map(move |character| match (base, character) {
         ('i', COMBINING_DOT_ABOVE) | ('α'..='ω', COMBINING_ACUTE) => None,
@@ -147,25 +142,12 @@ mod tests {
 
     #[test]
     fn text_is_blank_unless_a_character_is_visible() {
-        for blank in [
-            "",
-            " \t\r\n",
-            "\u{a0}\u{3000}",
-            "\0\u{7f}",
-            "\u{2800}",
-            "\u{301}",
-            " \u{64e}\u{20e3}",
-        ] {
+        for blank in
+            ["", " \t\r\n", "\u{a0}\u{3000}", "\0\u{7f}", "\u{2800}", "\u{301}", " \u{64e}\u{20e3}"]
+        {
             assert!(is_blank(blank), "{blank:?}");
         }
-        for visible in [
-            ".",
-            " a ",
-            "👍",
-            "\u{2764}\u{fe0f}",
-            "\u{200f}א",
-            "e\u{301}",
-        ] {
+        for visible in [".", " a ", "👍", "\u{2764}\u{fe0f}", "\u{200f}א", "e\u{301}"] {
             assert!(!is_blank(visible), "{visible:?}");
         }
     }
@@ -173,10 +155,7 @@ mod tests {
     #[test]
     fn equivalent_tags_have_one_normal_form() {
         for (spellings, normal) in [
-            (
-                ["Lost  Bag ", "ＬＯＳＴ　ＢＡＧ", "lo\u{200b}st\tbag"],
-                "lost bag",
-            ),
+            (["Lost  Bag ", "ＬＯＳＴ　ＢＡＧ", "lo\u{200b}st\tbag"], "lost bag"),
             (["Straße", "STRASSE", "STRAẞE"], "strasse"),
             (["İptal", "IPTAL", "I\u{307}ptal"], "iptal"),
             (["sıkıntı", "SIKINTI", "Sıkıntı"], "sikinti"),
@@ -184,10 +163,7 @@ mod tests {
             (["Café", "cafe\u{301}", "CAFÉ"], "café"),
             (["إلغاء", "إلـغاء", "إِلْغَاء"], "إلغاء"),
             (["ביטול", "בִּיטוּל", "ביט\u{fb35}ל"], "ביטול"),
-            (
-                ["e\u{2010}mail", "e\u{2011}mail", "e\u{2013}mail"],
-                "e-mail",
-            ),
+            (["e\u{2010}mail", "e\u{2011}mail", "e\u{2013}mail"], "e-mail"),
             (["can\u{2019}t", "can\u{2bc}t", "can´t"], "can't"),
         ] {
             assert_eq!(spellings.map(normalize_tag), [normal; 3]);

@@ -77,9 +77,7 @@ pub struct OpenedStream {
 impl OpenedStream {
     /// Creates an opened stream that calls `join` to start exchanging messages.
     pub fn new(join: impl FnOnce(RequestStream) -> ResponseStream + Send + 'static) -> Self {
-        Self {
-            join: Box::new(join),
-        }
+        Self { join: Box::new(join) }
     }
 
     /// Attaches the client's requests and returns the responses. Polling the responses also drives

@@ -14,9 +14,7 @@ use crate::testing::{Cluster, POISON, TEST_TIMEOUT, wait_for_leadership};
 use crate::{GroupOptions, MembershipError, Profile, SkipMarker};
 
 fn commands(from: &[&'static [u8]]) -> Vec<Bytes> {
-    from.iter()
-        .map(|command| Bytes::from_static(command))
-        .collect()
+    from.iter().map(|command| Bytes::from_static(command)).collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -57,10 +55,7 @@ async fn replica_progress_matches_group_status() {
 async fn group_cannot_be_initialized_twice() {
     let cluster = Cluster::three_voters().await;
     cluster.commit(b"one").await;
-    let again = cluster.nodes[&2]
-        .group
-        .initialize(cluster.nodes[&2].group.members())
-        .await;
+    let again = cluster.nodes[&2].group.initialize(cluster.nodes[&2].group.members()).await;
     assert_eq!(again, Err(MembershipError::AlreadyInitialized));
 }
 
@@ -163,9 +158,7 @@ async fn required_voter_with_longer_log_campaigns_immediately() {
     let requests = async {
         // Keep sending pre-votes until the highest-priority voter would have campaigned.
         for _ in 0..200 {
-            cluster
-                .pre_vote_with_empty_log(second, first, term + 1)
-                .await;
+            cluster.pre_vote_with_empty_log(second, first, term + 1).await;
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
@@ -183,16 +176,9 @@ async fn a_restarted_node_catches_up_from_the_log() {
     cluster.commit(b"two").await;
     cluster.start(follower).await;
     let last = cluster.commit(b"three").await;
-    cluster.nodes[&follower]
-        .group
-        .wait_for_recovery(TEST_TIMEOUT)
-        .await
-        .unwrap();
+    cluster.nodes[&follower].group.wait_for_recovery(TEST_TIMEOUT).await.unwrap();
     cluster.wait_for_applied(follower, last).await;
-    assert_eq!(
-        cluster.commands(follower),
-        commands(&[b"one", b"two", b"three"])
-    );
+    assert_eq!(cluster.commands(follower), commands(&[b"one", b"two", b"three"]));
     assert_eq!(cluster.nodes[&follower].group.status().snapshot, 0);
 }
 
@@ -216,10 +202,7 @@ async fn acknowledged_entries_survive_power_loss_on_all_nodes() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_behind_the_purged_log_catches_up_by_snapshot() {
-    let options = GroupOptions {
-        trailing_entries: 0,
-        ..GroupOptions::default()
-    };
+    let options = GroupOptions { trailing_entries: 0, ..GroupOptions::default() };
     let mut cluster = Cluster::three_voters_with(options).await;
     cluster.commit(b"one").await;
     let (leader, _) = cluster.leader().await;
@@ -234,26 +217,17 @@ async fn a_node_behind_the_purged_log_catches_up_by_snapshot() {
     cluster.start(follower).await;
     let last = cluster.commit(b"four").await;
     cluster.wait_for_applied(follower, last).await;
-    assert_eq!(
-        cluster.commands(follower),
-        commands(&[b"one", b"two", b"three", b"four"])
-    );
+    assert_eq!(cluster.commands(follower), commands(&[b"one", b"two", b"three", b"four"]));
     assert!(cluster.nodes[&follower].group.status().snapshot > 0);
     cluster.kill(follower).await;
     cluster.start(follower).await;
     cluster.wait_for_applied(follower, last).await;
-    assert_eq!(
-        cluster.commands(follower),
-        commands(&[b"one", b"two", b"three", b"four"])
-    );
+    assert_eq!(cluster.commands(follower), commands(&[b"one", b"two", b"three", b"four"]));
 }
 
 #[tokio::test(start_paused = true)]
 async fn snapshot_is_taken_automatically_after_many_small_entries() {
-    let options = GroupOptions {
-        snapshot_log_bytes: 8 * 1024,
-        ..GroupOptions::default()
-    };
+    let options = GroupOptions { snapshot_log_bytes: 8 * 1024, ..GroupOptions::default() };
     let cluster = Cluster::three_voters_with(options).await;
     for _ in 0..8 {
         cluster.commit(b"a command").await;
@@ -264,9 +238,7 @@ async fn snapshot_is_taken_automatically_after_many_small_entries() {
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(TEST_TIMEOUT, taken)
-        .await
-        .expect("no snapshot was taken");
+    tokio::time::timeout(TEST_TIMEOUT, taken).await.expect("no snapshot was taken");
 }
 
 #[tokio::test(start_paused = true)]
@@ -300,19 +272,9 @@ async fn follower_rejects_requests_and_reports_the_leader() {
     let follower = &cluster.nodes[&(leader % 3 + 1)].group;
     wait_for_leadership(follower, |state| state.leader == Some(leader)).await;
     let refused = follower.propose(term, Bytes::from_static(b"two")).await;
-    assert_eq!(
-        refused.unwrap_err(),
-        ProposeError::NotLeader {
-            leader: Some(leader)
-        }
-    );
+    assert_eq!(refused.unwrap_err(), ProposeError::NotLeader { leader: Some(leader) });
     let read_result = follower.linearize().await;
-    assert_eq!(
-        read_result,
-        Err(ReadError::NotLeader {
-            leader: Some(leader)
-        })
-    );
+    assert_eq!(read_result, Err(ReadError::NotLeader { leader: Some(leader) }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -323,21 +285,13 @@ async fn a_proposal_of_an_earlier_term_is_not_appended() {
     let group = &cluster.nodes[&leader].group;
     let before = group.status().last_log;
     let refused = group.propose(term - 1, Bytes::from_static(b"two")).await;
-    assert_eq!(
-        refused.unwrap_err(),
-        ProposeError::NotLeader {
-            leader: Some(leader)
-        }
-    );
+    assert_eq!(refused.unwrap_err(), ProposeError::NotLeader { leader: Some(leader) });
     assert_eq!(group.status().last_log, before);
 }
 
 #[tokio::test(start_paused = true)]
 async fn proposal_without_quorum_keeps_its_permit_and_has_unknown_outcome() {
-    let options = GroupOptions {
-        proposals_max: 1,
-        ..GroupOptions::default()
-    };
+    let options = GroupOptions { proposals_max: 1, ..GroupOptions::default() };
     let mut cluster = Cluster::three_voters_with(options).await;
     cluster.commit(b"one").await;
     let (leader, term) = cluster.leader().await;
@@ -357,16 +311,11 @@ async fn proposal_without_quorum_keeps_its_permit_and_has_unknown_outcome() {
             tokio::time::sleep(std::time::Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(TEST_TIMEOUT, appended)
-        .await
-        .expect("the proposal was not appended");
+    tokio::time::timeout(TEST_TIMEOUT, appended).await.expect("the proposal was not appended");
     let second = group.propose(term, Bytes::from_static(b"three")).await;
     assert_eq!(second.unwrap_err(), ProposeError::Busy);
     group.shutdown().await;
-    assert_eq!(
-        first.await.unwrap().unwrap_err(),
-        ProposeError::OutcomeUnknown
-    );
+    assert_eq!(first.await.unwrap().unwrap_err(), ProposeError::OutcomeUnknown);
     let after = group.propose(term, Bytes::from_static(b"four")).await;
     assert!(matches!(after, Err(ProposeError::Stopped { .. })));
 }
@@ -459,10 +408,7 @@ async fn a_learner_catches_up_and_becomes_a_voter() {
     cluster.start(4).await;
     let (leader, _) = cluster.leader().await;
     let group = cluster.nodes[&leader].group.clone();
-    group
-        .add_learner(4, crate::testing::member(4))
-        .await
-        .unwrap();
+    group.add_learner(4, crate::testing::member(4)).await.unwrap();
     let gone = if leader == 3 { 2 } else { 3 };
     let voters = (1..=4).filter(|id| *id != gone).collect();
     group.set_voters(voters).await.unwrap();
@@ -490,20 +436,13 @@ async fn state_machine_panic_halts_the_replica_but_not_its_log() {
             .unwrap();
         let reason = state.as_ref().unwrap().reason.clone();
         assert!(reason.contains("panicked in apply at "), "{reason}");
-        assert!(
-            !reason.contains("poisoned"),
-            "the halt reason leaks the panic message: {reason}"
-        );
+        assert!(!reason.contains("poisoned"), "the halt reason leaks the panic message: {reason}");
     }
     let refused = group.propose(term, Bytes::from_static(b"two")).await;
     assert!(matches!(refused, Err(ProposeError::Stopped { .. })));
     assert_eq!(cluster.commands(leader), commands(&[b"one"]));
     assert!(group.status().leader.is_some());
-    assert!(
-        !wait_for_leadership(group, |state| !state.is_self)
-            .await
-            .is_self
-    );
+    assert!(!wait_for_leadership(group, |state| !state.is_self).await.is_self);
 }
 
 #[tokio::test(start_paused = true)]
@@ -519,16 +458,10 @@ async fn recovery_completes_only_after_all_committed_entries_are_applied() {
     }
     cluster.start(1).await;
     // Without a quorum, the node cannot know which of its entries were committed.
-    let alone = cluster.nodes[&1]
-        .group
-        .wait_for_recovery(Profile::Dedicated.election_max() * 10);
+    let alone = cluster.nodes[&1].group.wait_for_recovery(Profile::Dedicated.election_max() * 10);
     assert_eq!(alone.await, Err(ReadError::QuorumLost));
     cluster.start(2).await;
-    cluster.nodes[&1]
-        .group
-        .wait_for_recovery(TEST_TIMEOUT)
-        .await
-        .unwrap();
+    cluster.nodes[&1].group.wait_for_recovery(TEST_TIMEOUT).await.unwrap();
     assert_eq!(cluster.commands(1), commands(&[b"one", b"two"]));
 }
 
@@ -543,10 +476,7 @@ async fn oversized_command_is_rejected_and_not_appended() {
     let limit = crate::group::COMMAND_BYTES_MAX;
     assert_eq!(
         group.propose(term, command(limit + 1)).await.unwrap_err(),
-        ProposeError::TooLarge {
-            bytes: limit as u64 + 1,
-            limit: limit as u64
-        }
+        ProposeError::TooLarge { bytes: limit as u64 + 1, limit: limit as u64 }
     );
     assert_eq!(group.status().last_log, before);
     assert!(group.propose(term, command(limit)).await.is_ok());
@@ -605,9 +535,7 @@ async fn skip(cluster: &Cluster, index: u64) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(TEST_TIMEOUT, trying)
-        .await
-        .expect("no node accepted the skip marker");
+    tokio::time::timeout(TEST_TIMEOUT, trying).await.expect("no node accepted the skip marker");
 }
 
 #[tokio::test(start_paused = true)]
@@ -681,9 +609,5 @@ async fn replica_that_applied_a_skipped_entry_rebuilds_or_halts_permanently() {
     }
     let halt = wait_until_halted(&cluster, odd).await;
     assert_eq!((halt.index, halt.remedy), (first, HaltRemedy::Replace));
-    assert!(
-        halt.reason.contains("its snapshot includes"),
-        "{}",
-        halt.reason
-    );
+    assert!(halt.reason.contains("its snapshot includes"), "{}", halt.reason);
 }

@@ -107,11 +107,7 @@ impl Directory {
     /// Returns the membership status of `node`.
     pub(crate) fn membership_status(&self, node: u64) -> MembershipStatus {
         let members = self.members.borrow();
-        members
-            .as_ref()
-            .map_or(MembershipStatus::Member, |members| {
-                members.membership_status(node)
-            })
+        members.as_ref().map_or(MembershipStatus::Member, |members| members.membership_status(node))
     }
 
     /// Returns the IDs of the nodes that are known to be members.
@@ -147,11 +143,7 @@ mod tests {
     #[test]
     fn unlisted_node_is_newer_or_removed_depending_on_its_id() {
         let directory = Directory::new();
-        assert_eq!(
-            directory.membership_status(4),
-            MembershipStatus::Member,
-            "no list yet"
-        );
+        assert_eq!(directory.membership_status(4), MembershipStatus::Member, "no list yet");
         let list = |active: &[u64], highest_id| Members {
             active: active.iter().copied().collect(),
             highest_id,

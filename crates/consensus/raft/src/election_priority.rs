@@ -36,8 +36,7 @@ const PRIORITY_SLOTS: usize = 2;
 /// priority determines. Runs until the node stops.
 pub(crate) async fn run(raft: RaftInstance, shared: Arc<ReplicaShared>, transport: Transport) {
     let stop = transport.stop.clone();
-    stop.run_until_cancelled(campaign_loop(raft, shared, transport))
-        .await;
+    stop.run_until_cancelled(campaign_loop(raft, shared, transport)).await;
 }
 
 async fn campaign_loop(raft: RaftInstance, shared: Arc<ReplicaShared>, transport: Transport) {
@@ -128,11 +127,7 @@ impl CampaignOrder {
     /// and this node is a voter.
     fn from_metrics(metrics: &RaftMetrics<Types>) -> Option<Self> {
         let membership = metrics.membership_config.membership();
-        let site = |id: u64| {
-            membership
-                .get_node(&id)
-                .map_or("", |node| node.site.as_str())
-        };
+        let site = |id: u64| membership.get_node(&id).map_or("", |node| node.site.as_str());
         let voters = membership.voter_ids().map(|id| (id, site(id)));
         let voters: Vec<(u64, &str)> = voters.collect();
         let leader = metrics.current_leader?;
@@ -202,11 +197,7 @@ mod tests {
         assert_eq!(ranking(2), [Some(1), None, Some(0)]);
         assert_eq!(ranking(3), [Some(0), Some(1), None]);
         assert_eq!(rank(1, 4), None, "a learner has no rank");
-        assert_eq!(
-            rank(9, 2),
-            Some(1),
-            "the leader was removed from the voters"
-        );
+        assert_eq!(rank(9, 2), Some(1), "the leader was removed from the voters");
     }
 
     #[test]
@@ -229,10 +220,7 @@ mod tests {
         let five = [(1, "fra"), (2, "sha"), (3, "iad"), (4, "fra"), (5, "sha")];
         let ranking = CampaignOrder::after(1, &five, 3).unwrap();
         assert!(!ranking.is_needed_by(4), "three other voters remain");
-        assert!(
-            ranking.is_needed_by(2),
-            "the leader's site lost both of its voters"
-        );
+        assert!(ranking.is_needed_by(2), "the leader's site lost both of its voters");
         assert!(!ranking.is_needed_by(9), "the candidate is not a voter");
     }
 }

@@ -29,14 +29,9 @@ impl Replica {
         let shared = self.shared.clone();
         let due = shared.bytes_since_snapshot.load(Ordering::Relaxed);
         let frozen = self.freeze();
-        shared
-            .bytes_since_snapshot
-            .fetch_max(due, Ordering::Relaxed);
+        shared.bytes_since_snapshot.fetch_max(due, Ordering::Relaxed);
         let frozen = frozen.filter(|frozen| frozen.chain.is_some())?;
-        Some(ExportedState {
-            index: frozen.meta.last_log_id?.index,
-            chunks: frozen.state,
-        })
+        Some(ExportedState { index: frozen.meta.last_log_id?.index, chunks: frozen.state })
     }
 }
 
@@ -53,11 +48,7 @@ pub async fn import_state(
 ) -> io::Result<()> {
     let end = log.last();
     let chain = end.and_then(|end| log.chain(end.index)).unwrap_or_default();
-    let last = EntryId {
-        term: end.map_or(1, |end| end.term),
-        leader_node: node,
-        index,
-    };
+    let last = EntryId { term: end.map_or(1, |end| end.term), leader_node: node, index };
     let last_log_id = Some(to_log_id(last));
     let membership = sole_voter(node, member.clone())?;
     let mut header = wire::meta_to_proto(&SnapshotMeta {
@@ -65,16 +56,12 @@ pub async fn import_state(
         last_membership: StoredMembership::new(last_log_id, membership),
     });
     header.chain = Bytes::copy_from_slice(&chain.0);
-    let begun = snapshots
-        .begin(log.id(), header.encode_to_vec().into())
-        .await;
+    let begun = snapshots.begin(log.id(), header.encode_to_vec().into()).await;
     let mut writer = begun.map_err(io::Error::other)?;
     for chunk in chunks {
         writer.write(chunk.into()).await.map_err(io::Error::other)?;
     }
     writer.finish().await.map_err(io::Error::other)?;
-    log.purge(last, Some(chain))
-        .await
-        .map_err(io::Error::other)?;
+    log.purge(last, Some(chain)).await.map_err(io::Error::other)?;
     force_new_cluster(log, (node, member), Vec::new()).await
 }

@@ -36,11 +36,7 @@ pub async fn force_new_cluster(
     };
     let last = log.last().or_else(|| log.purged());
     let term = voted.max(last.map_or(0, |last| last.term)) + 1;
-    let vote = pb::Vote {
-        term,
-        node,
-        committed: false,
-    };
+    let vote = pb::Vote { term, node, committed: false };
     let saved = log.save_vote(Bytes::from(vote.encode_to_vec())).await;
     saved.map_err(io::Error::other)?;
     let membership = sole_voter(node, member)?;

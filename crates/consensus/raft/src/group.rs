@@ -177,12 +177,8 @@ async fn start(
     let raft = starting.await.map_err(|error| error.to_string())?;
     // This cannot fail, because a replica is started only once.
     let _ = shared.raft_metrics.set(raft.metrics());
-    let handler = GroupRpcHandler::new(
-        raft.clone(),
-        context.clone(),
-        Arc::clone(&shared),
-        &host.transport,
-    );
+    let handler =
+        GroupRpcHandler::new(raft.clone(), context.clone(), Arc::clone(&shared), &host.transport);
     host.transport.register_group(spec.group.0, handler);
     let group_log = context.log.clone();
     let maintenance =
@@ -225,9 +221,7 @@ async fn check_purged(context: &ReplicaContext) -> Result<(), String> {
     let current = current.map_err(|error| error.to_string())?;
     let header = current.as_ref().map(snapshot_header).transpose();
     let header = header.map_err(|error| error.to_string())?;
-    let snapshot_index = header
-        .and_then(|header| header.last_log_id)
-        .map(|id| id.index);
+    let snapshot_index = header.and_then(|header| header.last_log_id).map(|id| id.index);
     if snapshot_index < Some(purged.index) {
         return Err(format!(
             "the log was purged up to index {} but no snapshot covers that index; replace this node",
@@ -265,13 +259,11 @@ impl RunningGroup {
                 Err(MembershipError::AlreadyInitialized)
             }
             Err(RaftError::APIError(InitializeError::NotInMembers(error))) => {
-                Err(MembershipError::Refused {
-                    reason: error.to_string(),
-                })
+                Err(MembershipError::Refused { reason: error.to_string() })
             }
-            Err(RaftError::Fatal(error)) => Err(MembershipError::Stopped {
-                reason: error.to_string(),
-            }),
+            Err(RaftError::Fatal(error)) => {
+                Err(MembershipError::Stopped { reason: error.to_string() })
+            }
         }
     }
 
@@ -313,11 +305,7 @@ impl RunningGroup {
     #[must_use]
     pub fn members(&self) -> BTreeMap<u64, Member> {
         let metrics = self.raft_metrics();
-        metrics
-            .membership_config
-            .nodes()
-            .map(|(node, member)| (*node, member.clone()))
-            .collect()
+        metrics.membership_config.nodes().map(|(node, member)| (*node, member.clone())).collect()
     }
 
     /// Waits until this replica has applied everything that was committed when it started, so that
@@ -329,9 +317,9 @@ impl RunningGroup {
         match self.raft.wait_for_recovery(Some(within)).await {
             Ok(_) => Ok(()),
             Err(openraft::metrics::WaitError::Timeout(..)) => Err(ReadError::QuorumLost),
-            Err(openraft::metrics::WaitError::ShuttingDown) => Err(ReadError::Stopped {
-                reason: "shutting down".to_owned(),
-            }),
+            Err(openraft::metrics::WaitError::ShuttingDown) => {
+                Err(ReadError::Stopped { reason: "shutting down".to_owned() })
+            }
         }
     }
 
@@ -392,18 +380,14 @@ impl RunningGroup {
     pub async fn transfer_leadership_to(&self, to: u64) -> Result<(), TransferLeadershipError> {
         let metrics = self.raft_metrics();
         if metrics.current_leader != Some(self.node) {
-            return Err(TransferLeadershipError::NotLeader {
-                leader: metrics.current_leader,
-            });
+            return Err(TransferLeadershipError::NotLeader { leader: metrics.current_leader });
         }
         let lease = self.profile().election_max();
         if !maintenance::can_lead(&metrics, &self.shared, to, lease) {
             return Err(TransferLeadershipError::NoTarget);
         }
         let result = self.raft.trigger().transfer_leader(to).await;
-        result.map_err(|error| TransferLeadershipError::Stopped {
-            reason: error.to_string(),
-        })
+        result.map_err(|error| TransferLeadershipError::Stopped { reason: error.to_string() })
     }
 
     /// Takes a snapshot immediately and compacts the log.
@@ -460,9 +444,7 @@ impl RunningGroup {
 fn membership_error(error: &RaftError<Types, ClientWriteError<Types>>) -> MembershipError {
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
-            MembershipError::NotLeader {
-                leader: forward.leader_id,
-            }
+            MembershipError::NotLeader { leader: forward.leader_id }
         }
         RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => {
             MembershipError::OutcomeUnknown
@@ -470,19 +452,13 @@ fn membership_error(error: &RaftError<Types, ClientWriteError<Types>>) -> Member
         RaftError::APIError(ClientWriteError::ChangeMembershipError(
             ChangeMembershipError::InProgress(_),
         )) => MembershipError::InProgress,
-        RaftError::APIError(error) => MembershipError::Refused {
-            reason: error.to_string(),
-        },
-        RaftError::Fatal(error) => MembershipError::Stopped {
-            reason: error.to_string(),
-        },
+        RaftError::APIError(error) => MembershipError::Refused { reason: error.to_string() },
+        RaftError::Fatal(error) => MembershipError::Stopped { reason: error.to_string() },
     }
 }
 
 fn read_stopped(error: &Fatal<Types>) -> ReadError {
-    ReadError::Stopped {
-        reason: error.to_string(),
-    }
+    ReadError::Stopped { reason: error.to_string() }
 }
 
 #[async_trait]
@@ -507,10 +483,7 @@ impl Group<AnyReply> for RunningGroup {
         let permit = Arc::clone(&self.proposals).try_acquire_owned();
         let permit = permit.map_err(|_| ProposeError::Busy)?;
         let (responder, receiver) = ProposalResponder::new(permit);
-        let leader = LeaderId {
-            term,
-            node_id: self.node,
-        };
+        let leader = LeaderId { term, node_id: self.node };
         let started_at = Instant::now();
         let write = self.raft.write(Command::Machine(payload));
         let write = match mutant!(ProposeWithoutLeader) {
@@ -518,27 +491,19 @@ impl Group<AnyReply> for RunningGroup {
             false => write.responder(responder).with_leader(leader),
         };
         if let Err(error) = write.await {
-            return Err(ProposeError::Stopped {
-                reason: error.to_string(),
-            });
+            return Err(ProposeError::Stopped { reason: error.to_string() });
         }
         match receiver.await {
             Ok(Ok(written)) => match written.data {
                 Some(reply) => {
-                    self.shared
-                        .metrics
-                        .append
-                        .observe(started_at.elapsed().as_secs_f64());
-                    Ok(Committed {
-                        index: written.log_id.index,
-                        reply,
-                    })
+                    self.shared.metrics.append.observe(started_at.elapsed().as_secs_f64());
+                    Ok(Committed { index: written.log_id.index, reply })
                 }
                 None => Err(ProposeError::OutcomeUnknown),
             },
-            Ok(Err(ClientWriteError::ForwardToLeader(forward))) => Err(ProposeError::NotLeader {
-                leader: forward.leader_id,
-            }),
+            Ok(Err(ClientWriteError::ForwardToLeader(forward))) => {
+                Err(ProposeError::NotLeader { leader: forward.leader_id })
+            }
             Ok(Err(_)) | Err(_) if mutant!(RefuseAppended) => {
                 let (bytes, limit) = (0, 0);
                 Err(ProposeError::TooLarge { bytes, limit })
@@ -556,17 +521,12 @@ impl Group<AnyReply> for RunningGroup {
         let confirmed = confirm_leadership(&self.shared.synthesized_acks, confirm).await;
         let linearizer = confirmed.map_err(|error| match error {
             RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => {
-                ReadError::NotLeader {
-                    leader: forward.leader_id,
-                }
+                ReadError::NotLeader { leader: forward.leader_id }
             }
             RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)) => ReadError::QuorumLost,
             RaftError::Fatal(error) => read_stopped(&error),
         })?;
-        linearizer
-            .await_ready(raft)
-            .await
-            .map_err(|error| read_stopped(&error))?;
+        linearizer.await_ready(raft).await.map_err(|error| read_stopped(&error))?;
         match self.halt_reason() {
             Some(reason) => Err(ReadError::Stopped { reason }),
             None => Ok(*self.shared.applied.borrow()),
@@ -624,9 +584,7 @@ impl Group<AnyReply> for RunningGroup {
             None if metrics.current_leader == Some(self.node) => {
                 Err(TransferLeadershipError::NoTarget)
             }
-            None => Err(TransferLeadershipError::NotLeader {
-                leader: metrics.current_leader,
-            }),
+            None => Err(TransferLeadershipError::NotLeader { leader: metrics.current_leader }),
         }
     }
 }
@@ -647,9 +605,7 @@ fn followers(
     };
     let acks = metrics.heartbeat.as_ref();
     let ack_ms = |node: &u64| {
-        let at = acks
-            .and_then(|acks| acks.get(node))
-            .and_then(Option::as_ref)?;
+        let at = acks.and_then(|acks| acks.get(node)).and_then(Option::as_ref)?;
         u64::try_from(shared.unavailable_for(*node, at.elapsed()).as_millis()).ok()
     };
     replication
@@ -671,10 +627,7 @@ pub struct GroupHandle<M> {
 
 impl<M> GroupHandle<M> {
     fn new(running: Arc<RunningGroup>) -> Self {
-        Self {
-            running,
-            machine: PhantomData,
-        }
+        Self { running, machine: PhantomData }
     }
 }
 
@@ -838,11 +791,7 @@ impl RunningGroup {
     /// of one. Markers are retained only as long as that part of the log.
     #[must_use]
     pub fn skip_marker_index(&self, index: u64) -> Option<u64> {
-        self.shared
-            .skipped
-            .lock()
-            .get(&index)
-            .map(|(marker_index, _)| *marker_index)
+        self.shared.skipped.lock().get(&index).map(|(marker_index, _)| *marker_index)
     }
 
     /// Returns up to `max` skip markers with their own log indexes, newest skipped entry first.
@@ -881,15 +830,13 @@ impl RunningGroup {
         };
         let write = self.raft.write(Command::Skip(skip));
         if let Err(error) = write.responder(responder).await {
-            return Err(ProposeError::Stopped {
-                reason: error.to_string(),
-            });
+            return Err(ProposeError::Stopped { reason: error.to_string() });
         }
         match receiver.await {
             Ok(Ok(written)) => Ok(written.log_id.index),
-            Ok(Err(ClientWriteError::ForwardToLeader(forward))) => Err(ProposeError::NotLeader {
-                leader: forward.leader_id,
-            }),
+            Ok(Err(ClientWriteError::ForwardToLeader(forward))) => {
+                Err(ProposeError::NotLeader { leader: forward.leader_id })
+            }
             Ok(Err(_)) | Err(_) => Err(ProposeError::OutcomeUnknown),
         }
     }
@@ -913,9 +860,7 @@ impl RunningGroup {
         let last_index = self.raft_metrics().last_log_index.unwrap_or(0);
         let all_caught_up = |metrics: &RaftMetrics<Types>| {
             let transfer_targets = responsive(metrics);
-            transfer_targets
-                .iter()
-                .all(|target| target.matched >= last_index)
+            transfer_targets.iter().all(|target| target.matched >= last_index)
         };
         // A timeout is not an error: voters that are still behind are filtered out below.
         let wait = self.raft.wait(Some(profile.election_max() * 3 / 4));
@@ -927,10 +872,7 @@ impl RunningGroup {
 fn caught_up_nodes(mut transfer_targets: Vec<TransferTarget>, last_index: u64) -> Vec<u64> {
     transfer_targets.retain(|target| target.matched >= last_index);
     transfer_targets.sort_by_key(|target| Reverse(target.matched));
-    transfer_targets
-        .into_iter()
-        .map(|target| target.node)
-        .collect()
+    transfer_targets.into_iter().map(|target| target.node).collect()
 }
 
 #[cfg(test)]
@@ -948,9 +890,7 @@ mod tests {
         assert!(group.raft.with_raft_state(panic).await.is_err());
         let mut leadership = group.leadership();
         let closed = async { while leadership.changed().await.is_ok() {} };
-        tokio::time::timeout(crate::testing::TEST_TIMEOUT, closed)
-            .await
-            .unwrap();
+        tokio::time::timeout(crate::testing::TEST_TIMEOUT, closed).await.unwrap();
         assert!(group.fatal_error().is_some());
     }
 

@@ -41,17 +41,8 @@ impl Host {
         let tick_schedule = TickSchedule::with_random_phase(&env.random);
         let transport = Transport::new(env, identity, directory, guard, stop.token().clone());
         let exchange = transport.clone().exchange_watermarks();
-        transport
-            .env
-            .raft
-            .spawn("raft-watermarks", exchange)
-            .detach();
-        Self {
-            transport,
-            snapshot_permit: Arc::new(Semaphore::new(1)),
-            tick_schedule,
-            stop,
-        }
+        transport.env.raft.spawn("raft-watermarks", exchange).detach();
+        Self { transport, snapshot_permit: Arc::new(Semaphore::new(1)), tick_schedule, stop }
     }
 
     /// Returns the timing profile that the groups use.
@@ -88,10 +79,7 @@ impl Host {
             return Ok(());
         }
         let written = write_initial_vote(&log, self.transport.identity.node_id).await;
-        written.map_err(|error| StartError::Storage {
-            group,
-            reason: error.to_string(),
-        })
+        written.map_err(|error| StartError::Storage { group, reason: error.to_string() })
     }
 
     /// Closes all connections to and from peers. Shut down each group before calling this.

@@ -66,9 +66,7 @@ impl IdentityConflict {
 /// Appends a new incarnation to `history`, and drops the oldest one if the history is full.
 pub(crate) fn begin(history: &mut Vec<Incarnation>, nonce: u64, start_position: u64) {
     history.push(Incarnation {
-        number: history
-            .last()
-            .map_or(1, |last| last.number.saturating_add(1)),
+        number: history.last().map_or(1, |last| last.number.saturating_add(1)),
         nonce,
         start_position,
     });
@@ -86,9 +84,7 @@ pub(crate) fn contains(history: &[Incarnation], position: u64, watermark: &Water
     };
     // Every later incarnation must have started with a log that reached the watermark. A log that
     // has since grown past it holds different writes.
-    let later = history[at..]
-        .iter()
-        .filter(|it| it.number > watermark.number);
+    let later = history[at..].iter().filter(|it| it.number > watermark.number);
     let lowest = later.map(|it| it.start_position).fold(position, u64::min);
     let is_forked = history[at].number == watermark.number && history[at].nonce != watermark.nonce;
     !is_forked && watermark.position <= lowest
@@ -134,11 +130,7 @@ pub(crate) struct PeerRecord {
 impl PeerRecord {
     /// Restores a record from disk.
     pub(crate) fn stored(watermark: Option<Watermark>, conflict: DataConflict) -> Self {
-        Self {
-            watermark,
-            data_conflict: IdentityConflict::from_wire(conflict),
-            ..Self::default()
-        }
+        Self { watermark, data_conflict: IdentityConflict::from_wire(conflict), ..Self::default() }
     }
 
     /// Returns true if the admitted incarnation is connected and has sent a frame recently.
@@ -230,22 +222,14 @@ mod tests {
     }
 
     fn watermark(number: u64, nonce: u64, position: u64) -> Watermark {
-        Watermark {
-            number,
-            nonce,
-            position,
-        }
+        Watermark { number, nonce, position }
     }
 
     #[test]
     fn restarts_keep_every_earlier_watermark() {
         let history = history(&[(11, 0), (12, 50), (13, 50)]);
         for known in [(1, 11, 50), (1, 11, 3), (2, 12, 50), (3, 13, 70)] {
-            assert!(contains(
-                &history,
-                70,
-                &watermark(known.0, known.1, known.2)
-            ));
+            assert!(contains(&history, 70, &watermark(known.0, known.1, known.2)));
         }
     }
 
@@ -254,22 +238,10 @@ mod tests {
         let known = watermark(2, 12, 80);
         let cases = [
             ("copy of a stopped node", vec![(11, 0), (99, 50)], 500),
-            (
-                "copy restarted twice",
-                vec![(11, 0), (98, 50), (99, 90)],
-                500,
-            ),
-            (
-                "snapshot of a running node",
-                vec![(11, 0), (12, 50), (99, 79)],
-                500,
-            ),
+            ("copy restarted twice", vec![(11, 0), (98, 50), (99, 90)], 500),
+            ("snapshot of a running node", vec![(11, 0), (12, 50), (99, 79)], 500),
             ("snapshot with memory", vec![(11, 0), (12, 50)], 79),
-            (
-                "only the log restored",
-                vec![(11, 0), (12, 50), (13, 90), (99, 10)],
-                500,
-            ),
+            ("only the log restored", vec![(11, 0), (12, 50), (13, 90), (99, 10)], 500),
             ("empty directory", vec![(99, 0)], 500),
         ];
         for (case, starts, position) in cases {

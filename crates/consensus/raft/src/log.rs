@@ -91,9 +91,7 @@ impl Log {
             if !is_disk_error(&error) {
                 return Err(error);
             }
-            self.shared
-                .wait_for_disk(ReadConsumer::StateMachine, error)
-                .await?;
+            self.shared.wait_for_disk(ReadConsumer::StateMachine, error).await?;
             read = self.read_batch(from, to, READ_BYTES_MAX).await;
             if read.is_ok() {
                 self.shared.clear_apply_read_failure();
@@ -119,11 +117,7 @@ pub(crate) fn stored_vote(group: &GroupLog) -> io::Result<Option<Vote>> {
 
 /// Persists the term 0 vote that openraft assumes when no vote is stored.
 pub(crate) async fn write_initial_vote(group: &GroupLog, node: u64) -> Result<(), WalError> {
-    let vote = pb::Vote {
-        term: 0,
-        node,
-        committed: false,
-    };
+    let vote = pb::Vote { term: 0, node, committed: false };
     group.save_vote(Bytes::from(vote.encode_to_vec())).await
 }
 
@@ -143,15 +137,9 @@ fn entry_to_record(entry: Entry) -> LogRecord {
 
 fn record_to_entry(record: LogRecord) -> io::Result<Entry> {
     let body = Body::from_encoded(record.payload).map_err(|error| {
-        io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!("entry {}: {error}", record.index),
-        )
+        io::Error::new(io::ErrorKind::InvalidData, format!("entry {}: {error}", record.index))
     })?;
-    Ok(Entry::new(
-        wire::log_id(record.term, record.leader_node, record.index),
-        body,
-    ))
+    Ok(Entry::new(wire::log_id(record.term, record.leader_node, record.index), body))
 }
 
 pub(crate) fn to_log_id(id: EntryId) -> LogId {
@@ -191,9 +179,7 @@ impl RaftLogReader<Types> for Log {
         }
         match self.read_batch(from, to, APPEND_BYTES_MAX).await {
             Err(error) if is_disk_error(&error) => {
-                self.shared
-                    .wait_for_disk(ReadConsumer::Follower, error)
-                    .await?;
+                self.shared.wait_for_disk(ReadConsumer::Follower, error).await?;
                 // When no entries are returned, openraft sends nothing and retries the read.
                 Ok(Vec::new())
             }
@@ -209,12 +195,8 @@ impl RaftLogReader<Types> for Log {
         B: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (from, to) = self.clamp_range(&range);
-        let reading = EntryReader {
-            log: self.clone(),
-            next: from,
-            to,
-            read: Vec::new().into_iter(),
-        };
+        let reading =
+            EntryReader { log: self.clone(), next: from, to, read: Vec::new().into_iter() };
         futures::stream::try_unfold(reading, EntryReader::advance)
     }
 }
@@ -248,10 +230,7 @@ impl RaftLogStorage<Types> for Log {
     async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
         let purged = self.group.purged().map(to_log_id);
         let last = self.group.last().map(to_log_id).or(purged);
-        Ok(LogState {
-            last_purged_log_id: purged,
-            last_log_id: last,
-        })
+        Ok(LogState { last_purged_log_id: purged, last_log_id: last })
     }
 
     async fn get_log_reader(&mut self) -> Self::LogReader {
@@ -268,8 +247,7 @@ impl RaftLogStorage<Types> for Log {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         if let Some(id) = committed {
-            self.group
-                .save_committed(Bytes::from(wire::log_id_to_proto(&id).encode_to_vec()));
+            self.group.save_committed(Bytes::from(wire::log_id_to_proto(&id).encode_to_vec()));
         }
         Ok(())
     }
@@ -291,10 +269,7 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
-        self.group
-            .truncate_after(last.map(|id| id.index))
-            .await
-            .map_err(io::Error::other)
+        self.group.truncate_after(last.map(|id| id.index)).await.map_err(io::Error::other)
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
@@ -305,9 +280,7 @@ impl RaftLogStorage<Types> for Log {
             index: upto.index + u64::from(mutant!(PurgeOneTooMany)),
         };
         let installed = *self.shared.installed.lock();
-        let chain = installed
-            .filter(|(index, _)| *index == upto.index)
-            .map(|(_, chain)| chain);
+        let chain = installed.filter(|(index, _)| *index == upto.index).map(|(_, chain)| chain);
         self.group.purge(id, chain).await.map_err(io::Error::other)
     }
 }

@@ -61,11 +61,8 @@ pub(crate) async fn publish_leadership(
             }
             let term = server.vote.leader_id.term;
             let ours = server.state.is_leader() && server.current_leader == Some(local_id);
-            let has_applied_own_entry = *applied_leader.borrow_and_update()
-                == Some(LeaderId {
-                    term,
-                    node_id: local_id,
-                });
+            let has_applied_own_entry =
+                *applied_leader.borrow_and_update() == Some(LeaderId { term, node_id: local_id });
             let healthy = halted.borrow_and_update().is_none();
             Leadership {
                 term,
@@ -80,10 +77,7 @@ pub(crate) async fn publish_leadership(
         }
         let last_contact = *shared.last_leader_contact.lock();
         if let Some(last) = failovers.step(observed.is_self, last_contact) {
-            shared
-                .metrics
-                .failover
-                .observe(last.elapsed().as_secs_f64());
+            shared.metrics.failover.observe(last.elapsed().as_secs_f64());
         }
         leadership_tx
             .send_if_modified(|published| std::mem::replace(published, observed) != observed);
@@ -95,11 +89,7 @@ pub(crate) async fn publish_leadership(
         }
     }
     leadership_tx.send_modify(|published| {
-        *published = Leadership {
-            leader: None,
-            is_self: false,
-            ..*published
-        }
+        *published = Leadership { leader: None, is_self: false, ..*published }
     });
 }
 
@@ -175,13 +165,9 @@ fn others_could_commit(
     (lease, has_space): (Duration, bool),
 ) -> bool {
     let targets = transfer_targets(metrics, shared);
-    let fresh = targets
-        .iter()
-        .filter(|target| target.unavailable_for <= lease);
-    let fresh: Vec<u64> = fresh
-        .map(|target| target.node)
-        .chain(has_space.then_some(metrics.id))
-        .collect();
+    let fresh = targets.iter().filter(|target| target.unavailable_for <= lease);
+    let fresh: Vec<u64> =
+        fresh.map(|target| target.node).chain(has_space.then_some(metrics.id)).collect();
     let configs = metrics.membership_config.membership().get_joint_config();
     configs.iter().all(|voters| {
         let available = fresh.iter().filter(|node| voters.contains(node)).count();
@@ -299,19 +285,12 @@ impl GroupMaintenance {
         snapshots.not_before = Some(now + SNAPSHOT_RETRY);
         let wal = self.wal.clone();
         let relocation = async move {
-            if let Err(error) = wal
-                .relocate_lagging_groups(long_due, RELOCATED_BYTES_MAX)
-                .await
-            {
+            if let Err(error) = wal.relocate_lagging_groups(long_due, RELOCATED_BYTES_MAX).await {
                 tracing::warn!(%error, "failed to move an old log tail to a newer segment");
             }
             drop(permit);
         };
-        snapshots.running = Some(
-            self.executor
-                .spawn("raft-carry", relocation)
-                .abort_on_drop(),
-        );
+        snapshots.running = Some(self.executor.spawn("raft-carry", relocation).abort_on_drop());
     }
 
     async fn check_for_stall(&self, metrics: &RaftMetrics<Types>, stall: &mut StallDetector) {
@@ -331,10 +310,7 @@ impl GroupMaintenance {
         let is_stuck =
             observed.leads_with_quorum && !has_space && !could_commit(!self.context.log.is_full());
         let waits = &self.shared.blocked_by_full_disk;
-        waits.store(
-            is_stuck || (stall.reconnected && !has_space),
-            Ordering::Relaxed,
-        );
+        waits.store(is_stuck || (stall.reconnected && !has_space), Ordering::Relaxed);
         match remedy {
             StallRemedy::None => {}
             StallRemedy::ReconnectAppends => {
@@ -343,8 +319,7 @@ impl GroupMaintenance {
                 self.transport.reconnect_appends();
             }
             StallRemedy::TransferLeadership if could_commit(has_space) => {
-                self.transfer_leadership(metrics, "commits have stalled")
-                    .await;
+                self.transfer_leadership(metrics, "commits have stalled").await;
             }
             StallRemedy::TransferLeadership => {}
         }
@@ -373,9 +348,7 @@ impl GroupMaintenance {
             abandoned_at.is_some_and(|at| at.elapsed() < HALTED_TRANSFER_INTERVAL);
         if leave
             && !transferred_recently
-            && self
-                .transfer_leadership(metrics, "the leader cannot apply entries")
-                .await
+            && self.transfer_leadership(metrics, "the leader cannot apply entries").await
         {
             *abandoned_at = Some(Instant::now());
         }
@@ -432,19 +405,13 @@ impl GroupMaintenance {
         let due = self.shared.bytes_since_snapshot.load(Ordering::Relaxed);
         let taken = self.take_snapshot().await;
         if taken.is_err() {
-            self.shared
-                .bytes_since_snapshot
-                .fetch_max(due, Ordering::Relaxed);
+            self.shared.bytes_since_snapshot.fetch_max(due, Ordering::Relaxed);
         }
         taken
     }
 
     async fn take_snapshot(&self) -> io::Result<()> {
-        let _permit = self
-            .snapshot_permit
-            .acquire()
-            .await
-            .map_err(io::Error::other)?;
+        let _permit = self.snapshot_permit.acquire().await.map_err(io::Error::other)?;
         let laggard = self.pins_old_segments();
         let alive = Arc::new(());
         let weak_alive = Arc::downgrade(&alive);
@@ -458,9 +425,7 @@ impl GroupMaintenance {
             return Err(io::Error::other("the replica is halted"));
         };
         if frozen.chain.is_none() {
-            return Err(io::Error::other(
-                "the local log has not yet written the applied entries",
-            ));
+            return Err(io::Error::other("the local log has not yet written the applied entries"));
         }
         let Some(index) = frozen.meta.last_log_id.map(|id| id.index) else {
             return Ok(());
@@ -469,28 +434,15 @@ impl GroupMaintenance {
         let bytes = written.file.content_bytes();
         self.shared.snapshot_bytes.store(bytes, Ordering::Relaxed);
         *self.shared.pending_snapshot.lock() = Some(written);
-        self.raft
-            .trigger()
-            .snapshot()
-            .await
-            .map_err(io::Error::other)?;
+        self.raft.trigger().snapshot().await.map_err(io::Error::other)?;
         let wait = self.raft.wait(Some(SNAPSHOT_REGISTER_TIMEOUT));
         let registered = wait.metrics(
-            |metrics| {
-                metrics
-                    .snapshot
-                    .as_ref()
-                    .is_some_and(|id| id.index >= index)
-            },
+            |metrics| metrics.snapshot.as_ref().is_some_and(|id| id.index >= index),
             "the snapshot is registered",
         );
         registered.await.map_err(io::Error::other)?;
         if laggard {
-            self.raft
-                .trigger()
-                .purge_log(index)
-                .await
-                .map_err(io::Error::other)?;
+            self.raft.trigger().purge_log(index).await.map_err(io::Error::other)?;
         }
         Ok(())
     }
@@ -531,11 +483,7 @@ mod tests {
             most_up_to_date(transfer_targets.iter().copied().map(target), lease)
         };
         assert_eq!(choose(&[(2, 90, 10), (3, 100, 40)]), Some(3));
-        assert_eq!(
-            choose(&[(2, 90, 10), (3, 100, 301)]),
-            Some(2),
-            "node 3 is unresponsive"
-        );
+        assert_eq!(choose(&[(2, 90, 10), (3, 100, 301)]), Some(2), "node 3 is unresponsive");
         assert_eq!(choose(&[(2, 90, 400), (3, 100, 301)]), None);
     }
 
@@ -543,20 +491,12 @@ mod tests {
     async fn failover_is_counted_once_and_only_after_following_a_leader() {
         let mut failovers = FailoverDetector::default();
         let first = Instant::now();
-        assert_eq!(
-            failovers.step(true, None),
-            None,
-            "the first election is not a failover"
-        );
+        assert_eq!(failovers.step(true, None), None, "the first election is not a failover");
         assert_eq!(failovers.step(false, Some(first)), None);
         assert_eq!(failovers.step(true, Some(first)), Some(first));
         assert_eq!(failovers.step(true, Some(first)), None);
         assert_eq!(failovers.step(false, Some(first)), None);
-        assert_eq!(
-            failovers.step(true, Some(first)),
-            None,
-            "reelection is not a failover"
-        );
+        assert_eq!(failovers.step(true, Some(first)), None, "reelection is not a failover");
         let second = first + Duration::from_millis(5);
         failovers.step(false, Some(second));
         assert_eq!(failovers.step(true, Some(second)), Some(second));

@@ -6,10 +6,8 @@
 use telemetry::metrics::{CALL_BUCKETS, Histogram, IntCounter, MetricDesc, MetricKind};
 
 /// Gauge of the current Raft term.
-pub const TERM: MetricDesc = gauge(
-    "antiphon_raft_term",
-    "The group's current term, as known to this replica.",
-);
+pub const TERM: MetricDesc =
+    gauge("antiphon_raft_term", "The group's current term, as known to this replica.");
 /// Gauge that is 1 while this replica is the leader.
 pub const IS_LEADER: MetricDesc = gauge(
     "antiphon_raft_is_leader",
@@ -32,15 +30,11 @@ pub const COMMIT_INDEX: MetricDesc = gauge(
     "The highest log index that this replica knows to be committed.",
 );
 /// Gauge of the applied index.
-pub const APPLIED_INDEX: MetricDesc = gauge(
-    "antiphon_raft_applied_index",
-    "The highest log index that this replica has applied.",
-);
+pub const APPLIED_INDEX: MetricDesc =
+    gauge("antiphon_raft_applied_index", "The highest log index that this replica has applied.");
 /// Gauge of the number of voters.
-pub const VOTERS: MetricDesc = gauge(
-    "antiphon_raft_voters",
-    "Number of voters in the group. Reported only by the leader.",
-);
+pub const VOTERS: MetricDesc =
+    gauge("antiphon_raft_voters", "Number of voters in the group. Reported only by the leader.");
 /// Gauge of the number of voters that respond to the leader.
 pub const VOTERS_REACHABLE: MetricDesc = gauge(
     "antiphon_raft_voters_reachable",
@@ -80,12 +74,7 @@ pub const ELECTIONS: MetricDesc = MetricDesc {
 };
 
 const fn gauge(name: &'static str, help: &'static str) -> MetricDesc {
-    MetricDesc {
-        name,
-        kind: MetricKind::Gauge,
-        help,
-        labels: &["group"],
-    }
+    MetricDesc { name, kind: MetricKind::Gauge, help, labels: &["group"] }
 }
 
 /// The metric values of one replica.

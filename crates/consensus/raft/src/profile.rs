@@ -79,30 +79,18 @@ impl Profile {
 
     fn timing(self) -> Timing {
         match self {
-            Self::Dedicated => Timing {
-                round_trip: 30,
-                heartbeat: 100,
-                lease: 300,
-                election_slot: 80,
-            },
-            Self::Lan => Timing {
-                round_trip: 30,
-                heartbeat: 200,
-                lease: LEASE_MS_MAX,
-                election_slot: 200,
-            },
-            Self::Regional => Timing {
-                round_trip: 60,
-                heartbeat: 200,
-                lease: LEASE_MS_MAX,
-                election_slot: 300,
-            },
-            Self::Global => Timing {
-                round_trip: 250,
-                heartbeat: 400,
-                lease: LEASE_MS_MAX,
-                election_slot: 600,
-            },
+            Self::Dedicated => {
+                Timing { round_trip: 30, heartbeat: 100, lease: 300, election_slot: 80 }
+            }
+            Self::Lan => {
+                Timing { round_trip: 30, heartbeat: 200, lease: LEASE_MS_MAX, election_slot: 200 }
+            }
+            Self::Regional => {
+                Timing { round_trip: 60, heartbeat: 200, lease: LEASE_MS_MAX, election_slot: 300 }
+            }
+            Self::Global => {
+                Timing { round_trip: 250, heartbeat: 400, lease: LEASE_MS_MAX, election_slot: 600 }
+            }
         }
     }
 

@@ -53,10 +53,7 @@ async fn wait_for_read_error(cluster: &Cluster, id: u64, has_error: bool) {
 /// Returns a three-node cluster, its leader, and a stopped follower that lacks entries the leader
 /// has purged.
 async fn cluster_with_follower_behind_snapshot() -> (Cluster, u64, u64) {
-    let options = GroupOptions {
-        trailing_entries: 0,
-        ..GroupOptions::default()
-    };
+    let options = GroupOptions { trailing_entries: 0, ..GroupOptions::default() };
     let mut cluster = Cluster::three_voters_with(options).await;
     cluster.commit(b"one").await;
     let (leader, _) = cluster.leader().await;
@@ -154,11 +151,7 @@ async fn replica_blocked_on_disk_releases_the_snapshot_permit() {
     let lagging = block_follower_on_disk(&cluster).await;
     let group = &cluster.nodes[&lagging].group;
     let taken = tokio::time::timeout(TEST_TIMEOUT, group.snapshot()).await;
-    assert!(
-        taken
-            .expect("the replica did not release the snapshot permit")
-            .is_err()
-    );
+    assert!(taken.expect("the replica did not release the snapshot permit").is_err());
     let disk = cluster.disk(lagging);
     disk.faults(|faults| faults.fail_every_nth_read = 0);
     let last = cluster.commit(b"two").await;
@@ -182,25 +175,11 @@ async fn leader_reports_quorum_loss_within_two_election_timeouts() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(TEST_TIMEOUT, lapsed)
-        .await
-        .expect("the leader still reports a quorum");
+    tokio::time::timeout(TEST_TIMEOUT, lapsed).await.expect("the leader still reports a quorum");
     assert!(lost.elapsed() <= Profile::Dedicated.election_max() * 2);
-    let read = tokio::time::timeout(TEST_TIMEOUT, read)
-        .await
-        .expect("the read timed out");
-    assert!(
-        matches!(
-            read,
-            Err(ReadError::QuorumLost | ReadError::NotLeader { .. })
-        ),
-        "{read:?}"
-    );
-    assert_eq!(
-        group.leadership().borrow().term,
-        term,
-        "no other leader should have been elected"
-    );
+    let read = tokio::time::timeout(TEST_TIMEOUT, read).await.expect("the read timed out");
+    assert!(matches!(read, Err(ReadError::QuorumLost | ReadError::NotLeader { .. })), "{read:?}");
+    assert_eq!(group.leadership().borrow().term, term, "no other leader should have been elected");
 }
 
 #[tokio::test(start_paused = true)]
@@ -238,10 +217,7 @@ async fn proposals_fail_fast_while_all_disks_are_full() {
     let cluster = Cluster::three_voters().await;
     cluster.commit(b"one").await;
     set_disk_capacity(&cluster, &[1, 2, 3], Some(0));
-    assert_eq!(
-        propose_until_rejected(&cluster).await,
-        ProposeError::DiskFull
-    );
+    assert_eq!(propose_until_rejected(&cluster).await, ProposeError::DiskFull);
     let (leader, _) = cluster.leader().await;
     let group = &cluster.nodes[&leader].group;
     group.linearize().await.expect("the read should succeed");
@@ -279,16 +255,12 @@ async fn leader_with_full_disk_stays_leader_when_only_one_disk_has_space() {
     let led = cluster.leader().await;
     let full = [led.0, led.0 % 3 + 1];
     set_disk_capacity(&cluster, &full, Some(0));
-    assert_eq!(
-        propose_until_rejected(&cluster).await,
-        ProposeError::DiskFull
-    );
+    assert_eq!(propose_until_rejected(&cluster).await, ProposeError::DiskFull);
     let group = &cluster.nodes[&led.0].group;
     for _ in 0..50 {
         tokio::time::sleep(Profile::Dedicated.election_max() / 4).await;
         let read = tokio::time::timeout(TEST_TIMEOUT, group.linearize()).await;
-        read.expect("the read timed out")
-            .expect("the read should succeed");
+        read.expect("the read timed out").expect("the read should succeed");
     }
     assert_eq!(cluster.leader().await, led);
 
@@ -314,10 +286,7 @@ async fn idle_group_rejects_first_proposal_when_another_group_filled_most_logs()
         let group = &cluster.nodes[&leader].group;
         let proposing = group.propose(term, Bytes::from_static(b"two"));
         let refused = tokio::time::timeout(TEST_TIMEOUT, proposing).await;
-        assert_eq!(
-            refused.expect("the proposal timed out").err(),
-            Some(ProposeError::DiskFull)
-        );
+        assert_eq!(refused.expect("the proposal timed out").err(), Some(ProposeError::DiskFull));
         set_disk_capacity(&cluster, &[1, 2, 3], None);
         cluster.commit(b"three").await;
     }
@@ -329,15 +298,9 @@ async fn fill_by_another_group(cluster: &Cluster, node: u64, records: u64) {
     set_disk_capacity(cluster, &[node], Some(0));
     let log = cluster.nodes[&node].wal.group(GroupId(8));
     for index in 0..records {
-        let record = LogRecord {
-            term: 1,
-            leader_node: 1,
-            index,
-            payload: Bytes::from_static(LARGE),
-        };
-        log.append(vec![record], drop)
-            .await
-            .expect("the append should be accepted");
+        let record =
+            LogRecord { term: 1, leader_node: 1, index, payload: Bytes::from_static(LARGE) };
+        log.append(vec![record], drop).await.expect("the append should be accepted");
         tokio::time::sleep(Profile::Dedicated.election_max() * 2).await;
     }
 }
@@ -345,9 +308,7 @@ async fn fill_by_another_group(cluster: &Cluster, node: u64, records: u64) {
 /// Sets the disk capacity of the given nodes.
 fn set_disk_capacity(cluster: &Cluster, nodes: &[u64], bytes: Option<u64>) {
     for id in nodes {
-        cluster
-            .disk(*id)
-            .faults(|faults| faults.capacity_bytes = bytes);
+        cluster.disk(*id).faults(|faults| faults.capacity_bytes = bytes);
     }
 }
 
@@ -386,10 +347,6 @@ async fn follower_of_a_leader_without_quorum_has_no_quorum_contact() {
         cluster.kill(id).await;
     }
     tokio::time::sleep(silent * 2).await;
-    assert_eq!(
-        follower.status().leader,
-        Some(leader),
-        "the follower should still know its leader"
-    );
+    assert_eq!(follower.status().leader, Some(leader), "the follower should still know its leader");
     assert!(!follower.has_quorum_contact(silent));
 }

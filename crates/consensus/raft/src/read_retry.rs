@@ -63,10 +63,7 @@ impl ReplicaShared {
         if !self.is_running() {
             return Err(error);
         }
-        let failed = ReadFailure {
-            at: Instant::now(),
-            reason: error.to_string().into(),
-        };
+        let failed = ReadFailure { at: Instant::now(), reason: error.to_string().into() };
         let before = self.read_failures.lock().insert(consumer, failed);
         if before.is_none_or(|before| !before.is_recent()) {
             tracing::error!(%error, "a replica's disk read failed; retrying");
@@ -77,9 +74,7 @@ impl ReplicaShared {
 
     /// Records that the state machine's read has succeeded.
     pub(crate) fn clear_apply_read_failure(&self) {
-        self.read_failures
-            .lock()
-            .remove(&ReadConsumer::StateMachine);
+        self.read_failures.lock().remove(&ReadConsumer::StateMachine);
     }
 
     /// Returns the error message of a disk read that is still failing, if any.
@@ -91,9 +86,7 @@ impl ReplicaShared {
 
     /// Returns true if the state machine is blocked on a failing disk read.
     pub(crate) fn is_blocked_on_disk(&self) -> bool {
-        self.read_failures
-            .lock()
-            .contains_key(&ReadConsumer::StateMachine)
+        self.read_failures.lock().contains_key(&ReadConsumer::StateMachine)
     }
 
     /// Awaits a state machine operation, unless the state machine is blocked on its disk.
@@ -133,8 +126,7 @@ impl ReplicaShared {
 
     /// Requests a new snapshot of the in-memory state, because the one on disk is unreadable.
     pub(crate) fn request_snapshot(&self) {
-        self.bytes_since_snapshot
-            .fetch_max(FORCE_SNAPSHOT_BYTES, Ordering::Relaxed);
+        self.bytes_since_snapshot.fetch_max(FORCE_SNAPSHOT_BYTES, Ordering::Relaxed);
     }
 
     fn is_running(&self) -> bool {
@@ -147,8 +139,5 @@ impl ReplicaShared {
 pub(crate) fn is_disk_error(error: &io::Error) -> bool {
     let cause = error.get_ref();
     let cause = cause.and_then(|cause| cause.downcast_ref::<WalError>());
-    matches!(
-        cause,
-        Some(WalError::Read { .. } | WalError::Damaged { .. })
-    )
+    matches!(cause, Some(WalError::Read { .. } | WalError::Damaged { .. }))
 }

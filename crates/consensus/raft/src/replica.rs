@@ -246,11 +246,7 @@ pub(crate) struct WrittenSnapshot {
 impl ReplicaContext {
     /// Makes `file` the store's current snapshot, copying it unless it already is.
     async fn make_current(&self, file: storage::Snapshot) -> io::Result<storage::Snapshot> {
-        let current = self
-            .store
-            .current(self.group)
-            .await
-            .map_err(io::Error::other)?;
+        let current = self.store.current(self.group).await.map_err(io::Error::other)?;
         if current.is_some_and(|current| current.digest() == file.digest()) {
             return Ok(file);
         }
@@ -346,15 +342,10 @@ impl Replica {
         if let Some(membership) = openraft::entry::RaftEntry::get_membership(entry) {
             self.membership = StoredMembership::new(Some(entry.log_id), membership);
         }
-        self.shared
-            .bytes_since_snapshot
-            .fetch_add(entry_weight(entry), Ordering::Relaxed);
+        self.shared.bytes_since_snapshot.fetch_add(entry_weight(entry), Ordering::Relaxed);
         let command = entry.payload.command()?;
         let again = mutant!(ApplyTwice) && self.shared.installed.lock().take().is_some();
-        let at = LogPosition {
-            index: entry.log_id.index,
-            term: entry.log_id.leader_id.term,
-        };
+        let at = LogPosition { index: entry.log_id.index, term: entry.log_id.leader_id.term };
         if self.is_skipped(at.index) {
             self.call_unless_halted("on_skipped", at.index, |machine| {
                 machine.on_skipped(at, command)
@@ -379,10 +370,7 @@ impl Replica {
         let state =
             self.call_unless_halted("freeze", index.unwrap_or(0), |machine| machine.freeze())?;
         let last_membership = self.membership.clone();
-        let meta = SnapshotMeta {
-            last_log_id: claimed,
-            last_membership,
-        };
+        let meta = SnapshotMeta { last_log_id: claimed, last_membership };
         self.shared.bytes_since_snapshot.store(0, Ordering::Relaxed);
         Some(CapturedState { state, meta, chain })
     }
@@ -411,10 +399,8 @@ impl Replica {
         let machine = self.machine.get_mut().as_mut()?;
         // Enter the node's span so that a panic is logged under this node. openraft's tasks do not
         // inherit the executor's span.
-        let caught = self
-            .context
-            .span
-            .in_scope(|| catch_unwind(AssertUnwindSafe(|| call(machine))));
+        let caught =
+            self.context.span.in_scope(|| catch_unwind(AssertUnwindSafe(|| call(machine))));
         match caught {
             Ok(value) => Some(value),
             Err(panic) => {
@@ -440,11 +426,7 @@ impl Replica {
         let group = &*self.context.name;
         tracing::error!(parent: &self.context.span, group, reason, "the replica is halted");
         let reason = reason.into();
-        let halt = Halt {
-            index,
-            reason,
-            remedy,
-        };
+        let halt = Halt { index, reason, remedy };
         self.shared.halted.send_replace(Some(Arc::new(halt)));
     }
 
@@ -490,11 +472,7 @@ impl Replica {
         let chunks = loop {
             match read_chunks(file).await {
                 Ok(chunks) => break chunks,
-                Err(error) => {
-                    self.shared
-                        .wait_for_disk(ReadConsumer::StateMachine, error)
-                        .await?
-                }
+                Err(error) => self.shared.wait_for_disk(ReadConsumer::StateMachine, error).await?,
             }
         };
         self.shared.clear_apply_read_failure();
@@ -547,9 +525,7 @@ fn snapshot_meta(file: &storage::Snapshot) -> io::Result<SnapshotMeta> {
 /// Returns a snapshot's last index and the log's running hash at that index.
 fn snapshot_chain(file: &storage::Snapshot) -> io::Result<Option<(u64, ChainHash)>> {
     let header = snapshot_header(file)?;
-    let chain = <[u8; 16]>::try_from(header.chain.as_ref())
-        .ok()
-        .map(ChainHash);
+    let chain = <[u8; 16]>::try_from(header.chain.as_ref()).ok().map(ChainHash);
     Ok(header.last_log_id.map(|id| id.index).zip(chain))
 }
 
@@ -601,9 +577,7 @@ impl RaftStateMachine<Types> for Replica {
             None if force => SnapshotSource::Frozen(self.freeze()?, self.context.clone()),
             None => return None,
         };
-        Some(ReplicaSnapshotBuilder {
-            source: Mutex::new(Some(source)),
-        })
+        Some(ReplicaSnapshotBuilder { source: Mutex::new(Some(source)) })
     }
 
     async fn get_snapshot_builder(&mut self) -> ReplicaSnapshotBuilder {
@@ -624,9 +598,7 @@ impl RaftStateMachine<Types> for Replica {
         }
         self.current = Some(file.clone());
         *self.shared.installed.lock() = snapshot_chain(&file)?;
-        self.shared
-            .snapshot_bytes
-            .store(file.content_bytes(), Ordering::Relaxed);
+        self.shared.snapshot_bytes.store(file.content_bytes(), Ordering::Relaxed);
         self.shared.bytes_since_snapshot.store(0, Ordering::Relaxed);
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
@@ -650,10 +622,7 @@ impl RaftStateMachine<Types> for Replica {
             return Ok(None);
         };
         let meta = snapshot_meta(&file)?;
-        Ok(Some(Snapshot {
-            meta,
-            snapshot: SnapshotBody::Stored(file),
-        }))
+        Ok(Some(Snapshot { meta, snapshot: SnapshotBody::Stored(file) }))
     }
 }
 
@@ -678,9 +647,6 @@ impl RaftSnapshotBuilder<Types> for ReplicaSnapshotBuilder {
             Some(SnapshotSource::Frozen(frozen, context)) => context.write_snapshot(frozen).await?,
             None => return Err(io::Error::other("the snapshot builder was already used")),
         };
-        Ok(Snapshot {
-            meta: written.meta,
-            snapshot: SnapshotBody::Stored(written.file),
-        })
+        Ok(Snapshot { meta: written.meta, snapshot: SnapshotBody::Stored(written.file) })
     }
 }

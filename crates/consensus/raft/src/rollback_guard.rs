@@ -72,9 +72,7 @@ impl RollbackGuard {
         dir: &Path,
         identity: &NodeIdentity,
     ) -> io::Result<Option<IdentityConflict>> {
-        let stored = GuardFiles::new(env, dir, identity)
-            .read(INCARNATIONS_FILE)
-            .await?;
+        let stored = GuardFiles::new(env, dir, identity).read(INCARNATIONS_FILE).await?;
         Ok(IdentityConflict::from_wire(stored.conflict()))
     }
 
@@ -193,11 +191,7 @@ impl RollbackGuard {
             return Err("the peer must not vote with its data");
         }
         match record.admit(&remote.history, now) {
-            Ok(nonce) => Ok(AdmittedPeer {
-                guard: self.clone(),
-                peer,
-                nonce,
-            }),
+            Ok(nonce) => Ok(AdmittedPeer { guard: self.clone(), peer, nonce }),
             Err(IdentityConflict::DuplicateProcess) => {
                 Err("another process with the peer's node ID is still connected")
             }
@@ -266,10 +260,7 @@ impl RollbackGuard {
             if peers == saved {
                 continue;
             }
-            let stored = pb::RollbackGuardFile {
-                peers: peers.clone(),
-                ..Default::default()
-            };
+            let stored = pb::RollbackGuardFile { peers: peers.clone(), ..Default::default() };
             match files.write(WATERMARKS_FILE, stored).await {
                 Ok(()) => (saved, is_failing) = (peers, false),
                 Err(error) if !std::mem::replace(&mut is_failing, true) => {

@@ -110,10 +110,8 @@ fn has_diverged(
     let entries = append.entries.iter().map(|entry| entry.log_id);
     let mut shared = (append.prev_log_id.into_iter().chain(entries))
         .take_while(|id| id.index <= committed.index);
-    let contradicted = shared.find(|id| {
-        log.entry_id(id.index)
-            .is_some_and(|own| to_log_id(own) != *id)
-    });
+    let contradicted =
+        shared.find(|id| log.entry_id(id.index).is_some_and(|own| to_log_id(own) != *id));
     // A deposed leader may still send entries that never committed.
     let is_current =
         || matches!(stored_vote(log), Ok(Some(own)) if append.vote.leader_id >= own.leader_id);
@@ -230,11 +228,7 @@ impl InboundHandler for GroupRpcHandler {
                 *self.shared.last_quorum_contact.lock() = now;
             }
             // openraft restarted its election timer after the call arrived, so this pause is safe.
-            let pause = self
-                .profile
-                .get()
-                .heartbeat()
-                .saturating_sub(arrived.elapsed());
+            let pause = self.profile.get().heartbeat().saturating_sub(arrived.elapsed());
             self.shared.tick_pause.begin(pause);
         }
         PeerResponse::Append(pb::AppendResponse {
@@ -278,11 +272,7 @@ impl InboundHandler for GroupRpcHandler {
         begin: pb::SnapshotBegin,
         parts: mpsc::Receiver<SnapshotPart>,
     ) -> BoxStream<'static, PeerResponse> {
-        let receiver = SnapshotReceiver {
-            handler: self,
-            parts,
-            state: ReceiveState::Begin(begin),
-        };
+        let receiver = SnapshotReceiver { handler: self, parts, state: ReceiveState::Begin(begin) };
         futures::stream::unfold(receiver, SnapshotReceiver::next).boxed()
     }
 }
@@ -323,10 +313,7 @@ impl SnapshotReceiver {
             SnapshotPart::Chunk(chunk) => match write_chunk(&mut incoming, chunk).await {
                 Ok(sequence) => {
                     self.state = ReceiveState::Receiving(incoming);
-                    Some((
-                        PeerResponse::SnapshotAck(pb::SnapshotAck { sequence }),
-                        self,
-                    ))
+                    Some((PeerResponse::SnapshotAck(pb::SnapshotAck { sequence }), self))
                 }
                 Err(answer) => Some((answer, self)),
             },
@@ -336,9 +323,7 @@ impl SnapshotReceiver {
 
     async fn begin(&self, begin: pb::SnapshotBegin) -> Result<IncomingSnapshot, PeerResponse> {
         let (Some(vote), Some(header)) = (begin.vote, begin.meta) else {
-            return Err(protocol_failure(&BadMessage::new(
-                "snapshot has no vote or header",
-            )));
+            return Err(protocol_failure(&BadMessage::new("snapshot has no vote or header")));
         };
         let stored = header.encode_to_vec();
         let meta = wire::meta_from_proto(header).map_err(|error| protocol_failure(&error))?;
@@ -357,16 +342,9 @@ impl SnapshotReceiver {
         if end.chunks != incoming.next {
             return protocol_failure(&BadMessage::new("snapshot is missing chunks"));
         }
-        let snapshot = Snapshot {
-            meta: incoming.meta,
-            snapshot: SnapshotBody::Received(incoming.writer),
-        };
-        match self
-            .handler
-            .raft
-            .install_full_snapshot(incoming.vote, snapshot)
-            .await
-        {
+        let snapshot =
+            Snapshot { meta: incoming.meta, snapshot: SnapshotBody::Received(incoming.writer) };
+        match self.handler.raft.install_full_snapshot(incoming.vote, snapshot).await {
             Ok(answer) => PeerResponse::Snapshot(pb::SnapshotResponse {
                 vote: Some(wire::vote_to_proto(&answer.vote)),
             }),
@@ -380,19 +358,13 @@ async fn write_chunk(
     chunk: pb::SnapshotChunk,
 ) -> Result<u32, PeerResponse> {
     if chunk.sequence != incoming.next {
-        return Err(protocol_failure(&BadMessage::new(
-            "snapshot chunks are out of order",
-        )));
+        return Err(protocol_failure(&BadMessage::new("snapshot chunks are out of order")));
     }
     if crc32c::crc32c(&chunk.data) != chunk.crc32c {
         let detail = format!("chunk {}", chunk.sequence);
         return Err(failure(pb::FailedReason::ChecksumMismatch, detail));
     }
-    let written: io::Result<()> = incoming
-        .writer
-        .write(chunk.data)
-        .await
-        .map_err(io::Error::other);
+    let written: io::Result<()> = incoming.writer.write(chunk.data).await.map_err(io::Error::other);
     written.map_err(|error| storage_failure(&error))?;
     incoming.next += 1;
     Ok(chunk.sequence)

@@ -36,9 +36,7 @@ pub(crate) async fn committed_skips(log: &GroupLog) -> io::Result<Skips> {
         for record in records {
             let marker_index = record.index;
             if let Some(skip) = record_body(record)?.skip() {
-                skips
-                    .entry(skip.index)
-                    .or_insert((marker_index, skip.clone()));
+                skips.entry(skip.index).or_insert((marker_index, skip.clone()));
             }
         }
     }
@@ -73,29 +71,17 @@ impl Replica {
         );
         let reached = self.applied.map_or(0, |applied| applied.index);
         let known = self.is_skipped(index);
-        self.shared
-            .skipped
-            .lock()
-            .entry(index)
-            .or_insert((marker_index, skip.clone()));
+        self.shared.skipped.lock().entry(index).or_insert((marker_index, skip.clone()));
         if known || reached < index {
             return;
         }
         // Halt during the rebuild, so that the partial state is neither read nor saved as a
         // snapshot.
-        self.halt_at(
-            index,
-            "its state is being rebuilt without this entry",
-            HaltRemedy::Skip,
-        );
+        self.halt_at(index, "its state is being rebuilt without this entry", HaltRemedy::Skip);
         match self.rebuild_state(index, reached).await {
             Ok(true) => {
                 self.shared.halted.send_replace(None);
-                tracing::info!(
-                    group = &*self.context.name,
-                    index,
-                    "the replica has resumed"
-                );
+                tracing::info!(group = &*self.context.name, index, "the replica has resumed");
             }
             // The replica halted again and has already reported the reason.
             Ok(false) => {}
@@ -108,11 +94,7 @@ impl Replica {
 
     fn halt_at(&self, index: u64, reason: &str, remedy: HaltRemedy) {
         let reason = reason.into();
-        let halt = Halt {
-            index,
-            reason,
-            remedy,
-        };
+        let halt = Halt { index, reason, remedy };
         self.shared.halted.send_replace(Some(Arc::new(halt)));
     }
 
@@ -122,9 +104,8 @@ impl Replica {
         let current = self.context.store.current(self.context.group).await;
         let current = current.map_err(io::Error::other)?;
         let snapshot_index = current.as_ref().map(snapshot_header).transpose()?;
-        let snapshot_index = snapshot_index
-            .and_then(|header| header.last_log_id)
-            .map(|id| id.index);
+        let snapshot_index =
+            snapshot_index.and_then(|header| header.last_log_id).map(|id| id.index);
         if snapshot_index >= Some(skipped) {
             let reason = format!(
                 "its snapshot includes the effect of this entry, which the other replicas skipped. {}",
@@ -136,10 +117,7 @@ impl Replica {
         match &current {
             Some(file) => self.restore(file).await?,
             None => {
-                if self
-                    .call("reset", skipped, |machine| machine.reset())
-                    .is_none()
-                {
+                if self.call("reset", skipped, |machine| machine.reset()).is_none() {
                     return Ok(false);
                 }
             }
@@ -160,10 +138,7 @@ impl Replica {
                     return Ok(false);
                 }
             }
-            if self
-                .call("flush", next, |machine| machine.flush())
-                .is_none()
-            {
+            if self.call("flush", next, |machine| machine.flush()).is_none() {
                 return Ok(false);
             }
         }
@@ -172,18 +147,13 @@ impl Replica {
 
     /// Replays one log entry. Returns `None` if the state machine halted on it.
     fn replay(&mut self, record: LogRecord) -> io::Result<Option<()>> {
-        let at = LogPosition {
-            index: record.index,
-            term: record.term,
-        };
+        let at = LogPosition { index: record.index, term: record.term };
         let body = record_body(record)?;
         let Some(command) = body.command() else {
             return Ok(Some(()));
         };
         if self.is_skipped(at.index) {
-            return Ok(self.call("on_skipped", at.index, |machine| {
-                machine.on_skipped(at, command)
-            }));
+            return Ok(self.call("on_skipped", at.index, |machine| machine.on_skipped(at, command)));
         }
         let applied = self.call("apply", at.index, |machine| machine.apply(at, command));
         Ok(applied.map(drop))

@@ -67,11 +67,7 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_millis(600);
 
     fn stuck() -> CommitSample {
-        CommitSample {
-            leads_with_quorum: true,
-            last_log: Some(9),
-            committed: Some(7),
-        }
+        CommitSample { leads_with_quorum: true, last_log: Some(9), committed: Some(7) }
     }
 
     #[tokio::test(start_paused = true)]
@@ -81,15 +77,9 @@ mod tests {
         let at = |ms| start + Duration::from_millis(ms);
         assert_eq!(stall.step(at(0), stuck(), TIMEOUT), StallRemedy::None);
         assert_eq!(stall.step(at(300), stuck(), TIMEOUT), StallRemedy::None);
-        assert_eq!(
-            stall.step(at(600), stuck(), TIMEOUT),
-            StallRemedy::ReconnectAppends
-        );
+        assert_eq!(stall.step(at(600), stuck(), TIMEOUT), StallRemedy::ReconnectAppends);
         assert_eq!(stall.step(at(900), stuck(), TIMEOUT), StallRemedy::None);
-        assert_eq!(
-            stall.step(at(1_200), stuck(), TIMEOUT),
-            StallRemedy::TransferLeadership
-        );
+        assert_eq!(stall.step(at(1_200), stuck(), TIMEOUT), StallRemedy::TransferLeadership);
     }
 
     #[tokio::test(start_paused = true)]
@@ -97,19 +87,10 @@ mod tests {
         let start = Instant::now();
         let mut stall = StallDetector::default();
         let at = |ms| start + Duration::from_millis(ms);
-        let without_quorum = CommitSample {
-            leads_with_quorum: false,
-            ..stuck()
-        };
-        let moved = CommitSample {
-            committed: Some(8),
-            ..stuck()
-        };
+        let without_quorum = CommitSample { leads_with_quorum: false, ..stuck() };
+        let moved = CommitSample { committed: Some(8), ..stuck() };
         assert_eq!(stall.step(at(0), stuck(), TIMEOUT), StallRemedy::None);
-        assert_eq!(
-            stall.step(at(700), without_quorum, TIMEOUT),
-            StallRemedy::None
-        );
+        assert_eq!(stall.step(at(700), without_quorum, TIMEOUT), StallRemedy::None);
         assert_eq!(stall.step(at(800), stuck(), TIMEOUT), StallRemedy::None);
         assert_eq!(stall.step(at(1_300), moved, TIMEOUT), StallRemedy::None);
         assert_eq!(stall.step(at(1_600), moved, TIMEOUT), StallRemedy::None);

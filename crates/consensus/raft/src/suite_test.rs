@@ -19,12 +19,8 @@ struct OnMemoryDisk;
 impl StoreBuilder<Types, Log, Replica, Wal> for OnMemoryDisk {
     async fn build(&self) -> Result<(Wal, Log, Replica), StorageError<Types>> {
         let env = platform::memory::env(1);
-        let (wal, _) = Wal::open(&env, Path::new("/log"), WalOptions::small())
-            .await
-            .unwrap();
-        let snapshots = SnapshotStore::open(&env, Path::new("/snapshots"))
-            .await
-            .unwrap();
+        let (wal, _) = Wal::open(&env, Path::new("/log"), WalOptions::small()).await.unwrap();
+        let snapshots = SnapshotStore::open(&env, Path::new("/snapshots")).await.unwrap();
         let shared = ReplicaShared::new();
         let context = ReplicaContext {
             group: GROUP,
@@ -35,11 +31,8 @@ impl StoreBuilder<Types, Log, Replica, Wal> for OnMemoryDisk {
             compute: env.compute.clone(),
         };
         let log = Log::new(wal.group(GROUP), shared.clone());
-        let replica = Replica::new(
-            Box::new(ErasedMachine(RecordingMachine::default())),
-            context,
-            shared,
-        );
+        let replica =
+            Replica::new(Box::new(ErasedMachine(RecordingMachine::default())), context, shared);
         Ok((wal, log, replica))
     }
 }

@@ -53,9 +53,7 @@ impl StateMachine for RecordingMachine {
     fn flush(&mut self) {}
 
     fn freeze(&mut self) -> Box<dyn SnapshotView> {
-        Box::new(RecordedSnapshot {
-            remaining: self.commands.lock().clone(),
-        })
+        Box::new(RecordedSnapshot { remaining: self.commands.lock().clone() })
     }
 
     fn reset(&mut self) {
@@ -132,9 +130,7 @@ impl AsyncWrite for Accepted {
 
 async fn accept_peer(listener: &mut dyn Listener) -> io::Result<Accepted> {
     let (mut conn, _) = listener.accept().await?;
-    let purpose = ConnPurpose::read_from(&mut conn)
-        .await
-        .map_err(io::Error::other)?;
+    let purpose = ConnPurpose::read_from(&mut conn).await.map_err(io::Error::other)?;
     assert_eq!(purpose, ConnPurpose::Consensus);
     Ok(Accepted(conn))
 }
@@ -158,20 +154,14 @@ pub(crate) fn serve(host: &Host, listener: Box<dyn Listener>) -> Task<()> {
     let service = host.service();
     let serving = async move {
         let mut server = crate::configure_server(tonic::transport::Server::builder());
-        let served = server
-            .add_service(service)
-            .serve_with_incoming(connections(listener));
+        let served = server.add_service(service).serve_with_incoming(connections(listener));
         served.await.unwrap();
     };
     host.transport.env.raft.spawn("test-server", serving)
 }
 
 pub(crate) fn identity(node_id: u64) -> Identity {
-    Identity {
-        cluster_id: "test".to_owned(),
-        node_id,
-        profile: Profile::Dedicated,
-    }
+    Identity { cluster_id: "test".to_owned(), node_id, profile: Profile::Dedicated }
 }
 
 pub(crate) fn port(node: u64) -> u16 {
@@ -241,18 +231,10 @@ impl Cluster {
     pub(crate) async fn start(&mut self, id: u64) {
         let env = self.env(id);
         self.directory.set(id, format!("127.0.0.1:{}", port(id)));
-        let (wal, _) = Wal::open(&env, Path::new("/log"), WalOptions::small())
-            .await
-            .unwrap();
-        let snapshots = SnapshotStore::open(&env, Path::new("/snapshots"))
-            .await
-            .unwrap();
-        let host = Host::new(
-            env,
-            identity(id),
-            self.directory.clone(),
-            crate::RollbackGuard::disabled(),
-        );
+        let (wal, _) = Wal::open(&env, Path::new("/log"), WalOptions::small()).await.unwrap();
+        let snapshots = SnapshotStore::open(&env, Path::new("/snapshots")).await.unwrap();
+        let host =
+            Host::new(env, identity(id), self.directory.clone(), crate::RollbackGuard::disabled());
         let server = listen(&host, port(id)).await;
         let machine = RecordingMachine::default();
         let commands = Arc::clone(&machine.commands);
@@ -264,13 +246,7 @@ impl Cluster {
             options: self.options.clone(),
         };
         let group = host.start_group(spec, machine).await.unwrap();
-        let node = Node {
-            group,
-            commands,
-            host,
-            wal,
-            server,
-        };
+        let node = Node { group, commands, host, wal, server };
         self.nodes.insert(id, node);
     }
 
@@ -294,10 +270,7 @@ impl Cluster {
     }
 
     pub(crate) async fn is_connected(&self, from: u64, to: u64) -> bool {
-        let link = self.nodes[&from]
-            .host
-            .transport
-            .link(to, PeerChannel::Signal);
+        let link = self.nodes[&from].host.transport.link(to, PeerChannel::Signal);
         link.conn(Instant::now()).await.is_ok()
     }
 
@@ -305,16 +278,9 @@ impl Cluster {
     pub(crate) async fn pre_vote_with_empty_log(&self, id: u64, candidate: u64, term: u64) {
         let transport = &self.nodes[&id].host.transport;
         let group = transport.group(GROUP.0).expect("the group is registered");
-        let vote = pb::Vote {
-            term,
-            node: candidate,
-            committed: false,
-        };
-        let call = pb::VoteRequest {
-            vote: Some(vote),
-            last_log_id: None,
-            leadership_transfer: false,
-        };
+        let vote = pb::Vote { term, node: candidate, committed: false };
+        let call =
+            pb::VoteRequest { vote: Some(vote), last_log_id: None, leadership_transfer: false };
         group.pre_vote(call).await;
     }
 
@@ -328,10 +294,7 @@ impl Cluster {
             })
         });
         let first = futures::future::select_all(waiting);
-        tokio::time::timeout(TEST_TIMEOUT, first)
-            .await
-            .expect("no leader was elected")
-            .0
+        tokio::time::timeout(TEST_TIMEOUT, first).await.expect("no leader was elected").0
     }
 
     /// Proposes `command` to the current leader, retrying until it commits, and returns its index.
@@ -346,9 +309,7 @@ impl Cluster {
                 }
             }
         };
-        tokio::time::timeout(TEST_TIMEOUT, trying)
-            .await
-            .expect("the command did not commit")
+        tokio::time::timeout(TEST_TIMEOUT, trying).await.expect("the command did not commit")
     }
 
     /// Waits until node `id` has purged its log up to `index`.
@@ -359,9 +320,7 @@ impl Cluster {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        tokio::time::timeout(TEST_TIMEOUT, waiting)
-            .await
-            .expect("the log was not purged");
+        tokio::time::timeout(TEST_TIMEOUT, waiting).await.expect("the log was not purged");
     }
 
     /// Waits until node `id` has applied `index`.
@@ -384,10 +343,7 @@ impl Cluster {
 }
 
 pub(crate) fn member(id: u64) -> Member {
-    Member {
-        name: format!("n{id}"),
-        site: "here".to_owned(),
-    }
+    Member { name: format!("n{id}"), site: "here".to_owned() }
 }
 
 /// Waits until the group's leadership satisfies `predicate`.

@@ -127,11 +127,7 @@ fn round_up(deadline: TokioInstant, origin: TokioInstant, interval: Duration) ->
     let since = deadline.saturating_duration_since(origin);
     let over = since.as_micros() % interval.as_micros();
     let over = Duration::from_micros(u64::try_from(over).unwrap_or(0));
-    if over.is_zero() {
-        deadline
-    } else {
-        deadline + (interval - over)
-    }
+    if over.is_zero() { deadline } else { deadline + (interval - over) }
 }
 
 /// A Tokio runtime adapter that aligns `sleep_until`, which openraft uses for its ticks.
@@ -158,10 +154,9 @@ impl AsyncRuntime for AlignedTickRuntime {
         T::Output: OptionalSend + 'static,
     {
         // A replica started without a `Host` gets its own schedule.
-        let ticker = TICKER.try_with(Ticker::clone).unwrap_or_else(|_| Ticker {
-            origin: TokioInstant::now(),
-            pause: Arc::default(),
-        });
+        let ticker = TICKER
+            .try_with(Ticker::clone)
+            .unwrap_or_else(|_| Ticker { origin: TokioInstant::now(), pause: Arc::default() });
         TokioRuntime::spawn(TICKER.scope(ticker, future))
     }
 

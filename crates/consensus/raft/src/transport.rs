@@ -167,9 +167,7 @@ impl Transport {
     /// use.
     pub(crate) fn link(&self, peer: u64, channel: PeerChannel) -> Arc<Link> {
         let mut links = self.links.lock();
-        let link = links
-            .entry((peer, channel))
-            .or_insert_with(|| Link::start(self, peer, channel));
+        let link = links.entry((peer, channel)).or_insert_with(|| Link::start(self, peer, channel));
         Arc::clone(link)
     }
 

@@ -120,9 +120,7 @@ impl Body {
             None => Ok(Self(bytes)),
             Some(&TAG_COMMAND) => match decode_command(&bytes) {
                 Some(_) => Ok(Self(bytes)),
-                None => Err(InvalidEntryBody {
-                    reason: "truncated command".to_owned(),
-                }),
+                None => Err(InvalidEntryBody { reason: "truncated command".to_owned() }),
             },
             Some(&TAG_MEMBERSHIP) => match decode_membership(&bytes) {
                 Ok(_) => Ok(Self(bytes)),
@@ -130,13 +128,9 @@ impl Body {
             },
             Some(&TAG_SKIP) => match decode_skip(&bytes) {
                 Some(_) => Ok(Self(bytes)),
-                None => Err(InvalidEntryBody {
-                    reason: "truncated skip marker".to_owned(),
-                }),
+                None => Err(InvalidEntryBody { reason: "truncated skip marker".to_owned() }),
             },
-            Some(tag) => Err(InvalidEntryBody {
-                reason: format!("unknown kind {tag:#04x}"),
-            }),
+            Some(tag) => Err(InvalidEntryBody { reason: format!("unknown kind {tag:#04x}") }),
         }
     }
 
@@ -227,9 +221,7 @@ impl RaftPayload for Body {
 
     fn with_membership(self, membership: Membership) -> Self {
         let membership = wire::membership_to_proto(&membership);
-        let body = pb::EntryBody {
-            kind: Some(pb::entry_body::Kind::Membership(membership)),
-        };
+        let body = pb::EntryBody { kind: Some(pb::entry_body::Kind::Membership(membership)) };
         Self(body.encode_to_vec().into())
     }
 
@@ -252,13 +244,7 @@ impl<T> ProposalResponder<T> {
     /// Creates a responder that holds `permit`, and the receiver for its result.
     pub(crate) fn new(permit: OwnedSemaphorePermit) -> (Self, oneshot::Receiver<T>) {
         let (sender, receiver) = oneshot::channel();
-        (
-            Self {
-                sender,
-                _permit: permit,
-            },
-            receiver,
-        )
+        (Self { sender, _permit: permit }, receiver)
     }
 }
 

@@ -33,11 +33,7 @@ impl BadMessage {
 }
 
 pub(crate) fn log_id_to_proto(id: &LogId) -> pb::LogId {
-    pb::LogId {
-        term: id.leader_id.term,
-        leader_node: id.leader_id.node_id,
-        index: id.index,
-    }
+    pb::LogId { term: id.leader_id.term, leader_node: id.leader_id.node_id, index: id.index }
 }
 
 pub(crate) fn log_id_from_proto(id: pb::LogId) -> LogId {
@@ -46,38 +42,21 @@ pub(crate) fn log_id_from_proto(id: pb::LogId) -> LogId {
 
 /// Builds a log ID from its term, leader node ID and index.
 pub(crate) fn log_id(term: u64, leader_node: u64, index: u64) -> LogId {
-    LogId::new(
-        LeaderId {
-            term,
-            node_id: leader_node,
-        },
-        index,
-    )
+    LogId::new(LeaderId { term, node_id: leader_node }, index)
 }
 
 /// Converts a vote to its protobuf form, which is used on disk and on the network.
 pub fn vote_to_proto(vote: &Vote) -> pb::Vote {
-    pb::Vote {
-        term: vote.leader_id.term,
-        node: vote.leader_id.node_id,
-        committed: vote.committed,
-    }
+    pb::Vote { term: vote.leader_id.term, node: vote.leader_id.node_id, committed: vote.committed }
 }
 
 /// Converts a vote from its protobuf form.
 pub fn vote_from_proto(vote: pb::Vote) -> Vote {
-    Vote {
-        leader_id: LeaderId {
-            term: vote.term,
-            node_id: vote.node,
-        },
-        committed: vote.committed,
-    }
+    Vote { leader_id: LeaderId { term: vote.term, node_id: vote.node }, committed: vote.committed }
 }
 
 fn required_vote(vote: Option<pb::Vote>) -> Result<Vote, BadMessage> {
-    vote.map(vote_from_proto)
-        .ok_or_else(|| BadMessage::new("missing vote"))
+    vote.map(vote_from_proto).ok_or_else(|| BadMessage::new("missing vote"))
 }
 
 pub(crate) fn membership_to_proto(membership: &Membership) -> pb::Membership {
@@ -85,9 +64,7 @@ pub(crate) fn membership_to_proto(membership: &Membership) -> pb::Membership {
         configs: membership
             .get_joint_config()
             .iter()
-            .map(|voters| pb::VoterSet {
-                nodes: voters.iter().copied().collect(),
-            })
+            .map(|voters| pb::VoterSet { nodes: voters.iter().copied().collect() })
             .collect(),
         members: membership
             .nodes()
@@ -101,23 +78,12 @@ pub(crate) fn membership_to_proto(membership: &Membership) -> pb::Membership {
 }
 
 pub(crate) fn membership_from_proto(membership: pb::Membership) -> Result<Membership, BadMessage> {
-    let configs: Vec<BTreeSet<u64>> = membership
-        .configs
-        .into_iter()
-        .map(|set| set.nodes.into_iter().collect())
-        .collect();
+    let configs: Vec<BTreeSet<u64>> =
+        membership.configs.into_iter().map(|set| set.nodes.into_iter().collect()).collect();
     let members: BTreeMap<u64, Member> = membership
         .members
         .into_iter()
-        .map(|member| {
-            (
-                member.node,
-                Member {
-                    name: member.name,
-                    site: member.site,
-                },
-            )
-        })
+        .map(|member| (member.node, Member { name: member.name, site: member.site }))
         .collect();
     if configs.is_empty() && members.is_empty() {
         return Ok(Membership::default());
@@ -141,9 +107,7 @@ pub fn meta_to_proto(meta: &SnapshotMeta) -> pb::SnapshotMeta {
 /// # Errors
 /// Fails if the membership is missing or invalid.
 pub fn meta_from_proto(meta: pb::SnapshotMeta) -> Result<SnapshotMeta, BadMessage> {
-    let membership = meta
-        .membership
-        .ok_or_else(|| BadMessage::new("missing membership"))?;
+    let membership = meta.membership.ok_or_else(|| BadMessage::new("missing membership"))?;
     let last_log_id = meta.last_log_id.map(log_id_from_proto);
     next_index(last_log_id.as_ref())?;
     Ok(SnapshotMeta {
@@ -163,9 +127,7 @@ fn entry_to_proto(entry: &Entry) -> pb::Entry {
 }
 
 fn entry_from_proto(entry: pb::Entry) -> Result<Entry, BadMessage> {
-    let id = entry
-        .log_id
-        .ok_or_else(|| BadMessage::new("entry has no log ID"))?;
+    let id = entry.log_id.ok_or_else(|| BadMessage::new("entry has no log ID"))?;
     let body =
         Body::from_encoded(entry.body).map_err(|error| BadMessage::new(error.to_string()))?;
     Ok(Entry::new(log_id_from_proto(id), body))
@@ -195,11 +157,8 @@ pub fn append_to_proto(call: &AppendEntriesRequest<Types>) -> pb::AppendRequest 
 pub fn append_from_proto(
     call: pb::AppendRequest,
 ) -> Result<AppendEntriesRequest<Types>, BadMessage> {
-    let entries: Vec<Entry> = call
-        .entries
-        .into_iter()
-        .map(entry_from_proto)
-        .collect::<Result<_, _>>()?;
+    let entries: Vec<Entry> =
+        call.entries.into_iter().map(entry_from_proto).collect::<Result<_, _>>()?;
     let prev_log_id = call.prev_log_id.map(log_id_from_proto);
     let mut next = next_index(prev_log_id.as_ref())?;
     for entry in &entries {
@@ -220,9 +179,9 @@ pub fn append_from_proto(
 pub fn append_response_to_proto(response: &StreamAppendResult<Types>) -> pb::AppendResponse {
     use pb::append_response::Outcome;
     let outcome = match response {
-        Ok(matched) => Outcome::Matched(pb::AppendMatched {
-            log_id: matched.as_ref().map(log_id_to_proto),
-        }),
+        Ok(matched) => {
+            Outcome::Matched(pb::AppendMatched { log_id: matched.as_ref().map(log_id_to_proto) })
+        }
         Err(StreamAppendError::Conflict(id)) => Outcome::Conflict(log_id_to_proto(id)),
         Err(StreamAppendError::HigherVote(vote)) => Outcome::HigherVote(vote_to_proto(vote)),
     };
@@ -383,10 +342,7 @@ mod tests {
     }
 
     fn append(prev: u64, indexes: &[u64]) -> Result<(), BadMessage> {
-        let entry = |index: &u64| pb::Entry {
-            log_id: id(*index),
-            body: Bytes::new(),
-        };
+        let entry = |index: &u64| pb::Entry { log_id: id(*index), body: Bytes::new() };
         let call = pb::AppendRequest {
             vote: Some(pb::Vote::default()),
             prev_log_id: id(prev),
@@ -400,11 +356,8 @@ mod tests {
     #[test]
     fn append_that_would_overflow_the_index_is_rejected() {
         assert_eq!(append(u64::MAX - 2, &[u64::MAX - 1]), Ok(()));
-        for (prev, entries) in [
-            (u64::MAX, &[][..]),
-            (u64::MAX, &[0]),
-            (u64::MAX - 1, &[u64::MAX]),
-        ] {
+        for (prev, entries) in [(u64::MAX, &[][..]), (u64::MAX, &[0]), (u64::MAX - 1, &[u64::MAX])]
+        {
             assert!(append(prev, entries).is_err(), "{entries:?} after {prev}");
         }
     }
@@ -412,14 +365,8 @@ mod tests {
     #[test]
     fn append_with_a_gap_is_rejected() {
         assert_eq!(append(6, &[7, 8]), Ok(()));
-        assert_eq!(
-            append(6, &[7, 9]),
-            Err(BadMessage::new("entries are not contiguous"))
-        );
-        assert_eq!(
-            append(6, &[6]),
-            Err(BadMessage::new("entries are not contiguous"))
-        );
+        assert_eq!(append(6, &[7, 9]), Err(BadMessage::new("entries are not contiguous")));
+        assert_eq!(append(6, &[6]), Err(BadMessage::new("entries are not contiguous")));
     }
 
     #[test]

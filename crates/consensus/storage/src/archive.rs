@@ -128,8 +128,7 @@ impl Archive {
     /// [`APPEND_BYTES_MAX`] bytes. After an error some records may have been stored; retry the
     /// whole batch.
     pub async fn append(&self, records: Vec<ArchiveRecord>) -> Result<(), ArchiveError> {
-        self.request(|reply| ArchiveRequest::Append(records, reply))
-            .await
+        self.request(|reply| ArchiveRequest::Append(records, reply)).await
     }
 
     /// Discards the currently stored records of `cell` from position `from` to position `to`,
@@ -144,12 +143,7 @@ impl Archive {
         from: SealPosition,
         to: SealPosition,
     ) -> Result<(), ArchiveError> {
-        let mail = |reply| ArchiveRequest::Discard {
-            cell,
-            from,
-            to,
-            reply,
-        };
+        let mail = |reply| ArchiveRequest::Discard { cell, from, to, reply };
         self.request(mail).await
     }
 
@@ -157,8 +151,7 @@ impl Archive {
     /// as deleted for lack of space, as if this node had pruned them. Any that are stored here
     /// remain until they are pruned.
     pub async fn mark_evicted(&self, cell: u32, upto: u64) -> Result<(), ArchiveError> {
-        self.request(|reply| ArchiveRequest::MarkEvicted { cell, upto, reply })
-            .await
+        self.request(|reply| ArchiveRequest::MarkEvicted { cell, upto, reply }).await
     }
 
     /// Deletes files that contain only expired records, then evicts the oldest files while the
@@ -167,19 +160,13 @@ impl Archive {
     /// Cells without a retention policy keep all their files, and while any such cell has files,
     /// nothing is evicted for lack of space.
     pub async fn prune(&self, policies: Vec<CellRetention>) -> Result<PruneReport, ArchiveError> {
-        self.request(|reply| ArchiveRequest::Prune { policies, reply })
-            .await
+        self.request(|reply| ArchiveRequest::Prune { policies, reply }).await
     }
 
     /// Flushes all pending entries to the index and stops the writer task. Later operations fail.
     pub async fn close(&self) {
         let (reply, closed) = oneshot::channel();
-        if self
-            .requests
-            .send(ArchiveRequest::Close(reply))
-            .await
-            .is_ok()
-        {
+        if self.requests.send(ArchiveRequest::Close(reply)).await.is_ok() {
             // An error means that the task has already ended.
             let _ = closed.await;
         }

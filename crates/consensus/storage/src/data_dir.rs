@@ -147,18 +147,11 @@ impl DataDir {
         disk.create_dir_all(path).await.map_err(map_error)?;
         let lock = match disk.lock(&path.join(LOCK_FILE)).await {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                return Err(DataDirError::InUse {
-                    path: path.to_owned(),
-                });
+                return Err(DataDirError::InUse { path: path.to_owned() });
             }
             held => held.map_err(map_error)?,
         };
-        let mut opened = Self {
-            path: path.to_owned(),
-            disk,
-            identity: None,
-            _lock: lock,
-        };
+        let mut opened = Self { path: path.to_owned(), disk, identity: None, _lock: lock };
         opened.identity = opened.read_identity().await?;
         // A killed process may have written the identity file without syncing the directory.
         opened.disk.sync_dir(path).await.map_err(map_error)?;
@@ -197,10 +190,7 @@ impl DataDir {
         let identity = self.identity.clone();
         let identity =
             identity.ok_or_else(|| self.identity_lost_error("the identity file is missing"))?;
-        let identity = NodeIdentity {
-            cluster_id: cluster_id.to_owned(),
-            ..identity
-        };
+        let identity = NodeIdentity { cluster_id: cluster_id.to_owned(), ..identity };
         let written = self.write_identity(&identity).await;
         written.map_err(|error| map_io_error(&self.path, error))?;
         self.identity = Some(identity.clone());
@@ -248,21 +238,11 @@ impl DataDir {
         let node = |of: &NodeIdentity| format!("{} ({})", of.node_id, of.node_name);
         if found.cluster_id != wanted.cluster_id {
             let (found, wanted) = (found.cluster_id.clone(), wanted.cluster_id.clone());
-            return Err(DataDirError::IdentityMismatch {
-                path,
-                what: "cluster",
-                found,
-                wanted,
-            });
+            return Err(DataDirError::IdentityMismatch { path, what: "cluster", found, wanted });
         }
         if found.node_id != wanted.node_id {
             let (found, wanted) = (node(found), node(wanted));
-            return Err(DataDirError::IdentityMismatch {
-                path,
-                what: "node",
-                found,
-                wanted,
-            });
+            return Err(DataDirError::IdentityMismatch { path, what: "node", found, wanted });
         }
         let settings = [
             ("node name", &found.node_name, &wanted.node_name),
@@ -270,10 +250,7 @@ impl DataDir {
             ("region", &found.region, &wanted.region),
             ("profile", &found.profile, &wanted.profile),
         ];
-        match settings
-            .into_iter()
-            .find(|(_, found, wanted)| found != wanted)
-        {
+        match settings.into_iter().find(|(_, found, wanted)| found != wanted) {
             Some((what, found, wanted)) => Err(DataDirError::SettingChanged {
                 path,
                 what,
@@ -312,10 +289,7 @@ impl DataDir {
     async fn write_identity(&self, identity: &NodeIdentity) -> io::Result<()> {
         let path = self.path.join(IDENTITY_FILE);
         let temp_path = self.path.join("identity.new");
-        let open = OpenFileOptions {
-            create: CreateMode::IfMissing,
-            queue: DiskQueue::Bulk,
-        };
+        let open = OpenFileOptions { create: CreateMode::IfMissing, queue: DiskQueue::Bulk };
         let file = self.disk.open(&temp_path, open).await?;
         file.truncate(0).await?;
         file.write_at(0, encode(identity)?).await?;
@@ -325,10 +299,7 @@ impl DataDir {
     }
 
     fn identity_lost_error(&self, what: &'static str) -> DataDirError {
-        DataDirError::IdentityLost {
-            path: self.path.clone(),
-            what,
-        }
+        DataDirError::IdentityLost { path: self.path.clone(), what }
     }
 }
 
@@ -344,10 +315,7 @@ pub async fn read_identity_from(disk: &dyn Disk, dir: &Path) -> io::Result<Optio
 
 /// Reads the raw identity file. Returns `None` if it does not exist.
 async fn identity_bytes(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Bytes>> {
-    let open = OpenFileOptions {
-        create: CreateMode::Never,
-        queue: DiskQueue::Bulk,
-    };
+    let open = OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk };
     let file = match disk.open(&dir.join(IDENTITY_FILE), open).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         opened => opened?,
@@ -378,10 +346,7 @@ fn encode(identity: &NodeIdentity) -> io::Result<Bytes> {
         format!("profile={}", identity.profile),
     ];
     if lines.iter().any(|line| line.contains(['\n', '\r'])) {
-        return Err(io::Error::new(
-            io::ErrorKind::InvalidInput,
-            "a name contains a line break",
-        ));
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "a name contains a line break"));
     }
     let text = lines.join("\n") + "\n";
     Ok(format!("{text}crc32c={:08x}\n", crc32c::crc32c(text.as_bytes())).into())
@@ -393,17 +358,9 @@ fn decode(bytes: &[u8]) -> Option<NodeIdentity> {
     if u32::from_str_radix(crc.strip_suffix('\n')?, 16).ok()? != crc32c::crc32c(text.as_bytes()) {
         return None;
     }
-    let mut lines = text
-        .strip_prefix(IDENTITY_HEADER)?
-        .strip_prefix('\n')?
-        .lines();
-    let mut value = |key: &str| {
-        lines
-            .next()?
-            .strip_prefix(key)?
-            .strip_prefix('=')
-            .map(str::to_owned)
-    };
+    let mut lines = text.strip_prefix(IDENTITY_HEADER)?.strip_prefix('\n')?.lines();
+    let mut value =
+        |key: &str| lines.next()?.strip_prefix(key)?.strip_prefix('=').map(str::to_owned);
     Some(NodeIdentity {
         cluster_id: value("cluster_id")?,
         node_id: value("node_id")?.parse().ok()?,

@@ -13,10 +13,7 @@ const FILE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// Returns the content of a file, or `None` if it does not exist.
 pub async fn read(env: &Env, path: &Path) -> io::Result<Option<Bytes>> {
-    let open = OpenFileOptions {
-        create: CreateMode::Never,
-        queue: DiskQueue::Bulk,
-    };
+    let open = OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk };
     match env.disk.open(path, open).await {
         Ok(file) => Ok(Some(file.read_at(0, FILE_BYTES_MAX).await?)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -27,10 +24,7 @@ pub async fn read(env: &Env, path: &Path) -> io::Result<Option<Bytes>> {
 /// Atomically and durably creates or replaces a file.
 pub async fn write(env: &Env, dir: &Path, name: &str, content: Bytes) -> io::Result<()> {
     let temp_path = dir.join(format!("{name}.new"));
-    let open = OpenFileOptions {
-        create: CreateMode::IfMissing,
-        queue: DiskQueue::Bulk,
-    };
+    let open = OpenFileOptions { create: CreateMode::IfMissing, queue: DiskQueue::Bulk };
     let file = env.disk.open(&temp_path, open).await?;
     file.truncate(0).await?;
     file.write_at(0, content).await?;

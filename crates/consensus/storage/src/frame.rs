@@ -158,9 +158,7 @@ impl FileFormat {
 /// Returns the preallocated size recorded in a valid file header. A shorter file has been
 /// truncated.
 pub fn preallocated_bytes(header: &[u8]) -> u64 {
-    let length = header
-        .get(LENGTH_OFFSET..)
-        .and_then(<[u8]>::first_chunk::<3>);
+    let length = header.get(LENGTH_OFFSET..).and_then(<[u8]>::first_chunk::<3>);
     length.map_or(0, |[low, middle, high]| {
         u64::from(u32::from_le_bytes([*low, *middle, *high, 0])) * LENGTH_UNIT
     })

@@ -51,8 +51,5 @@ impl fmt::Display for GroupId {
 
 /// Returns true if `error` means that the disk is full or a quota is exceeded.
 fn is_disk_full(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

@@ -45,8 +45,6 @@ pub struct WalMetrics {
 
 impl Default for WalMetrics {
     fn default() -> Self {
-        Self {
-            fsync: FSYNC_SECONDS.histogram(DISK_BUCKETS),
-        }
+        Self { fsync: FSYNC_SECONDS.histogram(DISK_BUCKETS) }
     }
 }

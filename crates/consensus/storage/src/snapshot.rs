@@ -129,9 +129,7 @@ impl SnapshotStore {
         inner.remove_unfinished().await?;
         // A killed process may have renamed a snapshot without syncing the directory.
         env.disk.sync_dir(dir).await?;
-        Ok(Self {
-            inner: Arc::new(inner),
-        })
+        Ok(Self { inner: Arc::new(inner) })
     }
 
     /// Opens the snapshots in `dir` for reading only. Nothing is created, removed or synced.
@@ -144,9 +142,7 @@ impl SnapshotStore {
             finish_lock: tokio::sync::Mutex::default(),
             newest: Mutex::default(),
         };
-        Self {
-            inner: Arc::new(inner),
-        }
+        Self { inner: Arc::new(inner) }
     }
 
     /// Starts writing a snapshot of `group`, either taken locally or received from the leader.
@@ -157,24 +153,11 @@ impl SnapshotStore {
         meta: Bytes,
     ) -> Result<SnapshotWriter, SnapshotError> {
         self.inner.remove_unfinished().await?;
-        let name = format!(
-            "{}{TEMP_SUFFIX}",
-            file_name(group, self.inner.take_sequence())
-        );
-        let guard = WriterGuard {
-            inner: self.inner.clone(),
-            name,
-        };
+        let name = format!("{}{TEMP_SUFFIX}", file_name(group, self.inner.take_sequence()));
+        let guard = WriterGuard { inner: self.inner.clone(), name };
         self.inner.writing.lock().insert(guard.name.clone());
-        let open = OpenFileOptions {
-            create: CreateMode::New,
-            queue: DiskQueue::Bulk,
-        };
-        let file = self
-            .inner
-            .disk
-            .open(&self.inner.dir.join(&guard.name), open)
-            .await?;
+        let open = OpenFileOptions { create: CreateMode::New, queue: DiskQueue::Bulk };
+        let file = self.inner.disk.open(&self.inner.dir.join(&guard.name), open).await?;
         let mut header = BytesMut::with_capacity(HEADER_BYTES as usize);
         header.put_slice(FILE_MAGIC);
         header.put_slice(&[FORMAT, 0, 0, 0]);
@@ -242,10 +225,8 @@ impl SnapshotStore {
 impl Inner {
     async fn current(&self, group: GroupId) -> Result<Option<Snapshot>, SnapshotError> {
         let names = self.disk.list(&self.dir).await?;
-        let found = names
-            .iter()
-            .filter_map(|name| parse_file_name(name))
-            .filter(|(of, _)| *of == group);
+        let found =
+            names.iter().filter_map(|name| parse_file_name(name)).filter(|(of, _)| *of == group);
         match found.map(|(_, number)| number).max() {
             Some(number) => Ok(Some(self.open_snapshot(group, number).await?)),
             None => Ok(None),
@@ -294,23 +275,12 @@ impl Inner {
         let path = self.dir.join(file_name(group, number));
         let file = self
             .disk
-            .open(
-                &path,
-                OpenFileOptions {
-                    create: CreateMode::Never,
-                    queue: DiskQueue::Bulk,
-                },
-            )
+            .open(&path, OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk })
             .await?;
-        let damaged = |offset, what| SnapshotError::Damaged {
-            file: path.clone(),
-            offset,
-            what,
-        };
+        let damaged = |offset, what| SnapshotError::Damaged { file: path.clone(), offset, what };
         let len = file.len().await?;
-        let footer_offset = len
-            .checked_sub(FOOTER_BYTES)
-            .ok_or_else(|| damaged(0, "the file is too short"))?;
+        let footer_offset =
+            len.checked_sub(FOOTER_BYTES).ok_or_else(|| damaged(0, "the file is too short"))?;
         let mut header = file.read_at(0, HEADER_BYTES as usize).await?;
         if header.len() < HEADER_BYTES as usize || !header.starts_with(FILE_MAGIC) {
             return Err(damaged(0, "the header is unreadable"));
@@ -318,10 +288,7 @@ impl Inner {
         header.advance(FILE_MAGIC.len());
         let found = header.get_u8();
         if found > FORMAT {
-            return Err(SnapshotError::NewerFormat {
-                file: path.clone(),
-                found,
-            });
+            return Err(SnapshotError::NewerFormat { file: path.clone(), found });
         }
         header.advance(3);
         if header.get_u32_le() != group.0 {
@@ -335,20 +302,10 @@ impl Inner {
         if footer.get_u32_le() != crc {
             return Err(damaged(footer_offset, "the footer is unreadable"));
         }
-        let body = SnapshotFile {
-            file,
-            path: path.clone(),
-            footer_offset,
-        };
+        let body = SnapshotFile { file, path: path.clone(), footer_offset };
         let meta = body.read_part(HEADER_BYTES, 0).await?;
         self.cache_metadata(group, number, &meta);
-        Ok(Snapshot {
-            contents: Arc::new(body),
-            meta,
-            chunks,
-            content_bytes,
-            digest,
-        })
+        Ok(Snapshot { contents: Arc::new(body), meta, chunks, content_bytes, digest })
     }
 }
 
@@ -407,10 +364,7 @@ impl SnapshotWriter {
         is_ahead: Option<impl Fn(&Bytes) -> bool + Send>,
     ) -> Result<Snapshot, SnapshotError> {
         let inner = &self.guard.inner;
-        let (chunks, digest) = (
-            u64::from(self.parts - 1),
-            *self.hasher.finalize().as_bytes(),
-        );
+        let (chunks, digest) = (u64::from(self.parts - 1), *self.hasher.finalize().as_bytes());
         let mut footer = BytesMut::with_capacity(FOOTER_BYTES as usize);
         footer.put_u64_le(chunks);
         footer.put_u64_le(self.content_bytes);
@@ -444,20 +398,13 @@ impl SnapshotWriter {
         }
         let number = inner.take_sequence();
         let path = inner.dir.join(file_name(self.group, number));
-        inner
-            .disk
-            .rename(&inner.dir.join(&self.guard.name), &path)
-            .await?;
+        inner.disk.rename(&inner.dir.join(&self.guard.name), &path).await?;
         inner.disk.sync_dir(&inner.dir).await?;
         inner.cache_metadata(self.group, number, &self.meta);
         inner.remove_older(self.group, number).await?;
         // Build the result without reading the file, so that finishing succeeds even when disk
         // reads fail.
-        let contents = SnapshotFile {
-            file: self.file.clone(),
-            path,
-            footer_offset: self.offset,
-        };
+        let contents = SnapshotFile { file: self.file.clone(), path, footer_offset: self.offset };
         Ok(Snapshot {
             contents: Arc::new(contents),
             meta: self.meta.clone(),
@@ -469,10 +416,7 @@ impl SnapshotWriter {
 
     async fn write_part(&mut self, part: Bytes, bytes_max: usize) -> Result<(), SnapshotError> {
         if part.len() > bytes_max {
-            return Err(SnapshotError::TooLarge {
-                bytes: part.len(),
-                bytes_max,
-            });
+            return Err(SnapshotError::TooLarge { bytes: part.len(), bytes_max });
         }
         self.hasher.update(&part);
         let mut framed = BytesMut::with_capacity(part.len() + PART_HEADER_BYTES as usize);
@@ -526,16 +470,9 @@ impl Snapshot {
     /// Returns a reader positioned at the first chunk.
     pub fn reader(&self) -> SnapshotReader {
         let mut hasher = blake3::Hasher::new();
-        hasher
-            .update(&(self.meta.len() as u64).to_le_bytes())
-            .update(&self.meta);
+        hasher.update(&(self.meta.len() as u64).to_le_bytes()).update(&self.meta);
         let offset = HEADER_BYTES + PART_HEADER_BYTES + self.meta.len() as u64;
-        SnapshotReader {
-            snapshot: self.clone(),
-            offset,
-            read: 0,
-            hasher,
-        }
+        SnapshotReader { snapshot: self.clone(), offset, read: 0, hasher }
     }
 }
 
@@ -560,9 +497,7 @@ impl SnapshotReader {
                 false => Err(contents.damaged(self.offset, "the chunks do not match the digest")),
             };
         }
-        let chunk = contents
-            .read_part(self.offset, self.read as u32 + 1)
-            .await?;
+        let chunk = contents.read_part(self.offset, self.read as u32 + 1).await?;
         self.hasher.update(&chunk);
         self.offset += PART_HEADER_BYTES + chunk.len() as u64;
         self.read += 1;
@@ -578,10 +513,7 @@ struct SnapshotFile {
 
 impl SnapshotFile {
     async fn read_part(&self, offset: u64, number: u32) -> Result<Bytes, SnapshotError> {
-        let mut header = self
-            .file
-            .read_at(offset, PART_HEADER_BYTES as usize)
-            .await?;
+        let mut header = self.file.read_at(offset, PART_HEADER_BYTES as usize).await?;
         let start = offset + PART_HEADER_BYTES;
         if start > self.footer_offset || header.len() < PART_HEADER_BYTES as usize {
             return Err(self.damaged(offset, "a part is missing"));
@@ -598,11 +530,7 @@ impl SnapshotFile {
     }
 
     fn damaged(&self, offset: u64, what: &'static str) -> SnapshotError {
-        SnapshotError::Damaged {
-            file: self.path.clone(),
-            offset,
-            what,
-        }
+        SnapshotError::Damaged { file: self.path.clone(), offset, what }
     }
 }
 

@@ -95,13 +95,8 @@ impl Wal {
             groups: Default::default(),
         });
         let preallocator = Preallocator::new(env, dir.to_owned(), core.clone());
-        let Recovered {
-            active,
-            offset,
-            batch,
-            next,
-            notices,
-        } = recover(&preallocator, dir).await?;
+        let Recovered { active, offset, batch, next, notices } =
+            recover(&preallocator, dir).await?;
         core.position.set(batch - 1);
         if let Some(journal) = &core.journal {
             let segments = core.segments.lock().clone();
@@ -132,14 +127,7 @@ impl Wal {
         })
         .detach();
         let queue_permits = Arc::new(Semaphore::new(options.queue_bytes));
-        Ok((
-            Self {
-                core,
-                requests,
-                queue_permits,
-            },
-            notices,
-        ))
+        Ok((Self { core, requests, queue_permits }, notices))
     }
 
     /// Returns the log of one group, which is empty if the group has never written to it.

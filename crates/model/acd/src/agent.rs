@@ -266,9 +266,7 @@ impl Agent {
             session_since: CellTime(0),
             devices: Vec::new(),
             site,
-            status: AgentStatus::NotReady {
-                reason: String::new(),
-            },
+            status: AgentStatus::NotReady { reason: String::new() },
             next_status: None,
             status_since: CellTime(0),
             status_override: None,
@@ -313,10 +311,7 @@ impl Agent {
 
     /// Returns true if the agent has chosen a status for after their current work.
     pub(crate) fn has_next_status(&self) -> bool {
-        let overridden = self
-            .status_override
-            .as_ref()
-            .is_some_and(|by| by.next_status.is_some());
+        let overridden = self.status_override.as_ref().is_some_and(|by| by.next_status.is_some());
         self.next_status.is_some() || overridden
     }
 
@@ -392,8 +387,6 @@ impl Agent {
 
     /// Returns the backoff state for a channel, if the agent has missed an offer on it.
     pub fn backoff(&self, channel: &ChannelId) -> Option<&ChannelBackoff> {
-        self.backoffs
-            .iter()
-            .find(|backoff| backoff.channel == *channel)
+        self.backoffs.iter().find(|backoff| backoff.channel == *channel)
     }
 }

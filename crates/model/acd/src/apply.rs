@@ -52,9 +52,7 @@ pub struct Cell {
 impl Cell {
     /// Creates a cell that has applied no entries.
     pub fn new(cell: CellId) -> Self {
-        Self {
-            state: State::new(cell),
-        }
+        Self { state: State::new(cell) }
     }
 
     pub(crate) fn from_state(state: State) -> Self {
@@ -95,10 +93,7 @@ impl Cell {
     /// Replicas and the verifier call this through `codec::cell::HashChainApplier`, which also advances the
     /// state machine's hash chain.
     pub fn apply(&mut self, index: LogIndex, entry: &Entry) -> Applied {
-        let mut run = ApplyContext {
-            state: &mut self.state,
-            events: Vec::new(),
-        };
+        let mut run = ApplyContext { state: &mut self.state, events: Vec::new() };
         run.advance(index, entry);
         let reply = match &entry.command {
             Command::Tick(tick) => Ok(CommandResult::Ticked(run.tick(tick))),
@@ -123,10 +118,7 @@ impl Cell {
         let never = mutant!(MatchingNeverEnds);
         run.state.meta.more_due =
             classes_left || configs_left || parking_left || matches_left || never;
-        Applied {
-            reply,
-            events: run.events,
-        }
+        Applied { reply, events: run.events }
     }
 }
 
@@ -152,10 +144,7 @@ impl ApplyContext<'_> {
     }
 
     fn time(&self) -> Time {
-        Time {
-            at_ms: self.state.meta.now.0,
-            wall_ms: self.state.meta.wall_ms,
-        }
+        Time { at_ms: self.state.meta.now.0, wall_ms: self.state.meta.wall_ms }
     }
 
     /// Applies events that the cell itself caused.
@@ -236,9 +225,7 @@ impl ApplyContext<'_> {
     /// releases it), or raises an alarm if there is none.
     fn handle_defect(&mut self, subject: Option<LogIndex>) -> Refusal {
         let index = self.state.meta.applied;
-        let found = subject
-            .and_then(|subject| self.state.conversations.get(&subject))
-            .cloned();
+        let found = subject.and_then(|subject| self.state.conversations.get(&subject)).cloned();
         let events = match &found {
             Some(conversation) => self.quarantine_events(conversation),
             None => vec![Event::Alarm(Alarm::Defect { index })],
@@ -261,10 +248,7 @@ impl ApplyContext<'_> {
             batch.finish()
         }));
         outcome.unwrap_or_else(|_| {
-            vec![Event::Quarantined {
-                conversation: conversation.id,
-                index: state.meta.applied,
-            }]
+            vec![Event::Quarantined { conversation: conversation.id, index: state.meta.applied }]
         })
     }
 
@@ -298,10 +282,7 @@ impl ApplyContext<'_> {
                 }
             }
         }
-        Ticked {
-            fired: fired as u32,
-            more_due: self.state.due_subject().is_some(),
-        }
+        Ticked { fired: fired as u32, more_due: self.state.due_subject().is_some() }
     }
 
     /// Seals the oldest ended conversations (makes them immutable and ready to archive) ahead of
@@ -312,14 +293,8 @@ impl ApplyContext<'_> {
             let Some(oldest) = self.state.ended().next_to_seal_early() else {
                 return;
             };
-            let conversation = ConversationId {
-                cell,
-                index: oldest,
-            };
-            self.evolve(vec![Event::Sealed {
-                conversation,
-                index,
-            }]);
+            let conversation = ConversationId { cell, index: oldest };
+            self.evolve(vec![Event::Sealed { conversation, index }]);
         }
     }
 
@@ -332,10 +307,7 @@ impl ApplyContext<'_> {
             return false;
         }
         let version = self.state.meta.config_version;
-        self.evolve(vec![Event::RoutingClassesUpdated {
-            conversations,
-            config: version,
-        }]);
+        self.evolve(vec![Event::RoutingClassesUpdated { conversations, config: version }]);
         !self.state.with_stale_routing_class(1).is_empty()
     }
 
@@ -348,10 +320,7 @@ impl ApplyContext<'_> {
             let before = self.state.routing_configs.len();
             if let Some((version, conversations)) = self.state.to_repin(budget) {
                 budget -= conversations.len();
-                self.evolve(vec![Event::Repinned {
-                    conversations,
-                    config: version,
-                }]);
+                self.evolve(vec![Event::Repinned { conversations, config: version }]);
             }
             self.state.drop_unused_configs();
             if budget == 0 || self.state.routing_configs.len() == before {
@@ -430,11 +399,7 @@ impl State {
 
     /// Returns the agents whose offers would expire if the next tick were applied at time `by`.
     pub fn agents_with_expiring_offers(&self, by: CellTime) -> Vec<AgentId> {
-        let due = self
-            .indexes
-            .deadlines
-            .range(..=(by, LogIndex(u64::MAX)))
-            .take(TICK_MAX);
+        let due = self.indexes.deadlines.range(..=(by, LogIndex(u64::MAX))).take(TICK_MAX);
         let found = due.filter_map(|(_, index)| self.conversations.get(index));
         found
             .flat_map(|conversation| match &conversation.phase {
@@ -465,21 +430,14 @@ impl State {
         let (oldest, next) = (versions.next()?, versions.next()?);
         // A snapshot may contain configuration versions that are aliases of another.
         let aliases = self.meta.aliases.iter();
-        let aliases = aliases
-            .filter(|(_, to)| **to == oldest)
-            .map(|(from, _)| *from);
+        let aliases = aliases.filter(|(_, to)| **to == oldest).map(|(from, _)| *from);
         let named = aliases.chain([oldest]).flat_map(|version| {
             let all = (version, LogIndex(0))..=(version, LogIndex(u64::MAX));
             self.indexes.pinned.range(all)
         });
         let cell = self.meta.cell;
-        let found: Vec<ConversationId> = named
-            .take(limit)
-            .map(|(_, index)| ConversationId {
-                cell,
-                index: *index,
-            })
-            .collect();
+        let found: Vec<ConversationId> =
+            named.take(limit).map(|(_, index)| ConversationId { cell, index: *index }).collect();
         (!found.is_empty()).then_some((next, found))
     }
 
@@ -490,15 +448,8 @@ impl State {
     /// queue is no longer paused and keeps its last rules.
     pub(crate) fn with_stale_routing_class(&self, limit: usize) -> Vec<ConversationId> {
         let before = (self.meta.config_version, LogIndex(0));
-        let older = self
-            .indexes
-            .by_class_config
-            .range(..before)
-            .map(|(_, index)| *index);
+        let older = self.indexes.by_class_config.range(..before).map(|(_, index)| *index);
         let cell = self.meta.cell;
-        older
-            .take(limit)
-            .map(|index| ConversationId { cell, index })
-            .collect()
+        older.take(limit).map(|index| ConversationId { cell, index }).collect()
     }
 }

@@ -113,9 +113,7 @@ impl ArchiveRecord {
     /// Returns the running hash of the conversations already archived on `day`, from which the next
     /// batch continues.
     pub fn digest_before(&self, day: u32) -> Digest {
-        self.range_for_day(day)
-            .map(|range| range.digest)
-            .unwrap_or_default()
+        self.range_for_day(day).map(|range| range.digest).unwrap_or_default()
     }
 
     fn add(&mut self, next: &ArchivedUpto) {
@@ -420,11 +418,7 @@ pub(crate) fn archived(state: &State, next: &ArchivedUpto) -> Result<Vec<Event>,
     }
     let count = state.indexes.ended.sealed_upto(next.upto).count() as u64;
     if next.upto >= meta.applied || count != next.count {
-        return Err(Refusal::ArchiveMismatch {
-            upto: next.upto,
-            count,
-            reported: next.count,
-        });
+        return Err(Refusal::ArchiveMismatch { upto: next.upto, count, reported: next.count });
     }
     Ok(vec![Event::Archived(*next)])
 }

@@ -31,17 +31,11 @@ impl State {
         scratch.routing_configs = self.routing_configs.clone();
         scratch.queues = self.queues.clone();
         scratch.agents = self.agents.clone();
-        scratch
-            .conversations
-            .insert(archived.id.index, archived.clone());
+        scratch.conversations.insert(archived.id.index, archived.clone());
         let outcome = catch_unwind(AssertUnwindSafe(|| {
             let mut batch = EventBatch::new(&scratch);
             let done = decide::decide(&mut batch, command)?;
-            if batch.finish().is_empty() {
-                Ok(done)
-            } else {
-                Err(wrong_state(archived))
-            }
+            if batch.finish().is_empty() { Ok(done) } else { Err(wrong_state(archived)) }
         }));
         outcome.unwrap_or_else(|_| {
             Err(Refusal::MachineDefect {
@@ -94,11 +88,7 @@ impl Conversation {
                 _ => {}
             }
         }
-        found.extend(
-            self.remarks
-                .iter()
-                .filter_map(|remark| agent_of(&remark.author)),
-        );
+        found.extend(self.remarks.iter().filter_map(|remark| agent_of(&remark.author)));
         if let Phase::Closed(closed) = &self.phase {
             found.extend(closed.agent.clone());
         }
@@ -146,8 +136,7 @@ impl Conversation {
     /// ended conversation, this approximates its end time.
     pub fn last_wall_ms(&self) -> u64 {
         let last = self.items.last().map(|item| item.wall_ms);
-        last.unwrap_or(self.created_wall_ms)
-            .max(self.created_wall_ms)
+        last.unwrap_or(self.created_wall_ms).max(self.created_wall_ms)
     }
 
     /// Returns when the conversation entered its last queue and, if an agent accepted it there, how

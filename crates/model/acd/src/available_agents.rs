@@ -94,9 +94,7 @@ impl AvailableAgents {
             return;
         };
         set.keys.remove(&free.key);
-        set.spare_capacity = set
-            .spare_capacity
-            .saturating_sub(free.spare_capacity.into());
+        set.spare_capacity = set.spare_capacity.saturating_sub(free.spare_capacity.into());
         if set.keys.is_empty() {
             self.sets.remove(&free.contract);
         }
@@ -154,10 +152,7 @@ impl AvailableAgents {
     /// Returns the agents who may take more work, in offer order.
     pub(crate) fn in_order<'f>(&'f self, full: &BTreeSet<SiteId>) -> MergedRanks<'f> {
         let mut sets = self.unblocked(full).map(|set| set.keys.iter().peekable());
-        MergedRanks {
-            first: sets.next(),
-            others: sets.collect(),
-        }
+        MergedRanks { first: sets.next(), others: sets.collect() }
     }
 }
 
@@ -216,34 +211,16 @@ mod tests {
         let id = acd.open("a");
         let mut state = acd.state().clone();
         let view = state.agent_view(&agent("ana")).unwrap();
-        let key = AgentRank::new(
-            &ClassKey::without_rules(&channel("web")),
-            view.agent,
-            &view.load,
-        );
-        let free = AvailableAgent {
-            key,
-            spare_capacity: 1,
-            contract: None,
-            costs: None,
-        };
-        let classes: Vec<_> = state
-            .indexes
-            .classes
-            .iter()
-            .map(|(class, _)| class)
-            .collect();
+        let key = AgentRank::new(&ClassKey::without_rules(&channel("web")), view.agent, &view.load);
+        let free = AvailableAgent { key, spare_capacity: 1, contract: None, costs: None };
+        let classes: Vec<_> = state.indexes.classes.iter().map(|(class, _)| class).collect();
         for class in classes {
             let classes = &mut state.indexes.classes;
             classes.add_agent(class, &agent("ana"), Some(free.clone()));
         }
         acd.cell = Cell::from_state(state);
-        let entry = Entry {
-            at: CellTime(acd.now_ms),
-            wall_ms: 0,
-            command: Command::MatchMore,
-            txn: None,
-        };
+        let entry =
+            Entry { at: CellTime(acd.now_ms), wall_ms: 0, command: Command::MatchMore, txn: None };
         let applied = acd.cell.apply(LogIndex(acd.index + 1), &entry);
         assert_eq!(applied.reply, Ok(CommandResult::Nothing));
         assert!(acd.conversation(id).quarantined.is_some());

@@ -37,10 +37,7 @@ pub struct Load {
 impl Load {
     /// Returns the number of conversations on `channel`.
     pub fn count_for_channel(&self, channel: &ChannelId) -> u32 {
-        self.channels
-            .iter()
-            .find(|(name, _)| name == channel)
-            .map_or(0, |(_, count)| *count)
+        self.channels.iter().find(|(name, _)| name == channel).map_or(0, |(_, count)| *count)
     }
 
     pub(crate) fn take(&mut self, channel: &ChannelId, units: u32) {
@@ -76,10 +73,7 @@ pub struct LoadRatio {
 
 impl LoadRatio {
     /// The ratio of an agent with no load.
-    pub const NONE: Self = Self {
-        used: 0,
-        capacity: 1,
-    };
+    pub const NONE: Self = Self { used: 0, capacity: 1 };
 
     fn products(self, other: Self) -> (u64, u64) {
         let mine = if self.capacity == 0 {
@@ -140,10 +134,7 @@ impl AgentRank {
             Strategy::LongestIdle | Strategy::BestSkill | Strategy::TierOrder => load.count,
             Strategy::LeastLoad | Strategy::RoundRobin | Strategy::Weighted => 0,
         };
-        let load = LoadRatio {
-            used: load.used,
-            capacity: agent.profile.capacity,
-        };
+        let load = LoadRatio { used: load.used, capacity: agent.profile.capacity };
         let (load, score) = match class.strategy {
             Strategy::LongestIdle => (LoadRatio::NONE, 0),
             Strategy::LeastLoad => (load, 0),
@@ -152,13 +143,7 @@ impl AgentRank {
             Strategy::TierOrder => (LoadRatio::NONE, agent.profile.tier.into()),
             Strategy::Weighted => (LoadRatio::NONE, weighted_score(class, agent, load)),
         };
-        Self {
-            load,
-            score,
-            count,
-            idle_since: agent.idle_since,
-            agent: agent.name.clone(),
-        }
+        Self { load, score, count, idle_since: agent.idle_since, agent: agent.name.clone() }
     }
 
     /// Returns true if two ranks are identical and not merely equal in order. A load of 0 out of
@@ -174,10 +159,9 @@ impl AgentRank {
         let small = u32::try_from(score).unwrap_or(u32::MAX);
         let metric = match strategy {
             Strategy::LongestIdle => RankMetric::Idle,
-            Strategy::LeastLoad => RankMetric::Load {
-                used: self.load.used,
-                capacity: self.load.capacity,
-            },
+            Strategy::LeastLoad => {
+                RankMetric::Load { used: self.load.used, capacity: self.load.capacity }
+            }
             Strategy::RoundRobin => RankMetric::LastOffer(LogIndex(score)),
             Strategy::BestSkill => RankMetric::Levels(small),
             Strategy::TierOrder => RankMetric::Tier(u8::try_from(small).unwrap_or(u8::MAX)),
@@ -214,15 +198,11 @@ fn weighted_score(class: &ClassKey, agent: &Agent, load: LoadRatio) -> i64 {
     let weights = &class.weights;
     let share = u64::from(load.used) * 1_000 / u64::from(load.capacity.max(1));
     let tiers = u64::from(agent.profile.tier.saturating_sub(1));
-    let taken = [
-        weights.load_ms.saturating_mul(share) / 1_000,
-        weights.tier_ms.saturating_mul(tiers),
-    ];
+    let taken =
+        [weights.load_ms.saturating_mul(share) / 1_000, weights.tier_ms.saturating_mul(tiers)];
     let taken = taken.into_iter().fold(0, u64::saturating_add);
     let added = weights.skill_ms.saturating_mul(level_sum(class, agent));
-    signed(agent.idle_since.0)
-        .saturating_add(signed(taken))
-        .saturating_sub(signed(added))
+    signed(agent.idle_since.0).saturating_add(signed(taken)).saturating_sub(signed(added))
 }
 
 /// Returns true if an agent meets all of the requirements.
@@ -311,9 +291,7 @@ fn check_own_capacity(
     let fits = load.used.saturating_add(channel_config.cost) <= agent.profile.capacity
         || mutant!(CapacityIgnored);
     let alone = !channel_config.exclusive || load.count == 0;
-    let excluded = state
-        .routing_config()
-        .is_some_and(|config| holds_exclusive(config, load));
+    let excluded = state.routing_config().is_some_and(|config| holds_exclusive(config, load));
     if !fits || !alone || excluded || count_max.is_some_and(|limit| count >= limit) {
         return Err(Exclusion::AtCapacity);
     }
@@ -353,9 +331,7 @@ pub(crate) fn own_spare_capacity(
     let left = agent.profile.capacity.saturating_sub(load.used);
     let by_units = left.checked_div(cost).unwrap_or(SPARE_CAPACITY_MAX);
     let by_count = count_max(channel_config, &agent.profile, channel)
-        .map_or(SPARE_CAPACITY_MAX, |limit| {
-            limit.saturating_sub(load.count_for_channel(channel))
-        });
+        .map_or(SPARE_CAPACITY_MAX, |limit| limit.saturating_sub(load.count_for_channel(channel)));
     let by_count = by_count.min(agent.room_within_limits(load.count));
     match mutant!(CapacityIgnored) {
         true => by_count.min(SPARE_CAPACITY_MAX),
@@ -364,12 +340,9 @@ pub(crate) fn own_spare_capacity(
 }
 
 fn holds_exclusive(config: &RoutingConfig, load: &Load) -> bool {
-    load.channels.iter().any(|(name, _)| {
-        config
-            .channels
-            .get(name)
-            .is_some_and(|channel| channel.exclusive)
-    })
+    load.channels
+        .iter()
+        .any(|(name, _)| config.channels.get(name).is_some_and(|channel| channel.exclusive))
 }
 
 /// Checks whether an agent can take a conversation on `channel` now. Returns the capacity units it

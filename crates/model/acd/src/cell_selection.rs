@@ -126,9 +126,7 @@ impl AgentQuery {
             (sample.backing_off, SkipReason::BackingOff),
             (sample.cost_ms > self.max_cost_ms, SkipReason::TooCostly),
         ];
-        reasons
-            .into_iter()
-            .find_map(|(applies, why)| applies.then_some(why))
+        reasons.into_iter().find_map(|(applies, why)| applies.then_some(why))
     }
 
     fn skip_reason_for_queue(&self, sample: &CellLoadSample) -> Option<SkipReason> {
@@ -145,15 +143,10 @@ impl AgentQuery {
         let is_sooner = self.head_wait_ms(ahead).saturating_add(less_ms) < own_ms;
         let reasons = [
             (sample.backing_off, SkipReason::BackingOff),
-            (
-                ahead.own_queued as usize >= QUEUED_REQUESTS_MAX,
-                SkipReason::QueueFull,
-            ),
+            (ahead.own_queued as usize >= QUEUED_REQUESTS_MAX, SkipReason::QueueFull),
             (!is_sooner, SkipReason::NotSooner),
         ];
-        reasons
-            .into_iter()
-            .find_map(|(applies, why)| applies.then_some(why))
+        reasons.into_iter().find_map(|(applies, why)| applies.then_some(why))
     }
 
     /// Returns the wait in milliseconds of the conversation at the head of a remote queue, or 0 if
@@ -172,11 +165,7 @@ impl AgentQuery {
     /// different targets.
     fn rank(&self, sample: &CellLoadSample) -> (u64, u64, u32) {
         match sample.queue.filter(|_| self.queued) {
-            Some(ahead) => (
-                ahead.own_queued.into(),
-                self.head_wait_ms(ahead),
-                sample.cell.0,
-            ),
+            Some(ahead) => (ahead.own_queued.into(), self.head_wait_ms(ahead), sample.cell.0),
             None => {
                 let after = sample.cell.0.wrapping_sub(self.own_cell.0);
                 (sample.cost_ms, u64::from(u32::MAX - sample.idle), after)
@@ -187,9 +176,7 @@ impl AgentQuery {
     /// Returns the best cell to send the request to, if there is a candidate.
     pub fn best(&self, samples: &[CellLoadSample]) -> Option<CellId> {
         let candidates = samples.iter().filter(|one| self.skip_reason(one).is_none());
-        candidates
-            .min_by_key(|one| self.rank(one))
-            .map(|one| one.cell)
+        candidates.min_by_key(|one| self.rank(one)).map(|one| one.cell)
     }
 
     /// Builds the stored record of choosing a cell from these load samples.
@@ -198,11 +185,7 @@ impl AgentQuery {
         let more = samples.len().saturating_sub(CELLS_MAX);
         samples.truncate(CELLS_MAX);
         samples.shrink_to_fit();
-        CellSelection {
-            query: self,
-            cells: samples,
-            more: more as u32,
-        }
+        CellSelection { query: self, cells: samples, more: more as u32 }
     }
 }
 
@@ -241,11 +224,7 @@ mod tests {
         let mut samples: Vec<CellLoadSample> = (2..32).map(|cell| sample(cell, cell % 7)).collect();
         samples[28].cost_ms = 10_001;
         let best = query.best(&samples);
-        assert_eq!(
-            best,
-            Some(CellId(6)),
-            "the first cell with six idle slots wins"
-        );
+        assert_eq!(best, Some(CellId(6)), "the first cell with six idle slots wins");
         let selection = query.selection(samples);
         assert_eq!(selection.chosen(), best);
         assert_eq!(selection.cells[0].cell, CellId(6));
@@ -261,25 +240,10 @@ mod tests {
             max_cost_ms: 10_000,
             waited_ms: 30_000,
         };
-        let silent = CellLoadSample {
-            age_ms: None,
-            ..sample(2, 3)
-        };
-        let costly = CellLoadSample {
-            cost_ms: 10_001,
-            ..sample(2, 3)
-        };
-        let outside_residency = CellLoadSample {
-            outside_residency: true,
-            ..silent
-        };
-        let samples = [
-            outside_residency,
-            silent,
-            sample(2, 0),
-            costly,
-            sample(2, 3),
-        ];
+        let silent = CellLoadSample { age_ms: None, ..sample(2, 3) };
+        let costly = CellLoadSample { cost_ms: 10_001, ..sample(2, 3) };
+        let outside_residency = CellLoadSample { outside_residency: true, ..silent };
+        let samples = [outside_residency, silent, sample(2, 0), costly, sample(2, 3)];
         let skip_reason = samples.map(|one| query.skip_reason(&one));
         let reasons = [
             SkipReason::Residency,
@@ -289,10 +253,7 @@ mod tests {
         ];
         assert_eq!(skip_reason[..4], reasons.map(Some));
         assert_eq!(skip_reason[4], None);
-        let queued = AgentQuery {
-            queued: true,
-            ..query
-        };
+        let queued = AgentQuery { queued: true, ..query };
         let behind = |waited_ms| CellLoadSample {
             queue: Some(RemoteQueueState {
                 own_queued: 0,
@@ -316,23 +277,15 @@ mod tests {
             ..sample(2, 0)
         };
         let skip_reason = |priority, first, (max_cost_ms, waited_ms)| {
-            let query = AgentQuery {
-                own_cell: CellId(1),
-                queued: true,
-                priority,
-                max_cost_ms,
-                waited_ms,
-            };
+            let query =
+                AgentQuery { own_cell: CellId(1), queued: true, priority, max_cost_ms, waited_ms };
             query.skip_reason(&head(first))
         };
         let (urgent, normal, later) = (Priority::Emergency, Priority::Normal, Priority::Background);
         let not_sooner = Some(SkipReason::NotSooner);
         let no_local_agent = |waited_ms| (u64::MAX, waited_ms);
         assert_eq!(skip_reason(urgent, normal, no_local_agent(0)), None);
-        assert_eq!(
-            skip_reason(normal, normal, no_local_agent(60_000)),
-            not_sooner
-        );
+        assert_eq!(skip_reason(normal, normal, no_local_agent(60_000)), not_sooner);
         assert_eq!(
             skip_reason(urgent, normal, (5_000, 0)),
             not_sooner,

@@ -758,12 +758,7 @@ pub struct AgentTarget {
 impl AgentTarget {
     /// Creates a target for an agent in the conversation's own cell.
     pub fn new(agent: AgentId, wait: bool) -> Self {
-        Self {
-            agent,
-            wait,
-            cell: None,
-            take_over: false,
-        }
+        Self { agent, wait, cell: None, take_over: false }
     }
 
     /// Returns true if the agent belongs to a cell other than `here`.

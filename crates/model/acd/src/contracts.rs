@@ -122,16 +122,10 @@ impl State {
         let is_outsourced = agent.profile.pool == Pool::Outsourcer;
         let at_site =
             |count: u32| (is_outsourced && count > 0).then(|| (agent.profile.site.clone(), count));
-        let (has, had) = (
-            at_site(index.load.count),
-            at_site(agent.handled_last_hour()),
-        );
+        let (has, had) = (at_site(index.load.count), at_site(agent.handled_last_hour()));
         let derived = &mut self.indexes;
         let now = replace_contribution(&mut derived.outsourced, &mut index.outsourced, has);
-        let (sums, counted) = (
-            &mut derived.outsourced_last_hour,
-            &mut index.outsourced_last_hour,
-        );
+        let (sums, counted) = (&mut derived.outsourced_last_hour, &mut index.outsourced_last_hour);
         let hourly = replace_contribution(sums, counted, had);
         for site in now.into_iter().chain(hourly).flatten() {
             self.refresh_contract(&site);
@@ -173,10 +167,7 @@ impl State {
     /// Recomputes which sites have reached their outsourcing contract's limit, because a new
     /// routing configuration may change the limits.
     pub(crate) fn refresh_contracts(&mut self) {
-        let sites = self
-            .routing_config()
-            .into_iter()
-            .flat_map(|config| config.sites.keys());
+        let sites = self.routing_config().into_iter().flat_map(|config| config.sites.keys());
         let sites = sites.chain(self.indexes.classes.full_contracts());
         let sites: BTreeSet<SiteId> = sites.cloned().collect();
         for site in &sites {

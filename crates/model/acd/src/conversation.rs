@@ -32,16 +32,11 @@ pub struct SizeLimit {
 ///
 /// A conversation is one record in memory and in the archive, so its size must be bounded. Closing
 /// is never refused because of size.
-pub const CUSTOMER_LIMIT: SizeLimit = SizeLimit {
-    entries: 15_000,
-    bytes: 8 << 20,
-};
+pub const CUSTOMER_LIMIT: SizeLimit = SizeLimit { entries: 15_000, bytes: 8 << 20 };
 /// The size up to which a conversation accepts notes, and messages from agents and bots. It exceeds
 /// [`CUSTOMER_LIMIT`], so a customer cannot prevent an agent from replying.
-pub const STAFF_LIMIT: SizeLimit = SizeLimit {
-    entries: CUSTOMER_LIMIT.entries + 500,
-    bytes: CUSTOMER_LIMIT.bytes + (512 << 10),
-};
+pub const STAFF_LIMIT: SizeLimit =
+    SizeLimit { entries: CUSTOMER_LIMIT.entries + 500, bytes: CUSTOMER_LIMIT.bytes + (512 << 10) };
 /// The number of transcript items and notes up to which state changes are recorded.
 ///
 /// At this limit, a request to hold, resume, transfer, requeue or assign is refused. Accepts and
@@ -195,16 +190,11 @@ pub struct Waiting {
 
 impl Waiting {
     /// No preference: any eligible agent may be offered the conversation.
-    pub(crate) const FOR_ANY_AGENT: Self = Self {
-        prefer: None,
-        exclusivity: Exclusivity::No,
-    };
+    pub(crate) const FOR_ANY_AGENT: Self = Self { prefer: None, exclusivity: Exclusivity::No };
 
     /// Returns the agent that the conversation is waiting for exclusively, if any.
     pub fn exclusive_agent(&self) -> Option<&AgentId> {
-        self.prefer
-            .as_ref()
-            .filter(|_| self.exclusivity != Exclusivity::No)
+        self.prefer.as_ref().filter(|_| self.exclusivity != Exclusivity::No)
     }
 }
 
@@ -453,11 +443,7 @@ impl Conversation {
     /// Returns `Refusal::CursorFromTheFuture` with the last sequence number.
     pub fn check_cursor(&self, given: Sequence) -> Result<(), Refusal> {
         let last = self.last_sequence();
-        if given <= last {
-            Ok(())
-        } else {
-            Err(Refusal::CursorFromTheFuture { given, last })
-        }
+        if given <= last { Ok(()) } else { Err(Refusal::CursorFromTheFuture { given, last }) }
     }
 
     /// Returns up to `limit` transcript items after `cursor`.
@@ -468,10 +454,7 @@ impl Conversation {
     /// Returns the message with this ID and author, if any.
     pub fn find_message(&self, id: &RequestId, author: &Author) -> Option<Item> {
         let mut items = self.items.messages_with(id);
-        items.find(|item| {
-            item.message()
-                .is_some_and(|message| message.author == *author)
-        })
+        items.find(|item| item.message().is_some_and(|message| message.author == *author))
     }
 
     /// Returns true if the customer's client has connected and is not known to have disconnected.
@@ -486,10 +469,7 @@ impl Conversation {
         if !self.unclassified || !waits || self.answered || self.quarantined.is_some() {
             return None;
         }
-        let mut ordered = self
-            .routing_decisions
-            .iter()
-            .filter_map(|one| one.directive.as_ref());
+        let mut ordered = self.routing_decisions.iter().filter_map(|one| one.directive.as_ref());
         if ordered.any(|order| order.by != Author::System) {
             return None;
         }
@@ -502,10 +482,8 @@ impl Conversation {
     /// Returns the time of the customer's last message, or the opening time if there is none.
     pub fn customer_acted_at(&self) -> CellTime {
         let mut newest_first = self.items.iter().rev();
-        let wrote = newest_first.find(|item| {
-            item.message()
-                .is_some_and(|message| message.author == Author::Customer)
-        });
+        let wrote = newest_first
+            .find(|item| item.message().is_some_and(|message| message.author == Author::Customer));
         let acted = wrote.or_else(|| self.items.first()).map(|item| item.at);
         acted.map_or(self.created_at, |at| at.max(self.created_at))
     }
@@ -572,10 +550,7 @@ impl Conversation {
 
     /// Checks that the transcript can record a state change, such as a hold or a transfer.
     pub(crate) fn check_room_for_change(&self) -> Result<(), Refusal> {
-        let limit = SizeLimit {
-            entries: ENTRIES_MAX,
-            ..STAFF_LIMIT
-        };
+        let limit = SizeLimit { entries: ENTRIES_MAX, ..STAFF_LIMIT };
         self.check_room(limit, 0)
     }
 

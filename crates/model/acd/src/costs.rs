@@ -92,9 +92,8 @@ impl State {
     pub(crate) fn refresh_agent_costs(&self, agent: &Agent, index: &mut AgentIndex) {
         let state = Some(self.indexes.staffing.generation());
         if agent.session.is_some() && index.costs_generation != state {
-            index.costs = self
-                .routing_config()
-                .and_then(|config| config.agent_costs(&agent.profile));
+            index.costs =
+                self.routing_config().and_then(|config| config.agent_costs(&agent.profile));
             index.costs_generation = state;
         }
     }

@@ -264,12 +264,7 @@ pub struct RemoteAgentCriteria {
 impl RemoteAgentCriteria {
     /// Returns the kind of work that is requested.
     pub(crate) fn kind(&self) -> KindOfWork<'_> {
-        (
-            &self.queue,
-            &self.channel,
-            self.overflow_steps,
-            &self.residency,
-        )
+        (&self.queue, &self.channel, self.overflow_steps, &self.residency)
     }
 
     /// Returns the highest penalty for using an agent (routing cost) that this request accepts.
@@ -373,11 +368,7 @@ impl QueuedRemoteRequest {
     pub(crate) fn matches_criteria(&self, criteria: &RemoteAgentCriteria) -> bool {
         let priority = criteria.queue_priority.map(|position| position.priority);
         (self.conversation, &self.queue, self.overflow_steps)
-            == (
-                criteria.conversation,
-                &criteria.queue,
-                criteria.overflow_steps,
-            )
+            == (criteria.conversation, &criteria.queue, criteria.overflow_steps)
             && self.residency == criteria.residency
             && Some(self.key.priority) == priority
             && self.only_agent.as_ref() == criteria.only_agent()
@@ -423,10 +414,7 @@ impl InboundReservations {
 impl CrossCellState {
     /// Returns the open remote agent request with this ID, if any.
     pub fn remote_request(&self, offer: OfferId) -> Option<&RemoteAgentRequest> {
-        self.remote_requests
-            .get(&offer.agent_cell)?
-            .live
-            .get(&offer.n)
+        self.remote_requests.get(&offer.agent_cell)?.live.get(&offer.n)
     }
 
     /// Returns the active reservation with this ID, if any.
@@ -451,11 +439,7 @@ impl CrossCellState {
     ) -> impl Iterator<Item = (OfferId, &'a T)> {
         self.reservations.iter().flat_map(move |(cell, peer)| {
             select(peer).iter().map(move |(n, found)| {
-                let offer = OfferId {
-                    cell: *cell,
-                    agent_cell,
-                    n: *n,
-                };
+                let offer = OfferId { cell: *cell, agent_cell, n: *n };
                 (offer, found)
             })
         })
@@ -466,18 +450,12 @@ impl CrossCellState {
         &self,
         cell: CellId,
     ) -> impl Iterator<Item = (OfferId, &RemoteAgentRequest)> {
-        self.remote_requests
-            .iter()
-            .flat_map(move |(agent_cell, peer)| {
-                peer.live.iter().map(move |(n, claim)| {
-                    let offer = OfferId {
-                        cell,
-                        agent_cell: *agent_cell,
-                        n: *n,
-                    };
-                    (offer, claim)
-                })
+        self.remote_requests.iter().flat_map(move |(agent_cell, peer)| {
+            peer.live.iter().map(move |(n, claim)| {
+                let offer = OfferId { cell, agent_cell: *agent_cell, n: *n };
+                (offer, claim)
             })
+        })
     }
 
     /// Returns all active reservations on this cell's agents.
@@ -523,11 +501,7 @@ impl State {
     /// Returns the ID of the request that reserves a remote agent's capacity for a conversation.
     pub(crate) fn reserved_request(&self, conversation: &Conversation) -> Option<OfferId> {
         let guest = self.remote_agent_of(conversation)?;
-        Some(OfferId {
-            cell: self.meta.cell,
-            agent_cell: guest.cell,
-            n: guest.request_number?,
-        })
+        Some(OfferId { cell: self.meta.cell, agent_cell: guest.cell, n: guest.request_number? })
     }
 
     /// Returns true if `session` is a valid session of a remote agent for a conversation here.
@@ -605,9 +579,7 @@ impl State {
             };
             let offer = *offer;
             match &claim.stage {
-                RemoteRequestStage::Pending {
-                    only_agent, queued, ..
-                } => {
+                RemoteRequestStage::Pending { only_agent, queued, .. } => {
                     let request = self.reserve_command(
                         (offer, claim),
                         only_agent.as_ref(),
@@ -615,21 +587,14 @@ impl State {
                     );
                     due.extend(request.map(CrossCellMessage::Reserve));
                 }
-                RemoteRequestStage::WrapUp {
-                    agent,
-                    reserved: false,
-                } => {
+                RemoteRequestStage::WrapUp { agent, reserved: false } => {
                     due.extend(
-                        self.reserve_for_wrap_up(offer, agent)
-                            .map(CrossCellMessage::Reserve),
+                        self.reserve_for_wrap_up(offer, agent).map(CrossCellMessage::Reserve),
                     );
                 }
                 RemoteRequestStage::Reserved | RemoteRequestStage::WrapUp { .. } => {}
                 RemoteRequestStage::Releasing(end) => {
-                    due.push(CrossCellMessage::Release(ReleaseReservation {
-                        offer,
-                        outcome: *end,
-                    }))
+                    due.push(CrossCellMessage::Release(ReleaseReservation { offer, outcome: *end }))
                 }
             }
         }
@@ -648,9 +613,7 @@ impl State {
     /// has a reservation, or is already queued with the same criteria.
     pub fn existing_reply(&self, request: &Reserve, now: CellTime) -> Option<ReservationReply> {
         if let Some(slot) = self.cross_cell.reservation(request.offer) {
-            return slot
-                .matches_criteria(&request.criteria)
-                .then(|| slot.reply());
+            return slot.matches_criteria(&request.criteria).then(|| slot.reply());
         }
         let peer = self.cross_cell.reservations.get(&request.offer.cell)?;
         let queued = peer.queued.get(&request.offer.n)?;
@@ -669,11 +632,7 @@ impl State {
             let agent = self.agents.get(name);
             return agent.is_some_and(|agent| self.may_wait_for(agent, criteria.work()));
         }
-        let work = (
-            &criteria.queue,
-            criteria.overflow_steps,
-            &criteria.residency,
-        );
+        let work = (&criteria.queue, criteria.overflow_steps, &criteria.residency);
         self.has_agent_on_duty(work, DutyLevel::Ready, &criteria.skipped_agents)
     }
 
@@ -694,13 +653,9 @@ impl State {
                 let guest = self.remote_agent(request.conversation)?;
                 (&guest.agent, guest.session)
             }
-            RemoteRequestStage::WrapUp {
-                agent,
-                reserved: true,
-            } => (
-                agent,
-                self.wrap_up_with_request(agent, offer)?.remote?.session,
-            ),
+            RemoteRequestStage::WrapUp { agent, reserved: true } => {
+                (agent, self.wrap_up_with_request(agent, offer)?.remote?.session)
+            }
             _ => return None,
         };
         let agent = agent.clone();
@@ -779,9 +734,7 @@ impl State {
                     priority: conversation.priority,
                     waited_ms: self.waited_ms(conversation, now),
                 }),
-                max_cost_ms: query
-                    .filter(|query| !query.queued)
-                    .map(|query| query.max_cost_ms),
+                max_cost_ms: query.filter(|query| !query.queued).map(|query| query.max_cost_ms),
             },
         })
     }

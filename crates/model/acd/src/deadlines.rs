@@ -70,10 +70,7 @@ pub(crate) fn first_due(state: &State, conversation: &Conversation) -> Option<(C
         Phase::Bot | Phase::Closed(_) => {}
         Phase::Queued(waiting) => {
             if let Exclusivity::For { since, ms } = waiting.exclusivity {
-                first.add(
-                    state.meta.leader.extended_deadline(since, ms),
-                    Timer::PreferenceEnds,
-                );
+                first.add(state.meta.leader.extended_deadline(since, ms), Timer::PreferenceEnds);
             }
             for skipped in &conversation.skipped_agents {
                 first.add(skipped.until, Timer::SkipEnds);
@@ -84,19 +81,13 @@ pub(crate) fn first_due(state: &State, conversation: &Conversation) -> Option<(C
         }
         Phase::Offered(offer) => {
             first.add(
-                state
-                    .meta
-                    .leader
-                    .extended_deadline(offer.made_at, offer.period_ms),
+                state.meta.leader.extended_deadline(offer.made_at, offer.period_ms),
                 Timer::OfferExpiry,
             );
         }
         Phase::Active(_) => add_active(state, conversation, rules, &mut first),
         Phase::OnHold(hold) => {
-            first.add(
-                hold.since.plus_ms(rules.timers.hold_close_ms),
-                Timer::HoldTimeout,
-            );
+            first.add(hold.since.plus_ms(rules.timers.hold_close_ms), Timer::HoldTimeout);
             if let Some(timer) = FirstReplyTimer::of_hold(hold) {
                 timer.add_to(&mut first, &state.meta.leader, &rules.timers);
             }
@@ -109,10 +100,7 @@ pub(crate) fn first_due(state: &State, conversation: &Conversation) -> Option<(C
         }
         Phase::WrapUp(wrap_up) => {
             if wrap_up.mode != WrapUpMode::Mandatory {
-                first.add(
-                    wrap_up.since.plus_ms(wrap_up.limit_ms),
-                    Timer::WrapUpTimeout,
-                );
+                first.add(wrap_up.since.plus_ms(wrap_up.limit_ms), Timer::WrapUpTimeout);
             }
         }
     }
@@ -125,9 +113,7 @@ impl State {
     /// last step, and while the conversation waits for a specific agent.
     pub(crate) fn next_overflow_at(&self, conversation: &Conversation) -> Option<CellTime> {
         let rules = self.queue_config(conversation.class_config_version, &conversation.queue)?;
-        let next = rules
-            .overflow
-            .get(usize::from(conversation.overflow_steps))?;
+        let next = rules.overflow.get(usize::from(conversation.overflow_steps))?;
         let waits = conversation.is_waiting() && conversation.exclusive_agent().is_none();
         waits.then(|| conversation.entered_at.plus_ms(next.after_ms))
     }
@@ -140,9 +126,7 @@ impl State {
         }
         let rules = self.queue_config(conversation.class_config_version, &conversation.queue);
         let steps = rules.into_iter().flat_map(|rules| &rules.overflow);
-        steps
-            .take(conversation.overflow_steps.into())
-            .any(|step| step.callback)
+        steps.take(conversation.overflow_steps.into()).any(|step| step.callback)
     }
 
     /// Returns the number of overflow steps that apply to a conversation at the current time.
@@ -222,9 +206,7 @@ fn sealed_at(state: &State, conversation: &Conversation, ended_at: CellTime) -> 
         .map_or(&[][..], |customer| &customer.requests);
     let rows = conversation.requests.iter().chain(of_opens);
     let youngest = rows.map(|row| row.at).max();
-    ended_at
-        .max(youngest.unwrap_or(ended_at))
-        .plus_ms(IDEMPOTENCY_TTL_MS)
+    ended_at.max(youngest.unwrap_or(ended_at)).plus_ms(IDEMPOTENCY_TTL_MS)
 }
 
 /// Tracks the earliest of several timers. Ties are broken by the order of the `Timer` variants.
@@ -252,10 +234,8 @@ fn add_active(
         FirstReplyTimer::of_active(active).add_to(first, leader, timers);
     }
     if let Some(since) = active.awaiting_customer {
-        first.add(
-            leader.extended_deadline(since, timers.customer_idle_hold_ms),
-            Timer::SilenceHold,
-        );
+        first
+            .add(leader.extended_deadline(since, timers.customer_idle_hold_ms), Timer::SilenceHold);
         if !active.silence_warned {
             first.add(
                 leader.extended_deadline(since, timers.customer_idle_warning_ms),
@@ -321,11 +301,7 @@ impl FirstReplyTimer {
     /// Returns how long the timer ran in earlier phases, or 0 if a leader change has since restarted
     /// all timers.
     fn carried_ms(&self, leader: &LeaderRecord) -> u64 {
-        if leader.full_since > self.since {
-            0
-        } else {
-            self.earlier_ms
-        }
+        if leader.full_since > self.since { 0 } else { self.earlier_ms }
     }
 
     fn add_to(&self, first: &mut Earliest, leader: &LeaderRecord, timers: &QueueTimers) {
@@ -341,10 +317,7 @@ impl FirstReplyTimer {
 }
 
 fn add_abandon_timeout(state: &State, conversation: &Conversation, first: &mut Earliest) {
-    let waits = matches!(
-        conversation.phase,
-        Phase::Bot | Phase::Queued(_) | Phase::Offered(_)
-    );
+    let waits = matches!(conversation.phase, Phase::Bot | Phase::Queued(_) | Phase::Offered(_));
     if !waits || conversation.asynchronous {
         return;
     }
@@ -358,18 +331,12 @@ fn add_abandon_timeout(state: &State, conversation: &Conversation, first: &mut E
         None if conversation.attached_once => return,
         // The customer has never connected, so presence is unknown. Use the longer timeout,
         // measured from their last action.
-        None => (
-            conversation.customer_acted_at(),
-            channel.abandon_timeout_outage_ms,
-        ),
+        None => (conversation.customer_acted_at(), channel.abandon_timeout_outage_ms),
     };
     // Time spent with an agent does not count, so a requeued conversation is not abandoned
     // immediately.
     let since = gone_at.max(conversation.returned_at);
-    first.add(
-        state.meta.leader.extended_deadline(since, period_ms),
-        Timer::AbandonTimeout,
-    );
+    first.add(state.meta.leader.extended_deadline(since, period_ms), Timer::AbandonTimeout);
 }
 
 /// Returns an agent's earliest deadline: the end of a pause in offers (after a missed offer or

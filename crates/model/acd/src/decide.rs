@@ -129,10 +129,7 @@ fn archived(batch: &mut EventBatch<'_>, next: &ArchivedUpto) -> Result<CommandRe
 pub(crate) fn subject_of(state: &State, command: &Command) -> Option<LogIndex> {
     let offer_event = |offer| state.conversation_of(offer).map(|id| id.index);
     let cross_cell_event = |offer| {
-        state
-            .cross_cell
-            .remote_request(offer)
-            .map(|remote_request| remote_request.conversation)
+        state.cross_cell.remote_request(offer).map(|remote_request| remote_request.conversation)
     };
     let named = match command {
         Command::AckOffer(shown) => return offer_event(shown.offer),
@@ -140,14 +137,12 @@ pub(crate) fn subject_of(state: &State, command: &Command) -> Option<LogIndex> {
         Command::Decline(decline) => return offer_event(decline.offer.offer),
         Command::RemoteRequestAnswered(message) => return cross_cell_event(message.offer),
         Command::CancelRemoteRequest(offer) => return cross_cell_event(*offer),
-        Command::Open(open) => state
-            .customer(&open.account, &open.customer)
-            .and_then(|record| record.open),
+        Command::Open(open) => {
+            state.customer(&open.account, &open.customer).and_then(|record| record.open)
+        }
         command => command.conversation(),
     };
-    named
-        .and_then(|id| find(state, id).ok())
-        .map(|found| found.id.index)
+    named.and_then(|id| find(state, id).ok()).map(|found| found.id.index)
 }
 
 /// Looks up a conversation by ID. If it is missing but may have been archived, the refusal tells
@@ -155,10 +150,7 @@ pub(crate) fn subject_of(state: &State, command: &Command) -> Option<LogIndex> {
 pub(crate) fn find(state: &State, id: ConversationId) -> Result<&Arc<Conversation>, Refusal> {
     state.conversation(id).ok_or_else(|| {
         if state.may_be_archived(id) {
-            Refusal::JustArchived {
-                conversation: id,
-                retry_after_ms: JUST_ARCHIVED_RETRY_MS,
-            }
+            Refusal::JustArchived { conversation: id, retry_after_ms: JUST_ARCHIVED_RETRY_MS }
         } else {
             Refusal::ConversationNotFound { conversation: id }
         }
@@ -189,14 +181,9 @@ pub(crate) fn check_not_quarantined(conversation: &Conversation) -> Result<(), R
 /// Builds the refusal for a command that the conversation's current phase does not allow.
 pub(crate) fn wrong_state(conversation: &Conversation) -> Refusal {
     if conversation.phase.is_over() {
-        return Refusal::ConversationClosed {
-            conversation: conversation.id,
-        };
+        return Refusal::ConversationClosed { conversation: conversation.id };
     }
-    Refusal::WrongState {
-        conversation: conversation.id,
-        state: conversation.phase.as_str(),
-    }
+    Refusal::WrongState { conversation: conversation.id, state: conversation.phase.as_str() }
 }
 
 /// Checks that `session` is the agent's current session, either in this cell or as a remote agent.
@@ -205,12 +192,8 @@ pub(crate) fn check_session(
     agent: &AgentId,
     session: Session,
 ) -> Result<(), Refusal> {
-    let record = state
-        .agents
-        .get(agent)
-        .ok_or_else(|| Refusal::AgentNotFound {
-            agent: agent.clone(),
-        })?;
+    let record =
+        state.agents.get(agent).ok_or_else(|| Refusal::AgentNotFound { agent: agent.clone() })?;
     if record.session == Some(session) || state.is_remote_agent_session(agent, session) {
         return Ok(());
     }
@@ -278,17 +261,9 @@ pub(crate) fn check_ownership(
         Actor::Bot { owner_epoch } => {
             let speaks =
                 conversation.phase == Phase::Bot && *owner_epoch == conversation.owner_epoch;
-            if speaks {
-                Ok(())
-            } else {
-                Err(stale(*owner_epoch))
-            }
+            if speaks { Ok(()) } else { Err(stale(*owner_epoch)) }
         }
-        Actor::Agent {
-            agent,
-            session,
-            owner_epoch,
-        } => {
+        Actor::Agent { agent, session, owner_epoch } => {
             check_session_if_known(state, agent, *session)?;
             if *owner_epoch != conversation.owner_epoch && !mutant!(SkipOwnerEpoch) {
                 return Err(stale(*owner_epoch));
@@ -312,12 +287,7 @@ pub(crate) fn cached_result(
     id: &RequestId,
     payload_hash: u64,
 ) -> Result<Option<CommandResult>, Refusal> {
-    find_reply(
-        &conversation.requests,
-        &principal_of(actor),
-        id,
-        payload_hash,
-    )
+    find_reply(&conversation.requests, &principal_of(actor), id, payload_hash)
 }
 
 /// Describes a request to be recorded in the conversation's idempotency table.
@@ -339,9 +309,7 @@ pub(crate) fn request<'r>(
 /// Clears an agent's missed-offer counts, backoffs and not-responding state. Any action by the
 /// agent shows that they are present.
 pub(crate) fn clear_missed_offers(batch: &mut EventBatch<'_>, name: &AgentId) {
-    let missed = batch
-        .pending_agent(name)
-        .is_some_and(|agent| !agent.backoffs.is_empty());
+    let missed = batch.pending_agent(name).is_some_and(|agent| !agent.backoffs.is_empty());
     if missed && let Some(agent) = batch.agent_mut(name) {
         agent.backoffs.clear();
     }
@@ -353,14 +321,7 @@ pub(crate) fn check_length(
     length: usize,
     limit: usize,
 ) -> Result<(), Refusal> {
-    if length <= limit {
-        Ok(())
-    } else {
-        Err(Refusal::FieldTooLong {
-            field,
-            limit: limit as u64,
-        })
-    }
+    if length <= limit { Ok(()) } else { Err(Refusal::FieldTooLong { field, limit: limit as u64 }) }
 }
 
 /// Refuses a message or internal note that has neither text nor files, or too much of either.
@@ -371,10 +332,7 @@ pub(crate) fn check_body(body: &types::ids::Body) -> Result<(), Refusal> {
     }
     if body.bytes.len() > BODY_BYTES_MAX {
         let bytes = body.bytes.len() as u64;
-        return Err(Refusal::MessageTooLarge {
-            bytes,
-            limit: BODY_BYTES_MAX as u64,
-        });
+        return Err(Refusal::MessageTooLarge { bytes, limit: BODY_BYTES_MAX as u64 });
     }
     Ok(())
 }

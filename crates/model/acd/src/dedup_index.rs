@@ -61,11 +61,7 @@ impl MessageDedupIndex {
     /// Returns the transcript positions of the items with this tag (a 32-bit hash of a message ID),
     /// in no particular order.
     pub(crate) fn positions(&self, tag: u32) -> impl Iterator<Item = usize> + '_ {
-        let scanned = if self.slots.is_empty() {
-            &self.tags[..]
-        } else {
-            &[]
-        };
+        let scanned = if self.slots.is_empty() { &self.tags[..] } else { &[] };
         let scanned = scanned.iter().enumerate();
         let scanned =
             scanned.filter_map(move |(position, have)| (*have == tag).then_some(position));
@@ -122,10 +118,7 @@ fn first_slot(tag: u32) -> usize {
 impl FromIterator<u32> for MessageDedupIndex {
     fn from_iter<I: IntoIterator<Item = u32>>(tags: I) -> Self {
         let tags: Vec<u32> = tags.into_iter().collect();
-        let mut index = Self {
-            tags,
-            slots: Box::default(),
-        };
+        let mut index = Self { tags, slots: Box::default() };
         if index.tags.len() > SCANNED_MAX {
             index.rebuild_table();
         }

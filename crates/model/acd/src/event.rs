@@ -591,12 +591,7 @@ pub enum Alarm {
 
 /// Serializes only the fields that `DetailsUpdated` changes, because the transcript can be long.
 fn serialize_details<S: Serializer>(new: &Conversation, serializer: S) -> Result<S::Ok, S::Error> {
-    let customer = (
-        &new.display_name,
-        &new.language,
-        &new.topics,
-        &new.attributes,
-    );
+    let customer = (&new.display_name, &new.language, &new.topics, &new.attributes);
     let priority = (new.requested_priority, new.priority);
     let boost = (new.requested_boost_ms, new.boost_ms);
     (new.id, customer, new.unclassified, priority, boost).serialize(serializer)

@@ -38,13 +38,7 @@ pub(crate) struct EventBatch<'a> {
 
 impl<'a> EventBatch<'a> {
     pub(crate) fn new(state: &'a State) -> Self {
-        Self {
-            state,
-            events: Vec::new(),
-            items: Vec::new(),
-            agents: Vec::new(),
-            freed: Vec::new(),
-        }
+        Self { state, events: Vec::new(), items: Vec::new(), agents: Vec::new(), freed: Vec::new() }
     }
 
     pub(crate) fn now(&self) -> CellTime {
@@ -64,9 +58,7 @@ impl<'a> EventBatch<'a> {
         for mut agent in std::mem::take(&mut self.agents) {
             // The event omits these fields, because the state keeps its own copy.
             (agent.requests, agent.occupancy_days) = (Vec::new(), Vec::new());
-            self.events.push(Event::AgentChanged {
-                agent: Arc::new(agent),
-            });
+            self.events.push(Event::AgentChanged { agent: Arc::new(agent) });
         }
         self.events
     }
@@ -74,9 +66,7 @@ impl<'a> EventBatch<'a> {
     /// Returns the rules of a conversation's queue.
     pub(crate) fn rules(&self, conversation: &Conversation) -> Result<&'a QueueConfig, Refusal> {
         let queue = conversation.queue.clone();
-        self.state
-            .rules(conversation)
-            .ok_or(Refusal::QueueNotFound { queue })
+        self.state.rules(conversation).ok_or(Refusal::QueueNotFound { queue })
     }
 
     /// Returns a working copy of an agent's record for this step to modify.
@@ -128,10 +118,7 @@ impl<'a> EventBatch<'a> {
             wall_ms: self.state.meta.wall_ms,
             kind,
         };
-        self.push(Event::ItemAdded {
-            conversation: conversation.id,
-            item: Arc::new(item),
-        });
+        self.push(Event::ItemAdded { conversation: conversation.id, item: Arc::new(item) });
         sequence
     }
 
@@ -152,10 +139,7 @@ impl<'a> EventBatch<'a> {
     ) -> Result<(), Refusal> {
         conversation.check_room(STAFF_LIMIT, body.bytes.len())?;
         let remark = RemarkItem {
-            number: self
-                .state
-                .era_of(conversation)
-                .next(conversation.last_note()),
+            number: self.state.era_of(conversation).next(conversation.last_note()),
             after: conversation.last_sequence(),
             at: self.now(),
             wall_ms: self.state.meta.wall_ms,
@@ -163,21 +147,13 @@ impl<'a> EventBatch<'a> {
             body,
             request_id,
         };
-        self.push(Event::RemarkAdded {
-            conversation: conversation.id,
-            remark: Arc::new(remark),
-        });
+        self.push(Event::RemarkAdded { conversation: conversation.id, remark: Arc::new(remark) });
         Ok(())
     }
 
     pub(crate) fn count(&mut self, conversation: &Conversation, delta: CounterDelta) {
         let (queue, site) = (conversation.queue.clone(), conversation.site.clone());
-        self.push(Event::Counted {
-            queue,
-            site,
-            delta,
-            synthetic: conversation.synthetic,
-        });
+        self.push(Event::Counted { queue, site, delta, synthetic: conversation.synthetic });
     }
 
     pub(crate) fn set_phase(
@@ -186,11 +162,7 @@ impl<'a> EventBatch<'a> {
         phase: Phase,
         owner_epoch: OwnerEpoch,
     ) {
-        self.push(Event::PhaseChanged {
-            conversation: conversation.id,
-            phase,
-            owner_epoch,
-        });
+        self.push(Event::PhaseChanged { conversation: conversation.id, phase, owner_epoch });
     }
 
     pub(crate) fn set_owner(
@@ -233,10 +205,7 @@ impl<'a> EventBatch<'a> {
             at: self.now(),
             result: done.clone(),
         };
-        self.push(Event::ReplyRecorded {
-            object: request.object,
-            row: Box::new(row),
-        });
+        self.push(Event::ReplyRecorded { object: request.object, row: Box::new(row) });
     }
 
     /// Ends all open offers of a conversation and frees the agents' capacity. The caller sets the
@@ -274,10 +243,7 @@ impl<'a> EventBatch<'a> {
     /// Makes a conversation available to all eligible agents at its previous queue position. Used
     /// when an offer ends unaccepted or an exclusive period ends.
     pub(crate) fn return_to_queue(&mut self, conversation: &Conversation, prefer: Option<AgentId>) {
-        let phase = Phase::Queued(Waiting {
-            prefer,
-            exclusivity: Exclusivity::No,
-        });
+        let phase = Phase::Queued(Waiting { prefer, exclusivity: Exclusivity::No });
         self.set_phase(conversation, phase, conversation.owner_epoch);
     }
 
@@ -289,10 +255,7 @@ impl<'a> EventBatch<'a> {
             _ => return,
         };
         let ms = self.now().since_ms(since);
-        self.push(Event::WorkEnded {
-            conversation: conversation.id,
-            ms,
-        });
+        self.push(Event::WorkEnded { conversation: conversation.id, ms });
         self.count(conversation, CounterDelta::Worked { ms, wrap_up });
     }
 
@@ -316,10 +279,7 @@ impl<'a> EventBatch<'a> {
                 _ => ReservationOutcome::Answered { handled },
             };
             if !mutant!(ClaimOutlivesWork) {
-                self.push(Event::RemoteRequestEnded {
-                    offer,
-                    outcome: end,
-                });
+                self.push(Event::RemoteRequestEnded { offer, outcome: end });
             }
             return;
         }
@@ -331,10 +291,7 @@ impl<'a> EventBatch<'a> {
         let owner = conversation.phase.owner();
         let owner = owner.and_then(|name| self.pending_agent(name));
         owner.is_some_and(|agent| {
-            agent
-                .wrap_ups
-                .iter()
-                .any(|one| one.conversation == conversation.id)
+            agent.wrap_ups.iter().any(|one| one.conversation == conversation.id)
         })
     }
 
@@ -390,22 +347,14 @@ impl<'a> EventBatch<'a> {
         let waits = self.pending_agent(agent).is_some_and(|found| {
             found.is_reachable() && found.wants_work() && self.state.may_wait_for(found, work)
         });
-        let ms = self
-            .state
-            .rules(conversation)
-            .map_or(0, |rules| rules.timers.preferred_agent_wait_ms);
+        let ms =
+            self.state.rules(conversation).map_or(0, |rules| rules.timers.preferred_agent_wait_ms);
         let exclusivity = if waits && ms > 0 {
-            Exclusivity::For {
-                since: self.now(),
-                ms,
-            }
+            Exclusivity::For { since: self.now(), ms }
         } else {
             Exclusivity::No
         };
-        Waiting {
-            prefer: Some(agent.clone()),
-            exclusivity,
-        }
+        Waiting { prefer: Some(agent.clone()), exclusivity }
     }
 
     /// Records a routing decision that is not part of an offer, such as a transfer to a queue.
@@ -447,10 +396,8 @@ impl<'a> EventBatch<'a> {
         found: Match,
     ) {
         let now = self.now();
-        let period_ms = self
-            .state
-            .rules(conversation)
-            .map_or(20_000, |rules| rules.timers.offer_ms);
+        let period_ms =
+            self.state.rules(conversation).map_or(20_000, |rules| rules.timers.offer_ms);
         let prefer = match &conversation.phase {
             Phase::Queued(waiting) => waiting.prefer.clone(),
             _ => None,
@@ -475,10 +422,8 @@ impl<'a> EventBatch<'a> {
         let mut to = Vec::with_capacity(1 + found.simultaneous.len());
         for target in std::iter::once(found.target).chain(found.simultaneous) {
             let id = found.remote_request.unwrap_or_else(|| self.next_offer());
-            let decision = RoutingDecision {
-                chosen: Some(target.agent.clone()),
-                ..decision.clone()
-            };
+            let decision =
+                RoutingDecision { chosen: Some(target.agent.clone()), ..decision.clone() };
             self.push(Event::OfferMade(Box::new(OfferMade {
                 offer: id,
                 agent: target.agent.clone(),
@@ -499,12 +444,7 @@ impl<'a> EventBatch<'a> {
                 units: target.units,
             });
         }
-        let offered = Offered {
-            made_at: now,
-            period_ms,
-            prefer,
-            to,
-        };
+        let offered = Offered { made_at: now, period_ms, prefer, to };
         self.set_phase(conversation, Phase::Offered(offered), owner_epoch);
     }
 
@@ -513,11 +453,7 @@ impl<'a> EventBatch<'a> {
         let cell = self.state.meta.cell;
         let made = self.events.iter();
         let made = made.filter(|event| matches!(event, Event::OfferMade(_)));
-        OfferId {
-            cell,
-            agent_cell: cell,
-            n: self.state.meta.offers + 1 + made.count() as u64,
-        }
+        OfferId { cell, agent_cell: cell, n: self.state.meta.offers + 1 + made.count() as u64 }
     }
 }
 

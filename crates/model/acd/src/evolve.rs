@@ -80,58 +80,32 @@ fn evolve_conversation(state: &mut State, event: &Event) {
         Event::Opened { conversation } => state.add_conversation(conversation),
         Event::DetailsUpdated { conversation } => state.update_customer_details(conversation),
         Event::ItemAdded { conversation, item } => state.add_item(*conversation, item),
-        Event::RemarkAdded {
-            conversation,
-            remark,
-        } => state.add_remark(*conversation, remark),
-        Event::PhaseChanged {
-            conversation,
-            phase,
-            owner_epoch,
-        } => {
+        Event::RemarkAdded { conversation, remark } => state.add_remark(*conversation, remark),
+        Event::PhaseChanged { conversation, phase, owner_epoch } => {
             state.set_phase(*conversation, phase, *owner_epoch);
         }
         Event::QueueEntered { .. } => state.enter_queue(event),
         Event::OfferMade(made) => state.record_offer(made),
-        Event::OfferAcked {
-            conversation,
-            offer,
-            at,
-        } => state.show_offer(*conversation, *offer, *at),
+        Event::OfferAcked { conversation, offer, at } => {
+            state.show_offer(*conversation, *offer, *at)
+        }
         Event::OfferEnded { .. } => state.end_offer(event),
-        Event::AgentSkipped {
-            conversation,
-            skipped,
-            reason,
-        } => state.exclude_agent(*conversation, skipped, reason),
-        Event::Sealed {
-            conversation,
-            index,
-        } => state.seal(*conversation, *index),
+        Event::AgentSkipped { conversation, skipped, reason } => {
+            state.exclude_agent(*conversation, skipped, reason)
+        }
+        Event::Sealed { conversation, index } => state.seal(*conversation, *index),
         Event::SkipsExpired { conversation, upto } => state.expire_exclusions(*conversation, *upto),
-        Event::Overflowed {
-            conversation,
-            steps,
-        } => state.apply_overflow(*conversation, *steps),
-        Event::CustomerPresence {
-            conversation,
-            disconnect,
-        } => state.set_customer_presence(*conversation, *disconnect),
-        Event::Warned {
-            conversation,
-            warning,
-            ..
-        } => state.record_warning(*conversation, *warning),
+        Event::Overflowed { conversation, steps } => state.apply_overflow(*conversation, *steps),
+        Event::CustomerPresence { conversation, disconnect } => {
+            state.set_customer_presence(*conversation, *disconnect)
+        }
+        Event::Warned { conversation, warning, .. } => {
+            state.record_warning(*conversation, *warning)
+        }
         Event::Counted { .. } => state.count(event),
         Event::WorkEnded { conversation, ms } => state.add_handle_time(*conversation, *ms),
-        Event::Rated {
-            conversation,
-            rating,
-        } => state.rate(*conversation, rating),
-        Event::Quarantined {
-            conversation,
-            index,
-        } => state.quarantine(*conversation, *index),
+        Event::Rated { conversation, rating } => state.rate(*conversation, rating),
+        Event::Quarantined { conversation, index } => state.quarantine(*conversation, *index),
         Event::Unquarantined { conversation } => state.unquarantine(*conversation),
         Event::MadeAsynchronous { conversation } => state.make_asynchronous(*conversation),
         Event::AgentChanged { agent } => state.set_agent(agent),
@@ -156,20 +130,11 @@ fn evolve_cell(state: &mut State, event: &Event) {
         Event::RegionGiven { region } => state.give_region(region),
         Event::RegionTaken(taken) => state.take_region(taken),
         Event::RoutingConfigActivated { config } => state.adopt_routing_config(config),
-        Event::Repinned {
-            conversations,
-            config,
-        } => state.repin(conversations, *config),
-        Event::RoutingClassesUpdated {
-            conversations,
-            config,
-        } => state.reclassify(conversations, *config),
-        Event::LeaderStarted {
-            series,
-            full,
-            without_leader_ms,
-            moved_ms,
-        } => {
+        Event::Repinned { conversations, config } => state.repin(conversations, *config),
+        Event::RoutingClassesUpdated { conversations, config } => {
+            state.reclassify(conversations, *config)
+        }
+        Event::LeaderStarted { series, full, without_leader_ms, moved_ms } => {
             state.leader_started(*series, *full, *without_leader_ms, *moved_ms);
         }
         Event::SpikeChanged { queue, since } => state.set_spike(queue, *since),
@@ -181,14 +146,12 @@ fn evolve_cell(state: &mut State, event: &Event) {
                 logged: state.meta.applied,
             });
         }
-        Event::RoutingDecided {
-            conversation,
-            decision,
-        } => state.add_routing_decision(*conversation, decision),
-        Event::QueueOverridden {
-            queue,
-            queue_override,
-        } => state.set_queue_override(queue, queue_override),
+        Event::RoutingDecided { conversation, decision } => {
+            state.add_routing_decision(*conversation, decision)
+        }
+        Event::QueueOverridden { queue, queue_override } => {
+            state.set_queue_override(queue, queue_override)
+        }
         Event::QueueOverflowed { queue, steps } => {
             if let Some(record) = state.queue_mut(queue) {
                 record.overflow_steps = *steps;

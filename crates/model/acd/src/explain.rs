@@ -214,9 +214,9 @@ impl State {
             (_, 0, _) => Some(WaitCause::NoAgentsLoggedIn),
             (_, _, false) => Some(WaitCause::NoAgentsAvailable),
             _ if is_blocked => None,
-            _ => self
-                .position(conversation.id)
-                .map(|position| WaitCause::BehindOthers(position - 1)),
+            _ => {
+                self.position(conversation.id).map(|position| WaitCause::BehindOthers(position - 1))
+            }
         });
         let residency = self.residency_of(&conversation.account);
         causes.extend((!residency.is_anywhere()).then_some(WaitCause::RestrictedTo(residency)));
@@ -255,11 +255,7 @@ impl State {
     ) -> CandidateStatus<'s> {
         let channel = &conversation.channel;
         if !self.may_serve_at(&agent.profile.site, conversation) {
-            return CandidateStatus {
-                agent,
-                exclusion: Some(Exclusion::Residency),
-                until: None,
-            };
+            return CandidateStatus { agent, exclusion: Some(Exclusion::Residency), until: None };
         }
         let busy = can_take(self, agent, &self.load_of(&agent.name), channel).err();
         let is_late =
@@ -272,11 +268,7 @@ impl State {
             Some(exclusion) => exclusion_ends_at(agent, channel, exclusion),
             None => None,
         };
-        CandidateStatus {
-            agent,
-            exclusion,
-            until,
-        }
+        CandidateStatus { agent, exclusion, until }
     }
 
     /// Returns a local agent's load, including reservations for other cells.
@@ -316,16 +308,10 @@ impl State {
         }
         if work.is_empty() {
             causes.push(IdleCause::NoWaitingWork);
-        } else if work
-            .iter()
-            .all(|one| matches!(one.reason, NotOfferedReason::Lacks(_)))
-        {
+        } else if work.iter().all(|one| matches!(one.reason, NotOfferedReason::Lacks(_))) {
             causes.push(IdleCause::NoMatchingWork);
         }
-        let channels = self
-            .routing_config()
-            .into_iter()
-            .flat_map(|config| config.channels.keys());
+        let channels = self.routing_config().into_iter().flat_map(|config| config.channels.keys());
         let channels =
             channels.map(|channel| (channel, self.channel_exclusion(agent, &load, channel)));
         Some(IdleExplanation {
@@ -371,15 +357,10 @@ impl State {
         queue: &QueueId,
         waiting: &[&'s Conversation],
     ) -> NotOfferedReason<'s> {
-        let widest = waiting
-            .iter()
-            .copied()
-            .max_by_key(|found| found.overflow_steps);
+        let widest = waiting.iter().copied().max_by_key(|found| found.overflow_steps);
         let requires = widest.map_or(&[][..], |found| self.requirements_of(found));
         let own = |found: &&Conversation| found.exclusive_agent() == Some(&agent.name);
-        let lacks = requires
-            .iter()
-            .find(|one| !is_eligible(agent, std::slice::from_ref(one)));
+        let lacks = requires.iter().find(|one| !is_eligible(agent, std::slice::from_ref(one)));
         if let Some(lacks) = lacks.filter(|_| !waiting.iter().any(own)) {
             return NotOfferedReason::Lacks(lacks);
         }
@@ -387,9 +368,7 @@ impl State {
             return NotOfferedReason::Paused;
         }
         let site = &agent.profile.site;
-        let allowed = waiting
-            .iter()
-            .filter(|found| self.may_serve_at(site, found));
+        let allowed = waiting.iter().filter(|found| self.may_serve_at(site, found));
         if allowed.clone().next().is_none() {
             return NotOfferedReason::Excluded(Exclusion::Residency, None);
         }
@@ -398,9 +377,8 @@ impl State {
         if offerable.peek().is_none() {
             return NotOfferedReason::ExclusiveToOthers;
         }
-        let skipped: Option<Vec<CellTime>> = offerable
-            .map(|found| skipped_until(found, &agent.name))
-            .collect();
+        let skipped: Option<Vec<CellTime>> =
+            offerable.map(|found| skipped_until(found, &agent.name)).collect();
         if let Some(soonest) = skipped.and_then(|skipped| skipped.into_iter().min()) {
             return NotOfferedReason::Declined(soonest);
         }
@@ -434,10 +412,8 @@ impl State {
             let Some(index) = self.conversation_of_offer(n + 1) else {
                 continue;
             };
-            let Some(conversation) = self
-                .conversations
-                .get(&index)
-                .filter(|_| visited.insert(index))
+            let Some(conversation) =
+                self.conversations.get(&index).filter(|_| visited.insert(index))
             else {
                 continue;
             };
@@ -458,9 +434,7 @@ impl State {
         let open = self.indexes.offers.get(&(n, self.meta.cell)).copied();
         open.or_else(|| {
             let shard = self.ended_offers.get(n as usize % OFFER_SHARDS)?;
-            shard
-                .get(&(n, self.meta.cell))
-                .map(|ended| ended.conversation.index)
+            shard.get(&(n, self.meta.cell)).map(|ended| ended.conversation.index)
         })
     }
 }

@@ -33,32 +33,19 @@ pub(crate) fn business_event(
             let found = state.conversation(*conversation)?;
             (found, item_event(state, found, item)?)
         }
-        Event::OwnerChanged {
-            conversation,
-            before,
-            owner: Some(owner),
-            ..
-        } if before.as_ref() != Some(owner) => {
+        Event::OwnerChanged { conversation, before, owner: Some(owner), .. }
+            if before.as_ref() != Some(owner) =>
+        {
             let found = state.conversation(*conversation)?;
             (found, assigned_event(state, found, owner))
         }
-        Event::PhaseChanged {
-            conversation,
-            phase,
-            ..
-        } if phase.is_over() => {
+        Event::PhaseChanged { conversation, phase, .. } if phase.is_over() => {
             let found = state.conversation(*conversation)?;
             (found, end_event(&found.phase, phase)?)
         }
-        Event::Rated {
-            conversation,
-            rating,
-        } => {
+        Event::Rated { conversation, rating } => {
             let found = state.conversation(*conversation)?;
-            let facts = vec![
-                ("score", rating.score.to_string()),
-                ("site", found.site.to_string()),
-            ];
+            let facts = vec![("score", rating.score.to_string()), ("site", found.site.to_string())];
             (found, ("conversation.rated", facts))
         }
         Event::AgentChanged { agent } => return status_event(state, agent, cause),
@@ -73,29 +60,18 @@ fn conversation_event(
     (kind, facts): (&'static str, Facts),
     cause: Option<&Command>,
 ) -> records::Event {
-    let asynchronous = found
-        .asynchronous
-        .then(|| ("asynchronous", "true".to_owned()));
-    let data = conversation_facts(found)
-        .into_iter()
-        .chain(facts)
-        .chain(asynchronous);
+    let asynchronous = found.asynchronous.then(|| ("asynchronous", "true".to_owned()));
+    let data = conversation_facts(found).into_iter().chain(facts).chain(asynchronous);
     build(kind, found.id.to_string(), cause, data, found.synthetic)
 }
 
 fn conversation_facts(conversation: &Conversation) -> [(&'static str, String); 2] {
-    [
-        ("queue", conversation.queue.to_string()),
-        ("account", conversation.account.to_string()),
-    ]
+    [("queue", conversation.queue.to_string()), ("account", conversation.account.to_string())]
 }
 
 /// Reports who took a conversation, with the sites of the customer and of the agent's profile.
 fn assigned_event(state: &State, found: &Conversation, agent: &AgentId) -> (&'static str, Facts) {
-    let mut facts = vec![
-        ("agent", agent.to_string()),
-        ("site", found.site.to_string()),
-    ];
+    let mut facts = vec![("agent", agent.to_string()), ("site", found.site.to_string())];
     let config = state.routing_config();
     let profile = config.and_then(|config| config.agents.get(agent));
     facts.extend(profile.map(|profile| ("agentSite", profile.site.to_string())));
@@ -114,24 +90,19 @@ fn item_event(state: &State, found: &Conversation, item: &Item) -> Option<(&'sta
                 Author::Supervisor(_) => "supervisor",
                 Author::System => "system",
             };
-            let facts = vec![
-                ("sequence", item.sequence.0.to_string()),
-                ("author", author.to_owned()),
-            ];
+            let facts =
+                vec![("sequence", item.sequence.0.to_string()), ("author", author.to_owned())];
             Some(("message.created", facts))
         }
-        ItemKind::Notice { .. } if is_wanted() => Some((
-            "notice.created",
-            vec![("sequence", item.sequence.0.to_string())],
-        )),
-        ItemKind::TransferredToQueue { queue } => Some((
-            "conversation.transferred",
-            vec![("toQueue", queue.to_string())],
-        )),
-        ItemKind::TransferredToAgent { agent } => Some((
-            "conversation.transferred",
-            vec![("toAgent", agent.to_string())],
-        )),
+        ItemKind::Notice { .. } if is_wanted() => {
+            Some(("notice.created", vec![("sequence", item.sequence.0.to_string())]))
+        }
+        ItemKind::TransferredToQueue { queue } => {
+            Some(("conversation.transferred", vec![("toQueue", queue.to_string())]))
+        }
+        ItemKind::TransferredToAgent { agent } => {
+            Some(("conversation.transferred", vec![("toAgent", agent.to_string())]))
+        }
         _ => None,
     }
 }
@@ -141,10 +112,7 @@ fn item_event(state: &State, found: &Conversation, item: &Item) -> Option<(&'sta
 pub(crate) fn unread_event(state: &State, event: &Event) -> Option<records::Event> {
     let (id, added) = match event {
         Event::ItemAdded { conversation, item } => (conversation, Some(item)),
-        Event::CustomerPresence {
-            conversation,
-            disconnect: Some(_),
-        } => (conversation, None),
+        Event::CustomerPresence { conversation, disconnect: Some(_) } => (conversation, None),
         _ => return None,
     };
     if !state.records.wants_message_events() {
@@ -155,23 +123,13 @@ pub(crate) fn unread_event(state: &State, event: &Event) -> Option<records::Even
         (None, true) => unread_reply(found, state.now())?.sequence,
         (Some(item), false) if is_reply(item) => {
             let left_at = found.disconnect.map_or(found.created_at, |gone| gone.at);
-            unread_reply(found, left_at)
-                .is_none()
-                .then_some(item.sequence)?
+            unread_reply(found, left_at).is_none().then_some(item.sequence)?
         }
         _ => return None,
     };
     let facts = conversation_facts(found).into_iter();
     let data = facts.chain([("sequence", sequence.0.to_string())]);
-    let report = || {
-        build(
-            "message.unread",
-            id.to_string(),
-            None,
-            data,
-            found.synthetic,
-        )
-    };
+    let report = || build("message.unread", id.to_string(), None, data, found.synthetic);
     found.channel.is_web_or_app().then(report)
 }
 
@@ -183,10 +141,7 @@ fn is_reply(item: &Item) -> bool {
 /// Returns the latest reply, unless the customer answered it or had time to read it before they left.
 fn unread_reply(found: &Conversation, left_at: CellTime) -> Option<Item> {
     let items = (0..found.items.len()).rev();
-    let by_customer = |item: &Item| {
-        item.message()
-            .is_some_and(|it| it.author == Author::Customer)
-    };
+    let by_customer = |item: &Item| item.message().is_some_and(|it| it.author == Author::Customer);
     items
         .filter_map(|index| found.items.get(index))
         .take_while(|item| item.at.0 + READING_MS >= left_at.0 && !by_customer(item))
@@ -211,17 +166,9 @@ fn status_event(state: &State, after: &Agent, cause: Option<&Command>) -> Option
     let (previous, current) = (status(before), status(after));
     (previous != current).then(|| {
         let data = [("status", current), ("previousStatus", previous)];
-        let data = data
-            .into_iter()
-            .map(|(name, value)| (name, value.to_owned()));
+        let data = data.into_iter().map(|(name, value)| (name, value.to_owned()));
         let synthetic = before.is_synthetic() || after.is_synthetic();
-        build(
-            "agent.status_changed",
-            after.name.to_string(),
-            cause,
-            data,
-            synthetic,
-        )
+        build("agent.status_changed", after.name.to_string(), cause, data, synthetic)
     })
 }
 
@@ -244,9 +191,7 @@ fn build(
     records::Event {
         kind: kind.to_owned(),
         subject,
-        principal: cause
-            .and_then(sender)
-            .unwrap_or_else(|| "system".to_owned()),
+        principal: cause.and_then(sender).unwrap_or_else(|| "system".to_owned()),
         data: data.map(|(name, value)| (name.to_owned(), value)).collect(),
     }
 }

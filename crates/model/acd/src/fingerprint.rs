@@ -91,25 +91,17 @@ pub(crate) fn hash_open(open: &Open) -> u64 {
     // hash chain depends on it.
     let given = (open.attributes.len()).saturating_sub(open.profile_attributes as usize);
     for attribute in open.attributes.iter().take(given) {
-        fingerprint = fingerprint
-            .text(attribute.name.as_str())
-            .text(&attribute.value);
+        fingerprint = fingerprint.text(attribute.name.as_str()).text(&attribute.value);
     }
     fingerprint.body(open.body.as_ref()).hash()
 }
 
 pub(crate) fn hash_close(close: &Close) -> u64 {
-    Fingerprint::new("close")
-        .text(&close.reason)
-        .number(u64::from(close.wrap_up))
-        .hash()
+    Fingerprint::new("close").text(&close.reason).number(u64::from(close.wrap_up)).hash()
 }
 
 pub(crate) fn hash_rate(rate: &Rate) -> u64 {
-    Fingerprint::new("rate")
-        .number(u64::from(rate.score))
-        .text(&rate.comment)
-        .hash()
+    Fingerprint::new("rate").number(u64::from(rate.score)).text(&rate.comment).hash()
 }
 
 pub(crate) fn hash_transfer(transfer: &Transfer) -> u64 {

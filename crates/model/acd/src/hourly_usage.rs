@@ -42,11 +42,7 @@ impl Agent {
     pub(crate) fn record_hourly_usage(&mut self, now: CellTime) {
         self.expire_hourly_usage(now);
         let minute = now.0 / MINUTE_MS;
-        match self
-            .hourly_usage
-            .last_mut()
-            .filter(|last| last.minute == minute)
-        {
+        match self.hourly_usage.last_mut().filter(|last| last.minute == minute) {
             Some(last) => last.count = last.count.saturating_add(1),
             None => self.hourly_usage.push(HandledMinute { minute, count: 1 }),
         }

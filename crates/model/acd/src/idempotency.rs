@@ -90,9 +90,7 @@ pub(crate) fn find_reply(
     match rows.iter().find(same).filter(|_| !mutant!(ForgetRequests)) {
         None => Ok(None),
         Some(row) if row.payload_hash == payload_hash => Ok(Some(row.result.clone())),
-        Some(row) => Err(Refusal::RequestIdReused {
-            request_id: row.id.clone(),
-        }),
+        Some(row) => Err(Refusal::RequestIdReused { request_id: row.id.clone() }),
     }
 }
 

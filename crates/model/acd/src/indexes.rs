@@ -37,11 +37,8 @@ pub struct QueueSortKey {
 
 impl QueueSortKey {
     /// A key that sorts before all others.
-    pub const FIRST: Self = Self {
-        priority: Priority::Emergency,
-        rank: i64::MIN,
-        index: LogIndex(0),
-    };
+    pub const FIRST: Self =
+        Self { priority: Priority::Emergency, rank: i64::MIN, index: LogIndex(0) };
 
     /// Returns the wait of the conversation with this key, including any head start (boost)
     /// credited to it, in milliseconds.
@@ -278,11 +275,7 @@ impl ConversationEntries {
             wait_list,
             key: QueueSortKey::from_conversation(conversation),
             entered_at: conversation.entered_at,
-            pinned: if closed {
-                None
-            } else {
-                Some(conversation.pinned)
-            },
+            pinned: if closed { None } else { Some(conversation.pinned) },
             holder,
             other_holders,
             offered_preferring: match &conversation.phase {
@@ -368,11 +361,7 @@ impl State {
         if let Some(entries) = &after {
             self.index_entries(entries);
         }
-        for holder in before
-            .iter()
-            .chain(&after)
-            .flat_map(ConversationEntries::holders)
-        {
+        for holder in before.iter().chain(&after).flat_map(ConversationEntries::holders) {
             if holder.units.is_some() && !touched.contains(&&holder.agent) {
                 touched.push(&holder.agent);
             }
@@ -392,24 +381,17 @@ impl State {
             }
             if entries.wait_list.is_some() {
                 queue.waiting.remove(&entries.key);
-                if queue
-                    .entered
-                    .remove(&(entries.entered_at, entries.key.index))
-                {
+                if queue.entered.remove(&(entries.entered_at, entries.key.index)) {
                     queue.entered_ms -= entries.entered_at.0;
                 }
             }
         }
         if let Some(wait_list) = &entries.wait_list {
-            self.indexes
-                .by_class_config
-                .remove(&(entries.kind.config_version, entries.key.index));
+            self.indexes.by_class_config.remove(&(entries.kind.config_version, entries.key.index));
             match wait_list {
                 WaitList::Shared => {
                     let class = self.class_for(&entries.kind);
-                    self.indexes
-                        .classes
-                        .leave(class, &entries.kind, &entries.key);
+                    self.indexes.classes.leave(class, &entries.kind, &entries.key);
                 }
                 WaitList::PersonalQueue(agent) => self.leave_personal_queue(agent, &entries.key),
                 WaitList::Parked => {}
@@ -446,18 +428,13 @@ impl State {
             }
             if entries.wait_list.is_some() {
                 queue.waiting.insert(entries.key);
-                if queue
-                    .entered
-                    .insert((entries.entered_at, entries.key.index))
-                {
+                if queue.entered.insert((entries.entered_at, entries.key.index)) {
                     queue.entered_ms += entries.entered_at.0;
                 }
             }
         }
         if let Some(wait_list) = &entries.wait_list {
-            self.indexes
-                .by_class_config
-                .insert((entries.kind.config_version, entries.key.index));
+            self.indexes.by_class_config.insert((entries.kind.config_version, entries.key.index));
             match wait_list {
                 WaitList::Shared => {
                     let class = self.class_for(&entries.kind);
@@ -513,9 +490,7 @@ impl State {
             self.unindex_agent(name);
             return;
         };
-        self.indexes
-            .classes
-            .set_short_on_time(name, &agent.no_time_queues);
+        self.indexes.classes.set_short_on_time(name, &agent.no_time_queues);
         let mut index = self.indexes.agents.remove(name).unwrap_or_default();
         if index.class_generation != self.indexes.classes.generation() {
             let classes = self.indexes.classes.iter();
@@ -562,13 +537,9 @@ impl State {
         let mut index = self.indexes.agents.remove(name).unwrap_or_default();
         self.remove_outsourced_usage(&mut index);
         for (class, free) in std::mem::take(&mut index.class_memberships) {
-            self.indexes
-                .classes
-                .remove_agent(class, name, free.as_ref());
+            self.indexes.classes.remove_agent(class, name, free.as_ref());
         }
-        self.indexes
-            .staffing
-            .remove(&std::mem::take(&mut index.staffing_entry));
+        self.indexes.staffing.remove(&std::mem::take(&mut index.staffing_entry));
         self.indexes.absent_agents.remove(name);
         self.indexes.classes.set_short_on_time(name, &[]);
         if index.is_idle() {
@@ -632,9 +603,7 @@ impl State {
             }
             self.indexes.agents.insert(agent.name.clone(), index);
             if let Some(at) = agent.deadline {
-                self.indexes
-                    .agent_deadlines
-                    .insert((at, agent.name.clone()));
+                self.indexes.agent_deadlines.insert((at, agent.name.clone()));
             }
         }
         let conversations: Vec<Arc<Conversation>> = self.conversations().cloned().collect();
@@ -654,10 +623,8 @@ impl State {
             self.reindex_agent(&agent.name);
         }
         self.refresh_contracts();
-        let overridden = self
-            .queues
-            .values()
-            .filter(|record| record.parked_from != record.target_parked_from());
+        let overridden =
+            self.queues.values().filter(|record| record.parked_from != record.target_parked_from());
         self.indexes.queues_to_park = overridden.map(|record| record.name.clone()).collect();
     }
 }
@@ -668,6 +635,5 @@ fn entry<'a, K: Ord + Clone, V: Default>(map: &'a mut BTreeMap<K, V>, key: &K) -
     if !map.contains_key(key) {
         map.insert(key.clone(), V::default());
     }
-    map.get_mut(key)
-        .expect("the key was just inserted if it was missing")
+    map.get_mut(key).expect("the key was just inserted if it was missing")
 }

@@ -19,9 +19,8 @@ impl State {
         if let Some(entry) = self.customers.get(&at) {
             conversation.customer = entry.customer.clone();
         }
-        if let Some(config) = self
-            .routing_config_at(conversation.pinned)
-            .or_else(|| self.routing_config())
+        if let Some(config) =
+            self.routing_config_at(conversation.pinned).or_else(|| self.routing_config())
         {
             intern_from_config(conversation, config);
         }
@@ -62,11 +61,6 @@ fn intern_from_config(conversation: &mut Conversation, config: &RoutingConfig) {
     };
     conversation.queue = interned.clone();
     let texts = [&queue.texts.greeting, &queue.texts.no_agents];
-    let notice = |text: &Arc<str>| {
-        texts
-            .into_iter()
-            .find(|interned| *interned == text)
-            .cloned()
-    };
+    let notice = |text: &Arc<str>| texts.into_iter().find(|interned| *interned == text).cloned();
     conversation.items.intern_strings(notice);
 }

@@ -109,9 +109,7 @@ fn all_invariants(from: Option<&State>) -> Vec<Box<dyn Invariant>> {
 /// Returns the first violation.
 pub fn check_invariants(state: &State) -> Result<(), InvariantViolation> {
     let whole = FullState::new(state);
-    all_invariants(None)
-        .iter()
-        .try_for_each(|rule| rule.check_state(&whole))
+    all_invariants(None).iter().try_for_each(|rule| rule.check_state(&whole))
 }
 
 /// Checks all invariants that relate a state to a later one.
@@ -120,7 +118,5 @@ pub fn check_invariants(state: &State) -> Result<(), InvariantViolation> {
 /// Returns the first violation.
 pub fn check_state_transition(before: &State, after: &State) -> Result<(), InvariantViolation> {
     let (from, to) = (FullState::new(before), FullState::new(after));
-    all_invariants(None)
-        .iter()
-        .try_for_each(|rule| rule.check_transition(&from, &to))
+    all_invariants(None).iter().try_for_each(|rule| rule.check_transition(&from, &to))
 }

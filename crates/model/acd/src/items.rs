@@ -54,10 +54,7 @@ impl Items {
 
     /// Returns the items after the first `count`, in order.
     pub fn after(&self, count: usize) -> Iter<'_> {
-        Iter {
-            packed: self.packed.get(count..).unwrap_or_default().iter(),
-            common: &self.context,
-        }
+        Iter { packed: self.packed.get(count..).unwrap_or_default().iter(), common: &self.context }
     }
 
     /// Returns the first item.
@@ -73,14 +70,12 @@ impl Items {
     /// Returns the sequence number of the last item, or 0 if there is none.
     pub fn last_sequence(&self) -> Sequence {
         let last = self.packed.last();
-        last.and_then(|packed| pack::sequence(packed))
-            .unwrap_or_default()
+        last.and_then(|packed| pack::sequence(packed)).unwrap_or_default()
     }
 
     /// Returns the number of items whose sequence number is at most `sequence`.
     pub fn count_upto(&self, sequence: Sequence) -> usize {
-        self.packed
-            .partition_point(|packed| pack::sequence(packed) <= Some(sequence))
+        self.packed.partition_point(|packed| pack::sequence(packed) <= Some(sequence))
     }
 
     /// Returns the item at a zero-based index.
@@ -90,10 +85,7 @@ impl Items {
 
     /// Returns the messages with this ID, from any author.
     pub(crate) fn messages_with(&self, id: &RequestId) -> impl Iterator<Item = Item> {
-        let items = self
-            .dedup_index
-            .positions(id.tag())
-            .filter_map(|at| self.get(at));
+        let items = self.dedup_index.positions(id.tag()).filter_map(|at| self.get(at));
         items.filter(|item| item.message().is_some_and(|message| message.id == *id))
     }
 

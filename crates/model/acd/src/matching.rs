@@ -121,9 +121,7 @@ impl State {
                     .then(|| (agent.clone(), RoutingMethod::Preferred)),
             };
             if let Some((agent, found)) = found {
-                search.hit = self
-                    .build_match(key.index, agent, found)
-                    .map(|hit| (key.index, hit));
+                search.hit = self.build_match(key.index, agent, found).map(|hit| (key.index, hit));
                 return search;
             }
             cursors[at].advance(at, &mut heads, &mut search);
@@ -182,14 +180,10 @@ impl State {
                 let wanted = (&request.queue, &request.skipped_agents[..]);
                 let chosen = self.cheapest_agent(class, wanted, budget)?;
                 let declined: Vec<&AgentId> = request.skipped_agents.iter().collect();
-                (
-                    chosen,
-                    self.alternatives_in((id, class), &request.queue, &declined),
-                )
+                (chosen, self.alternatives_in((id, class), &request.queue, &declined))
             }
             WaitListSource::PersonalQueue(agent) => {
-                self.units_available_for(agent, &request.queue, &request.channel)
-                    .ok()?;
+                self.units_available_for(agent, &request.queue, &request.channel).ok()?;
                 (agent, RoutingAlternatives::single_candidate())
             }
         };
@@ -215,10 +209,7 @@ impl State {
         class: &RoutingClass,
         conversation: &Conversation,
     ) -> Option<(AgentId, RoutingMethod)> {
-        defects::trip(
-            defects::InjectionPoint::Matching,
-            conversation.display_name.as_bytes(),
-        );
+        defects::trip(defects::InjectionPoint::Matching, conversation.display_name.as_bytes());
         if self.is_paused(&conversation.queue) && !mutant!(PauseForgotten) {
             return None;
         }
@@ -234,20 +225,14 @@ impl State {
         {
             return Some((agent.clone(), RoutingMethod::Preferred));
         }
-        let free = self
-            .indexes
-            .classes
-            .available_for(class, &conversation.queue);
+        let free = self.indexes.classes.available_for(class, &conversation.queue);
         let mut target = free.filter(|agent| may_offer(agent));
         let first = match mutant!(OrderByHash) {
             true => mutants::first_by_hash(target.clone().count()),
             false => 0,
         };
         let chosen = target.nth(first)?;
-        Some((
-            chosen.clone(),
-            RoutingMethod::ByStrategy(class.key.strategy),
-        ))
+        Some((chosen.clone(), RoutingMethod::ByStrategy(class.key.strategy)))
     }
 
     /// Returns true if an agent's site may serve a conversation. This must be rechecked while a
@@ -272,22 +257,15 @@ impl State {
 
     /// Returns true if an agent can take a conversation from their personal queue.
     fn can_take_from_personal_queue(&self, name: &AgentId, index: LogIndex) -> bool {
-        let (Some(found), Some(agent), Some(conversation)) = (
-            self.indexes.agents.get(name),
-            self.agents.get(name),
-            self.conversations.get(&index),
-        ) else {
+        let (Some(found), Some(agent), Some(conversation)) =
+            (self.indexes.agents.get(name), self.agents.get(name), self.conversations.get(&index))
+        else {
             return false;
         };
-        defects::trip(
-            defects::InjectionPoint::Matching,
-            conversation.display_name.as_bytes(),
-        );
+        defects::trip(defects::InjectionPoint::Matching, conversation.display_name.as_bytes());
         !is_skipped(conversation, name)
             && !self.is_paused(&conversation.queue)
-            && self
-                .check_can_take(agent, &found.load, self.work_of(conversation))
-                .is_ok()
+            && self.check_can_take(agent, &found.load, self.work_of(conversation)).is_ok()
     }
 
     /// Builds the match for a chosen agent, including the data for its routing decision.
@@ -299,12 +277,8 @@ impl State {
     ) -> Option<Match> {
         let conversation = self.conversations.get(&index)?;
         let agent = self.agents.get(&chosen)?;
-        let load = self
-            .indexes
-            .agents
-            .get(&chosen)
-            .map(|method| method.load.clone())
-            .unwrap_or_default();
+        let load =
+            self.indexes.agents.get(&chosen).map(|method| method.load.clone()).unwrap_or_default();
         let config = self.channel(&conversation.channel);
         let alternatives = self.alternatives(conversation, method);
         // A corrupt index of available agents must not overbook an agent. The panic quarantines the
@@ -317,11 +291,7 @@ impl State {
         let session = agent.session?;
         Some(Match {
             simultaneous: self.simultaneous_targets(conversation, (&chosen, method), units),
-            target: OfferTarget {
-                agent: chosen,
-                session,
-                units,
-            },
+            target: OfferTarget { agent: chosen, session, units },
             method,
             alternatives,
             directive: None,
@@ -339,9 +309,8 @@ impl State {
         units: u32,
     ) -> Vec<OfferTarget> {
         let rules = self.rules(conversation);
-        let more = rules.map_or(0, |rules| {
-            usize::from(rules.simultaneous_offers).saturating_sub(1)
-        });
+        let more =
+            rules.map_or(0, |rules| usize::from(rules.simultaneous_offers).saturating_sub(1));
         if more == 0 || !matches!(found, RoutingMethod::ByStrategy(_)) {
             return Vec::new();
         }
@@ -423,13 +392,9 @@ impl State {
         });
         let skipped: BTreeSet<&AgentRank> = skipped.collect();
         alternatives.candidates = (classes.count_available_in(class) - skipped.len()) as u32;
-        let target = classes
-            .available_in(class)
-            .filter(|key| !skipped.contains(key));
+        let target = classes.available_in(class).filter(|key| !skipped.contains(key));
         let target = target.take(CONSIDERED_MAX);
-        alternatives.considered = target
-            .map(|key| key.to_candidate(class.key.strategy))
-            .collect();
+        alternatives.considered = target.map(|key| key.to_candidate(class.key.strategy)).collect();
         for AgentRank { agent, .. } in skipped {
             let why = match declined.contains(&agent) {
                 true => Exclusion::RecentlyDeclined,
@@ -457,9 +422,7 @@ impl State {
         if !class.residency.allows(&agent.profile.site) {
             return Exclusion::Residency;
         }
-        can_take(self, agent, &index.load, &class.channel)
-            .err()
-            .unwrap_or(Exclusion::OffShift)
+        can_take(self, agent, &index.load, &class.channel).err().unwrap_or(Exclusion::OffShift)
     }
 }
 

@@ -117,9 +117,7 @@ impl LeaderRecord {
     pub fn elapsed_ms(&self, since: CellTime, now: CellTime) -> u64 {
         let base = since.max(self.full_since);
         let granted = self.extensions.iter().filter(|granted| granted.at > base);
-        granted.fold(now.since_ms(base), |left, granted| {
-            left.saturating_sub(granted.ms)
-        })
+        granted.fold(now.since_ms(base), |left, granted| left.saturating_sub(granted.ms))
     }
 
     /// Returns true if a leader has started at or after `then`.

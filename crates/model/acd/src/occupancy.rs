@@ -54,10 +54,7 @@ impl State {
 fn by_day(minutes: u64, wall_ms: u64) -> [(u32, u64); 2] {
     let today = u32::try_from(wall_ms / DAY_MS).unwrap_or(u32::MAX);
     let of_today = minutes.min(wall_ms % DAY_MS / MINUTE_MS);
-    [
-        (today.saturating_sub(1), minutes - of_today),
-        (today, of_today),
-    ]
+    [(today.saturating_sub(1), minutes - of_today), (today, of_today)]
 }
 
 fn add(days: &mut Vec<OccupancyDay>, (day, minutes): (u32, u64), busy: Occupancy) {

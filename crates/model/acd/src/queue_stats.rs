@@ -78,9 +78,7 @@ pub struct QueueOverride {
 impl QueueRecord {
     /// Returns the supervisor action that currently pauses the queue, if any.
     pub fn paused_by(&self) -> Option<&QueueOverride> {
-        self.supervisor_override
-            .as_deref()
-            .filter(|supervisor_override| supervisor_override.paused)
+        self.supervisor_override.as_deref().filter(|supervisor_override| supervisor_override.paused)
     }
 
     /// Returns true if the conversation with this sort key is parked: excluded from matching
@@ -114,11 +112,7 @@ impl QueueRecord {
         let mut slices = self.recent.iter();
         let existing = slices.position(|one| one.slice == slice && one.site == *site);
         let at = existing.unwrap_or_else(|| {
-            self.recent.push(RecentSlice {
-                slice,
-                site: site.clone(),
-                totals: Totals::default(),
-            });
+            self.recent.push(RecentSlice { slice, site: site.clone(), totals: Totals::default() });
             self.recent.len() - 1
         });
         &mut self.recent[at].totals
@@ -127,13 +121,8 @@ impl QueueRecord {
     /// Returns the number of offers that ended in the last minute, and how many of them expired.
     pub(crate) fn last_minute(&self, now: CellTime) -> (u32, u32) {
         let second = now.0 / 1_000;
-        let recent = self
-            .window
-            .iter()
-            .filter(|slot| slot.second + SPIKE_WINDOW_S > second);
-        recent.fold((0, 0), |(ended, expired), slot| {
-            (ended + slot.ended, expired + slot.expired)
-        })
+        let recent = self.window.iter().filter(|slot| slot.second + SPIKE_WINDOW_S > second);
+        recent.fold((0, 0), |(ended, expired), slot| (ended + slot.ended, expired + slot.expired))
     }
 }
 

@@ -387,7 +387,5 @@ pub enum Refusal {
 }
 
 fn did_you_mean(suggestion: Option<&str>) -> String {
-    suggestion.map_or_else(String::new, |suggestion| {
-        format!("; did you mean \"{suggestion}\"?")
-    })
+    suggestion.map_or_else(String::new, |suggestion| format!("; did you mean \"{suggestion}\"?"))
 }

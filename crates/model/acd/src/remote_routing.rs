@@ -90,12 +90,7 @@ impl State {
     /// local matching is still in progress, because it may find a local agent.
     pub fn remote_candidates(
         &self,
-    ) -> impl Iterator<
-        Item = (
-            KindOfWork<'_>,
-            impl Iterator<Item = WaitingConversation<'_>>,
-        ),
-    > {
+    ) -> impl Iterator<Item = (KindOfWork<'_>, impl Iterator<Item = WaitingConversation<'_>>)> {
         let classes = self.indexes.classes.iter();
         let classes = classes.filter(move |_| !self.meta.more_due);
         classes.flat_map(move |(_, class)| {
@@ -107,15 +102,7 @@ impl State {
                         found.exclusive_agent().is_none() && self.may_request_remote_agent(found);
                     for_any_agent.then_some((*key, &**found))
                 });
-                (
-                    (
-                        queue,
-                        &class.key.channel,
-                        *overflow_steps,
-                        &class.key.residency,
-                    ),
-                    waiting,
-                )
+                ((queue, &class.key.channel, *overflow_steps, &class.key.residency), waiting)
             })
         })
     }
@@ -137,9 +124,7 @@ impl State {
             let line = line.filter_map(|key| self.conversations.get(&key.index));
             let mut line = line.filter(|found| self.needs_agent(found, Some(name)));
             let head = line.next()?;
-            let take_over = line
-                .take(SCAN_MAX)
-                .find(|found| found.pending_take_over().is_some());
+            let take_over = line.take(SCAN_MAX).find(|found| found.pending_take_over().is_some());
             let first = take_over.unwrap_or(head).id;
             (!self.has_pending_request(first.index)).then(|| (first, name.clone()))
         });
@@ -191,9 +176,7 @@ impl State {
         kind: KindOfWork<'s>,
     ) -> impl Iterator<Item = (&'s Agent, u32)> + 's {
         let (queue, channel, overflow_steps, residency) = kind;
-        let rules = self
-            .routing_config()
-            .and_then(|config| config.queues.get(queue));
+        let rules = self.routing_config().and_then(|config| config.queues.get(queue));
         let work = (queue, overflow_steps, residency);
         let rules = rules.filter(|_| self.has_agent_on_duty(work, DutyLevel::Ready, &[]));
         rules.into_iter().flat_map(move |rules| {

@@ -60,9 +60,7 @@ impl State {
             return carried_requirements;
         }
         let rules = self.queue_config(conversation.class_config_version, &conversation.queue);
-        rules.map_or(&[][..], |rules| {
-            rules.requirements_at(conversation.overflow_steps.into())
-        })
+        rules.map_or(&[][..], |rules| rules.requirements_at(conversation.overflow_steps.into()))
     }
 
     /// Translates a conversation's overflow level to another routing configuration version, whose
@@ -72,11 +70,7 @@ impl State {
         config_version: RoutingConfigVersion,
         conversation: &Conversation,
     ) -> OverflowLevel {
-        let rules_at = |version| {
-            self.routing_config_at(version)?
-                .queues
-                .get(&conversation.queue)
-        };
+        let rules_at = |version| self.routing_config_at(version)?.queues.get(&conversation.queue);
         let rules = rules_at(config_version)
             .filter(|_| config_version != conversation.class_config_version);
         let Some(rules) = rules else {
@@ -107,10 +101,7 @@ impl State {
         let rules = self.queue_config(conversation.class_config_version, &conversation.queue);
         match (rules, &conversation.carried_requirements) {
             (Some(rules), Some(before)) => OverflowLevel::new(rules, steps.into(), before),
-            _ => OverflowLevel {
-                steps,
-                carried_requirements: None,
-            },
+            _ => OverflowLevel { steps, carried_requirements: None },
         }
     }
 }

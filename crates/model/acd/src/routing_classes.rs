@@ -74,10 +74,7 @@ impl ClassKey {
     /// Returns this key restricted to the given sites.
     #[must_use]
     pub fn within(self, residency: &Residency) -> Self {
-        Self {
-            residency: residency.clone(),
-            ..self
-        }
+        Self { residency: residency.clone(), ..self }
     }
 }
 
@@ -166,17 +163,8 @@ impl RoutingClasses {
     }
 
     pub(crate) fn cached(&self, kind: &WorkKind) -> Option<ClassId> {
-        let work = (
-            &kind.queue,
-            &kind.channel,
-            kind.overflow_steps,
-            &kind.residency,
-        );
-        self.find(
-            kind.config_version,
-            work,
-            kind.carried_requirements.as_deref(),
-        )
+        let work = (&kind.queue, &kind.channel, kind.overflow_steps, &kind.residency);
+        self.find(kind.config_version, work, kind.carried_requirements.as_deref())
     }
 
     /// Returns the cached class for a kind of work under a routing configuration version.
@@ -231,11 +219,8 @@ impl RoutingClasses {
     /// Drops the classes with no waiting conversations and returns their IDs. A dropped class is
     /// recreated when it is needed.
     pub(crate) fn drop_empty(&mut self) -> Vec<ClassId> {
-        let empty: Vec<ClassId> = self
-            .iter()
-            .filter(|(_, class)| class.waiting.is_empty())
-            .map(|(id, _)| id)
-            .collect();
+        let empty: Vec<ClassId> =
+            self.iter().filter(|(_, class)| class.waiting.is_empty()).map(|(id, _)| id).collect();
         for id in &empty {
             if let Some(class) = self.slots[usize::from(*id)].take() {
                 self.ids.remove(&class.key);
@@ -353,10 +338,7 @@ impl RoutingClasses {
         queue: &QueueId,
     ) -> impl Iterator<Item = &'c AgentId> + Clone + use<'c> {
         let late = self.short_on_time.get(queue);
-        let free = class
-            .available
-            .in_order(&self.at_contract_limit)
-            .map(|key| &key.agent);
+        let free = class.available.in_order(&self.at_contract_limit).map(|key| &key.agent);
         free.filter(move |agent| late.is_none_or(|late| !late.contains(*agent)))
     }
 
@@ -530,11 +512,7 @@ impl State {
     /// Creates the routing class for another cell's request if a local agent could serve it, so
     /// that available agents can be looked up.
     pub(crate) fn ensure_class_for_request(&mut self, criteria: &RemoteAgentCriteria) {
-        let work = (
-            &criteria.queue,
-            criteria.overflow_steps,
-            &criteria.residency,
-        );
+        let work = (&criteria.queue, criteria.overflow_steps, &criteria.residency);
         if criteria.selector == AgentSelector::Any
             && self.has_agent_on_duty(work, DutyLevel::Ready, &[])
         {

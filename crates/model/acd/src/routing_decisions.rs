@@ -106,10 +106,7 @@ pub struct RoutingAlternatives {
 impl RoutingAlternatives {
     /// Returns the value for a decision in which the chosen agent was the only candidate.
     pub(crate) fn single_candidate() -> Self {
-        Self {
-            candidates: 1,
-            ..Self::default()
-        }
+        Self { candidates: 1, ..Self::default() }
     }
 
     /// Lists an excluded agent, or only counts them if the list is full.

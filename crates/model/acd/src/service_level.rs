@@ -32,10 +32,9 @@ fn fraction(totals: &Totals, definition: ServiceLevelDefinition) -> (u64, u64) {
         ServiceLevelDefinition::ShortAbandonsPositive => {
             (totals.answered_in + totals.abandoned_short, all)
         }
-        ServiceLevelDefinition::ShortAbandonsExcluded => (
-            totals.answered_in,
-            all.saturating_sub(totals.abandoned_short),
-        ),
+        ServiceLevelDefinition::ShortAbandonsExcluded => {
+            (totals.answered_in, all.saturating_sub(totals.abandoned_short))
+        }
     }
 }
 
@@ -63,19 +62,12 @@ mod tests {
             (Definition::ShortAbandonsExcluded, 8_190),
         ];
         for (definition, share) in golden {
-            assert_eq!(
-                service_level_bp(&totals, definition),
-                Some(share),
-                "{definition:?}"
-            );
+            assert_eq!(service_level_bp(&totals, definition), Some(share), "{definition:?}");
         }
     }
 
     #[test]
     fn service_level_is_none_without_samples() {
-        assert_eq!(
-            service_level_bp(&Totals::default(), Definition::AnsweredOnly),
-            None
-        );
+        assert_eq!(service_level_bp(&Totals::default(), Definition::AnsweredOnly), None);
     }
 }

@@ -22,14 +22,8 @@ pub struct ShardedMap<K, V> {
 impl<K: ShardKey, V: Clone> ShardedMap<K, V> {
     /// Creates an empty map with `count` shards. Panics unless `count` is a power of two.
     pub fn new(count: usize) -> Self {
-        assert!(
-            count.is_power_of_two(),
-            "the shard count must be a power of two"
-        );
-        Self {
-            shards: vec![Arc::default(); count],
-            len: 0,
-        }
+        assert!(count.is_power_of_two(), "the shard count must be a power of two");
+        Self { shards: vec![Arc::default(); count], len: 0 }
     }
 
     fn shard_index(&self, key: &K) -> usize {
@@ -45,18 +39,13 @@ impl<K: ShardKey, V: Clone> ShardedMap<K, V> {
     /// shared.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let at = self.shard_index(key);
-        Arc::make_mut(&mut self.shards[at])
-            .get_mut(key)
-            .map(Arc::make_mut)
+        Arc::make_mut(&mut self.shards[at]).get_mut(key).map(Arc::make_mut)
     }
 
     /// Inserts or replaces the value for `key`.
     pub fn insert(&mut self, key: K, value: Arc<V>) {
         let at = self.shard_index(&key);
-        if Arc::make_mut(&mut self.shards[at])
-            .insert(key, value)
-            .is_none()
-        {
+        if Arc::make_mut(&mut self.shards[at]).insert(key, value).is_none() {
             self.len += 1;
         }
     }
@@ -94,10 +83,7 @@ impl<K: ShardKey, V: Clone> ShardedMap<K, V> {
 
     /// Returns the values of one shard, ordered by key.
     pub fn shard_values(&self, shard: usize) -> impl Iterator<Item = &Arc<V>> {
-        self.shards
-            .get(shard)
-            .into_iter()
-            .flat_map(|found| found.values())
+        self.shards.get(shard).into_iter().flat_map(|found| found.values())
     }
 }
 

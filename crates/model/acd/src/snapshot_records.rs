@@ -116,26 +116,16 @@ impl CellSnapshot {
                 config: config.clone(),
             })
         });
-        let queues = self
-            .queues
-            .values()
-            .map(|queue| SnapshotRecord::Queue(queue.clone()));
-        let agents = self
-            .agents
-            .values()
-            .map(|agent| SnapshotRecord::Agent(agent.clone()));
+        let queues = self.queues.values().map(|queue| SnapshotRecord::Queue(queue.clone()));
+        let agents = self.agents.values().map(|agent| SnapshotRecord::Agent(agent.clone()));
         let offers = self
             .ended_offers
             .iter()
             .flat_map(|shard| shard.values().cloned().map(SnapshotRecord::EndedOffer));
-        let customers = self
-            .customers
-            .iter()
-            .map(|(_, customer)| SnapshotRecord::Customer(customer.clone()));
-        let conversations = self
-            .conversations
-            .iter()
-            .map(|(_, found)| SnapshotRecord::Conversation(found.clone()));
+        let customers =
+            self.customers.iter().map(|(_, customer)| SnapshotRecord::Customer(customer.clone()));
+        let conversations =
+            self.conversations.iter().map(|(_, found)| SnapshotRecord::Conversation(found.clone()));
         let requests = self.cross_cell.remote_requests.iter();
         let requests = requests
             .map(|(cell, requests)| SnapshotRecord::RemoteRequests(*cell, requests.clone()));
@@ -201,10 +191,9 @@ impl State {
         match record {
             SnapshotRecord::Meta(_) => return Err(LoadError::SecondMeta),
             SnapshotRecord::Store(part) => self.records.restore(part).map_err(LoadError::Store)?,
-            SnapshotRecord::RoutingConfig(versioned) => drop(
-                self.routing_configs
-                    .insert(versioned.version, versioned.config),
-            ),
+            SnapshotRecord::RoutingConfig(versioned) => {
+                drop(self.routing_configs.insert(versioned.version, versioned.config))
+            }
             SnapshotRecord::Queue(queue) => {
                 drop(Arc::make_mut(&mut self.queues).insert(queue.name.clone(), queue))
             }
@@ -218,16 +207,12 @@ impl State {
             SnapshotRecord::RemoteRequests(cell, requests) => {
                 drop(self.cross_cell_mut().remote_requests.insert(cell, requests))
             }
-            SnapshotRecord::Reservations(cell, reservations) => drop(
-                self.cross_cell_mut()
-                    .reservations
-                    .insert(cell, reservations),
-            ),
-            SnapshotRecord::RemoteAgent(index, remote_agent) => drop(
-                self.cross_cell_mut()
-                    .remote_agents
-                    .insert(index, remote_agent),
-            ),
+            SnapshotRecord::Reservations(cell, reservations) => {
+                drop(self.cross_cell_mut().reservations.insert(cell, reservations))
+            }
+            SnapshotRecord::RemoteAgent(index, remote_agent) => {
+                drop(self.cross_cell_mut().remote_agents.insert(index, remote_agent))
+            }
             SnapshotRecord::Customer(customer) => {
                 self.customers.insert(
                     CustomerRecordKey::new(&customer.account, &customer.customer),
@@ -237,14 +222,10 @@ impl State {
             SnapshotRecord::Conversation(mut conversation) => {
                 let found = conversation.id.cell;
                 if found != self.meta.cell {
-                    return Err(LoadError::ForeignConversation {
-                        cell: self.meta.cell,
-                        found,
-                    });
+                    return Err(LoadError::ForeignConversation { cell: self.meta.cell, found });
                 }
                 self.intern_strings(Arc::make_mut(&mut conversation));
-                self.conversations
-                    .insert(conversation.id.index, conversation);
+                self.conversations.insert(conversation.id.index, conversation);
             }
         }
         Ok(())

@@ -210,9 +210,8 @@ mod tests {
     fn check(acd: &TestAcd) {
         let state = acd.state();
         let views = state.queue_views(state.now());
-        let reported: Vec<_> = views
-            .map(|view| (view.queue, (view.staffed, view.free, view.staffing)))
-            .collect();
+        let reported: Vec<_> =
+            views.map(|view| (view.queue, (view.staffed, view.free, view.staffing))).collect();
         let names = state.queues().map(|record| record.name.clone());
         let counted: Vec<_> = names
             .map(|name| {
@@ -221,14 +220,10 @@ mod tests {
             })
             .collect();
         assert_eq!(reported, counted);
-        let queue_staffings: Vec<QueueStaffing> = state
-            .queue_staffings()
-            .map(|(_, staffing)| staffing)
-            .collect();
-        let counted: Vec<QueueStaffing> = counted
-            .into_iter()
-            .map(|(_, (.., staffing))| staffing)
-            .collect();
+        let queue_staffings: Vec<QueueStaffing> =
+            state.queue_staffings().map(|(_, staffing)| staffing).collect();
+        let counted: Vec<QueueStaffing> =
+            counted.into_iter().map(|(_, (.., staffing))| staffing).collect();
         assert_eq!(queue_staffings, counted);
     }
 

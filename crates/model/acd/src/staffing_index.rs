@@ -134,10 +134,7 @@ impl StaffingIndex {
 impl StaffingEntry {
     /// Returns each queue, overflow step and site under which the agent is counted.
     fn keys(&self) -> impl Iterator<Item = (&QueueId, u8, &SiteId)> {
-        let site = self
-            .site
-            .iter()
-            .filter(|_| self.duty_level != DutyLevel::Absent);
+        let site = self.site.iter().filter(|_| self.duty_level != DutyLevel::Absent);
         site.flat_map(|site| {
             let serves = self.serves.iter();
             serves.map(move |(queue, step)| (queue, *step, site))
@@ -178,12 +175,7 @@ impl State {
     ) -> Option<u8> {
         let rules = self.routing_config()?.queues.get(queue)?;
         let mut steps = 0..=last_step(rules.overflow.len());
-        steps.find(|step| {
-            self.indexes
-                .staffing
-                .count((queue, *step, residency), duty_level)
-                > 0
-        })
+        steps.find(|step| self.indexes.staffing.count((queue, *step, residency), duty_level) > 0)
     }
 
     /// Returns true if any agent other than those in `except` is eligible for the work and has at
@@ -194,9 +186,7 @@ impl State {
         duty_level: DutyLevel,
         except: &[AgentId],
     ) -> bool {
-        let rules = self
-            .routing_config()
-            .and_then(|config| config.queues.get(queue));
+        let rules = self.routing_config().and_then(|config| config.queues.get(queue));
         let Some(rules) = rules else { return false };
         let work = (queue, step.min(last_step(rules.overflow.len())), residency);
         let count = self.indexes.staffing.count(work, duty_level);
@@ -213,10 +203,8 @@ impl State {
 
     /// Updates an agent's contribution to the index from their current record.
     pub(crate) fn update_staffing(&mut self, agent: &Agent, entry: &mut StaffingEntry) {
-        let (duty_level, generation) = (
-            DutyLevel::from_agent(agent),
-            self.indexes.staffing.generation,
-        );
+        let (duty_level, generation) =
+            (DutyLevel::from_agent(agent), self.indexes.staffing.generation);
         let is_known = duty_level == DutyLevel::Absent
             || (entry.computed_at == Some(generation)
                 && entry.no_time_queues == agent.no_time_queues);
@@ -237,10 +225,7 @@ impl State {
     /// Returns every queue and overflow step that an agent is eligible for under the active routing
     /// configuration.
     fn eligible_work(&self, agent: &Agent) -> Vec<(QueueId, u8)> {
-        let queues = self
-            .routing_config()
-            .into_iter()
-            .flat_map(|config| &config.queues);
+        let queues = self.routing_config().into_iter().flat_map(|config| &config.queues);
         let served = queues.flat_map(|(queue, rules)| {
             let steps = 0..=last_step(rules.overflow.len());
             let served = steps

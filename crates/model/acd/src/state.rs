@@ -59,11 +59,7 @@ impl CustomerRecordKey {
     pub fn new(account: &AccountId, customer: &CustomerKey) -> Self {
         let seed = xxhash_rust::xxh3::xxh3_64(account.as_str().as_bytes());
         let hash = xxhash_rust::xxh3::xxh3_64_with_seed(customer.as_str().as_bytes(), seed);
-        Self {
-            hash,
-            account: account.clone(),
-            customer: customer.clone(),
-        }
+        Self { hash, account: account.clone(), customer: customer.clone() }
     }
 }
 
@@ -155,18 +151,12 @@ impl State {
 
     /// Returns the conversation with this ID, if it is in the state.
     pub fn conversation(&self, id: ConversationId) -> Option<&Arc<Conversation>> {
-        if id.cell == self.meta.cell {
-            self.conversations.get(&id.index)
-        } else {
-            None
-        }
+        if id.cell == self.meta.cell { self.conversations.get(&id.index) } else { None }
     }
 
     /// Returns all conversations in a deterministic order.
     pub fn conversations(&self) -> impl Iterator<Item = &Arc<Conversation>> {
-        self.conversations
-            .iter()
-            .map(|(_, conversation)| conversation)
+        self.conversations.iter().map(|(_, conversation)| conversation)
     }
 
     /// Returns the number of conversation shards.
@@ -205,8 +195,7 @@ impl State {
         account: &AccountId,
         customer: &CustomerKey,
     ) -> Option<&Arc<CustomerRecord>> {
-        self.customers
-            .get(&CustomerRecordKey::new(account, customer))
+        self.customers.get(&CustomerRecordKey::new(account, customer))
     }
 
     /// Returns an ended offer, if it is still retained.
@@ -245,9 +234,7 @@ impl State {
         version: RoutingConfigVersion,
         queue: &QueueId,
     ) -> Option<&QueueConfig> {
-        let pinned = self
-            .routing_config_at(version)
-            .and_then(|config| config.queues.get(queue));
+        let pinned = self.routing_config_at(version).and_then(|config| config.queues.get(queue));
         pinned.or_else(|| self.queues.get(queue).map(|record| &*record.config))
     }
 
@@ -279,15 +266,11 @@ impl State {
 
     /// Returns a queue's record mutably.
     pub(crate) fn queue_mut(&mut self, queue: &QueueId) -> Option<&mut QueueRecord> {
-        Arc::make_mut(&mut self.queues)
-            .get_mut(queue)
-            .map(Arc::make_mut)
+        Arc::make_mut(&mut self.queues).get_mut(queue).map(Arc::make_mut)
     }
 
     /// Returns an agent's record mutably. Use this only for fields that no index depends on.
     pub(crate) fn agent_mut(&mut self, agent: &AgentId) -> Option<&mut Agent> {
-        Arc::make_mut(&mut self.agents)
-            .get_mut(agent)
-            .map(Arc::make_mut)
+        Arc::make_mut(&mut self.agents).get_mut(agent).map(Arc::make_mut)
     }
 }

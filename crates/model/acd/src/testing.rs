@@ -149,9 +149,7 @@ pub fn test_config() -> RoutingConfig {
             (queue("sales"), queue_config()),
             (queue("billing"), queue_config()),
         ]),
-        agents: ["ana", "ben", "cem"]
-            .map(|name| (agent(name), agent_config(name, 100)))
-            .into(),
+        agents: ["ana", "ben", "cem"].map(|name| (agent(name), agent_config(name, 100))).into(),
         policy: RoutingPolicy::default(),
     }
 }
@@ -354,10 +352,7 @@ impl TestAcd {
 
     pub fn offer_refs(&self, id: ConversationId) -> Vec<OfferRef> {
         let Phase::Offered(offered) = self.phase(id) else {
-            panic!(
-                "expected an open offer, but the phase is {:?}",
-                self.phase(id)
-            )
+            panic!("expected an open offer, but the phase is {:?}", self.phase(id))
         };
         let to_ref = |offer: &Offer| OfferRef {
             offer: offer.id,
@@ -460,11 +455,7 @@ impl TestAcd {
     }
 
     pub fn owner_action(&mut self, id: ConversationId, by: Actor) -> OwnerAction {
-        OwnerAction {
-            conversation: id,
-            request_id: self.next_request_id(),
-            by,
-        }
+        OwnerAction { conversation: id, request_id: self.next_request_id(), by }
     }
 
     pub fn hold(&mut self, id: ConversationId) -> Reply {
@@ -498,12 +489,7 @@ impl TestAcd {
 
     pub fn lease(&mut self, name: &str, state: LeaseState) -> Reply {
         let session = self.session(name);
-        self.submit(Command::Lease(Lease {
-            agent: agent(name),
-            session,
-            state,
-            our_fault: false,
-        }))
+        self.submit(Command::Lease(Lease { agent: agent(name), session, state, our_fault: false }))
     }
 
     pub fn status_command(&mut self, name: &str, status: AgentStatus) -> SetStatus {
@@ -524,13 +510,7 @@ impl TestAcd {
     }
 
     pub fn not_ready(&mut self, name: &str) {
-        self.set_status(
-            name,
-            AgentStatus::NotReady {
-                reason: "lunch".into(),
-            },
-        )
-        .unwrap();
+        self.set_status(name, AgentStatus::NotReady { reason: "lunch".into() }).unwrap();
     }
 
     pub fn ready(&mut self, name: &str) {
@@ -538,29 +518,17 @@ impl TestAcd {
     }
 
     pub fn disconnect_customer(&mut self, id: ConversationId, our_fault: bool) {
-        let presence = CustomerPresence {
-            conversation: id,
-            attached: false,
-            our_fault,
-        };
+        let presence = CustomerPresence { conversation: id, attached: false, our_fault };
         self.submit(Command::CustomerPresence(presence)).unwrap();
     }
 
     pub fn connect_customer(&mut self, id: ConversationId) {
-        let presence = CustomerPresence {
-            conversation: id,
-            attached: true,
-            our_fault: false,
-        };
+        let presence = CustomerPresence { conversation: id, attached: true, our_fault: false };
         self.submit(Command::CustomerPresence(presence)).unwrap();
     }
 
     pub fn start_leader(&mut self, without_leader_ms: u64) -> Applied {
-        let started = LeaderStarted {
-            wall_ms: 0,
-            without_leader_ms,
-            after_restart_of_all: false,
-        };
+        let started = LeaderStarted { wall_ms: 0, without_leader_ms, after_restart_of_all: false };
         self.apply(Command::LeaderStarted(started))
     }
 
@@ -584,9 +552,7 @@ impl TestAcd {
     pub fn texts(&self, id: ConversationId) -> Vec<String> {
         let items = self.conversation(id).items.iter();
         let bodies = items.filter_map(|item| Some(item.message()?.body.clone()));
-        bodies
-            .map(|body| String::from_utf8(body.bytes.to_vec()).unwrap())
-            .collect()
+        bodies.map(|body| String::from_utf8(body.bytes.to_vec()).unwrap()).collect()
     }
 
     pub fn last_items(&self) -> Vec<&Item> {
@@ -611,9 +577,7 @@ impl TestAcd {
 }
 
 pub fn supervisor() -> Actor {
-    Actor::Supervisor {
-        supervisor: supervisor_id(),
-    }
+    Actor::Supervisor { supervisor: supervisor_id() }
 }
 
 /// Supervisor actions.

@@ -152,10 +152,7 @@ impl Item {
     pub fn size_bytes(&self) -> usize {
         match &self.kind {
             ItemKind::Message(message) => message.body.size_bytes(),
-            ItemKind::Notice {
-                kind: NoticeKind::Posted,
-                text,
-            } => text.len(),
+            ItemKind::Notice { kind: NoticeKind::Posted, text } => text.len(),
             _ => 0,
         }
     }

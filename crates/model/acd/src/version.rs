@@ -66,10 +66,6 @@ impl Cell {
     /// Returns `CommandTooNew` with the required version.
     pub fn check_version(&self, command: &Command) -> Result<(), CommandTooNew> {
         let (required, active) = (command.required_version(), self.version());
-        if required <= active {
-            Ok(())
-        } else {
-            Err(CommandTooNew { required, active })
-        }
+        if required <= active { Ok(()) } else { Err(CommandTooNew { required, active }) }
     }
 }

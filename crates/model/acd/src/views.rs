@@ -105,24 +105,14 @@ impl State {
     /// Returns the conversations waiting in a queue, in service order.
     pub fn queued_conversations(&self, queue: &QueueId) -> impl Iterator<Item = ConversationId> {
         let cell = self.meta.cell;
-        let line = self
-            .indexes
-            .queues
-            .get(queue)
-            .into_iter()
-            .flat_map(|index| index.waiting.iter());
-        line.map(move |key| ConversationId {
-            cell,
-            index: key.index,
-        })
+        let line =
+            self.indexes.queues.get(queue).into_iter().flat_map(|index| index.waiting.iter());
+        line.map(move |key| ConversationId { cell, index: key.index })
     }
 
     /// Returns the number of conversations waiting in a queue.
     pub fn waiting(&self, queue: &QueueId) -> u64 {
-        self.indexes
-            .queues
-            .get(queue)
-            .map_or(0, |index| index.waiting.len() as u64)
+        self.indexes.queues.get(queue).map_or(0, |index| index.waiting.len() as u64)
     }
 
     /// Returns the sum of the current waits of all conversations in a queue, in milliseconds.
@@ -130,9 +120,7 @@ impl State {
         let index = self.indexes.queues.get(queue);
         index.map_or(0, |index| {
             let waiting = index.entered.len() as u64;
-            waiting
-                .saturating_mul(now.0)
-                .saturating_sub(index.entered_ms)
+            waiting.saturating_mul(now.0).saturating_sub(index.entered_ms)
         })
     }
 
@@ -141,17 +129,13 @@ impl State {
         let conversation = self.conversation(id)?;
         let line = &self.indexes.queues.get(&conversation.queue)?.waiting;
         let key = QueueSortKey::from_conversation(conversation);
-        line.contains(&key)
-            .then(|| line.range(..key).count() as u64 + 1)
+        line.contains(&key).then(|| line.range(..key).count() as u64 + 1)
     }
 
     /// Returns the view of a queue at time `now`, which may be later than the last log entry.
     /// Returns `None` for a removed queue that has no open conversations.
     pub fn queue_view(&self, name: &QueueId, now: CellTime) -> Option<QueueView> {
-        let record = self
-            .queues
-            .get(name)
-            .filter(|record| self.is_in_use(record))?;
+        let record = self.queues.get(name).filter(|record| self.is_in_use(record))?;
         Some(self.view_of(record, &self.staffed_agents(), now))
     }
 
@@ -230,11 +214,7 @@ impl State {
 
     /// Returns a queue's lifetime counters, summed over all sites.
     pub fn totals(&self, name: &QueueId) -> Totals {
-        let sites = self
-            .queues
-            .get(name)
-            .into_iter()
-            .flat_map(|record| record.totals.values());
+        let sites = self.queues.get(name).into_iter().flat_map(|record| record.totals.values());
         sites.fold(Totals::default(), |sum, site| sum.plus(site))
     }
 
@@ -285,19 +265,13 @@ impl State {
             conversations: index
                 .conversations
                 .iter()
-                .map(|index| ConversationId {
-                    cell,
-                    index: *index,
-                })
+                .map(|index| ConversationId { cell, index: *index })
                 .collect(),
             personal_queue: index
                 .personal_queue
                 .iter()
                 .filter(|key| !self.indexes.queued_requests.contains_key(&key.index))
-                .map(|key| ConversationId {
-                    cell,
-                    index: key.index,
-                })
+                .map(|key| ConversationId { cell, index: key.index })
                 .collect(),
         })
     }
@@ -307,9 +281,8 @@ impl State {
     /// This is the shortest timeout among the queues of the agent's conversations in any cell, or
     /// the default timeout if they have none.
     pub fn lost_after_ms(&self, name: &AgentId) -> u64 {
-        let default_ms = self
-            .routing_config()
-            .map_or(60_000, |config| config.policy.agent_lost_timeout_ms);
+        let default_ms =
+            self.routing_config().map_or(60_000, |config| config.policy.agent_lost_timeout_ms);
         let index = self.indexes.agents.get(name).into_iter();
         let owned = index.clone().flat_map(|index| &index.conversations);
         let owned = owned.filter_map(|index| self.rules(self.conversations.get(index)?));
@@ -317,9 +290,7 @@ impl State {
         let slots = slots.filter_map(|offer| self.cross_cell.reservation(*offer));
         let elsewhere =
             slots.filter_map(|slot| self.queue_config(self.meta.config_version, &slot.queue));
-        let timers = owned
-            .chain(elsewhere)
-            .map(|rules| rules.timers.agent_lost_ms);
+        let timers = owned.chain(elsewhere).map(|rules| rules.timers.agent_lost_ms);
         timers.min().unwrap_or(default_ms)
     }
 }
@@ -344,9 +315,7 @@ impl Totals {
             handle_ms: self.handle_ms.saturating_add(other.handle_ms),
             wrap_up_ms: self.wrap_up_ms.saturating_add(other.wrap_up_ms),
             first_responses: self.first_responses + other.first_responses,
-            first_response_ms: self
-                .first_response_ms
-                .saturating_add(other.first_response_ms),
+            first_response_ms: self.first_response_ms.saturating_add(other.first_response_ms),
             offers: self.offers + other.offers,
             offers_expired: self.offers_expired + other.offers_expired,
             offers_declined: self.offers_declined + other.offers_declined,

@@ -21,10 +21,7 @@ thread_local! {
 
 struct CountingAllocator;
 
-#[expect(
-    unsafe_code,
-    reason = "implementing `GlobalAlloc` requires unsafe code"
-)]
+#[expect(unsafe_code, reason = "implementing `GlobalAlloc` requires unsafe code")]
 // SAFETY: every call is forwarded unchanged to the system allocator.
 unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -84,18 +81,12 @@ fn eligibility_and_cost_checks_do_not_allocate() {
             Requirement::Pools([Pool::Frontline].into()),
             Requirement::Condition(condition("tags has \"refunds\"")),
         ],
-        costs: vec![AgentCost {
-            agents: condition("language.de < 5"),
-            ms: 20_000,
-        }],
+        costs: vec![AgentCost { agents: condition("language.de < 5"), ms: 20_000 }],
         ..QueueConfig::default()
     };
     let ana = ana();
     let before = ASKED.get();
-    assert!(
-        before > 0,
-        "compiling the conditions should have been counted"
-    );
+    assert!(before > 0, "compiling the conditions should have been counted");
 
     let matching = conditions.iter().filter(|one| one.evaluate(&ana)).count();
     let found = (matching, queue.is_eligible(&ana), queue.cost_ms(&ana));

@@ -56,31 +56,19 @@ impl Evaluation {
         // Alphabetically adjacent phrases are often paraphrases of one question. Sorting by hash
         // spreads them out.
         let order = |text: &str| xxh3_64(text.as_bytes());
-        phrases
-            .texts
-            .sort_by_cached_key(|(intent, text)| (*intent, order(text.as_str())));
+        phrases.texts.sort_by_cached_key(|(intent, text)| (*intent, order(text.as_str())));
         let (mut training_set, mut test_set) = (Vec::new(), Vec::new());
         for (index, phrase) in phrases.texts.into_iter().enumerate() {
-            let part = if index % FOLDS == fold % FOLDS {
-                &mut test_set
-            } else {
-                &mut training_set
-            };
+            let part =
+                if index % FOLDS == fold % FOLDS { &mut test_set } else { &mut training_set };
             part.push(phrase);
         }
         let intents = IntentModel::fit(phrases.names.clone(), &training_set);
         let answer = |(expected, text): &(usize, _)| {
             let (predicted, confidence_permille) = intents.predict_index(text)?;
-            Some(TestResult {
-                expected: *expected,
-                predicted,
-                confidence_permille,
-            })
+            Some(TestResult { expected: *expected, predicted, confidence_permille })
         };
-        Ok(Self {
-            names: phrases.names,
-            results: test_set.iter().filter_map(answer).collect(),
-        })
+        Ok(Self { names: phrases.names, results: test_set.iter().filter_map(answer).collect() })
     }
 
     /// Returns the accuracy of the predictions whose confidence, in thousandths, is in this range.
@@ -94,10 +82,7 @@ impl Evaluation {
     pub fn accuracy_by_intent(&self) -> impl Iterator<Item = (&str, Accuracy)> {
         let names = self.names.iter().enumerate();
         names.map(|(intent, name)| {
-            (
-                name.as_str(),
-                self.accuracy(|answer| answer.expected == intent),
-            )
+            (name.as_str(), self.accuracy(|answer| answer.expected == intent))
         })
     }
 
@@ -106,10 +91,7 @@ impl Evaluation {
     pub fn most_confused_with(&self, intent: &str) -> Option<(&str, usize)> {
         let expected = self.names.iter().position(|name| name == intent)?;
         let mut confusions = vec![0_usize; self.names.len()];
-        let results = self
-            .results
-            .iter()
-            .filter(|answer| answer.expected == expected);
+        let results = self.results.iter().filter(|answer| answer.expected == expected);
         for answer in results.filter(|answer| answer.predicted != expected) {
             confusions[answer.predicted] += 1;
         }

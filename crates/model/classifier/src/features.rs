@@ -73,17 +73,11 @@ fn add_word(buckets: &mut Vec<u32>, word: &str, previous_hash: u64) -> u64 {
 /// `<car`, `card` and `ard>`.
 fn add_char_ngrams(buckets: &mut Vec<u32>, word: &str) {
     let padded = format!("<{word}>");
-    let starts: Vec<usize> = padded
-        .char_indices()
-        .map(|(at, _)| at)
-        .chain([padded.len()])
-        .collect();
+    let starts: Vec<usize> =
+        padded.char_indices().map(|(at, _)| at).chain([padded.len()]).collect();
     for part in starts.windows(NGRAM_CHARS + 1) {
         let part = &padded.as_bytes()[part[0]..part[NGRAM_CHARS]];
-        buckets.push(bucket(xxh3_64_with_seed(
-            part,
-            FeatureKind::CharNgram as u64,
-        )));
+        buckets.push(bucket(xxh3_64_with_seed(part, FeatureKind::CharNgram as u64)));
     }
 }
 

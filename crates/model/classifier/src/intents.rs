@@ -111,10 +111,7 @@ impl TrainingSet {
             return Err(TrainError::IntentCount { intents });
         }
         let index = |name: &str| names.partition_point(|known| known.as_str() < name);
-        let texts = named
-            .into_iter()
-            .map(|(name, text)| (index(name), text))
-            .collect();
+        let texts = named.into_iter().map(|(name, text)| (index(name), text)).collect();
         Ok(Self { names, texts })
     }
 }
@@ -149,20 +146,13 @@ impl IntentModel {
             apply_tf_idf(features, &rarity);
         }
         let weights = gradient_descent(&mut examples, names.len());
-        Self {
-            names,
-            idf: rarity,
-            weights,
-        }
+        Self { names, idf: rarity, weights }
     }
 
     /// Predicts the most likely intent of `text`. Returns `None` if the text contains no words.
     pub fn predict(&self, text: &NormalizedText) -> Option<IntentPrediction<'_>> {
         let (intent, confidence_permille) = self.predict_index(text)?;
-        Some(IntentPrediction {
-            intent: &self.names[intent],
-            confidence_permille,
-        })
+        Some(IntentPrediction { intent: &self.names[intent], confidence_permille })
     }
 
     /// Returns the intent names in sorted order.
@@ -193,9 +183,7 @@ impl IntentModel {
 
 impl std::fmt::Debug for IntentModel {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Intents")
-            .field("names", &self.names)
-            .finish_non_exhaustive()
+        f.debug_struct("Intents").field("names", &self.names).finish_non_exhaustive()
     }
 }
 

@@ -23,9 +23,7 @@ fn pairs(text: &'static str) -> impl Iterator<Item = (&'static str, &'static str
 /// is the label to predict.
 fn questions() -> Vec<(&'static str, &'static str)> {
     let teams: BTreeMap<&str, &str> = pairs(GROUPS).collect();
-    pairs(SLICE)
-        .map(|(intent, question)| (teams[intent], question))
-        .collect()
+    pairs(SLICE).map(|(intent, question)| (teams[intent], question)).collect()
 }
 
 const CHINESE: [(&str, &str); 18] = [
@@ -66,9 +64,7 @@ fn classifies_simplified_and_traditional_chinese() {
 #[test]
 fn unrelated_text_has_low_confidence() {
     let intents = IntentModel::train(CHINESE).unwrap();
-    let unsure = intents
-        .predict(&NormalizedText::new("今天天气真好"))
-        .unwrap();
+    let unsure = intents.predict(&NormalizedText::new("今天天气真好")).unwrap();
     assert!(unsure.confidence_permille < 600, "{unsure:?}");
     assert_eq!(intents.predict(&NormalizedText::new("👍 !!")), None);
 }
@@ -79,17 +75,9 @@ fn banking_questions_are_classified_accurately_with_calibrated_confidence() {
     let all = held_out.accuracy_by_confidence(0..=1_000);
     assert!(all.total > 150 && all.permille() >= 800, "{all:?}");
     let confident = held_out.accuracy_by_confidence(800..=1_000);
-    assert!(
-        confident.permille() >= 930 && confident.total * 2 > all.total,
-        "{confident:?}"
-    );
+    assert!(confident.permille() >= 930 && confident.total * 2 > all.total, "{confident:?}");
     // The mean confidence must be close to the actual accuracy.
-    assert!(
-        all.permille()
-            .abs_diff(usize::from(all.confidence_permille))
-            <= 60,
-        "{all:?}"
-    );
+    assert!(all.permille().abs_diff(usize::from(all.confidence_permille)) <= 60, "{all:?}");
 }
 
 #[test]
@@ -105,10 +93,7 @@ fn evaluation_reports_most_confused_intent() {
             mistakes += wrong;
         }
     }
-    assert!(
-        mistakes > 0,
-        "a training set this small should produce some errors"
-    );
+    assert!(mistakes > 0, "a training set this small should produce some errors");
     assert_eq!(held_out.most_confused_with("nothing"), None);
 }
 
@@ -123,10 +108,8 @@ fn training_is_deterministic_across_input_order_and_machines() {
         let answers: Vec<String> = phrases
             .iter()
             .map(|(_, question)| {
-                let IntentPrediction {
-                    intent,
-                    confidence_permille,
-                } = intents.predict(&NormalizedText::new(question)).unwrap();
+                let IntentPrediction { intent, confidence_permille } =
+                    intents.predict(&NormalizedText::new(question)).unwrap();
                 format!("{intent} {confidence_permille}")
             })
             .collect();
@@ -141,14 +124,9 @@ fn training_is_deterministic_across_input_order_and_machines() {
 #[test]
 fn invalid_training_phrases_are_rejected() {
     let error_message = |phrases: &[(&'static str, &'static str)]| {
-        IntentModel::train(phrases.iter().copied())
-            .unwrap_err()
-            .to_string()
+        IntentModel::train(phrases.iter().copied()).unwrap_err().to_string()
     };
-    assert_eq!(
-        error_message(&[("a", "one"), ("a", "two")]),
-        "found 1 intents, expected 2 to 128"
-    );
+    assert_eq!(error_message(&[("a", "one"), ("a", "two")]), "found 1 intents, expected 2 to 128");
     assert_eq!(
         error_message(&[("a", "one"), ("b", "?!")]),
         "phrase 2 has 2 characters, expected at least one word and at most 500 characters"

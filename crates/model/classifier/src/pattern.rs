@@ -118,8 +118,7 @@ impl LiteralNormalizer {
     }
 
     fn replace(&mut self, span: &Span, text: String) {
-        self.changes
-            .push((span.start.offset..span.end.offset, text));
+        self.changes.push((span.start.offset..span.end.offset, text));
     }
 }
 

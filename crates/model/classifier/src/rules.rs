@@ -153,12 +153,7 @@ impl Default for Rule {
 impl<'a> Contact<'a> {
     /// Creates a contact that has only a first message, with no intent, channel or history.
     pub fn new(text: &'a NormalizedText) -> Self {
-        Self {
-            text,
-            prediction: None,
-            channel: "",
-            history: &[],
-        }
+        Self { text, prediction: None, channel: "", history: &[] }
     }
 }
 
@@ -182,18 +177,14 @@ impl RuleSet {
                 keywords.push(keyword);
             }
             let pattern = rule.pattern.as_deref().map(compile).transpose();
-            let pattern =
-                pattern.map_err(|PatternError { column, message }| RuleError::Pattern {
-                    rule: number,
-                    column,
-                    fault: message,
-                })?;
+            let pattern = pattern.map_err(|PatternError { column, message }| {
+                RuleError::Pattern { rule: number, column, fault: message }
+            })?;
             compiled.push((rule, pattern));
         }
         // This should not fail, because the number and length of keywords are bounded.
-        let keyword_matcher = AhoCorasick::new(&words).map_err(|_| RuleError::TooMany {
-            rule: compiled.len(),
-        })?;
+        let keyword_matcher =
+            AhoCorasick::new(&words).map_err(|_| RuleError::TooMany { rule: compiled.len() })?;
         Ok(Self {
             rules: compiled,
             keyword_matcher: (!words.is_empty()).then_some(keyword_matcher),
@@ -249,10 +240,7 @@ impl Rule {
         };
         (self.channels.is_empty() || one_of(&self.channels, contact.channel))
             && (self.intents.is_empty() || contact.prediction.as_ref().is_some_and(intent_matches))
-            && self
-                .recent
-                .as_ref()
-                .is_none_or(|recent| recent.is_match(contact.history))
+            && self.recent.as_ref().is_none_or(|recent| recent.is_match(contact.history))
     }
 }
 
@@ -260,10 +248,7 @@ impl HistoryCondition {
     fn is_match(&self, history: &[PastConversation<'_>]) -> bool {
         let counts = |past: &&PastConversation<'_>| {
             past.ended_ago_ms <= self.within_ms
-                && self
-                    .topic
-                    .as_ref()
-                    .is_none_or(|topic| past.topics.contains(&topic.as_str()))
+                && self.topic.as_ref().is_none_or(|topic| past.topics.contains(&topic.as_str()))
         };
         history.iter().filter(counts).count() >= self.count_min
     }

@@ -10,24 +10,16 @@ use crate::{
 };
 
 fn keyword(keyword: &str) -> Rule {
-    Rule {
-        keywords: vec![keyword.to_owned()],
-        ..Rule::default()
-    }
+    Rule { keywords: vec![keyword.to_owned()], ..Rule::default() }
 }
 
 fn pattern(pattern: &str) -> Rule {
-    Rule {
-        pattern: Some(pattern.to_owned()),
-        ..Rule::default()
-    }
+    Rule { pattern: Some(pattern.to_owned()), ..Rule::default() }
 }
 
 fn is_match(rule: Rule, message: &str) -> bool {
     let rules = RuleSet::compile([rule]).unwrap();
-    rules
-        .first_match(&Contact::new(&NormalizedText::new(message)))
-        .is_some()
+    rules.first_match(&Contact::new(&NormalizedText::new(message))).is_some()
 }
 
 #[test]
@@ -73,14 +65,8 @@ fn pattern_matches_normalized_text() {
         assert!(is_match(pattern(text), message), "{text} in {message}");
     }
     assert!(!is_match(pattern(r"\bart\b"), "my cart"));
-    assert!(is_match(
-        pattern(r"\büberweisung"),
-        "eine Überweisung, bitte"
-    ));
-    assert!(!is_match(
-        pattern(r"\büberweisung"),
-        "die Auslandsüberweisung"
-    ));
+    assert!(is_match(pattern(r"\büberweisung"), "eine Überweisung, bitte"));
+    assert!(!is_match(pattern(r"\büberweisung"), "die Auslandsüberweisung"));
     assert!(
         !is_match(pattern(r"（急）"), "急"),
         "a full-width parenthesis is a literal, not a group"
@@ -189,15 +175,9 @@ fn case_sensitive_pattern_is_refused() {
 
 #[test]
 fn pattern_error_reports_column() {
-    let error_message = |text: &str| {
-        RuleSet::compile([keyword("退款"), pattern(text)])
-            .unwrap_err()
-            .to_string()
-    };
-    assert_eq!(
-        error_message("退款(吗"),
-        "rule 2, column 3 of its pattern: unclosed group"
-    );
+    let error_message =
+        |text: &str| RuleSet::compile([keyword("退款"), pattern(text)]).unwrap_err().to_string();
+    assert_eq!(error_message("退款(吗"), "rule 2, column 3 of its pattern: unclosed group");
     assert_eq!(
         error_message(r"退\p{Hann}"),
         "rule 2, column 2 of its pattern: Unicode property not found"
@@ -207,34 +187,19 @@ fn pattern_error_reports_column() {
             .starts_with("rule 2, column 1 of its pattern: the compiled pattern is too large")
     );
     let empty = RuleSet::compile([keyword(" * ")]).unwrap_err().to_string();
-    assert_eq!(
-        empty,
-        "rule 1: keyword \" * \" has 0 characters, expected 1 to 64"
-    );
+    assert_eq!(empty, "rule 1: keyword \" * \" has 0 characters, expected 1 to 64");
 }
 
 const HOUR_MS: u64 = 3_600_000;
 
 /// Builds rules that match, in order: voice calls, repeat contacts, an intent and a keyword.
 fn ordered_rules() -> RuleSet {
-    let recent = HistoryCondition {
-        count_min: 2,
-        within_ms: 24 * HOUR_MS,
-        topic: Some("delivery".into()),
-    };
+    let recent =
+        HistoryCondition { count_min: 2, within_ms: 24 * HOUR_MS, topic: Some("delivery".into()) };
     RuleSet::compile([
-        Rule {
-            channels: vec!["voice".into()],
-            ..keyword("refund")
-        },
-        Rule {
-            recent: Some(recent),
-            ..Rule::default()
-        },
-        Rule {
-            intents: vec!["refund".into()],
-            ..Rule::default()
-        },
+        Rule { channels: vec!["voice".into()], ..keyword("refund") },
+        Rule { recent: Some(recent), ..Rule::default() },
+        Rule { intents: vec!["refund".into()], ..Rule::default() },
         keyword("refund"),
     ])
     .unwrap()
@@ -243,48 +208,24 @@ fn ordered_rules() -> RuleSet {
 #[test]
 fn first_rule_with_all_conditions_met_wins() {
     let text = NormalizedText::new("refund");
-    let chat = Contact {
-        channel: "web",
-        ..Contact::new(&text)
-    };
+    let chat = Contact { channel: "web", ..Contact::new(&text) };
     let first_match = |contact: Contact<'_>| ordered_rules().first_match(&contact);
     assert_eq!(first_match(chat), Some(3));
-    assert_eq!(
-        first_match(Contact {
-            channel: "voice",
-            ..chat
-        }),
-        Some(0)
-    );
+    assert_eq!(first_match(Contact { channel: "voice", ..chat }), Some(0));
     let other = NormalizedText::new("hello");
-    assert_eq!(
-        first_match(Contact {
-            text: &other,
-            ..chat
-        }),
-        None
-    );
+    assert_eq!(first_match(Contact { text: &other, ..chat }), None);
 }
 
 #[test]
 fn history_condition_matches_repeat_contacts() {
     let text = NormalizedText::new("refund");
-    let past = |topics, hours| PastConversation {
-        topics,
-        ended_ago_ms: hours * HOUR_MS,
-    };
+    let past = |topics, hours| PastConversation { topics, ended_ago_ms: hours * HOUR_MS };
     let first_match = |history: &[PastConversation<'_>]| {
-        let contact = Contact {
-            history,
-            ..Contact::new(&text)
-        };
+        let contact = Contact { history, ..Contact::new(&text) };
         ordered_rules().first_match(&contact)
     };
     let delivery: &[&str] = &["delivery", "late"];
-    assert_eq!(
-        first_match(&[past(delivery, 2), past(delivery, 24)]),
-        Some(1)
-    );
+    assert_eq!(first_match(&[past(delivery, 2), past(delivery, 24)]), Some(1));
     assert_eq!(
         first_match(&[past(delivery, 2), past(delivery, 25), past(&["refund"], 1)]),
         Some(3)
@@ -295,21 +236,12 @@ fn history_condition_matches_repeat_contacts() {
 fn low_confidence_prediction_does_not_match() {
     let text = NormalizedText::new("refund");
     let match_at_confidence = |confidence_permille| {
-        let guess = IntentPrediction {
-            intent: "refund",
-            confidence_permille,
-        };
-        let contact = Contact {
-            prediction: Some(guess),
-            ..Contact::new(&text)
-        };
+        let guess = IntentPrediction { intent: "refund", confidence_permille };
+        let contact = Contact { prediction: Some(guess), ..Contact::new(&text) };
         ordered_rules().first_match(&contact)
     };
     // The default threshold is 80%.
-    assert_eq!(
-        (match_at_confidence(800), match_at_confidence(799)),
-        (Some(2), Some(3))
-    );
+    assert_eq!((match_at_confidence(800), match_at_confidence(799)), (Some(2), Some(3)));
 }
 
 proptest! {

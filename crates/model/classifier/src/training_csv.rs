@@ -45,10 +45,8 @@ pub fn parse_training_csv(table: &str) -> Result<Vec<(String, String)>, InvalidC
 /// because they do not affect its intent.
 fn rows(table: &str) -> Vec<Vec<String>> {
     let table = table.replace('\r', "");
-    let mut reader = csv::ReaderBuilder::new()
-        .has_headers(false)
-        .flexible(true)
-        .from_reader(table.as_bytes());
+    let mut reader =
+        csv::ReaderBuilder::new().has_headers(false).flexible(true).from_reader(table.as_bytes());
     let (mut rows, mut record, mut start) = (Vec::new(), csv::StringRecord::new(), 0);
     // Reading cannot fail, because the input is UTF-8 in memory and rows may have any length.
     while let Ok(true) = reader.read_record(&mut record) {
@@ -95,20 +93,14 @@ mod tests {
     fn parses_commas_and_line_breaks_inside_quoted_phrases() {
         let table =
             "text,category\r\n\"Hello, where\nis my \"\"card\"\"?\",card\r\n我的卡呢,card\r\n\r\n";
-        let read = [
-            pair("card", "Hello, where\nis my card?"),
-            pair("card", "我的卡呢"),
-        ];
+        let read = [pair("card", "Hello, where\nis my card?"), pair("card", "我的卡呢")];
         assert_eq!(pairs(table), read);
     }
 
     #[test]
     fn quotes_may_start_inside_a_field_or_be_escaped() {
         let table = "7, \"hello, you\", greeting\n\"my 5\"\" phone\",greeting";
-        let read = [
-            pair("greeting", "hello, you"),
-            pair("greeting", "my 5 phone"),
-        ];
+        let read = [pair("greeting", "hello, you"), pair("greeting", "my 5 phone")];
         assert_eq!(pairs(table), read);
     }
 

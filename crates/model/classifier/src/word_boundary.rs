@@ -46,11 +46,9 @@ pub(crate) fn encode_pattern(pattern: &Hir) -> Hir {
         // Without the group, `(?:a+)?` would be printed as `a+?`, which means something else.
         HirKind::Repetition(repetition) => Hir::repetition(Repetition {
             sub: Box::new(match encode_pattern(&repetition.sub) {
-                sub if matches!(sub.kind(), HirKind::Repetition(_)) => Hir::capture(Capture {
-                    index: 1,
-                    name: None,
-                    sub: Box::new(sub),
-                }),
+                sub if matches!(sub.kind(), HirKind::Repetition(_)) => {
+                    Hir::capture(Capture { index: 1, name: None, sub: Box::new(sub) })
+                }
                 sub => sub,
             }),
             ..*repetition

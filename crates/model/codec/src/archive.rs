@@ -22,10 +22,7 @@ pub fn encode(conversation: &Conversation) -> Vec<u8> {
     if mutant!(ArchiveLosesLastItem) {
         encoded.items.pop();
     }
-    let stored = pb::ArchivedConversation {
-        format: ARCHIVE_FORMAT,
-        conversation: Some(encoded),
-    };
+    let stored = pb::ArchivedConversation { format: ARCHIVE_FORMAT, conversation: Some(encoded) };
     stored.encode_to_vec()
 }
 

@@ -88,18 +88,13 @@ impl CodecError {
     /// Returns true if the data was written by a newer release, so that an upgrade would resolve
     /// the error.
     pub fn requires_upgrade(&self) -> bool {
-        matches!(
-            self,
-            Self::NewerFormat { .. } | Self::NewerMachineVersion { .. }
-        )
+        matches!(self, Self::NewerFormat { .. } | Self::NewerMachineVersion { .. })
     }
 }
 
 impl From<prost::DecodeError> for CodecError {
     fn from(error: prost::DecodeError) -> Self {
-        Self::Malformed {
-            reason: error.to_string(),
-        }
+        Self::Malformed { reason: error.to_string() }
     }
 }
 
@@ -124,19 +119,12 @@ pub(crate) fn check_machine_version(stored: u32) -> Result<MachineVersion, Codec
     if found <= NEWEST_VERSION {
         Ok(found)
     } else {
-        Err(CodecError::NewerMachineVersion {
-            found,
-            supported: NEWEST_VERSION,
-        })
+        Err(CodecError::NewerMachineVersion { found, supported: NEWEST_VERSION })
     }
 }
 
 /// Encodes the version that is needed to read an entry. Every release reads the first version, so
 /// it is encoded as 0 and protobuf omits the field.
 pub(crate) fn required_version_to_wire(version: MachineVersion) -> u32 {
-    if version <= FIRST_VERSION {
-        0
-    } else {
-        version.0
-    }
+    if version <= FIRST_VERSION { 0 } else { version.0 }
 }

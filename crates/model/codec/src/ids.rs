@@ -26,8 +26,7 @@ pub(crate) fn name<T: FromStr<Err = IdError>>(
     text: &str,
     field: &'static str,
 ) -> Result<T, CodecError> {
-    text.parse()
-        .map_err(|problem| CodecError::BadId { field, problem })
+    text.parse().map_err(|problem| CodecError::BadId { field, problem })
 }
 
 /// Parses an optional string ID.
@@ -40,10 +39,7 @@ pub(crate) fn optional_name<T: FromStr<Err = IdError>>(
 
 /// Returns the error for an unknown enum value.
 pub(crate) fn bad_enum(field: &'static str, value: i32) -> CodecError {
-    CodecError::BadValue {
-        field,
-        value: u64::from(value.unsigned_abs()),
-    }
+    CodecError::BadValue { field, value: u64::from(value.unsigned_abs()) }
 }
 
 /// Narrows a protobuf `uint32` to a `u8`, failing if it is out of range.
@@ -53,56 +49,33 @@ pub(crate) fn narrow_u8(stored: u32, field: &'static str) -> Result<u8, CodecErr
 }
 
 pub(crate) fn conversation_to_wire(id: ConversationId) -> pb::ConversationId {
-    pb::ConversationId {
-        cell: id.cell.0,
-        index: id.index.0,
-    }
+    pb::ConversationId { cell: id.cell.0, index: id.index.0 }
 }
 
 pub(crate) fn conversation(id: Option<&pb::ConversationId>) -> Result<ConversationId, CodecError> {
     let id = required(id, "conversation")?;
-    Ok(ConversationId {
-        cell: CellId(id.cell),
-        index: LogIndex(id.index),
-    })
+    Ok(ConversationId { cell: CellId(id.cell), index: LogIndex(id.index) })
 }
 
 pub(crate) fn optional_conversation(id: Option<&pb::ConversationId>) -> Option<ConversationId> {
-    id.map(|id| ConversationId {
-        cell: CellId(id.cell),
-        index: LogIndex(id.index),
-    })
+    id.map(|id| ConversationId { cell: CellId(id.cell), index: LogIndex(id.index) })
 }
 
 pub(crate) fn offer_to_wire(id: OfferId) -> pb::OfferId {
-    pb::OfferId {
-        cell: id.cell.0,
-        agent_cell: id.agent_cell.0,
-        number: id.n,
-    }
+    pb::OfferId { cell: id.cell.0, agent_cell: id.agent_cell.0, number: id.n }
 }
 
 pub(crate) fn offer(id: Option<&pb::OfferId>) -> Result<OfferId, CodecError> {
     let id = required(id, "offer")?;
-    Ok(OfferId {
-        cell: CellId(id.cell),
-        agent_cell: CellId(id.agent_cell),
-        n: id.number,
-    })
+    Ok(OfferId { cell: CellId(id.cell), agent_cell: CellId(id.agent_cell), n: id.number })
 }
 
 /// Encodes a request ID. A UUID is stored as 16 raw bytes, which avoids formatting it on the hot
 /// path.
 pub(crate) fn request_id_to_wire(id: &RequestId) -> pb::RequestId {
     match id.as_uuid() {
-        Some(uuid) => pb::RequestId {
-            uuid: Bytes::copy_from_slice(uuid),
-            text: String::new(),
-        },
-        None => pb::RequestId {
-            uuid: Bytes::new(),
-            text: id.to_string(),
-        },
+        Some(uuid) => pb::RequestId { uuid: Bytes::copy_from_slice(uuid), text: String::new() },
+        None => pb::RequestId { uuid: Bytes::new(), text: id.to_string() },
     }
 }
 
@@ -113,11 +86,11 @@ pub(crate) fn request_id(id: Option<&pb::RequestId>) -> Result<RequestId, CodecE
     if id.uuid.is_empty() {
         return RequestId::new(&id.text).map_err(bad);
     }
-    let uuid: [u8; 16] = id.uuid.as_ref().try_into().map_err(|_| {
-        bad(IdError::BadForm {
-            form: "a 16-byte UUID",
-        })
-    })?;
+    let uuid: [u8; 16] = id
+        .uuid
+        .as_ref()
+        .try_into()
+        .map_err(|_| bad(IdError::BadForm { form: "a 16-byte UUID" }))?;
     Ok(RequestId::from_uuid(uuid))
 }
 
@@ -188,9 +161,7 @@ pub(crate) fn digest_to_wire(digest: Digest) -> Bytes {
 pub(crate) fn digest(bytes: &[u8], field: &'static str) -> Result<Digest, CodecError> {
     let value = bytes.len() as u64;
     let array = bytes.try_into();
-    array
-        .map(Digest)
-        .map_err(|_| CodecError::BadValue { field, value })
+    array.map(Digest).map_err(|_| CodecError::BadValue { field, value })
 }
 
 pub(crate) fn checkpoint_to_wire(checkpoint_hashes: ChainHashes) -> pb::Checkpoint {
@@ -210,10 +181,7 @@ pub(crate) fn checkpoint_hashes(stored: &pb::Checkpoint) -> Result<ChainHashes, 
 }
 
 pub(crate) fn instance_to_wire(instance: &ClientInstance) -> pb::ClientInstance {
-    pb::ClientInstance {
-        device: instance.device.to_string(),
-        counter: instance.counter,
-    }
+    pb::ClientInstance { device: instance.device.to_string(), counter: instance.counter }
 }
 
 pub(crate) fn instance(
@@ -232,21 +200,15 @@ pub(crate) fn actor_to_wire(actor: &Actor) -> pb::Actor {
     use pb::actor::Kind;
     let who = match actor {
         Actor::Customer => Kind::Customer(pb::CustomerActor {}),
-        Actor::Agent {
-            agent,
-            session,
-            owner_epoch,
-        } => Kind::Agent(pb::AgentActor {
+        Actor::Agent { agent, session, owner_epoch } => Kind::Agent(pb::AgentActor {
             agent: agent.as_str().to_owned(),
             session: session.0,
             owner_epoch: owner_epoch.0,
         }),
-        Actor::Bot { owner_epoch } => Kind::Bot(pb::BotActor {
-            owner_epoch: owner_epoch.0,
-        }),
-        Actor::Supervisor { supervisor } => Kind::Supervisor(pb::SupervisorActor {
-            supervisor: supervisor.as_str().to_owned(),
-        }),
+        Actor::Bot { owner_epoch } => Kind::Bot(pb::BotActor { owner_epoch: owner_epoch.0 }),
+        Actor::Supervisor { supervisor } => {
+            Kind::Supervisor(pb::SupervisorActor { supervisor: supervisor.as_str().to_owned() })
+        }
     };
     pb::Actor { kind: Some(who) }
 }
@@ -261,12 +223,10 @@ pub(crate) fn actor(actor: Option<&pb::Actor>) -> Result<Actor, CodecError> {
             session: Session(agent.session),
             owner_epoch: OwnerEpoch(agent.owner_epoch),
         },
-        Kind::Bot(bot) => Actor::Bot {
-            owner_epoch: OwnerEpoch(bot.owner_epoch),
-        },
-        Kind::Supervisor(supervisor) => Actor::Supervisor {
-            supervisor: name(&supervisor.supervisor, "actor.supervisor")?,
-        },
+        Kind::Bot(bot) => Actor::Bot { owner_epoch: OwnerEpoch(bot.owner_epoch) },
+        Kind::Supervisor(supervisor) => {
+            Actor::Supervisor { supervisor: name(&supervisor.supervisor, "actor.supervisor")? }
+        }
     })
 }
 
@@ -277,11 +237,9 @@ mod tests {
     #[test]
     fn request_id_round_trips_and_uuid_is_stored_as_16_bytes() {
         let uuid = "6f1c2d3e-0000-4abc-8def-0123456789ab";
-        for (text, bytes) in [
-            (uuid, 16),
-            ("order-17", 0),
-            ("6F1C2D3E-0000-4ABC-8DEF-0123456789AB", 0),
-        ] {
+        for (text, bytes) in
+            [(uuid, 16), ("order-17", 0), ("6F1C2D3E-0000-4ABC-8DEF-0123456789AB", 0)]
+        {
             let id = RequestId::new(text).expect("well formed");
             let stored = request_id_to_wire(&id);
             assert_eq!(stored.uuid.len(), bytes);
@@ -291,13 +249,7 @@ mod tests {
 
     #[test]
     fn uuid_of_wrong_length_is_rejected() {
-        let stored = pb::RequestId {
-            uuid: Bytes::from_static(b"short"),
-            text: String::new(),
-        };
-        assert!(matches!(
-            request_id(Some(&stored)),
-            Err(CodecError::BadId { .. })
-        ));
+        let stored = pb::RequestId { uuid: Bytes::from_static(b"short"), text: String::new() };
+        assert!(matches!(request_id(Some(&stored)), Err(CodecError::BadId { .. })));
     }
 }

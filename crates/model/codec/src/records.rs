@@ -63,11 +63,7 @@ pub fn txn(stored: &pb::Txn) -> Result<Txn, CodecError> {
     Ok(Txn {
         request_id: stored.request_id.clone(),
         preconditions: preconditions.collect::<DecodeResult<_>>()?,
-        puts: stored
-            .puts
-            .iter()
-            .map(record)
-            .collect::<DecodeResult<_>>()?,
+        puts: stored.puts.iter().map(record).collect::<DecodeResult<_>>()?,
         deletes: stored.deletes.iter().map(key).collect(),
         events: stored.events.iter().map(event).collect(),
         response: stored.response.to_vec(),
@@ -89,15 +85,12 @@ pub fn txn_result_to_wire(result: TxnResult) -> pb::CommitTxnResponse {
         }),
         Err(TxnError::PreconditionFailed { index }) => WireResult::FailedPrecondition(index),
         Err(TxnError::QuotaExceeded { limit }) => WireResult::ExceededQuotaBytes(limit),
-        Err(TxnError::TooLarge { bytes, limit }) => WireResult::TooLarge(pb::TxnTooLarge {
-            size_bytes: bytes,
-            limit_bytes: limit,
-        }),
+        Err(TxnError::TooLarge { bytes, limit }) => {
+            WireResult::TooLarge(pb::TxnTooLarge { size_bytes: bytes, limit_bytes: limit })
+        }
         Err(TxnError::InvalidKey) => WireResult::InvalidKey(true),
     };
-    pb::CommitTxnResponse {
-        result: Some(result),
-    }
+    pb::CommitTxnResponse { result: Some(result) }
 }
 
 /// Converts a protobuf message to the result of a transaction.
@@ -112,10 +105,9 @@ pub fn txn_result(stored: pb::CommitTxnResponse) -> Result<TxnResult, CodecError
         }),
         WireResult::FailedPrecondition(index) => Err(TxnError::PreconditionFailed { index }),
         WireResult::ExceededQuotaBytes(limit) => Err(TxnError::QuotaExceeded { limit }),
-        WireResult::TooLarge(size) => Err(TxnError::TooLarge {
-            bytes: size.size_bytes,
-            limit: size.limit_bytes,
-        }),
+        WireResult::TooLarge(size) => {
+            Err(TxnError::TooLarge { bytes: size.size_bytes, limit: size.limit_bytes })
+        }
         WireResult::InvalidKey(_) => Err(TxnError::InvalidKey),
     })
 }
@@ -137,10 +129,7 @@ pub fn query_to_wire(query: Query, newer_than: Option<u64>) -> pb::QueryRecordsR
         Query::Events { after, limit } => WireQuery::Events(pb::FeedPage { after, limit }),
         Query::Changes { kind, after } => WireQuery::Changes(pb::RecordChanges { kind, after }),
     };
-    pb::QueryRecordsRequest {
-        newer_than,
-        query: Some(query),
-    }
+    pb::QueryRecordsRequest { newer_than, query: Some(query) }
 }
 
 /// Converts a protobuf message to a query.
@@ -195,11 +184,7 @@ pub fn query_result(stored: pb::QueryRecordsResponse) -> Result<QueryResult, Cod
         records: records.collect::<DecodeResult<_>>()?,
         next_cursor: stored.next_cursor,
         response: stored.response.map(Vec::from),
-        events: stored
-            .events
-            .iter()
-            .map(feed_event)
-            .collect::<DecodeResult<_>>()?,
+        events: stored.events.iter().map(feed_event).collect::<DecodeResult<_>>()?,
         last_sequence: stored.last_sequence,
         changed: stored.changed.iter().map(key).collect(),
         truncated: stored.truncated,
@@ -242,10 +227,7 @@ pub(crate) fn part(stored: &pb::RecordStorePart) -> DecodeResult<Part> {
 }
 
 fn key_to_wire(key: &Key) -> pb::RecordKey {
-    pb::RecordKey {
-        kind: key.kind().to_owned(),
-        id: key.id().to_owned(),
-    }
+    pb::RecordKey { kind: key.kind().to_owned(), id: key.id().to_owned() }
 }
 
 fn key(stored: &pb::RecordKey) -> Key {
@@ -285,10 +267,7 @@ fn precondition_to_wire(precondition: &Precondition) -> pb::TxnPrecondition {
             (key, Condition::IndexKeyUnused(unused.clone()))
         }
     };
-    pb::TxnPrecondition {
-        key: Some(key_to_wire(key)),
-        condition: Some(condition),
-    }
+    pb::TxnPrecondition { key: Some(key_to_wire(key)), condition: Some(condition) }
 }
 
 fn precondition(stored: &pb::TxnPrecondition) -> DecodeResult<Precondition> {
@@ -306,9 +285,7 @@ fn event_to_wire(event: &Event) -> pb::BusinessEvent {
         kind: event.kind.clone(),
         subject: event.subject.clone(),
         principal: event.principal.clone(),
-        data: data
-            .map(|(name, value)| pb::BusinessEventField { name, value })
-            .collect(),
+        data: data.map(|(name, value)| pb::BusinessEventField { name, value }).collect(),
     }
 }
 

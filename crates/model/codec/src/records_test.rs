@@ -53,10 +53,7 @@ fn transaction_and_its_results_round_trip() {
         quota_bytes: 7,
     };
     assert_eq!(decode_txn(&encode_txn(&txn)).unwrap(), txn);
-    let committed = |earlier_response| TxnCommitted {
-        revision: 8,
-        earlier_response,
-    };
+    let committed = |earlier_response| TxnCommitted { revision: 8, earlier_response };
     for result in [
         Ok(committed(None)),
         Ok(committed(Some(Vec::new()))),
@@ -65,10 +62,7 @@ fn transaction_and_its_results_round_trip() {
         Err(TxnError::TooLarge { bytes: 4, limit: 3 }),
         Err(TxnError::InvalidKey),
     ] {
-        assert_eq!(
-            txn_result(txn_result_to_wire(result.clone())).unwrap(),
-            result
-        );
+        assert_eq!(txn_result(txn_result_to_wire(result.clone())).unwrap(), result);
     }
 }
 
@@ -81,10 +75,7 @@ fn queries_and_their_result_round_trip() {
         ..Scan::prefix("note", Order::IndexKey, "by/")
     };
     let feed = Query::Events { after: 0, limit: 2 };
-    let changes = Query::Changes {
-        kind: "note".into(),
-        after: 3,
-    };
+    let changes = Query::Changes { kind: "note".into(), after: 3 };
     let (get, receipt) = (Query::Get(key("a")), Query::Receipt("r1".into()));
     for sent in [get, receipt, Query::Scan(scan), feed.clone(), changes] {
         assert_eq!(query(&query_to_wire(sent.clone(), None)).unwrap(), sent);
@@ -100,8 +91,5 @@ fn queries_and_their_result_round_trip() {
         ..store.query(&feed)
     };
     assert_eq!(result.events.len(), 1);
-    assert_eq!(
-        query_result(query_result_to_wire(result.clone())).unwrap(),
-        result
-    );
+    assert_eq!(query_result(query_result_to_wire(result.clone())).unwrap(), result);
 }

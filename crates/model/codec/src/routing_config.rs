@@ -77,10 +77,7 @@ pub fn validate_routing_config(config: &RoutingConfig) -> Vec<RoutingValidationE
     let mut errors = topology::validate(config);
     let bytes = routing_config_to_wire(config).encoded_len();
     if bytes > ROUTING_CONFIG_BYTES_MAX {
-        let problem = ValidationProblem::TooLarge {
-            bytes,
-            limit: ROUTING_CONFIG_BYTES_MAX,
-        };
+        let problem = ValidationProblem::TooLarge { bytes, limit: ROUTING_CONFIG_BYTES_MAX };
         errors.push(RoutingValidationError {
             path: RoutingKeyPath::default(),
             problem,

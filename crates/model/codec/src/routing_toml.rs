@@ -124,20 +124,11 @@ fn read(
         let at = reader.offset_of(&fault.path);
         reader.add_error(at, message, fault.suggestion);
     }
-    if reader.has_errors() {
-        Err(reader.into_errors())
-    } else {
-        Ok(config)
-    }
+    if reader.has_errors() { Err(reader.into_errors()) } else { Ok(config) }
 }
 
 fn syntax_error(text: &str, error: &toml_edit::TomlError) -> RoutingTomlError {
     let at = error.span().map_or(0, |span| span.start);
     let (line, column) = reader::line_and_column(text, at);
-    RoutingTomlError {
-        line,
-        column,
-        message: error.message().to_owned(),
-        suggestion: None,
-    }
+    RoutingTomlError { line, column, message: error.message().to_owned(), suggestion: None }
 }

@@ -43,20 +43,12 @@ pub(crate) use routing_configs::{empty_routing_config, routing_configs};
 /// Generates realistic but awkward IDs, with non-Latin scripts, dots, spaces and quotes.
 pub(crate) fn names<T: FromStr<Err = IdError> + Debug>() -> impl Strategy<Value = T> {
     let parse = |text: String| text.parse().expect("well formed");
-    prop_oneof![
-        "[a-z]{1,8}(-[a-z0-9]{1,4})?",
-        "[a-zäöü客服\"'. #=\\[\\]]{1,8}",
-        "[0-9]{1,4}"
-    ]
-    .prop_map(parse)
+    prop_oneof!["[a-z]{1,8}(-[a-z0-9]{1,4})?", "[a-zäöü客服\"'. #=\\[\\]]{1,8}", "[0-9]{1,4}"]
+        .prop_map(parse)
 }
 
 pub(crate) fn texts() -> impl Strategy<Value = String> {
-    prop_oneof![
-        "[a-z ]{0,12}",
-        "\\PC{0,12}",
-        Just("two\nlines \"and\" 引号".to_owned())
-    ]
+    prop_oneof!["[a-z ]{0,12}", "\\PC{0,12}", Just("two\nlines \"and\" 引号".to_owned())]
 }
 
 fn request_ids() -> impl Strategy<Value = RequestId> {
@@ -65,10 +57,8 @@ fn request_ids() -> impl Strategy<Value = RequestId> {
 }
 
 fn conversations() -> impl Strategy<Value = ConversationId> {
-    (any::<u32>(), any::<u64>()).prop_map(|(cell, index)| ConversationId {
-        cell: CellId(cell),
-        index: LogIndex(index),
-    })
+    (any::<u32>(), any::<u64>())
+        .prop_map(|(cell, index)| ConversationId { cell: CellId(cell), index: LogIndex(index) })
 }
 
 fn bodies() -> impl Strategy<Value = Body> {
@@ -90,15 +80,9 @@ fn actors() -> impl Strategy<Value = Actor> {
     prop_oneof![
         Just(Actor::Customer),
         (names(), any::<u64>(), any::<u64>()).prop_map(|(agent, session, owner_epoch)| {
-            Actor::Agent {
-                agent,
-                session: Session(session),
-                owner_epoch: OwnerEpoch(owner_epoch),
-            }
+            Actor::Agent { agent, session: Session(session), owner_epoch: OwnerEpoch(owner_epoch) }
         }),
-        any::<u64>().prop_map(|owner_epoch| Actor::Bot {
-            owner_epoch: OwnerEpoch(owner_epoch)
-        }),
+        any::<u64>().prop_map(|owner_epoch| Actor::Bot { owner_epoch: OwnerEpoch(owner_epoch) }),
         names().prop_map(|supervisor| Actor::Supervisor { supervisor }),
     ]
 }
@@ -117,75 +101,45 @@ fn agent_statuses() -> impl Strategy<Value = AgentStatus> {
 }
 
 fn offers() -> impl Strategy<Value = OfferRef> {
-    (
-        any::<u32>(),
-        any::<u32>(),
-        any::<u64>(),
-        names(),
-        any::<u64>(),
-    )
-        .prop_map(|(cell, agent_cell, n, agent, session)| OfferRef {
-            offer: OfferId {
-                cell: CellId(cell),
-                agent_cell: CellId(agent_cell),
-                n,
-            },
+    (any::<u32>(), any::<u32>(), any::<u64>(), names(), any::<u64>()).prop_map(
+        |(cell, agent_cell, n, agent, session)| OfferRef {
+            offer: OfferId { cell: CellId(cell), agent_cell: CellId(agent_cell), n },
             agent,
             session: Session(session),
-        })
+        },
+    )
 }
 
 fn sends() -> impl Strategy<Value = Send> {
-    (
-        conversations(),
-        request_ids(),
-        actors(),
-        bodies(),
-        any::<u64>(),
-        instances(),
+    (conversations(), request_ids(), actors(), bodies(), any::<u64>(), instances()).prop_map(
+        |(conversation, request_id, author, body, sent_ms, instance)| Send {
+            conversation,
+            request_id,
+            author,
+            body,
+            sent_ms,
+            instance,
+        },
     )
-        .prop_map(
-            |(conversation, request_id, author, body, sent_ms, instance)| Send {
-                conversation,
-                request_id,
-                author,
-                body,
-                sent_ms,
-                instance,
-            },
-        )
 }
 
 fn owner_actions() -> impl Strategy<Value = OwnerAction> {
-    (conversations(), request_ids(), actors()).prop_map(|(conversation, request_id, by)| {
-        OwnerAction {
-            conversation,
-            request_id,
-            by,
-        }
-    })
+    (conversations(), request_ids(), actors())
+        .prop_map(|(conversation, request_id, by)| OwnerAction { conversation, request_id, by })
 }
 
 fn set_statuses() -> impl Strategy<Value = SetStatus> {
     let supervisor = proptest::option::of(names());
-    (
-        names(),
-        request_ids(),
-        any::<Option<u64>>(),
-        supervisor,
-        agent_statuses(),
-        texts(),
+    (names(), request_ids(), any::<Option<u64>>(), supervisor, agent_statuses(), texts()).prop_map(
+        |(agent, request_id, session, supervisor, status, reason)| SetStatus {
+            agent,
+            request_id,
+            session: session.map(Session),
+            supervisor,
+            status,
+            reason,
+        },
     )
-        .prop_map(
-            |(agent, request_id, session, supervisor, status, reason)| SetStatus {
-                agent,
-                request_id,
-                session: session.map(Session),
-                supervisor,
-                status,
-                reason,
-            },
-        )
 }
 
 fn transfers() -> impl Strategy<Value = Transfer> {
@@ -193,12 +147,7 @@ fn transfers() -> impl Strategy<Value = Transfer> {
         (names(), any::<(bool, bool, Option<u32>)>()).prop_map(
             |(agent, (wait, take_over, cell))| {
                 let cell = cell.map(CellId);
-                TransferTarget::Agent(AgentTarget {
-                    agent,
-                    wait,
-                    cell,
-                    take_over,
-                })
+                TransferTarget::Agent(AgentTarget { agent, wait, cell, take_over })
             }
         ),
         names().prop_map(TransferTarget::Queue),
@@ -220,11 +169,7 @@ fn conversation_commands() -> BoxedStrategy<Command> {
         sends().prop_map(Command::Send),
         (conversations(), any::<bool>(), any::<bool>()).prop_map(
             |(conversation, attached, our_fault)| {
-                Command::CustomerPresence(CustomerPresence {
-                    conversation,
-                    attached,
-                    our_fault,
-                })
+                Command::CustomerPresence(CustomerPresence { conversation, attached, our_fault })
             }
         ),
         (owner_actions(), texts(), any::<bool>()).prop_map(|(action, reason, wrap_up)| {
@@ -287,12 +232,7 @@ fn limit_commands() -> impl Strategy<Value = Command> {
     let skills = proptest::collection::btree_map(names(), any::<u8>().prop_map(Level), 0..3);
     let numbers = any::<(Option<u32>, Option<u32>, u32)>();
     (names(), numbers, skills).prop_map(|(agent, (concurrent_max, daily_max, day), skills)| {
-        let limits = Limits {
-            concurrent_max,
-            daily_max,
-            day,
-            skills,
-        };
+        let limits = Limits { concurrent_max, daily_max, day, skills };
         Command::SetLimits(SetLimits { agent, limits })
     })
 }
@@ -311,20 +251,10 @@ fn supervisor_commands() -> BoxedStrategy<Command> {
     };
     prop_oneof![
         of_conversation().prop_map(|(conversation, request_id, supervisor, reason)| {
-            Command::Unquarantine(Unquarantine {
-                conversation,
-                request_id,
-                supervisor,
-                reason,
-            })
+            Command::Unquarantine(Unquarantine { conversation, request_id, supervisor, reason })
         }),
         of_conversation().prop_map(|(conversation, request_id, supervisor, reason)| {
-            Command::Requeue(Requeue {
-                conversation,
-                request_id,
-                supervisor,
-                reason,
-            })
+            Command::Requeue(Requeue { conversation, request_id, supervisor, reason })
         }),
         (of_conversation(), names(), any::<bool>()).prop_map(|(of, agent, wait)| {
             Command::Assign(Assign {
@@ -340,11 +270,7 @@ fn supervisor_commands() -> BoxedStrategy<Command> {
         limit_commands(),
         (names(), 0_u8..3, vec(names(), 0..3)).prop_map(|(agent, shift, no_time_queues)| {
             let shift = [Shift::On, Shift::Ending, Shift::Over][usize::from(shift)];
-            Command::SetShift(SetShift {
-                agent,
-                shift,
-                no_time_queues,
-            })
+            Command::SetShift(SetShift { agent, shift, no_time_queues })
         }),
         (names(), any::<u64>(), any::<u8>(), residencies()).prop_map(|overflow| {
             let (queue, version, steps, within) = overflow;
@@ -398,12 +324,7 @@ fn remote_agent_responses() -> impl Strategy<Value = ReservationReply> {
 }
 
 fn cross_cell_commands() -> BoxedStrategy<Command> {
-    let away = (
-        names(),
-        any::<u64>(),
-        vec(offer_ids(), 0..4),
-        lease_states(),
-    );
+    let away = (names(), any::<u64>(), vec(offer_ids(), 0..4), lease_states());
     prop_oneof![
         (conversations(), any::<u32>(), cell_choices()).prop_map(|(conversation, cell, choice)| {
             Command::RequestRemoteAgent(RequestRemoteAgent {
@@ -420,11 +341,7 @@ fn cross_cell_commands() -> BoxedStrategy<Command> {
         offer_ids().prop_map(Command::RemoteRequestReleased),
         (offer_ids(), any::<u64>(), agent_requirements()).prop_map(
             |(offer, released_below, criteria)| {
-                Command::Reserve(Reserve {
-                    offer,
-                    released_below,
-                    criteria,
-                })
+                Command::Reserve(Reserve { offer, released_below, criteria })
             }
         ),
         (offer_ids(), reservation_ends()).prop_map(|(offer, outcome)| Command::ReleaseReservation(
@@ -497,48 +414,29 @@ fn agent_commands() -> BoxedStrategy<Command> {
                     placement: LogIndex(seat),
                 })
             }),
-        (
-            names(),
-            request_ids(),
-            any::<u64>(),
-            proptest::option::of(names())
-        )
-            .prop_map(
-                |(agent, request_id, session, device)| Command::LogOut(LogOut {
-                    agent,
-                    request_id,
-                    session: Session(session),
-                    device,
-                })
-            ),
+        (names(), request_ids(), any::<u64>(), proptest::option::of(names())).prop_map(
+            |(agent, request_id, session, device)| Command::LogOut(LogOut {
+                agent,
+                request_id,
+                session: Session(session),
+                device,
+            })
+        ),
         set_statuses().prop_map(Command::SetStatus),
         set_statuses().prop_map(Command::SetNextStatus),
         reassignments().prop_map(Command::ReassignAgent),
         reassignments().prop_map(sign_out),
         (names(), any::<u64>(), states, any::<bool>()).prop_map(
             |(agent, session, state, our_fault)| {
-                Command::Lease(Lease {
-                    agent,
-                    session: Session(session),
-                    state,
-                    our_fault,
-                })
+                Command::Lease(Lease { agent, session: Session(session), state, our_fault })
             }
         ),
         offers().prop_map(Command::AckOffer),
         (request_ids(), offers(), any::<u64>()).prop_map(|(request_id, offer, epoch)| {
-            Command::Accept(Accept {
-                request_id,
-                offer,
-                owner_epoch: OwnerEpoch(epoch),
-            })
+            Command::Accept(Accept { request_id, offer, owner_epoch: OwnerEpoch(epoch) })
         }),
         (request_ids(), offers(), texts()).prop_map(
-            |(request_id, offer, reason)| Command::Decline(Decline {
-                request_id,
-                offer,
-                reason
-            })
+            |(request_id, offer, reason)| Command::Decline(Decline { request_id, offer, reason })
         ),
     ]
     .boxed()
@@ -624,17 +522,10 @@ fn opening_commands() -> BoxedStrategy<Command> {
     prop_oneof![
         opens().prop_map(Command::Open),
         (conversations(), request_ids()).prop_map(|(conversation, request_id)| {
-            Command::KeepWaiting(KeepWaiting {
-                conversation,
-                request_id,
-            })
+            Command::KeepWaiting(KeepWaiting { conversation, request_id })
         }),
         (conversations(), request_ids(), texts()).prop_map(|(conversation, request_id, text)| {
-            Command::PostNotice(PostNotice {
-                conversation,
-                request_id,
-                text,
-            })
+            Command::PostNotice(PostNotice { conversation, request_id, text })
         }),
         (conversations(), opens()).prop_map(|(conversation, open)| {
             let open = Box::new(open);
@@ -680,11 +571,7 @@ fn opens() -> impl Strategy<Value = Open> {
         bot_first: message.0,
         synthetic: !message.0,
         asynchronous: message.2 % 2 == 0,
-        agent: message
-            .5
-            .2
-            .clone()
-            .map(|agent| Box::new(AgentTarget::new(agent, true))),
+        agent: message.5.2.clone().map(|agent| Box::new(AgentTarget::new(agent, true))),
         body: message.1,
         sent_ms: message.2,
         instance: message.3,
@@ -696,10 +583,7 @@ fn opens() -> impl Strategy<Value = Open> {
         hook_result: message.5.3.map(Box::new),
         intake_matches: message.5.1.map(|(config_version, rows)| {
             let config_version = RoutingConfigVersion(config_version);
-            Box::new(IntakeMatches {
-                config_version,
-                rows,
-            })
+            Box::new(IntakeMatches { config_version, rows })
         }),
         closed: message.5.0.map(|(queue, opens_wall_ms)| {
             Box::new(OutOfHours {
@@ -712,22 +596,14 @@ fn opens() -> impl Strategy<Value = Open> {
 }
 
 fn attributes() -> impl Strategy<Value = CustomerAttribute> {
-    (names(), texts()).prop_map(|(name, value)| CustomerAttribute {
-        name,
-        value: value.into(),
-    })
+    (names(), texts()).prop_map(|(name, value)| CustomerAttribute { name, value: value.into() })
 }
 
 fn decisions() -> impl Strategy<Value = RoutingHookResult> {
     let priority = proptest::sample::select(vec![Priority::Emergency, Priority::Background]);
     let queue = proptest::option::of(names());
-    (queue, proptest::option::of(priority), any::<u64>()).prop_map(|(queue, priority, boost_ms)| {
-        RoutingHookResult {
-            queue,
-            priority,
-            boost_ms,
-        }
-    })
+    (queue, proptest::option::of(priority), any::<u64>())
+        .prop_map(|(queue, priority, boost_ms)| RoutingHookResult { queue, priority, boost_ms })
 }
 
 fn agent_requirements() -> impl Strategy<Value = RemoteAgentCriteria> {
@@ -741,10 +617,8 @@ fn agent_requirements() -> impl Strategy<Value = RemoteAgentCriteria> {
     ];
     let selector = (selector, proptest::option::of(names()), vec(names(), 0..4));
     let position = (priorities(), any::<u64>());
-    let position = position.prop_map(|(priority, waited_ms)| RemoteQueuePriority {
-        priority,
-        waited_ms,
-    });
+    let position =
+        position.prop_map(|(priority, waited_ms)| RemoteQueuePriority { priority, waited_ms });
     let rules = (
         any::<u64>(),
         any::<u8>(),
@@ -773,19 +647,10 @@ fn agent_requirements() -> impl Strategy<Value = RemoteAgentCriteria> {
 }
 
 fn cell_choices() -> impl Strategy<Value = Option<CellSelection>> {
-    let line = (
-        any::<u32>(),
-        proptest::option::of(priorities()),
-        any::<u64>(),
-    );
+    let line = (any::<u32>(), proptest::option::of(priorities()), any::<u64>());
     let line = proptest::option::of(line);
     let numbers = (any::<u32>(), any::<u64>(), any::<[bool; 2]>());
-    let sample = (
-        any::<u32>(),
-        proptest::option::of(any::<u64>()),
-        numbers,
-        line,
-    );
+    let sample = (any::<u32>(), proptest::option::of(any::<u64>()), numbers, line);
     let sample = sample.prop_map(
         |(cell, age_ms, (idle, cost_ms, [backing_off, outside_residency]), line)| CellLoadSample {
             cell: CellId(cell),
@@ -804,17 +669,9 @@ fn cell_choices() -> impl Strategy<Value = Option<CellSelection>> {
     let waits = (any::<u64>(), any::<u64>());
     let query = (any::<u32>(), any::<bool>(), priorities(), waits);
     let choice = (query, vec(sample, 0..12));
-    proptest::option::of(
-        choice.prop_map(|((own, queued, priority, waits), samples)| {
-            let (max_cost_ms, waited_ms) = waits;
-            let query = AgentQuery {
-                own_cell: CellId(own),
-                queued,
-                priority,
-                max_cost_ms,
-                waited_ms,
-            };
-            query.selection(samples)
-        }),
-    )
+    proptest::option::of(choice.prop_map(|((own, queued, priority, waits), samples)| {
+        let (max_cost_ms, waited_ms) = waits;
+        let query = AgentQuery { own_cell: CellId(own), queued, priority, max_cost_ms, waited_ms };
+        query.selection(samples)
+    }))
 }

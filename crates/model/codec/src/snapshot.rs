@@ -62,12 +62,7 @@ impl Iterator for CellChunks {
             // finishes.
             self.records = frozen.acd_records().collect::<Vec<_>>().into_iter();
         }
-        let Self {
-            records,
-            store,
-            writer,
-            ..
-        } = self;
+        let Self { records, store, writer, .. } = self;
         let mut records = records.chain(store.map(SnapshotRecord::Store));
         writer.next_chunk(
             || records.next().map(|part| cell_to_wire::record(&part)),
@@ -85,10 +80,7 @@ pub struct StateHash {
 impl StateHash {
     /// Starts hashing a point-in-time view of a cell's state.
     pub fn new(frozen: CellSnapshot) -> Self {
-        Self {
-            chunks: CellChunks::new(frozen),
-            hasher: blake3::Hasher::new(),
-        }
+        Self { chunks: CellChunks::new(frozen), hasher: blake3::Hasher::new() }
     }
 
     /// Hashes the next chunk of at most 1 MiB. Returns the final hash once no chunks remain.
@@ -118,9 +110,8 @@ impl StateHash {
 /// Fails if the snapshot is incomplete or corrupt, or uses a newer format.
 pub fn decode_cell<C: AsRef<[u8]>>(chunks: &[C]) -> Result<Cell, CodecError> {
     let records = cell_from_wire::records(chunks)?;
-    Cell::from_records(records).map_err(|error| CodecError::CorruptSnapshot {
-        reason: error.to_string(),
-    })
+    Cell::from_records(records)
+        .map_err(|error| CodecError::CorruptSnapshot { reason: error.to_string() })
 }
 
 /// An iterator over the chunks of a control snapshot.
@@ -145,11 +136,7 @@ impl Iterator for ControlChunks {
     type Item = Vec<u8>;
 
     fn next(&mut self) -> Option<Vec<u8>> {
-        let Self {
-            records,
-            store,
-            writer,
-        } = self;
+        let Self { records, store, writer } = self;
         let mut records = records.chain(store.map(|part| control_to_wire::store_part(&part)));
         writer.next_chunk(|| records.next(), control_to_wire::tail)
     }

@@ -42,9 +42,8 @@ impl QueueModel {
             return 1.0;
         }
         // Compute Erlang B by its recurrence, then derive Erlang C from it.
-        let blocked = (1..=self.agents).fold(1.0, |blocked, n| {
-            load * blocked / (f64::from(n) + load * blocked)
-        });
+        let blocked = (1..=self.agents)
+            .fold(1.0, |blocked, n| load * blocked / (f64::from(n) + load * blocked));
         blocked / (1.0 - load / agents * (1.0 - blocked))
     }
 
@@ -154,11 +153,7 @@ pub struct ErlangAResult {
 mod tests {
     use super::*;
 
-    const CHATS: QueueModel = QueueModel {
-        arrivals_per_hour: 200.0,
-        handle_s: 180.0,
-        agents: 14,
-    };
+    const CHATS: QueueModel = QueueModel { arrivals_per_hour: 200.0, handle_s: 180.0, agents: 14 };
 
     fn percent(share: f64) -> f64 {
         (share * 1_000.0).round() / 10.0
@@ -171,25 +166,14 @@ mod tests {
 
     #[test]
     fn erlang_a_matches_reference_abandonment() {
-        let result = QueueModel {
-            agents: 12,
-            ..CHATS
-        }
-        .erlang_a(120.0, 20.0);
-        assert_eq!(
-            (percent(result.delayed), percent(result.abandoned)),
-            (28.0, 6.2)
-        );
+        let result = QueueModel { agents: 12, ..CHATS }.erlang_a(120.0, 20.0);
+        assert_eq!((percent(result.delayed), percent(result.abandoned)), (28.0, 6.2));
         assert_eq!(CHATS.required_agents(120.0, 20.0, result.late), 12);
     }
 
     #[test]
     fn erlang_a_under_heavy_overload_loses_the_excess() {
-        let queue = QueueModel {
-            arrivals_per_hour: 200_000.0,
-            agents: 5_000,
-            ..CHATS
-        };
+        let queue = QueueModel { arrivals_per_hour: 200_000.0, agents: 5_000, ..CHATS };
         let result = queue.erlang_a(600.0, 60.0);
         assert_eq!(percent(result.abandoned), 50.0);
         assert_eq!(percent(result.late), percent((-0.1_f64).exp()));
@@ -198,10 +182,7 @@ mod tests {
 
     #[test]
     fn erlang_a_without_arrivals_has_no_abandonment() {
-        let queue = QueueModel {
-            arrivals_per_hour: 0.0,
-            ..CHATS
-        };
+        let queue = QueueModel { arrivals_per_hour: 0.0, ..CHATS };
         let result = queue.erlang_a(120.0, 20.0);
         assert_eq!((result.abandoned, result.answered_in_time), (0.0, 1.0));
     }

@@ -72,11 +72,7 @@ impl StaffingModel {
     }
 
     fn answered_in_time(&self, arrivals_per_hour: f64, handle_s: f64, slots: u32) -> f64 {
-        let queue = QueueModel {
-            arrivals_per_hour,
-            handle_s,
-            agents: slots,
-        };
+        let queue = QueueModel { arrivals_per_hour, handle_s, agents: slots };
         match self.patience_s {
             _ if slots == 0 => 0.0,
             None => queue.service_level(self.within_s),

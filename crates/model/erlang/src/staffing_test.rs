@@ -45,10 +45,7 @@ fn the_requirement_is_the_least_that_meets_the_target() {
 
 #[test]
 fn extreme_loads_terminate() {
-    let model = StaffingModel {
-        patience_s: Some(60.0),
-        ..StaffingModel::default()
-    };
+    let model = StaffingModel { patience_s: Some(60.0), ..StaffingModel::default() };
     assert_eq!(model.required_agents(0.0, 180.0), 0);
     assert_eq!(model.required_agents(f64::NAN, 180.0), 0);
     assert!(model.service_level(1e12, 180.0, 10.0) < 1e-6);

@@ -26,11 +26,7 @@ pub struct Event {
 impl Event {
     /// Returns the approximate memory that the event uses, in bytes.
     pub fn bytes(&self) -> u64 {
-        let data: usize = self
-            .data
-            .iter()
-            .map(|(name, value)| name.len() + value.len() + 48)
-            .sum();
+        let data: usize = self.data.iter().map(|(name, value)| name.len() + value.len() + 48).sum();
         OVERHEAD_BYTES + (self.kind.len() + self.subject.len() + self.principal.len() + data) as u64
     }
 }
@@ -59,11 +55,7 @@ impl Feed {
     /// Appends an event, and drops the oldest ones if the feed is full.
     pub(crate) fn append(&mut self, event: Event, wall_ms: u64) {
         self.last += 1;
-        self.insert(Arc::new(FeedEvent {
-            sequence: self.last,
-            wall_ms,
-            event,
-        }));
+        self.insert(Arc::new(FeedEvent { sequence: self.last, wall_ms, event }));
         while self.bytes > FEED_BYTES_MAX {
             self.trim(self.first());
         }
@@ -86,8 +78,6 @@ impl Feed {
 
     /// Returns the sequence number of the oldest event, or of the next one if the feed is empty.
     pub(crate) fn first(&self) -> u64 {
-        self.events
-            .first()
-            .map_or(self.last + 1, |(sequence, _)| *sequence)
+        self.events.first().map_or(self.last + 1, |(sequence, _)| *sequence)
     }
 }

@@ -56,11 +56,7 @@ impl Secondary {
             Attribute::DueAt => (TIMERS, 0),
             Attribute::ExpiresAt => (EXPIRIES, 0),
         };
-        Self {
-            record,
-            section,
-            position,
-        }
+        Self { record, section, position }
     }
 
     /// Returns every entry of a record.

@@ -53,10 +53,7 @@ impl Scan {
 
     /// Creates a scan of the records that have exactly this index key.
     pub fn index_key(kind: &str, index_key: &str) -> Self {
-        Self {
-            end: format!("{index_key}\u{1}"),
-            ..Self::prefix(kind, Order::IndexKey, index_key)
-        }
+        Self { end: format!("{index_key}\u{1}"), ..Self::prefix(kind, Order::IndexKey, index_key) }
     }
 }
 
@@ -170,30 +167,20 @@ impl Records {
         kind: &'a str,
         wall_ms: u64,
     ) -> impl Iterator<Item = &'a Arc<Record>> {
-        let entries = self
-            .secondary
-            .range(Secondary::time_bound(kind, Attribute::DueAt, wall_ms)..);
-        entries
-            .take_while(move |entry| entry.is_timer_of(kind))
-            .map(|entry| &entry.record)
+        let entries =
+            self.secondary.range(Secondary::time_bound(kind, Attribute::DueAt, wall_ms)..);
+        entries.take_while(move |entry| entry.is_timer_of(kind)).map(|entry| &entry.record)
     }
 
     /// Returns the records that have expired at `wall_ms`, earliest first.
     pub fn expired(&self, wall_ms: u64) -> impl Iterator<Item = &Arc<Record>> {
-        let entries = self
-            .secondary
-            .range(Secondary::time_bound("", Attribute::ExpiresAt, 0)..);
-        entries
-            .map(|entry| &entry.record)
-            .take_while(move |record| record.expires_at_ms <= wall_ms)
+        let entries = self.secondary.range(Secondary::time_bound("", Attribute::ExpiresAt, 0)..);
+        entries.map(|entry| &entry.record).take_while(move |record| record.expires_at_ms <= wall_ms)
     }
 
     /// Returns the retained events after the sequence number `after`, in order.
     pub fn events_after(&self, after: u64) -> impl Iterator<Item = &Arc<FeedEvent>> {
-        self.feed
-            .events
-            .range((Excluded(after), Unbounded))
-            .map(|(_, event)| event)
+        self.feed.events.range((Excluded(after), Unbounded)).map(|(_, event)| event)
     }
 
     /// Returns the number of retained events.
@@ -234,10 +221,7 @@ impl Records {
                     return Default::default();
                 }
                 let entries = self.secondary.range(low..high);
-                scan_page(
-                    scan,
-                    entries.map(|entry| (Some(entry.index_key()), &entry.record)),
-                )
+                scan_page(scan, entries.map(|entry| (Some(entry.index_key()), &entry.record)))
             }
         }
     }
@@ -271,13 +255,7 @@ fn scan_page<'a>(
         Some((None, record)) => record.key.id().to_owned(),
         None => String::new(),
     };
-    (
-        found
-            .into_iter()
-            .map(|(_, record)| record.clone())
-            .collect(),
-        cursor,
-    )
+    (found.into_iter().map(|(_, record)| record.clone()).collect(), cursor)
 }
 
 /// Takes items until the page has `limit` of them or is full.

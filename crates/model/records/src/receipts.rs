@@ -39,8 +39,7 @@ impl Receipts {
 
     pub(crate) fn insert(&mut self, receipt: Arc<Receipt>) {
         self.bytes += receipt.bytes();
-        self.by_id
-            .insert_mut(receipt.request_id.clone(), receipt.clone());
+        self.by_id.insert_mut(receipt.request_id.clone(), receipt.clone());
         self.by_revision.insert_mut(receipt.revision, receipt);
     }
 

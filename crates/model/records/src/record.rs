@@ -103,10 +103,7 @@ impl Record {
         for number in [self.revision, self.due_at_ms, self.expires_at_ms] {
             hasher.update(&number.to_le_bytes());
         }
-        let texts = [&self.key.0]
-            .into_iter()
-            .chain(&self.index_keys)
-            .chain(&self.conversation);
+        let texts = [&self.key.0].into_iter().chain(&self.index_keys).chain(&self.conversation);
         for text in texts {
             hasher.update(text.as_bytes());
             hasher.update(&[0]);

@@ -46,20 +46,13 @@ impl Iterator for Parts {
     fn next(&mut self) -> Option<Part> {
         let records = &self.records;
         let record = |after: &str| {
-            let mut later = records
-                .primary
-                .range::<str, _>((Excluded(after), Unbounded));
+            let mut later = records.primary.range::<str, _>((Excluded(after), Unbounded));
             later.next().map(|entry| Part::Record(entry.0.clone()))
         };
         let event = |after| records.events_after(after).next().cloned().map(Part::Event);
         let receipt = |after: u64| {
-            let mut later = records
-                .receipts
-                .by_revision
-                .range((Excluded(after), Unbounded));
-            later
-                .next()
-                .map(|(_, receipt)| Part::Receipt(receipt.clone()))
+            let mut later = records.receipts.by_revision.range((Excluded(after), Unbounded));
+            later.next().map(|(_, receipt)| Part::Receipt(receipt.clone()))
         };
         let from_record = |after| record(after).or_else(|| event(0)).or_else(|| receipt(0));
         let next = match &self.previous {
@@ -82,10 +75,7 @@ impl Records {
     /// Takes a snapshot in constant time, and returns its parts. A store that was never written to
     /// has none.
     pub fn parts(&self) -> Parts {
-        Parts {
-            records: self.clone(),
-            previous: None,
-        }
+        Parts { records: self.clone(), previous: None }
     }
 
     /// Adds the next part of a snapshot to a store that started empty.

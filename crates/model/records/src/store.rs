@@ -68,10 +68,7 @@ impl Records {
     pub fn begin_era(&mut self, era: Era, cluster_id: &str, wall_ms: u64) {
         let key = Key::new(ERA_KIND, "current");
         self.remove(&key);
-        self.insert(Arc::new(Record {
-            revision: era.number(),
-            ..Record::new(key, Vec::new())
-        }));
+        self.insert(Arc::new(Record { revision: era.number(), ..Record::new(key, Vec::new()) }));
         self.revision = self.revision.max(era.number());
         self.feed.last = self.feed.last.max(era.number());
         let restored = Event {
@@ -85,10 +82,7 @@ impl Records {
 
     /// Returns the amount of data in the store.
     pub fn usage(&self) -> Usage {
-        Usage {
-            records: self.primary.size() as u64,
-            bytes: self.bytes,
-        }
+        Usage { records: self.primary.size() as u64, bytes: self.bytes }
     }
 
     /// Returns the amount of data of one kind.
@@ -118,17 +112,11 @@ impl Records {
     pub fn apply(&mut self, txn: &Txn, time: Time) -> TxnResult {
         if let Some(receipt) = self.receipt(&txn.request_id) {
             let earlier_response = Some(receipt.response.to_vec());
-            return Ok(TxnCommitted {
-                revision: receipt.revision,
-                earlier_response,
-            });
+            return Ok(TxnCommitted { revision: receipt.revision, earlier_response });
         }
         self.check(txn)?;
         let revision = self.write(txn, time, None);
-        Ok(TxnCommitted {
-            revision,
-            earlier_response: None,
-        })
+        Ok(TxnCommitted { revision, earlier_response: None })
     }
 
     /// Returns the receipt of a transaction that committed within the last ten minutes.
@@ -142,43 +130,29 @@ impl Records {
     /// Fails if the transaction is invalid, a precondition does not hold, or the quota is exceeded.
     pub fn check(&self, txn: &Txn) -> Result<(), TxnError> {
         txn.validate()?;
-        let failed = txn
-            .preconditions
-            .iter()
-            .position(|precondition| !self.holds(precondition));
+        let failed = txn.preconditions.iter().position(|precondition| !self.holds(precondition));
         if let Some(index) = failed {
-            return Err(TxnError::PreconditionFailed {
-                index: index as u32,
-            });
+            return Err(TxnError::PreconditionFailed { index: index as u32 });
         }
         let added: u64 = txn.puts.iter().map(Record::bytes).sum();
-        let replaced = txn
-            .puts
-            .iter()
-            .map(|record| &record.key)
-            .chain(&txn.deletes);
-        let freed: u64 = replaced
-            .filter_map(|key| self.get(key))
-            .map(|old| old.bytes())
-            .sum();
+        let replaced = txn.puts.iter().map(|record| &record.key).chain(&txn.deletes);
+        let freed: u64 = replaced.filter_map(|key| self.get(key)).map(|old| old.bytes()).sum();
         if added > freed && self.bytes + added - freed > txn.quota_bytes {
-            return Err(TxnError::QuotaExceeded {
-                limit: txn.quota_bytes,
-            });
+            return Err(TxnError::QuotaExceeded { limit: txn.quota_bytes });
         }
         Ok(())
     }
 
     fn holds(&self, precondition: &Precondition) -> bool {
         match precondition {
-            Precondition::Revision(key, revision) => self
-                .get(key)
-                .is_some_and(|record| record.revision == *revision),
+            Precondition::Revision(key, revision) => {
+                self.get(key).is_some_and(|record| record.revision == *revision)
+            }
             Precondition::Absent(key) => self.get(key).is_none(),
             Precondition::IndexKeyUnused(..) if mutant!(UniqueKeyUnchecked) => true,
-            Precondition::IndexKeyUnused(key, index_key) => self
-                .find(key.kind(), index_key)
-                .all(|record| record.key == *key),
+            Precondition::IndexKeyUnused(key, index_key) => {
+                self.find(key.kind(), index_key).all(|record| record.key == *key)
+            }
         }
     }
 
@@ -192,10 +166,7 @@ impl Records {
             }
         }
         for record in &txn.puts {
-            let mut record = Record {
-                revision: self.revision,
-                ..record.clone()
-            };
+            let mut record = Record { revision: self.revision, ..record.clone() };
             if record.conversation.as_deref() == Some("") {
                 record.conversation = conversation.map(Box::from);
             }
@@ -229,10 +200,7 @@ impl Records {
     pub(crate) fn insert(&mut self, record: Arc<Record>) {
         let (kind, bytes) = (record.key.kind(), record.bytes());
         let usage = self.usage_of(kind);
-        let usage = Usage {
-            records: usage.records + 1,
-            bytes: usage.bytes + bytes,
-        };
+        let usage = Usage { records: usage.records + 1, bytes: usage.bytes + bytes };
         self.kinds.insert_mut(kind.to_owned(), usage);
         if kind == ERA_KIND {
             self.era = Era::from_revision(record.revision);
@@ -254,10 +222,7 @@ impl Records {
         match usage.records - 1 {
             0 => drop(self.kinds.remove_mut(key.kind())),
             records => {
-                let usage = Usage {
-                    records,
-                    bytes: usage.bytes - bytes,
-                };
+                let usage = Usage { records, bytes: usage.bytes - bytes };
                 self.kinds.insert_mut(key.kind().to_owned(), usage);
             }
         }

@@ -13,18 +13,11 @@ fn key(id: &str) -> Key {
 
 fn user(id: &str, index_keys: &[&str]) -> Record {
     let index_keys = index_keys.iter().map(|key| Box::from(*key)).collect();
-    Record {
-        index_keys,
-        ..Record::new(key(id), vec![7; 100])
-    }
+    Record { index_keys, ..Record::new(key(id), vec![7; 100]) }
 }
 
 fn put(puts: impl IntoIterator<Item = Record>) -> Txn {
-    Txn {
-        puts: puts.into_iter().collect(),
-        quota_bytes: u64::MAX,
-        ..Txn::default()
-    }
+    Txn { puts: puts.into_iter().collect(), quota_bytes: u64::MAX, ..Txn::default() }
 }
 
 fn apply(store: &mut Records, txn: Txn) -> TxnResult {
@@ -32,10 +25,7 @@ fn apply(store: &mut Records, txn: Txn) -> TxnResult {
 }
 
 fn ids<'a>(records: impl IntoIterator<Item = &'a std::sync::Arc<Record>>) -> Vec<String> {
-    records
-        .into_iter()
-        .map(|record| record.key.id().to_owned())
-        .collect()
+    records.into_iter().map(|record| record.key.id().to_owned()).collect()
 }
 
 #[test]
@@ -56,10 +46,7 @@ fn failed_precondition_changes_nothing() {
             events: vec![Event::default()],
             ..put([user("bob", &[])])
         };
-        assert_eq!(
-            apply(&mut store, txn),
-            Err(TxnError::PreconditionFailed { index: 1 })
-        );
+        assert_eq!(apply(&mut store, txn), Err(TxnError::PreconditionFailed { index: 1 }));
         assert_eq!(store, before);
     }
 }
@@ -67,27 +54,12 @@ fn failed_precondition_changes_nothing() {
 #[test]
 fn retry_returns_the_first_response_until_the_receipt_expires() {
     let mut store = Records::default();
-    let txn = |id| Txn {
-        request_id: "r".into(),
-        response: vec![id],
-        ..put([user("ann", &[])])
-    };
+    let txn = |id| Txn { request_id: "r".into(), response: vec![id], ..put([user("ann", &[])]) };
     apply(&mut store, txn(1)).unwrap();
     let retried = apply(&mut store, txn(2)).unwrap();
-    assert_eq!(
-        (retried.earlier_response, store.revision()),
-        (Some(vec![1]), 1)
-    );
+    assert_eq!((retried.earlier_response, store.revision()), (Some(vec![1]), 1));
 
-    store
-        .apply(
-            &put([]),
-            Time {
-                at_ms: RECEIPT_MS + 1,
-                wall_ms: 0,
-            },
-        )
-        .unwrap();
+    store.apply(&put([]), Time { at_ms: RECEIPT_MS + 1, wall_ms: 0 }).unwrap();
     assert_eq!(apply(&mut store, txn(2)).unwrap().earlier_response, None);
 }
 
@@ -95,64 +67,31 @@ fn retry_returns_the_first_response_until_the_receipt_expires() {
 fn full_store_refuses_growth_but_allows_updates_and_deletes() {
     let mut store = Records::default();
     apply(&mut store, put([user("ann", &[]), user("bob", &[])])).unwrap();
-    let full = |txn| Txn {
-        quota_bytes: 1,
-        ..txn
-    };
+    let full = |txn| Txn { quota_bytes: 1, ..txn };
     let refused = apply(&mut store, full(put([user("eve", &[])])));
     assert_eq!(refused, Err(TxnError::QuotaExceeded { limit: 1 }));
     apply(&mut store, full(put([user("ann", &[])]))).unwrap();
-    apply(
-        &mut store,
-        full(Txn {
-            deletes: vec![key("ann"), key("bob")],
-            ..put([])
-        }),
-    )
-    .unwrap();
+    apply(&mut store, full(Txn { deletes: vec![key("ann"), key("bob")], ..put([]) })).unwrap();
     assert_eq!(store.usage(), Usage::default());
 }
 
 #[test]
 fn invalid_transactions_are_refused() {
     let mut store = Records::default();
-    let twice = Txn {
-        deletes: vec![key("a")],
-        ..put([user("a", &[])])
-    };
-    for txn in [
-        put([user("", &[])]),
-        put([user("a\0b", &[])]),
-        put([user("a", &[""])]),
-        twice,
-    ] {
+    let twice = Txn { deletes: vec![key("a")], ..put([user("a", &[])]) };
+    for txn in [put([user("", &[])]), put([user("a\0b", &[])]), put([user("a", &[""])]), twice] {
         assert_eq!(apply(&mut store, txn), Err(TxnError::InvalidKey));
     }
     let large = Record::new(key("a"), vec![0; RECORD_BYTES_MAX as usize]);
-    assert!(matches!(
-        apply(&mut store, put([large])),
-        Err(TxnError::TooLarge { .. })
-    ));
+    assert!(matches!(apply(&mut store, put([large])), Err(TxnError::TooLarge { .. })));
 }
 
 #[test]
 fn timers_and_expiries_are_ordered_by_time() {
     let mut store = Records::default();
-    let timed = |key, at| Record {
-        due_at_ms: at,
-        expires_at_ms: at,
-        ..Record::new(key, vec![])
-    };
-    let records = [
-        timed(key("a"), 9),
-        timed(key("b"), 3),
-        timed(Key::new("users", "c"), 5),
-    ];
-    apply(
-        &mut store,
-        put(records.into_iter().chain([user("d", &["x"])])),
-    )
-    .unwrap();
+    let timed = |key, at| Record { due_at_ms: at, expires_at_ms: at, ..Record::new(key, vec![]) };
+    let records = [timed(key("a"), 9), timed(key("b"), 3), timed(Key::new("users", "c"), 5)];
+    apply(&mut store, put(records.into_iter().chain([user("d", &["x"])]))).unwrap();
     assert_eq!(ids(store.timers("user")), ["b", "a"]);
     assert_eq!(ids(store.expired(5)), ["b", "c"]);
     assert_eq!(ids(store.of_kind("user")), ["a", "b", "d"]);
@@ -163,10 +102,7 @@ fn timers_and_expiries_are_ordered_by_time() {
 #[test]
 fn full_feed_drops_its_oldest_events_and_reports_it() {
     let mut store = Records::default();
-    let event = Event {
-        subject: "x".repeat(4_000),
-        ..Event::default()
-    };
+    let event = Event { subject: "x".repeat(4_000), ..Event::default() };
     for _ in 0..=FEED_BYTES_MAX / event.bytes() {
         store.append_event(event.clone(), 0);
     }
@@ -179,15 +115,8 @@ fn full_feed_drops_its_oldest_events_and_reports_it() {
 fn watch_reports_changed_keys_or_that_it_fell_behind() {
     let mut store = Records::default();
     apply(&mut store, put([user("a", &[])])).unwrap();
-    apply(
-        &mut store,
-        put([user("b", &[]), Record::new(Key::new("other", "c"), vec![])]),
-    )
-    .unwrap();
-    let watch = Query::Changes {
-        kind: "user".into(),
-        after: 1,
-    };
+    apply(&mut store, put([user("b", &[]), Record::new(Key::new("other", "c"), vec![])])).unwrap();
+    let watch = Query::Changes { kind: "user".into(), after: 1 };
     assert_eq!(store.query(&watch).changed, [key("b")]);
     assert!(!store.query(&watch).truncated);
     for _ in 0..CHANGES_MAX {
@@ -254,8 +183,6 @@ fn revisions_and_events_continue_above_the_era_and_survive_a_snapshot() {
     assert!(store.revision() > era.number());
 
     let mut restored = Records::default();
-    store
-        .parts()
-        .for_each(|part| restored.restore(part).unwrap());
+    store.parts().for_each(|part| restored.restore(part).unwrap());
     assert_eq!((restored.era(), &restored), (era, &store));
 }

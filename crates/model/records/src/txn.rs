@@ -93,15 +93,12 @@ impl Txn {
     /// Returns the size that counts against the transaction limit, in bytes.
     pub fn bytes(&self) -> u64 {
         let key = |key: &Key| OPERATION_BYTES + key.as_str().len() as u64;
-        let preconditions = self
-            .preconditions
-            .iter()
-            .map(|precondition| match precondition {
-                Precondition::Revision(checked, _) | Precondition::Absent(checked) => key(checked),
-                Precondition::IndexKeyUnused(checked, index_key) => {
-                    key(checked) + index_key.len() as u64
-                }
-            });
+        let preconditions = self.preconditions.iter().map(|precondition| match precondition {
+            Precondition::Revision(checked, _) | Precondition::Absent(checked) => key(checked),
+            Precondition::IndexKeyUnused(checked, index_key) => {
+                key(checked) + index_key.len() as u64
+            }
+        });
         preconditions
             .chain(self.puts.iter().map(Record::bytes))
             .chain(self.deletes.iter().map(key))
@@ -115,22 +112,12 @@ impl Txn {
     /// # Errors
     /// Returns [`TxnError::TooLarge`] or [`TxnError::InvalidKey`].
     pub fn validate(&self) -> Result<(), TxnError> {
-        let records = self
-            .puts
-            .iter()
-            .map(|record| (record.bytes(), RECORD_BYTES_MAX));
-        let events = self
-            .events
-            .iter()
-            .map(|event| (event.bytes(), EVENT_BYTES_MAX));
-        let whole = [
-            (self.bytes(), TXN_BYTES_MAX),
-            (self.response.len() as u64, RESPONSE_BYTES_MAX),
-        ];
-        if let Some((bytes, limit)) = records
-            .chain(events)
-            .chain(whole)
-            .find(|(bytes, limit)| bytes > limit)
+        let records = self.puts.iter().map(|record| (record.bytes(), RECORD_BYTES_MAX));
+        let events = self.events.iter().map(|event| (event.bytes(), EVENT_BYTES_MAX));
+        let whole =
+            [(self.bytes(), TXN_BYTES_MAX), (self.response.len() as u64, RESPONSE_BYTES_MAX)];
+        if let Some((bytes, limit)) =
+            records.chain(events).chain(whole).find(|(bytes, limit)| bytes > limit)
         {
             return Err(TxnError::TooLarge { bytes, limit });
         }
@@ -140,11 +127,7 @@ impl Txn {
                 && record.index_keys.iter().all(|key| is_valid_part(key))
         };
         let mut written = BTreeSet::new();
-        let mut keys = self
-            .puts
-            .iter()
-            .map(|record| &record.key)
-            .chain(&self.deletes);
+        let mut keys = self.puts.iter().map(|record| &record.key).chain(&self.deletes);
         let valid = self.request_id.len() <= KEY_BYTES_MAX
             && self.puts.iter().all(is_valid)
             && keys.all(|key| written.insert(key));

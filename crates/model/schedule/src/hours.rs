@@ -74,30 +74,20 @@ impl Hours {
         zone: Zone,
         rules: impl IntoIterator<Item = &'a str>,
     ) -> Result<Self, HoursError> {
-        let mut hours = Self {
-            zone,
-            week: Default::default(),
-            dates: BTreeMap::new(),
-        };
+        let mut hours = Self { zone, week: Default::default(), dates: BTreeMap::new() };
         let mut weekly = [None; 7];
         let mut count = 0;
         for (at, text) in rules.into_iter().enumerate() {
             if at == RULES_MAX {
                 let fault = format!("more than {RULES_MAX} rules");
                 return Err(
-                    RuleParseError::at(1, fault, "remove dates that are in the past").in_rule(at),
+                    RuleParseError::at(1, fault, "remove dates that are in the past").in_rule(at)
                 );
             }
-            hours
-                .add(text, at, &mut weekly)
-                .map_err(|fault| fault.in_rule(at))?;
+            hours.add(text, at, &mut weekly).map_err(|fault| fault.in_rule(at))?;
             count = at + 1;
         }
-        let never = hours
-            .week
-            .iter()
-            .chain(hours.dates.values())
-            .all(Vec::is_empty);
+        let never = hours.week.iter().chain(hours.dates.values()).all(Vec::is_empty);
         if never {
             let hint = "add an open period, such as \"daily 00:00-24:00\"";
             return Err(RuleParseError::at(1, "never open", hint).in_rule(count.saturating_sub(1)));
@@ -134,11 +124,7 @@ impl Hours {
             }
             if self.dates.len() > DATES_MAX {
                 let fault = format!("more than {DATES_MAX} dates");
-                return Err(RuleParseError::at(
-                    column,
-                    fault,
-                    "remove dates that are in the past",
-                ));
+                return Err(RuleParseError::at(column, fault, "remove dates that are in the past"));
             }
         }
         Ok(())
@@ -160,14 +146,10 @@ impl Hours {
         for (from_ms, until_ms) in self.open_periods_from(at_ms) {
             match until {
                 None if from_ms > at_ms => {
-                    return OpeningState::Closed {
-                        opens_ms: Some(from_ms),
-                    };
+                    return OpeningState::Closed { opens_ms: Some(from_ms) };
                 }
                 Some(Some(end)) if from_ms > end => {
-                    return OpeningState::Open {
-                        until_ms: Some(end),
-                    };
+                    return OpeningState::Open { until_ms: Some(end) };
                 }
                 // Skip periods that have already ended. A period that outlasts the search window
                 // has no end.
@@ -193,20 +175,14 @@ impl Hours {
         // periods have started.
         let first = self.zone.date(at_ms).yesterday().ok();
         let local_periods = first.map(|first| LocalPeriods::new(self, first));
-        local_periods
-            .into_iter()
-            .flatten()
-            .filter_map(move |local_period| {
-                let first = first?;
-                let from_ms = self.zone.instant(first, local_period.from)?;
-                let ends = local_period.until <= LOOKAHEAD_DAYS * MINUTES_PER_DAY;
-                let until_ms = if ends {
-                    Some(self.zone.instant(first, local_period.until)?)
-                } else {
-                    None
-                };
-                (until_ms != Some(from_ms)).then_some((from_ms, until_ms))
-            })
+        local_periods.into_iter().flatten().filter_map(move |local_period| {
+            let first = first?;
+            let from_ms = self.zone.instant(first, local_period.from)?;
+            let ends = local_period.until <= LOOKAHEAD_DAYS * MINUTES_PER_DAY;
+            let until_ms =
+                if ends { Some(self.zone.instant(first, local_period.until)?) } else { None };
+            (until_ms != Some(from_ms)).then_some((from_ms, until_ms))
+        })
     }
 
     /// Returns the periods that start on `date`, as Unix milliseconds. Omits periods that a DST
@@ -247,12 +223,7 @@ struct LocalPeriods<'a> {
 
 impl<'a> LocalPeriods<'a> {
     fn new(hours: &'a Hours, first: Date) -> Self {
-        Self {
-            hours,
-            date: first,
-            day: 0,
-            consumed: 0,
-        }
+        Self { hours, date: first, day: 0, consumed: 0 }
     }
 
     /// Returns the next unmerged period without consuming it.

@@ -18,70 +18,41 @@ pub(crate) fn hours(zone: &str, rules: &[&str]) -> Hours {
 }
 
 fn open(until: &str) -> OpeningState {
-    OpeningState::Open {
-        until_ms: Some(at(until)),
-    }
+    OpeningState::Open { until_ms: Some(at(until)) }
 }
 
 fn closed(opens: &str) -> OpeningState {
-    OpeningState::Closed {
-        opens_ms: Some(at(opens)),
-    }
+    OpeningState::Closed { opens_ms: Some(at(opens)) }
 }
 
 #[test]
 fn reports_next_opening_and_closing_time() {
-    let hours = hours(
-        "Europe/Berlin",
-        &["mon-fri 08:00-12:00, 13:00-20:00", "sat 10:00-14:00"],
-    );
+    let hours = hours("Europe/Berlin", &["mon-fri 08:00-12:00, 13:00-20:00", "sat 10:00-14:00"]);
     // 2026-11-23 is a Monday.
     let wednesday = |time| hours.at(at(&format!("2026-11-25T{time}+01")));
     assert_eq!(wednesday("07:59:59.999"), closed("2026-11-25T08:00+01"));
     assert_eq!(wednesday("08:00"), open("2026-11-25T12:00+01"));
     assert_eq!(wednesday("12:00"), closed("2026-11-25T13:00+01"));
     assert_eq!(wednesday("20:00"), closed("2026-11-26T08:00+01"));
-    assert_eq!(
-        hours.at(at("2026-11-28T14:00+01")),
-        closed("2026-11-30T08:00+01")
-    );
+    assert_eq!(hours.at(at("2026-11-28T14:00+01")), closed("2026-11-30T08:00+01"));
 }
 
 #[test]
 fn overnight_and_adjacent_periods_are_merged() {
-    let night = hours(
-        "Asia/Shanghai",
-        &["fri 22:00-06:00", "sat 06:00-24:00", "sun 00:00-01:00"],
-    );
-    assert_eq!(
-        night.at(at("2026-11-28T03:00+08")),
-        open("2026-11-29T01:00+08")
-    );
-    assert_eq!(
-        night.at(at("2026-11-29T01:00+08")),
-        closed("2026-12-04T22:00+08")
-    );
+    let night = hours("Asia/Shanghai", &["fri 22:00-06:00", "sat 06:00-24:00", "sun 00:00-01:00"]);
+    assert_eq!(night.at(at("2026-11-28T03:00+08")), open("2026-11-29T01:00+08"));
+    assert_eq!(night.at(at("2026-11-29T01:00+08")), closed("2026-12-04T22:00+08"));
 }
 
 #[test]
 fn date_exception_does_not_affect_previous_overnight_period() {
     let hours = hours(
         "Europe/Berlin",
-        &[
-            "daily 18:00-02:00",
-            "2026-12-24 10:00-12:00",
-            "2026-12-25..2026-12-26 closed",
-        ],
+        &["daily 18:00-02:00", "2026-12-24 10:00-12:00", "2026-12-25..2026-12-26 closed"],
     );
-    assert_eq!(
-        hours.at(at("2026-12-24T01:00+01")),
-        open("2026-12-24T02:00+01")
-    );
+    assert_eq!(hours.at(at("2026-12-24T01:00+01")), open("2026-12-24T02:00+01"));
     assert_eq!(hours.at(at("2026-12-24T02:00+01")), open_from_ten());
-    assert_eq!(
-        hours.at(at("2026-12-24T12:00+01")),
-        closed("2026-12-27T18:00+01")
-    );
+    assert_eq!(hours.at(at("2026-12-24T12:00+01")), closed("2026-12-27T18:00+01"));
 
     fn open_from_ten() -> OpeningState {
         closed("2026-12-24T10:00+01")
@@ -91,20 +62,11 @@ fn date_exception_does_not_affect_previous_overnight_period() {
 #[test]
 fn no_next_change_is_reported_beyond_one_year() {
     let always = hours("America/New_York", &["daily 00:00-24:00"]);
-    assert_eq!(
-        always.at(at("2026-03-08T02:00Z")),
-        OpeningState::Open { until_ms: None }
-    );
+    assert_eq!(always.at(at("2026-03-08T02:00Z")), OpeningState::Open { until_ms: None });
     let past = hours("UTC", &["2020-01-01 08:00-09:00"]);
-    assert_eq!(
-        past.at(at("2020-01-01T09:00Z")),
-        OpeningState::Closed { opens_ms: None }
-    );
+    assert_eq!(past.at(at("2020-01-01T09:00Z")), OpeningState::Closed { opens_ms: None });
     let holiday = hours("UTC", &["daily 00:00-24:00", "2026-12-25 closed"]);
-    assert_eq!(
-        holiday.at(at("2026-01-01T00:00Z")),
-        open("2026-12-25T00:00Z")
-    );
+    assert_eq!(holiday.at(at("2026-01-01T00:00Z")), open("2026-12-25T00:00Z"));
 }
 
 #[test]
@@ -112,57 +74,34 @@ fn skipped_time_maps_to_dst_change_and_repeated_time_to_first_occurrence() {
     // In New York, 01:59:59 is followed by 03:00 on 2026-03-08, and by a second 01:00 on
     // 2026-11-01.
     let early = hours("America/New_York", &["daily 02:30-05:00"]);
-    assert_eq!(
-        early.at(at("2026-03-08T01:59-05")),
-        closed("2026-03-08T03:00-04")
-    );
+    assert_eq!(early.at(at("2026-03-08T01:59-05")), closed("2026-03-08T03:00-04"));
     let late = hours("America/New_York", &["daily 00:00-01:30"]);
-    assert_eq!(
-        late.at(at("2026-11-01T01:29-04")),
-        open("2026-11-01T01:30-04")
-    );
-    assert_eq!(
-        late.at(at("2026-11-01T01:00-05")),
-        closed("2026-11-02T00:00-05")
-    );
+    assert_eq!(late.at(at("2026-11-01T01:29-04")), open("2026-11-01T01:30-04"));
+    assert_eq!(late.at(at("2026-11-01T01:00-05")), closed("2026-11-02T00:00-05"));
     // A period that the DST change skips entirely does not occur that day.
     let lost = hours("America/New_York", &["sun 02:10-02:50"]);
-    assert_eq!(
-        lost.at(at("2026-03-08T01:00-05")),
-        closed("2026-03-15T02:10-04")
-    );
+    assert_eq!(lost.at(at("2026-03-08T01:00-05")), closed("2026-03-15T02:10-04"));
     // A break that the DST change skips entirely does not interrupt the opening hours.
     let paused = hours("America/New_York", &["sun 00:00-02:00, 03:00-05:00"]);
-    assert_eq!(
-        paused.at(at("2026-03-08T01:00-05")),
-        open("2026-03-08T05:00-04")
-    );
+    assert_eq!(paused.at(at("2026-03-08T01:00-05")), open("2026-03-08T05:00-04"));
 }
 
 #[test]
 fn skipped_day_has_no_hours_and_repeated_day_has_them_once() {
     // Samoa moved across the date line: 2011-12-29 was followed by 2011-12-31.
     let samoa = hours("Pacific/Apia", &["daily 08:00-09:00"]);
-    assert_eq!(
-        samoa.at(at("2011-12-29T09:00-10")),
-        closed("2011-12-31T08:00+14")
-    );
+    assert_eq!(samoa.at(at("2011-12-29T09:00-10")), closed("2011-12-31T08:00+14"));
     // St. John's set its clocks back from 00:01 to 23:01 of the previous day, after the new day's
     // period had started.
     let newfoundland = hours("America/St_Johns", &["sun 00:00-08:00"]);
-    assert_eq!(
-        newfoundland.at(at("2010-11-06T23:30-03:30")),
-        open("2010-11-07T08:00-03:30")
-    );
+    assert_eq!(newfoundland.at(at("2010-11-06T23:30-03:30")), open("2010-11-07T08:00-03:30"));
 }
 
 #[test]
 fn parse_error_reports_position_and_hint() {
     let error_message = |rules: &[&str]| {
         let zone = Zone::named("UTC").unwrap();
-        Hours::parse(zone, rules.iter().copied())
-            .unwrap_err()
-            .to_string()
+        Hours::parse(zone, rules.iter().copied()).unwrap_err().to_string()
     };
     let daily = "daily 00:00-24:00";
     for (rules, fault) in [
@@ -208,18 +147,12 @@ fn parse_error_reports_position_and_hint() {
             &["mon 08:00-20:00 closed"],
             "rule 1, column 17: \"closed\" cannot be combined with times; use one or the other",
         ),
-        (
-            &["mon"],
-            "rule 1, column 4: missing times; use the form \"mon-fri 08:00-20:00\"",
-        ),
+        (&["mon"], "rule 1, column 4: missing times; use the form \"mon-fri 08:00-20:00\""),
         (
             &["2026-12-25 closed"],
             "rule 1, column 1: never open; add an open period, such as \"daily 00:00-24:00\"",
         ),
-        (
-            &[],
-            "rule 1, column 1: never open; add an open period, such as \"daily 00:00-24:00\"",
-        ),
+        (&[], "rule 1, column 1: never open; add an open period, such as \"daily 00:00-24:00\""),
     ] {
         assert_eq!(error_message(rules), fault);
     }

@@ -68,21 +68,12 @@ pub(crate) struct RuleParseError {
 
 impl RuleParseError {
     pub(crate) fn at(column: usize, message: impl Into<String>, hint: impl Into<String>) -> Self {
-        Self {
-            column,
-            message: message.into(),
-            hint: hint.into(),
-        }
+        Self { column, message: message.into(), hint: hint.into() }
     }
 
     /// Converts this into an `HoursError` for the rule at the 0-based index `at`.
     pub(crate) fn in_rule(self, at: usize) -> HoursError {
-        HoursError {
-            rule: at + 1,
-            column: self.column,
-            message: self.message,
-            hint: self.hint,
-        }
+        HoursError { rule: at + 1, column: self.column, message: self.message, hint: self.hint }
     }
 }
 
@@ -92,16 +83,9 @@ const EXAMPLE: &str = "use the form \"mon-fri 08:00-20:00\"";
 pub(crate) fn parse(text: &str) -> Result<HoursRule, RuleParseError> {
     if text.len() > RULE_BYTES_MAX {
         let message = format!("longer than {RULE_BYTES_MAX} bytes");
-        return Err(RuleParseError::at(
-            1,
-            message,
-            "split it into several rules",
-        ));
+        return Err(RuleParseError::at(1, message, "split it into several rules"));
     }
-    let mut rule = HoursRule {
-        days: Vec::new(),
-        periods: Vec::new(),
-    };
+    let mut rule = HoursRule { days: Vec::new(), periods: Vec::new() };
     let mut closed = false;
     for (word, column) in words(text) {
         let is_time = word.contains(':');
@@ -122,27 +106,15 @@ pub(crate) fn parse(text: &str) -> Result<HoursRule, RuleParseError> {
             add_period(&mut rule.periods, word, column)?;
         } else if timed {
             let message = format!("unexpected {word:?} after the times");
-            return Err(RuleParseError::at(
-                column,
-                message,
-                "put other days in a separate rule",
-            ));
+            return Err(RuleParseError::at(column, message, "put other days in a separate rule"));
         } else {
             add_days(&mut rule.days, word, column)?;
         }
     }
     if rule.days.is_empty() || (rule.periods.is_empty() && !closed) {
         let end = text.chars().count() + 1;
-        let missing = if rule.days.is_empty() {
-            "days"
-        } else {
-            "times"
-        };
-        return Err(RuleParseError::at(
-            end,
-            format!("missing {missing}"),
-            EXAMPLE,
-        ));
+        let missing = if rule.days.is_empty() { "days" } else { "times" };
+        return Err(RuleParseError::at(end, format!("missing {missing}"), EXAMPLE));
     }
     Ok(rule)
 }
@@ -171,11 +143,7 @@ fn add_period(periods: &mut Vec<Period>, word: &str, column: usize) -> Result<()
     let mut until = parse_time(until_text, column + from_text.chars().count() + 1)?;
     if from == until || from == MINUTES_PER_DAY {
         let message = format!("{word:?} is not a valid period");
-        return Err(RuleParseError::at(
-            column,
-            message,
-            "use \"00:00-24:00\" for the whole day",
-        ));
+        return Err(RuleParseError::at(column, message, "use \"00:00-24:00\" for the whole day"));
     }
     if until < from {
         until += MINUTES_PER_DAY;
@@ -209,12 +177,10 @@ fn parse_time(text: &str, column: usize) -> Result<u32, RuleParseError> {
         .and_then(|(hour, minute)| Some((number(hour)?, number(minute)?)))
         .filter(|(_, minute)| *minute < 60)
         .map(|(hour, minute)| hour * 60 + minute);
-    minute
-        .filter(|minute| *minute <= MINUTES_PER_DAY)
-        .ok_or_else(|| {
-            let hint = "use HH:MM, from \"00:00\" to \"24:00\"";
-            RuleParseError::at(column, format!("{text:?} is not a valid time"), hint)
-        })
+    minute.filter(|minute| *minute <= MINUTES_PER_DAY).ok_or_else(|| {
+        let hint = "use HH:MM, from \"00:00\" to \"24:00\"";
+        RuleParseError::at(column, format!("{text:?} is not a valid time"), hint)
+    })
 }
 
 fn add_days(days: &mut Vec<(Day, usize)>, word: &str, column: usize) -> Result<(), RuleParseError> {
@@ -258,11 +224,7 @@ fn add_dates(
     if !(0..=RANGE_DAYS_MAX).contains(&apart) {
         let message =
             format!("{word:?} ends before it starts or spans more than {RANGE_DAYS_MAX} days");
-        return Err(RuleParseError::at(
-            column,
-            message,
-            "use the form \"2026-12-24..2026-12-26\"",
-        ));
+        return Err(RuleParseError::at(column, message, "use the form \"2026-12-24..2026-12-26\""));
     }
     let dates = (0..=apart.unsigned_abs()).filter_map(|days| add_days_to(first, days));
     days.extend(dates.map(|date| (Day::Once(date), column)));

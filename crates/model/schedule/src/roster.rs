@@ -65,9 +65,7 @@ impl ShiftStatus {
     pub fn has_time_for(self, now_ms: u64, work_ms: u64) -> bool {
         match self {
             Self::Unscheduled | Self::On { until_ms: None } => true,
-            Self::On {
-                until_ms: Some(until_ms),
-            } => now_ms.saturating_add(work_ms) <= until_ms,
+            Self::On { until_ms: Some(until_ms) } => now_ms.saturating_add(work_ms) <= until_ms,
             Self::Off { .. } => false,
         }
     }
@@ -85,10 +83,7 @@ pub struct WorkingTimeLimits {
 impl Default for WorkingTimeLimits {
     /// Returns 11 hours of rest (Directive 2003/88/EC, article 3) and 40 hours per week.
     fn default() -> Self {
-        Self {
-            min_rest_ms: 11 * HOUR_MS,
-            max_week_ms: 40 * HOUR_MS,
-        }
+        Self { min_rest_ms: 11 * HOUR_MS, max_week_ms: 40 * HOUR_MS }
     }
 }
 
@@ -123,10 +118,7 @@ struct ScheduledPeriod {
 
 impl<A> Default for Roster<A> {
     fn default() -> Self {
-        Self {
-            shifts: BTreeMap::new(),
-            entries: 0,
-        }
+        Self { shifts: BTreeMap::new(), entries: 0 }
     }
 }
 
@@ -176,9 +168,7 @@ impl<A: Ord> Roster<A> {
         limits: WorkingTimeLimits,
     ) -> Vec<ScheduleWarning> {
         let entries = self.shifts.get(agent).map_or(&[][..], Vec::as_slice);
-        let monday = entries
-            .first()
-            .and_then(|hours| monday_of(hours.zone().date(from_ms)));
+        let monday = entries.first().and_then(|hours| monday_of(hours.zone().date(from_ms)));
         let Some((monday, sunday)) = monday.and_then(|day| Some((day, day.yesterday().ok()?)))
         else {
             return Vec::new();
@@ -231,9 +221,7 @@ fn shift_status(entries: &[Arc<Hours>], at_ms: u64) -> ShiftStatus {
             None => break,
         }
     }
-    ShiftStatus::On {
-        until_ms: Some(until_ms),
-    }
+    ShiftStatus::On { until_ms: Some(until_ms) }
 }
 
 fn earliest(one: Option<u64>, other: Option<u64>) -> Option<u64> {
@@ -245,14 +233,14 @@ fn scheduled_periods(entries: &[Arc<Hours>], first: Date, days: u32) -> Vec<Sche
     let mut scheduled_periods = Vec::new();
     for date in (0..days).map_while(|day| add_days_to(first, day)) {
         for (entry, hours) in entries.iter().enumerate() {
-            scheduled_periods.extend(hours.periods_on(date).map(|(from_ms, until_ms)| {
-                ScheduledPeriod {
+            scheduled_periods.extend(
+                hours.periods_on(date).map(|(from_ms, until_ms)| ScheduledPeriod {
                     entry,
                     date,
                     from_ms,
                     until_ms,
-                }
-            }));
+                }),
+            );
         }
     }
     scheduled_periods.sort_by_key(|period| (period.from_ms, period.until_ms));
@@ -271,10 +259,7 @@ fn short_rests(
             let is_break = (last.entry, last.date) == (period.entry, period.date);
             if !is_break && rest_ms < rest_ms_min {
                 let start_ms = period.from_ms;
-                warnings.push((
-                    period.date,
-                    ScheduleWarning::ShortRest { start_ms, rest_ms },
-                ));
+                warnings.push((period.date, ScheduleWarning::ShortRest { start_ms, rest_ms }));
             }
         }
         if last.is_none_or(|last| period.until_ms >= last.until_ms) {
@@ -299,17 +284,9 @@ fn overtimes(
         *week_ms += period.until_ms.saturating_sub(period.from_ms.max(done_ms));
         done_ms = done_ms.max(period.until_ms);
     }
-    let over = weeks
-        .into_iter()
-        .filter_map(|(monday, (start_ms, week_ms))| {
-            let excess_ms = week_ms.checked_sub(week_ms_max).filter(|over| *over > 0)?;
-            Some((
-                monday,
-                ScheduleWarning::Overtime {
-                    start_ms,
-                    excess_ms,
-                },
-            ))
-        });
+    let over = weeks.into_iter().filter_map(|(monday, (start_ms, week_ms))| {
+        let excess_ms = week_ms.checked_sub(week_ms_max).filter(|over| *over > 0)?;
+        Some((monday, ScheduleWarning::Overtime { start_ms, excess_ms }))
+    });
     over.collect()
 }

@@ -14,9 +14,7 @@ use crate::{Roster, ScheduleWarning, ShiftStatus, WorkingTimeLimits, Zone};
 const HOUR_MS: u64 = 3_600_000;
 
 fn on(until: &str) -> ShiftStatus {
-    ShiftStatus::On {
-        until_ms: Some(at(until)),
-    }
+    ShiftStatus::On { until_ms: Some(at(until)) }
 }
 
 /// Builds a roster with one numbered agent for each of `shifts`, which together cover 24 hours.
@@ -69,10 +67,7 @@ fn three_eight_hour_shifts_have_no_gap_or_overlap_in_any_zone() {
                 at(&format!("{year}-01-01T00:00Z")),
                 at(&format!("{}-01-01T00:00Z", year + 1)),
             );
-            uneven += lengths[1..]
-                .iter()
-                .filter(|length| **length != 8 * HOUR_MS)
-                .count();
+            uneven += lengths[1..].iter().filter(|length| **length != 8 * HOUR_MS).count();
         }
         zones += 1;
     }
@@ -85,14 +80,8 @@ fn three_eight_hour_shifts_have_no_gap_or_overlap_in_any_zone() {
 fn night_shift_lasts_seven_or_nine_hours_across_dst_change() {
     let shifts = ["06:00-14:00", "14:00-22:00", "22:00-06:00"].map(|time| format!("daily {time}"));
     let roster = around_the_clock("Europe/Berlin", &shifts);
-    assert_eq!(
-        roster.shift_status(&2, at("2026-03-28T22:00+01")),
-        on("2026-03-29T06:00+02")
-    );
-    assert_eq!(
-        roster.shift_status(&2, at("2026-10-24T22:00+02")),
-        on("2026-10-25T06:00+01")
-    );
+    assert_eq!(roster.shift_status(&2, at("2026-03-28T22:00+01")), on("2026-03-29T06:00+02"));
+    assert_eq!(roster.shift_status(&2, at("2026-10-24T22:00+02")), on("2026-10-25T06:00+01"));
 }
 
 proptest! {
@@ -129,28 +118,13 @@ fn work_fits_if_it_finishes_by_end_of_shift() {
     assert!(duty.has_time_for(now_ms, 15 * 60_000));
     assert!(!duty.has_time_for(now_ms, 15 * 60_000 + 1));
     assert!(!duty.has_time_for(now_ms, u64::MAX));
-    assert!(
-        !roster
-            .shift_status(&"ana", at("2026-11-23T14:00+01"))
-            .has_time_for(now_ms, 0)
-    );
+    assert!(!roster.shift_status(&"ana", at("2026-11-23T14:00+01")).has_time_for(now_ms, 0));
     // An agent without shifts is not restricted.
-    assert_eq!(
-        roster.shift_status(&"ben", now_ms),
-        ShiftStatus::Unscheduled
-    );
+    assert_eq!(roster.shift_status(&"ben", now_ms), ShiftStatus::Unscheduled);
     assert!(ShiftStatus::Unscheduled.has_time_for(now_ms, HOUR_MS));
     // Back-to-back shifts are merged.
-    roster
-        .add(
-            "ana",
-            Arc::new(hours("Europe/Berlin", &["mon 14:00-18:00"])),
-        )
-        .unwrap();
-    assert_eq!(
-        roster.shift_status(&"ana", now_ms),
-        on("2026-11-23T18:00+01")
-    );
+    roster.add("ana", Arc::new(hours("Europe/Berlin", &["mon 14:00-18:00"]))).unwrap();
+    assert_eq!(roster.shift_status(&"ana", now_ms), on("2026-11-23T18:00+01"));
 }
 
 #[test]
@@ -166,31 +140,14 @@ fn warns_about_short_rest_and_overtime_but_not_breaks() {
         ],
     );
     roster.add("ana", Arc::new(shifts)).unwrap();
-    let marks = roster.warnings(
-        &"ana",
-        at("2026-11-26T00:00+01"),
-        1,
-        WorkingTimeLimits::default(),
-    );
+    let marks = roster.warnings(&"ana", at("2026-11-26T00:00+01"), 1, WorkingTimeLimits::default());
     let expected = [
-        ScheduleWarning::Overtime {
-            start_ms: at("2026-11-23T14:00+01"),
-            excess_ms: HOUR_MS,
-        },
-        ScheduleWarning::ShortRest {
-            start_ms: at("2026-11-24T06:00+01"),
-            rest_ms: 8 * HOUR_MS,
-        },
+        ScheduleWarning::Overtime { start_ms: at("2026-11-23T14:00+01"), excess_ms: HOUR_MS },
+        ScheduleWarning::ShortRest { start_ms: at("2026-11-24T06:00+01"), rest_ms: 8 * HOUR_MS },
     ];
     assert_eq!(marks, expected);
-    let lax = WorkingTimeLimits {
-        min_rest_ms: 8 * HOUR_MS,
-        max_week_ms: 41 * HOUR_MS,
-    };
-    assert_eq!(
-        roster.warnings(&"ana", at("2026-11-26T00:00+01"), 13, lax),
-        []
-    );
+    let lax = WorkingTimeLimits { min_rest_ms: 8 * HOUR_MS, max_week_ms: 41 * HOUR_MS };
+    assert_eq!(roster.warnings(&"ana", at("2026-11-26T00:00+01"), 13, lax), []);
 }
 
 #[test]
@@ -198,16 +155,9 @@ fn rest_before_monday_shift_accounts_for_sunday_shift() {
     let mut roster = Roster::new();
     let shifts = hours("Europe/Berlin", &["sun 22:00-06:00", "mon 14:00-22:00"]);
     roster.add("ana", Arc::new(shifts)).unwrap();
-    let marks = roster.warnings(
-        &"ana",
-        at("2026-11-23T12:00+01"),
-        1,
-        WorkingTimeLimits::default(),
-    );
-    let short = ScheduleWarning::ShortRest {
-        start_ms: at("2026-11-23T14:00+01"),
-        rest_ms: 8 * HOUR_MS,
-    };
+    let marks = roster.warnings(&"ana", at("2026-11-23T12:00+01"), 1, WorkingTimeLimits::default());
+    let short =
+        ScheduleWarning::ShortRest { start_ms: at("2026-11-23T14:00+01"), rest_ms: 8 * HOUR_MS };
     assert_eq!(marks, [short]);
 }
 
@@ -219,13 +169,6 @@ fn rest_is_measured_from_end_of_last_shift() {
     let rested = |time| roster.ms_since_last_shift(&"ana", at(time));
     assert_eq!(rested("2026-11-23T20:00+01"), Some(6 * HOUR_MS));
     assert_eq!(rested("2026-11-23T14:00+01"), Some(0));
-    assert_eq!(
-        rested("2026-11-23T05:00+01"),
-        Some(63 * HOUR_MS),
-        "a weekend"
-    );
-    assert_eq!(
-        roster.ms_since_last_shift(&"cem", at("2026-11-23T20:00+01")),
-        None
-    );
+    assert_eq!(rested("2026-11-23T05:00+01"), Some(63 * HOUR_MS), "a weekend");
+    assert_eq!(roster.ms_since_last_shift(&"cem", at("2026-11-23T20:00+01")), None);
 }

@@ -63,10 +63,8 @@ impl Zone {
 
     /// Returns the names of all zones, in unspecified order.
     pub fn names() -> impl Iterator<Item = String> {
-        let names: Vec<String> = TimeZoneDatabase::bundled()
-            .available()
-            .map(|name| name.as_str().to_owned())
-            .collect();
+        let names: Vec<String> =
+            TimeZoneDatabase::bundled().available().map(|name| name.as_str().to_owned()).collect();
         names.into_iter()
     }
 
@@ -156,15 +154,12 @@ pub(crate) fn monday_of(date: Date) -> Option<Date> {
 
 /// Returns the number of days from `first` to `last`, which is negative if `last` is earlier.
 pub(crate) fn days_between(first: Date, last: Date) -> i32 {
-    first
-        .until((Unit::Day, last))
-        .map_or(i32::MAX, |span| span.get_days())
+    first.until((Unit::Day, last)).map_or(i32::MAX, |span| span.get_days())
 }
 
 fn timestamp(at_ms: u64) -> Timestamp {
     let at = i64::try_from(at_ms).ok();
-    at.and_then(|at| Timestamp::from_millisecond(at).ok())
-        .unwrap_or(Timestamp::MAX)
+    at.and_then(|at| Timestamp::from_millisecond(at).ok()).unwrap_or(Timestamp::MAX)
 }
 
 /// Returns the quoted name of a zone whose city matches the last segment of `name`. This catches

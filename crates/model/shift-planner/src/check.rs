@@ -18,19 +18,11 @@ pub fn check(problem: &Problem, shifts: &[Shift]) -> Vec<Violation> {
     let mut by_agent = vec![Vec::new(); problem.agents.len()];
     let mut unknown = Vec::new();
     for shift in shifts {
-        by_agent
-            .get_mut(shift.agent)
-            .unwrap_or(&mut unknown)
-            .push(shift);
+        by_agent.get_mut(shift.agent).unwrap_or(&mut unknown).push(shift);
     }
     let mut violations = Vec::new();
     for (index, (agent, own)) in problem.agents.iter().zip(by_agent).enumerate() {
-        let mut checker = Checker {
-            problem,
-            agent,
-            index,
-            violations: &mut violations,
-        };
+        let mut checker = Checker { problem, agent, index, violations: &mut violations };
         own.iter().for_each(|shift| checker.check_shift(shift));
         let worked = checker.check_rest(&own);
         checker.check_runs(&worked);
@@ -74,24 +66,14 @@ impl<'a> Checker<'a> {
 
     fn check_shift(&mut self, shift: &Shift) {
         let mut times = vec![shift.start_wall_ms];
-        times.extend(
-            shift
-                .activities
-                .iter()
-                .flat_map(|a| [a.start_wall_ms, a.end_wall_ms]),
-        );
+        times.extend(shift.activities.iter().flat_map(|a| [a.start_wall_ms, a.end_wall_ms]));
         times.push(shift.end_wall_ms);
         let length_ms = shift.end_wall_ms.saturating_sub(shift.start_wall_ms);
         if !times.is_sorted() || !(1..=to_ms(1_440)).contains(&length_ms) {
             let text = "a shift must last up to 24 hours and contain its activities, in order";
             return self.report(Rule::InvalidShift, Some(shift), text);
         }
-        if self
-            .agent
-            .time_off
-            .iter()
-            .any(|off| overlap_ms(off, &shift.period()) > 0)
-        {
+        if self.agent.time_off.iter().any(|off| overlap_ms(off, &shift.period()) > 0) {
             self.report(Rule::TimeOff, Some(shift), "the shift overlaps time off");
         }
         let mut templates = self.problem.templates.iter();
@@ -130,11 +112,7 @@ impl<'a> Checker<'a> {
     /// Checks the time between shifts, and returns all of the agent's shifts in order.
     fn check_rest(&mut self, own: &[&'a Shift]) -> Vec<Worked<'a>> {
         let others = self.agent.other_shifts.iter().map(|shift| (shift, false));
-        let mut all: Vec<_> = own
-            .iter()
-            .map(|&shift| (shift, true))
-            .chain(others)
-            .collect();
+        let mut all: Vec<_> = own.iter().map(|&shift| (shift, true)).chain(others).collect();
         all.sort_by_key(|(shift, _)| shift.start_wall_ms);
         let min_rest = self.problem.rules.min_rest_minutes;
         let mut worked: Vec<Worked> = Vec::new();
@@ -159,11 +137,7 @@ impl<'a> Checker<'a> {
                     latest = worked.len();
                 }
             }
-            worked.push(Worked {
-                shift,
-                date,
-                is_checked,
-            });
+            worked.push(Worked { shift, date, is_checked });
         }
         worked
     }
@@ -179,24 +153,9 @@ impl<'a> Checker<'a> {
             _ => None,
         });
         for (rule, unit, limit, runs) in [
-            (
-                Rule::ConsecutiveDays,
-                "days",
-                rules.max_consecutive_days,
-                runs(days, 1),
-            ),
-            (
-                Rule::ConsecutiveNights,
-                "nights",
-                rules.max_consecutive_nights,
-                runs(nights, 1),
-            ),
-            (
-                Rule::WeekendRotation,
-                "weekends",
-                rules.max_consecutive_weekends,
-                runs(saturdays, 7),
-            ),
+            (Rule::ConsecutiveDays, "days", rules.max_consecutive_days, runs(days, 1)),
+            (Rule::ConsecutiveNights, "nights", rules.max_consecutive_nights, runs(nights, 1)),
+            (Rule::WeekendRotation, "weekends", rules.max_consecutive_weekends, runs(saturdays, 7)),
         ] {
             for (length, shift) in runs.into_iter().filter(|(length, _)| *length > limit) {
                 let text = format!("{length} consecutive {unit} at work; the limit is {limit}");
@@ -208,9 +167,7 @@ impl<'a> Checker<'a> {
     fn check_week(&mut self, worked: &[Worked]) {
         let dates = self.problem.first_day..self.problem.date(7);
         let week = worked.iter().filter(|w| dates.contains(&w.date));
-        let paid = week
-            .clone()
-            .fold(0_u32, |sum, w| sum.saturating_add(w.shift.paid_minutes()));
+        let paid = week.clone().fold(0_u32, |sum, w| sum.saturating_add(w.shift.paid_minutes()));
         let (min, max) = self.problem.weekly_minutes(self.agent);
         if paid > max {
             let text = format!("{} in the week; the maximum is {}", hours(paid), hours(max));

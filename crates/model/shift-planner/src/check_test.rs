@@ -16,10 +16,7 @@ pub(crate) fn week(agents: usize) -> Problem {
     Problem {
         first_day,
         start_wall_ms: local_time(&zone, first_day, 0).unwrap(),
-        queues: vec![QueueDemand {
-            name: "help".to_owned(),
-            agents: vec![0; 7 * 48],
-        }],
+        queues: vec![QueueDemand { name: "help".to_owned(), agents: vec![0; 7 * 48] }],
         agents: (0..agents).map(agent).collect(),
         templates: Template::standard(),
         rules: Rules::default(),
@@ -28,14 +25,8 @@ pub(crate) fn week(agents: usize) -> Problem {
 
 /// Returns a shift of the first agent.
 pub(crate) fn shift(problem: &Problem, template: &str, day: i64) -> Shift {
-    let template = problem
-        .templates
-        .iter()
-        .find(|it| it.name == template)
-        .unwrap();
-    template
-        .shift(0, &problem.agents[0].time_zone, problem.date(day), 0)
-        .unwrap()
+    let template = problem.templates.iter().find(|it| it.name == template).unwrap();
+    template.shift(0, &problem.agents[0].time_zone, problem.date(day), 0).unwrap()
 }
 
 /// Returns the rules broken by shifts, of which those outside days 0 to 6 belong to other weeks.
@@ -43,12 +34,8 @@ fn broken(mut problem: Problem, shifts: &[(&str, i64)]) -> Vec<Rule> {
     let mut own = Vec::new();
     for &(template, day) in shifts {
         let shift = shift(&problem, template, day);
-        if (0..7).contains(&day) {
-            &mut own
-        } else {
-            &mut problem.agents[0].other_shifts
-        }
-        .push(shift);
+        if (0..7).contains(&day) { &mut own } else { &mut problem.agents[0].other_shifts }
+            .push(shift);
     }
     check(&problem, &own).iter().map(|it| it.rule).collect()
 }
@@ -83,26 +70,13 @@ fn contract_and_time_off_are_checked() {
         change(&mut problem.agents[0], problem.start_wall_ms);
         broken(problem, &[("early", 0), ("early", 1)])
     };
-    assert_eq!(
-        with(|it, _| it.max_weekly_minutes = 959),
-        [Rule::MaxWeeklyHours]
-    );
-    assert_eq!(
-        with(|it, _| it.min_weekly_minutes = 961),
-        [Rule::MinWeeklyHours]
-    );
-    assert_eq!(
-        with(|it, _| it.templates = vec!["late".to_owned()]),
-        [Rule::Template; 2]
-    );
-    assert_eq!(
-        with(|it, monday| it.time_off.push(monday..monday + to_ms(480))),
-        [Rule::TimeOff]
-    );
+    assert_eq!(with(|it, _| it.max_weekly_minutes = 959), [Rule::MaxWeeklyHours]);
+    assert_eq!(with(|it, _| it.min_weekly_minutes = 961), [Rule::MinWeeklyHours]);
+    assert_eq!(with(|it, _| it.templates = vec!["late".to_owned()]), [Rule::Template; 2]);
+    assert_eq!(with(|it, monday| it.time_off.push(monday..monday + to_ms(480))), [Rule::TimeOff]);
     let three_days_off = |it: &mut Agent, monday| {
         it.min_weekly_minutes = 2_400;
-        it.time_off
-            .push(monday + to_ms(2 * 1_440)..monday + to_ms(5 * 1_440));
+        it.time_off.push(monday + to_ms(2 * 1_440)..monday + to_ms(5 * 1_440));
     };
     assert_eq!(with(three_days_off), []);
 }
@@ -112,11 +86,7 @@ fn overtime_needs_no_rest_but_edited_shifts_need_their_breaks() {
     let problem = week(1);
     let mut early = shift(&problem, "early", 0);
     let (start_wall_ms, end_wall_ms) = (early.end_wall_ms, early.end_wall_ms + to_ms(60));
-    let overtime = Shift {
-        start_wall_ms,
-        end_wall_ms,
-        ..Shift::default()
-    };
+    let overtime = Shift { start_wall_ms, end_wall_ms, ..Shift::default() };
     assert_eq!(check(&problem, &[early.clone(), overtime]), []);
     early.activities.remove(1);
     assert_eq!(check(&problem, &[early.clone()])[0].rule, Rule::Breaks);
@@ -130,20 +100,10 @@ fn malformed_shifts_are_reported_without_a_panic() {
     for (agent, start_wall_ms, end_wall_ms) in
         [(9, 0, 1), (0, 5, 5), (0, u64::MAX, 0), (0, 0, u64::MAX)]
     {
-        let mut shifts = [Shift {
-            agent,
-            start_wall_ms,
-            end_wall_ms,
-            ..shift(&problem, "early", 0)
-        }];
+        let mut shifts =
+            [Shift { agent, start_wall_ms, end_wall_ms, ..shift(&problem, "early", 0) }];
         assert_eq!(check(&problem, &shifts)[0].rule, Rule::InvalidShift);
-        assert_eq!(
-            (
-                coverage(&problem, &shifts).len(),
-                gaps(&problem, &shifts).len()
-            ),
-            (1, 0)
-        );
+        assert_eq!((coverage(&problem, &shifts).len(), gaps(&problem, &shifts).len()), (1, 0));
         place_breaks(&problem, &[], &mut shifts[0]);
     }
 }
@@ -151,23 +111,11 @@ fn malformed_shifts_are_reported_without_a_panic() {
 #[test]
 fn daylight_saving_keeps_local_starts_and_elapsed_lengths() {
     // The clocks go forward in the night before Sunday, 28 March.
-    let problem = Problem {
-        first_day: date(2027, 3, 22),
-        ..week(1)
-    };
+    let problem = Problem { first_day: date(2027, 3, 22), ..week(1) };
     let (saturday, sunday) = (shift(&problem, "early", 5), shift(&problem, "early", 6));
-    assert_eq!(
-        sunday.start_wall_ms - saturday.start_wall_ms,
-        to_ms(23 * 60)
-    );
+    assert_eq!(sunday.start_wall_ms - saturday.start_wall_ms, to_ms(23 * 60));
     let (zone, night) = (&problem.agents[0].time_zone, shift(&problem, "night", 5));
-    assert_eq!(
-        (
-            night.paid_minutes(),
-            night.night_minutes(zone, &problem.rules)
-        ),
-        (480, 390)
-    );
+    assert_eq!((night.paid_minutes(), night.night_minutes(zone, &problem.rules)), (480, 390));
 }
 
 #[test]
@@ -176,10 +124,7 @@ fn multi_skilled_agent_counts_once_and_goes_where_needed() {
     problem.queues[0].agents.fill(1);
     problem.queues.push(problem.queues[0].clone());
     problem.agents[0].queues = vec![0, 1];
-    let both = [0, 1].map(|agent| Shift {
-        agent,
-        ..shift(&problem, "early", 0)
-    });
+    let both = [0, 1].map(|agent| Shift { agent, ..shift(&problem, "early", 0) });
     let at_seven =
         |shifts| Vec::from_iter(coverage(&problem, shifts).iter().map(|it| it.agents[14]));
     assert_eq!(at_seven(&both[..1]), [0.5, 0.5]);

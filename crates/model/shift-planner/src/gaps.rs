@@ -30,12 +30,7 @@ pub fn gaps(problem: &Problem, shifts: &[Shift]) -> Vec<Gap> {
                 }
                 _ => {
                     let cause = cause(&roster, queue, &wall_ms);
-                    gaps.push(Gap {
-                        queue,
-                        wall_ms,
-                        missing_agents,
-                        cause,
-                    });
+                    gaps.push(Gap { queue, wall_ms, missing_agents, cause });
                 }
             }
         }
@@ -44,38 +39,23 @@ pub fn gaps(problem: &Problem, shifts: &[Shift]) -> Vec<Gap> {
 }
 
 fn cause(roster: &Roster, queue: usize, period: &Range<u64>) -> GapCause {
-    let agents = roster
-        .problem
-        .agents
-        .iter()
-        .zip(&roster.members)
-        .enumerate();
-    let mut eligible = agents
-        .filter(|(_, (agent, _))| agent.queues.contains(&queue))
-        .peekable();
+    let agents = roster.problem.agents.iter().zip(&roster.members).enumerate();
+    let mut eligible = agents.filter(|(_, (agent, _))| agent.queues.contains(&queue)).peekable();
     if eligible.peek().is_none() {
         return GapCause::NoEligibleAgent;
     }
     let (mut first_ms, mut has_template, mut votes) = (u64::MAX, false, BTreeMap::new());
     for (index, (_, member)) in eligible {
-        let options = member
-            .options
-            .iter()
-            .flatten()
-            .map(|&at| &roster.candidates[at]);
-        first_ms = options
-            .clone()
-            .fold(first_ms, |ms, option| ms.min(option.period.start));
-        let mut options = options
-            .filter(|option| overlap_ms(&option.period, period) > 0)
-            .peekable();
+        let options = member.options.iter().flatten().map(|&at| &roster.candidates[at]);
+        first_ms = options.clone().fold(first_ms, |ms, option| ms.min(option.period.start));
+        let mut options =
+            options.filter(|option| overlap_ms(&option.period, period) > 0).peekable();
         has_template |= options.peek().is_some();
         if member.busy.iter().any(|busy| overlap_ms(busy, period) > 0) {
             continue;
         }
-        let rules: Option<Vec<_>> = options
-            .map(|option| roster.obstacle(index, &[], option))
-            .collect();
+        let rules: Option<Vec<_>> =
+            options.map(|option| roster.obstacle(index, &[], option)).collect();
         match rules.map(|rules| rules.into_iter().max()) {
             None => return GapCause::Unassigned,
             Some(Some(rule)) => *votes.entry(rule).or_insert(0) += 1,

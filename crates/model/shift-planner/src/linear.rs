@@ -72,16 +72,9 @@ fn optimize(
 ) -> Option<(f64, Vec<GroupCounts>)> {
     let mut groups = BTreeMap::<_, Vec<usize>>::new();
     for (agent, member) in roster.members.iter().enumerate() {
-        groups
-            .entry((network.pool_of[agent], &member.options))
-            .or_default()
-            .push(agent);
+        groups.entry((network.pool_of[agent], &member.options)).or_default().push(agent);
     }
-    let size_max = if purpose == Purpose::Plan {
-        PLAN_SIZE_MAX
-    } else {
-        BOUND_SIZE_MAX
-    };
+    let size_max = if purpose == Purpose::Plan { PLAN_SIZE_MAX } else { BOUND_SIZE_MAX };
     let mut model = Model {
         roster,
         network,
@@ -108,11 +101,7 @@ fn optimize(
     let solution = unsolved.with_all(model.rows).solve().ok()?;
     let counts = model.groups.into_iter().map(|group| GroupCounts {
         agents: group.agents,
-        shifts: group
-            .shifts
-            .into_iter()
-            .map(|(at, count)| (at, solution.value(count)))
-            .collect(),
+        shifts: group.shifts.into_iter().map(|(at, count)| (at, solution.value(count))).collect(),
     });
     Some((solution.eval(&model.cost), counts.collect()))
 }
@@ -162,8 +151,7 @@ impl Model<'_> {
         }
         let days = 7_u32.saturating_sub(roster.problem.rules.min_rest_days);
         let at_least = (hours.clone() + self.allowance(SHORTFALL_COST)).geq(min);
-        self.rows
-            .extend([week.leq(size * f64::from(days)), hours.leq(max), at_least]);
+        self.rows.extend([week.leq(size * f64::from(days)), hours.leq(max), at_least]);
         self.groups.push(GroupCounts { agents, shifts });
     }
 
@@ -171,12 +159,8 @@ impl Model<'_> {
     fn add_pool(&mut self, pool: usize, needs: &[Vec<u32>], served: &mut [Vec<Expression>]) {
         let (network, problem) = (self.network, self.roster.problem);
         // With all requirements at zero, the spare time is that of the other weeks' shifts.
-        let fixed = Staffing::new(
-            problem,
-            network,
-            &vec![vec![0; problem.intervals()]; needs.len()],
-            &[],
-        );
+        let fixed =
+            Staffing::new(problem, network, &vec![vec![0; problem.intervals()]; needs.len()], &[]);
         for (interval, on_duty) in self.on_duty(pool).into_iter().enumerate() {
             let on_duty = on_duty + fixed.flows[interval].spare[pool] as f64 / INTERVAL_S as f64;
             let queues = network.pools[pool].iter().map(|&(_, queue)| queue);
@@ -200,14 +184,9 @@ impl Model<'_> {
     /// Returns the mean number of a pool's agents on duty in each interval.
     fn on_duty(&mut self, pool: usize) -> Vec<Expression> {
         let (roster, network) = (self.roster, self.network);
-        let groups = self
-            .groups
-            .iter()
-            .filter(|group| network.pool_of[group.agents[0]] == pool);
+        let groups = self.groups.iter().filter(|group| network.pool_of[group.agents[0]] == pool);
         let shifts = groups.flat_map(|group| &group.shifts);
-        let shifts: Vec<_> = shifts
-            .map(|&(at, count)| (&roster.candidates[at], count))
-            .collect();
+        let shifts: Vec<_> = shifts.map(|&(at, count)| (&roster.candidates[at], count)).collect();
         let add = |sums: &mut [Expression], period: &Range<u64>, factor: f64, count: Variable| {
             for interval in network.span(period) {
                 let share = network.seconds(period, interval) as f64 / INTERVAL_S as f64;
@@ -231,23 +210,14 @@ impl Model<'_> {
                     }
                 } else {
                     let latest = start + to_ms(rule.latest_minute);
-                    add(
-                        &mut resting,
-                        &(latest..latest + to_ms(rule.minutes)),
-                        1.0,
-                        count,
-                    );
+                    add(&mut resting, &(latest..latest + to_ms(rule.minutes)), 1.0, count);
                 }
             }
         }
         if self.purpose == Purpose::Bound {
             self.allow_earlier_breaks(&shifts, &mut resting);
         }
-        present
-            .into_iter()
-            .zip(resting)
-            .map(|(present, resting)| present - resting)
-            .collect()
+        present.into_iter().zip(resting).map(|(present, resting)| present - resting).collect()
     }
 
     /// Lets break time move from its latest position to earlier intervals, as far as the windows
@@ -274,8 +244,7 @@ impl Model<'_> {
                 continue;
             }
             let moved = self.amount();
-            self.rows
-                .push(movable.into_iter().sum::<Expression>().geq(moved));
+            self.rows.push(movable.into_iter().sum::<Expression>().geq(moved));
             if let Some(earlier) = boundary.checked_sub(1) {
                 resting[earlier] += moved;
             }
@@ -283,8 +252,7 @@ impl Model<'_> {
                 *later -= moved;
             }
         }
-        self.rows
-            .extend(resting.iter().map(|resting| resting.clone().geq(0)));
+        self.rows.extend(resting.iter().map(|resting| resting.clone().geq(0)));
     }
 
     fn add_requirements(&mut self, needs: &[Vec<u32>], served: Vec<Vec<Expression>>) {

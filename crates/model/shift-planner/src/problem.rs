@@ -198,9 +198,7 @@ impl fmt::Display for InvalidProblem {
 impl std::error::Error for InvalidProblem {}
 
 fn require(is_met: bool, message: impl FnOnce() -> String) -> Result<(), InvalidProblem> {
-    is_met
-        .then_some(())
-        .ok_or_else(|| InvalidProblem(message()))
+    is_met.then_some(()).ok_or_else(|| InvalidProblem(message()))
 }
 
 impl Template {
@@ -230,41 +228,27 @@ impl Template {
             breaks: vec![pause(15, 90, 150, true)],
             ..full("part-time", 13)
         };
-        vec![
-            full("early", 7),
-            full("middle", 10),
-            full("late", 14),
-            full("night", 22),
-            part_time,
-        ]
+        vec![full("early", 7), full("middle", 10), full("late", 14), full("night", 22), part_time]
     }
 
     /// Checks the start, the length and the break windows.
     pub fn validate(&self) -> Result<(), InvalidProblem> {
         let name = &self.name;
-        require(
-            self.start_minute < 1_440 && (30..=960).contains(&self.minutes),
-            || {
-                format!(
-                    "template `{name}` must start before 24:00 and last from 30 minutes to 16 hours"
-                )
-            },
-        )?;
-        require(self.breaks.len() <= 8, || {
-            format!("template `{name}` has more than 8 breaks")
+        require(self.start_minute < 1_440 && (30..=960).contains(&self.minutes), || {
+            format!(
+                "template `{name}` must start before 24:00 and last from 30 minutes to 16 hours"
+            )
         })?;
+        require(self.breaks.len() <= 8, || format!("template `{name}` has more than 8 breaks"))?;
         let mut free_from = 0;
         for rule in &self.breaks {
             let end = rule.latest_minute.saturating_add(rule.minutes);
             let is_ordered = (free_from..=rule.latest_minute).contains(&rule.earliest_minute);
-            require(
-                rule.minutes > 0 && is_ordered && end <= self.minutes,
-                || {
-                    format!(
-                        "the break windows of template `{name}` must be in order, within the shift, and must not overlap"
-                    )
-                },
-            )?;
+            require(rule.minutes > 0 && is_ordered && end <= self.minutes, || {
+                format!(
+                    "the break windows of template `{name}` must be in order, within the shift, and must not overlap"
+                )
+            })?;
             free_from = end;
         }
         Ok(())
@@ -292,15 +276,12 @@ impl Problem {
 
     /// Returns the date `day` days after the first.
     pub(crate) fn date(&self, day: i64) -> Date {
-        self.first_day
-            .saturating_add(SignedDuration::from_hours(24 * day))
+        self.first_day.saturating_add(SignedDuration::from_hours(24 * day))
     }
 
     /// Returns the period of a requirement interval.
     pub(crate) fn interval(&self, index: usize) -> Range<u64> {
-        let start = self
-            .start_wall_ms
-            .saturating_add(index as u64 * INTERVAL_MS);
+        let start = self.start_wall_ms.saturating_add(index as u64 * INTERVAL_MS);
         start..start.saturating_add(INTERVAL_MS)
     }
 
@@ -322,10 +303,9 @@ impl Problem {
             || "the week must be between the years 1971 and 9000".to_owned(),
         )?;
         let rules = &self.rules;
-        require(
-            rules.night_start_minute.max(rules.night_end_minute) <= 1_440,
-            || "the night must start and end between 00:00 and 24:00".to_owned(),
-        )?;
+        require(rules.night_start_minute.max(rules.night_end_minute) <= 1_440, || {
+            "the night must start and end between 00:00 and 24:00".to_owned()
+        })?;
         require(rules.max_consecutive_weekends <= 8, || {
             "the limit on consecutive weekends must be at most 8".to_owned()
         })?;
@@ -346,10 +326,9 @@ impl Problem {
             })?;
         }
         for agent in &self.agents {
-            require(
-                agent.queues.iter().all(|&queue| queue < self.queues.len()),
-                || format!("agent `{}` serves an unknown queue", agent.name),
-            )?;
+            require(agent.queues.iter().all(|&queue| queue < self.queues.len()), || {
+                format!("agent `{}` serves an unknown queue", agent.name)
+            })?;
         }
         Ok(())
     }

@@ -83,16 +83,10 @@ fn shifts_on(template: &Template, agent: &Agent, date: Date) -> impl Iterator<It
 impl<'a> Roster<'a> {
     /// Prepares a valid problem in which `shifts` and the agents' other shifts are fixed.
     pub fn new(problem: &'a Problem, shifts: &[Shift]) -> Self {
-        let mut roster = Self {
-            problem,
-            candidates: Vec::new(),
-            members: Vec::new(),
-        };
+        let mut roster = Self { problem, candidates: Vec::new(), members: Vec::new() };
         let mut zones: Vec<(&Agent, Range<usize>)> = Vec::new();
         for (index, agent) in problem.agents.iter().enumerate() {
-            let known = zones
-                .iter()
-                .find(|(other, _)| other.time_zone == agent.time_zone);
+            let known = zones.iter().find(|(other, _)| other.time_zone == agent.time_zone);
             let candidates = known.map(|(_, range)| range.clone()).unwrap_or_else(|| {
                 let range = roster.add_candidates(agent);
                 zones.push((agent, range.clone()));
@@ -115,18 +109,17 @@ impl<'a> Roster<'a> {
         for day in 0..7 {
             let date = problem.date(day as i64);
             for template in &problem.templates {
-                self.candidates
-                    .extend(shifts_on(template, agent, date).map(|shift| Candidate {
-                        template,
-                        day,
-                        period: shift.period(),
-                        paid_minutes: shift.paid_minutes(),
-                        night_premium: f64::from(shift.night_minutes(zone, rules))
-                            * f64::from(rules.night_premium_percent)
-                            / 100.0,
-                        is_night: shift.is_night(zone, rules),
-                        is_weekend: is_weekend(date),
-                    }));
+                self.candidates.extend(shifts_on(template, agent, date).map(|shift| Candidate {
+                    template,
+                    day,
+                    period: shift.period(),
+                    paid_minutes: shift.paid_minutes(),
+                    night_premium: f64::from(shift.night_minutes(zone, rules))
+                        * f64::from(rules.night_premium_percent)
+                        / 100.0,
+                    is_night: shift.is_night(zone, rules),
+                    is_weekend: is_weekend(date),
+                }));
             }
         }
         self.candidates[first..].sort_by_key(|candidate| candidate.period.start);
@@ -138,10 +131,7 @@ impl<'a> Roster<'a> {
         let problem = self.problem;
         let mut handover_ms = vec![None; problem.queues.len()];
         for agent in &problem.agents {
-            let templates = problem
-                .templates
-                .iter()
-                .filter(|template| agent.may_work(template));
+            let templates = problem.templates.iter().filter(|template| agent.may_work(template));
             let next = templates.flat_map(|template| shifts_on(template, agent, problem.date(7)));
             let first_ms = next.map(|shift| shift.start_wall_ms).min();
             for &queue in &agent.queues {
@@ -163,11 +153,7 @@ impl<'a> Roster<'a> {
     /// passes such shifts on to other agents.
     pub fn cost(&self, agent: usize, candidate: &Candidate) -> f64 {
         let member = &self.members[agent];
-        let weekend = if candidate.is_weekend {
-            member.recent_weekend_days
-        } else {
-            0.0
-        };
+        let weekend = if candidate.is_weekend { member.recent_weekend_days } else { 0.0 };
         f64::from(candidate.paid_minutes) * (1.0 + WEEKEND_ROTATION * weekend)
             + candidate.night_premium * (1.0 + NIGHT_ROTATION * member.recent_nights)
     }
@@ -176,11 +162,7 @@ impl<'a> Roster<'a> {
     pub fn obstacle(&self, agent: usize, planned: &[usize], candidate: &Candidate) -> Option<Rule> {
         let (member, rules) = (&self.members[agent], &self.problem.rules);
         let period = &candidate.period;
-        if self.problem.agents[agent]
-            .time_off
-            .iter()
-            .any(|off| overlap_ms(off, period) > 0)
-        {
+        if self.problem.agents[agent].time_off.iter().any(|off| overlap_ms(off, period) > 0) {
             return Some(Rule::TimeOff);
         }
         let planned = planned.iter().map(|&at| &self.candidates[at]);
@@ -216,11 +198,7 @@ impl<'a> Roster<'a> {
         let saturday = FIRST_BIT + day as u32 - u32::from(weekday % 7 == 6);
         let is_worked = |bit: &u32| (days >> bit) & 0b11 != 0;
         let later = (saturday..128).step_by(7).take_while(is_worked).count();
-        let earlier = (0..=saturday - 7)
-            .rev()
-            .step_by(7)
-            .take_while(is_worked)
-            .count();
+        let earlier = (0..=saturday - 7).rev().step_by(7).take_while(is_worked).count();
         let limit = self.problem.rules.max_consecutive_weekends as usize;
         limit > 0 && earlier + later > limit
     }

@@ -94,21 +94,15 @@ impl<'a> Search<'a> {
             self.staffing.change(pool, &(from..pause.start), sign);
             from = pause.end;
         }
-        self.staffing
-            .change(pool, &(from..candidate.period.end), sign);
+        self.staffing.change(pool, &(from..candidate.period.end), sign);
     }
 
     /// Returns a choice as a shift, with its breaks and training.
     pub fn shift(&self, agent: usize, choice: &Choice) -> Shift {
-        let Candidate {
-            template, period, ..
-        } = &self.roster.candidates[choice.candidate];
+        let Candidate { template, period, .. } = &self.roster.candidates[choice.candidate];
         let breaks = template.breaks.iter().zip(choice.breaks);
         let breaks = breaks.map(|(rule, position)| rule.activity(period.start, position));
-        let training = self.weeks[agent]
-            .training
-            .iter()
-            .filter(|(at, _)| *at == choice.candidate);
+        let training = self.weeks[agent].training.iter().filter(|(at, _)| *at == choice.candidate);
         let mut activities: Vec<_> = breaks.chain(training.map(|(_, a)| a.clone())).collect();
         activities.sort_by_key(|activity| activity.start_wall_ms);
         Shift {
@@ -143,13 +137,9 @@ impl<'a> Search<'a> {
             }
         }
         for (agent, week) in best.1.into_iter().enumerate() {
-            week.choices
-                .iter()
-                .for_each(|choice| self.staff(agent, choice, 1));
+            week.choices.iter().for_each(|choice| self.staff(agent, choice, 1));
             let old = std::mem::replace(&mut self.weeks[agent], week);
-            old.choices
-                .iter()
-                .for_each(|choice| self.staff(agent, choice, -1));
+            old.choices.iter().for_each(|choice| self.staff(agent, choice, -1));
         }
         is_complete
     }
@@ -186,30 +176,19 @@ impl<'a> Search<'a> {
         for (agent, week) in self.weeks.iter().enumerate() {
             let candidates: Vec<_> = week.choices.iter().map(|choice| choice.candidate).collect();
             below_minimum += u64::from(self.missing_minutes(agent, &candidates));
-            let costs = candidates
-                .iter()
-                .map(|&at| self.roster.cost(agent, &self.roster.candidates[at]));
+            let costs =
+                candidates.iter().map(|&at| self.roster.cost(agent, &self.roster.candidates[at]));
             cost += costs.sum::<f64>();
         }
         // The square prefers several small gaps to one deep gap.
         let shortfalls = self.staffing.flows.iter().map(|flow| flow.shortfall as f64);
-        (
-            below_minimum,
-            shortfalls.map(|s| s + s * s / 36_000.0).sum(),
-            cost,
-        )
+        (below_minimum, shortfalls.map(|s| s + s * s / 36_000.0).sum(), cost)
     }
 
     fn missing_minutes(&self, agent: usize, planned: &[usize]) -> u32 {
         let member = &self.roster.members[agent];
-        let paid: u32 = planned
-            .iter()
-            .map(|&at| self.roster.candidates[at].paid_minutes)
-            .sum();
-        member
-            .min_minutes
-            .saturating_sub(member.fixed.minutes)
-            .saturating_sub(paid)
+        let paid: u32 = planned.iter().map(|&at| self.roster.candidates[at].paid_minutes).sum();
+        member.min_minutes.saturating_sub(member.fixed.minutes).saturating_sub(paid)
     }
 
     /// Clears some of an agent's days and refills them greedily, unless the result is worse.
@@ -226,11 +205,7 @@ impl<'a> Search<'a> {
         let (old, mut kept): (Vec<_>, Vec<_>) =
             all.partition(|c| days[roster.candidates[c.candidate].day]);
         old.iter().for_each(|choice| self.staff(agent, choice, -1));
-        let mut planned: Vec<_> = kept
-            .iter()
-            .chain(&old)
-            .map(|choice| choice.candidate)
-            .collect();
+        let mut planned: Vec<_> = kept.iter().chain(&old).map(|choice| choice.candidate).collect();
         let old_missing = self.missing_minutes(agent, &planned);
         planned.truncate(kept.len());
         let needs_hours = self.missing_minutes(agent, &planned) > 0;
@@ -272,10 +247,7 @@ impl<'a> Search<'a> {
             if value <= 0.0 && !needs_hours {
                 continue;
             }
-            let mut choice = Choice {
-                candidate: at,
-                breaks: [0; 8],
-            };
+            let mut choice = Choice { candidate: at, breaks: [0; 8] };
             for (rule, best) in candidate.template.breaks.iter().zip(&mut choice.breaks) {
                 let (positions, mut least) = (rule.positions(), f64::INFINITY);
                 let first = self.below(positions);
@@ -304,11 +276,7 @@ impl<'a> Search<'a> {
     ) -> (Vec<Choice>, f64) {
         let roster = self.roster;
         // Contract hours are paid anyway. Sometimes they come first, which favors long shifts.
-        let refund = if self.below(2) == 0 {
-            1.0
-        } else {
-            CONTRACT_PRICE
-        };
+        let refund = if self.below(2) == 0 { 1.0 } else { CONTRACT_PRICE };
         // Shuffling breaks ties.
         for at in 1..options.len() {
             let other = self.below(at as u32 + 1) as usize;

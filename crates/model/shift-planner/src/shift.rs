@@ -26,16 +26,12 @@ pub(crate) fn overlap_ms(a: &Range<u64>, b: &Range<u64>) -> u64 {
 /// daylight saving skips is moved forward, and one that it repeats means the first occurrence.
 pub(crate) fn local_time(zone: &TimeZone, date: Date, minute: u32) -> Option<u64> {
     let midnight = date.to_datetime(Time::midnight());
-    let local = midnight
-        .checked_add(SignedDuration::from_mins(minute.into()))
-        .ok()?;
+    let local = midnight.checked_add(SignedDuration::from_mins(minute.into())).ok()?;
     u64::try_from(zone.to_timestamp(local).ok()?.as_millisecond()).ok()
 }
 
 pub(crate) fn local_date(zone: &TimeZone, wall_ms: u64) -> Date {
-    let instant = i64::try_from(wall_ms)
-        .ok()
-        .and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    let instant = i64::try_from(wall_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     instant.map_or(Date::MAX, |instant| zone.to_datetime(instant).date())
 }
 
@@ -60,11 +56,7 @@ impl BreakRule {
     pub(crate) fn activity(&self, shift_start_ms: u64, position: u32) -> Activity {
         let period = self.period(shift_start_ms, position);
         Activity {
-            kind: if self.is_paid {
-                ActivityKind::PaidBreak
-            } else {
-                ActivityKind::UnpaidBreak
-            },
+            kind: if self.is_paid { ActivityKind::PaidBreak } else { ActivityKind::UnpaidBreak },
             label: String::new(),
             start_wall_ms: period.start,
             end_wall_ms: period.end,
@@ -90,9 +82,7 @@ impl Template {
             template: self.name.clone(),
             start_wall_ms: start,
             end_wall_ms: start + to_ms(self.minutes),
-            activities: breaks
-                .map(|rule| rule.activity(start, rule.positions() / 2))
-                .collect(),
+            activities: breaks.map(|rule| rule.activity(start, rule.positions() / 2)).collect(),
         })
     }
 }
@@ -110,16 +100,12 @@ impl Shift {
     /// Returns the paid minutes that fall in the local night.
     pub fn night_minutes(&self, zone: &TimeZone, rules: &Rules) -> u32 {
         let nights = self.nights(zone, rules);
-        nights.fold(0, |sum, night| {
-            sum.saturating_add(self.paid_minutes_in(&night))
-        })
+        nights.fold(0, |sum, night| sum.saturating_add(self.paid_minutes_in(&night)))
     }
 
     /// Returns true if at least three hours of the shift, including breaks, fall in the local night.
     pub fn is_night(&self, zone: &TimeZone, rules: &Rules) -> bool {
-        let nights = self
-            .nights(zone, rules)
-            .map(|night| overlap_ms(&night, &self.period()));
+        let nights = self.nights(zone, rules).map(|night| overlap_ms(&night, &self.period()));
         nights.sum::<u64>() >= to_ms(NIGHT_SHIFT_MINUTES)
     }
 
@@ -139,10 +125,7 @@ impl Shift {
 
     fn paid_minutes_in(&self, window: &Range<u64>) -> u32 {
         let window = window.start.max(self.start_wall_ms)..window.end.min(self.end_wall_ms);
-        let unpaid = self
-            .activities
-            .iter()
-            .filter(|a| a.kind == ActivityKind::UnpaidBreak);
+        let unpaid = self.activities.iter().filter(|a| a.kind == ActivityKind::UnpaidBreak);
         let paid_ms = unpaid.fold(window.end.saturating_sub(window.start), |ms, unpaid| {
             ms.saturating_sub(overlap_ms(&unpaid.period(), &window))
         });
@@ -153,14 +136,8 @@ impl Shift {
     fn nights(&self, zone: &TimeZone, rules: &Rules) -> impl Iterator<Item = Range<u64>> {
         let date = local_date(zone, self.start_wall_ms);
         let (start, end) = (rules.night_start_minute, rules.night_end_minute);
-        let end = if end < start {
-            end.saturating_add(1_440)
-        } else {
-            end
-        };
-        let dates = [date.yesterday(), Ok(date), date.tomorrow()]
-            .into_iter()
-            .flatten();
+        let end = if end < start { end.saturating_add(1_440) } else { end };
+        let dates = [date.yesterday(), Ok(date), date.tomorrow()].into_iter().flatten();
         dates.filter_map(move |date| {
             Some(local_time(zone, date, start)?..local_time(zone, date, end)?)
         })

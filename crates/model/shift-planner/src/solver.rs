@@ -24,14 +24,9 @@ pub fn solve(problem: &Problem, should_stop: &dyn Fn() -> bool) -> Result<Plan, 
     let (mut roster, network) = (Roster::new(problem, &[]), Network::new(problem));
     for (member, agent) in roster.members.iter_mut().zip(&problem.agents) {
         // An agent with training needs a shift to take it in.
-        member.min_minutes = member
-            .min_minutes
-            .max(u32::from(!agent.training.is_empty()));
+        member.min_minutes = member.min_minutes.max(u32::from(!agent.training.is_empty()));
     }
-    let mut search = Search::new(
-        &roster,
-        Staffing::new(problem, &network, &roster.needs(), &[]),
-    );
+    let mut search = Search::new(&roster, Staffing::new(problem, &network, &roster.needs(), &[]));
     if !should_stop() {
         for group in shift_counts(&roster, &network).unwrap_or_default() {
             assign(&mut search, &group);
@@ -39,30 +34,18 @@ pub fn solve(problem: &Problem, should_stop: &dyn Fn() -> bool) -> Result<Plan, 
     }
     let is_complete = search.improve(ROUNDS[0], should_stop);
     for (index, agent) in problem.agents.iter().enumerate() {
-        agent
-            .training
-            .iter()
-            .for_each(|training| place_training(&mut search, index, training));
+        agent.training.iter().for_each(|training| place_training(&mut search, index, training));
     }
     let is_complete = is_complete && search.improve(ROUNDS[1], should_stop);
-    let mut plan = Plan {
-        was_stopped: !is_complete,
-        ..Plan::default()
-    };
+    let mut plan = Plan { was_stopped: !is_complete, ..Plan::default() };
     for (index, agent) in problem.agents.iter().enumerate() {
-        for training in agent
-            .training
-            .iter()
-            .filter(|t| !confirm_training(&mut search, index, t))
-        {
+        for training in agent.training.iter().filter(|t| !confirm_training(&mut search, index, t)) {
             plan.unplaced_training.push((index, training.id.clone()));
         }
         let choices = search.weeks[index].choices.iter();
-        plan.shifts
-            .extend(choices.map(|choice| search.shift(index, choice)));
+        plan.shifts.extend(choices.map(|choice| search.shift(index, choice)));
     }
-    plan.shifts
-        .sort_by_key(|shift| (shift.agent, shift.start_wall_ms));
+    plan.shifts.sort_by_key(|shift| (shift.agent, shift.start_wall_ms));
     plan.coverage = coverage(problem, &plan.shifts);
     plan.gaps = gaps(problem, &plan.shifts);
     plan.violations = check(problem, &plan.shifts);
@@ -79,22 +62,13 @@ fn assign(search: &mut Search, group: &GroupCounts) {
         while owed >= 0.5 {
             owed -= 1.0;
             let allowed = group.agents.iter().filter_map(|&agent| {
-                let planned: Vec<_> = search.weeks[agent]
-                    .choices
-                    .iter()
-                    .map(|c| c.candidate)
-                    .collect();
+                let planned: Vec<_> =
+                    search.weeks[agent].choices.iter().map(|c| c.candidate).collect();
                 let rank = (planned.len(), roster.cost(agent, candidate) as u64, agent);
-                roster
-                    .obstacle(agent, &planned, candidate)
-                    .is_none()
-                    .then_some(rank)
+                roster.obstacle(agent, &planned, candidate).is_none().then_some(rank)
             });
             if let Some((.., agent)) = allowed.min() {
-                let mut choice = Choice {
-                    candidate: at,
-                    breaks: [0; 8],
-                };
+                let mut choice = Choice { candidate: at, breaks: [0; 8] };
                 for (position, rule) in choice.breaks.iter_mut().zip(&candidate.template.breaks) {
                     *position = agent as u32 % rule.positions();
                 }
@@ -110,26 +84,14 @@ fn assign(search: &mut Search, group: &GroupCounts) {
 fn disruption(staffing: &mut Staffing, pool: usize, periods: &[Range<u64>]) -> (i64, i64) {
     let network = staffing.network;
     let totals = |staffing: &Staffing| {
-        let flows = periods
-            .iter()
-            .flat_map(|period| &staffing.flows[network.span(period)]);
-        let spare = flows
-            .clone()
-            .map(|flow| flow.spare.iter().sum::<i64>())
-            .min();
-        (
-            flows.map(|flow| flow.shortfall).sum::<i64>(),
-            spare.unwrap_or(0),
-        )
+        let flows = periods.iter().flat_map(|period| &staffing.flows[network.span(period)]);
+        let spare = flows.clone().map(|flow| flow.spare.iter().sum::<i64>()).min();
+        (flows.map(|flow| flow.shortfall).sum::<i64>(), spare.unwrap_or(0))
     };
     let (before, _) = totals(staffing);
-    periods
-        .iter()
-        .for_each(|period| staffing.change(pool, period, -1));
+    periods.iter().for_each(|period| staffing.change(pool, period, -1));
     let (after, spare) = totals(staffing);
-    periods
-        .iter()
-        .for_each(|period| staffing.change(pool, period, 1));
+    periods.iter().for_each(|period| staffing.change(pool, period, 1));
     (after - before, -spare)
 }
 
@@ -154,11 +116,7 @@ fn place_training(search: &mut Search, agent: usize, training: &Training) {
         let starts = shift.period().step_by(to_ms(STEP_MINUTES) as usize);
         for pieces in starts.filter_map(|start| take_duty(&duty, start, to_ms(training.minutes))) {
             let (shortfall, busyness) = disruption(&mut search.staffing, pool, &pieces);
-            options.push((
-                (shortfall, pieces.len(), busyness),
-                choice.candidate,
-                pieces,
-            ));
+            options.push(((shortfall, pieces.len(), busyness), choice.candidate, pieces));
         }
     }
     let Some((_, candidate, pieces)) = options.into_iter().min_by_key(|option| option.0) else {
@@ -180,18 +138,14 @@ fn place_training(search: &mut Search, agent: usize, training: &Training) {
 fn confirm_training(search: &mut Search, agent: usize, training: &Training) -> bool {
     let pool = search.pool(agent);
     let (placed, staffing) = (&mut search.weeks[agent].training, &mut search.staffing);
-    let pieces = placed
-        .iter()
-        .filter(|(_, activity)| activity.label == training.id);
+    let pieces = placed.iter().filter(|(_, activity)| activity.label == training.id);
     let pieces: Vec<_> = pieces.map(|(_, activity)| activity.period()).collect();
     let network = staffing.network;
     let mut intervals = pieces.iter().flat_map(|piece| network.span(piece));
     if intervals.all(|interval| staffing.room(pool, interval) == 0) {
         return !pieces.is_empty();
     }
-    pieces
-        .iter()
-        .for_each(|piece| staffing.change(pool, piece, 1));
+    pieces.iter().for_each(|piece| staffing.change(pool, piece, 1));
     placed.retain(|(_, activity)| activity.label != training.id);
     false
 }
@@ -207,37 +161,26 @@ pub fn place_breaks(problem: &Problem, others: &[Shift], shift: &mut Shift) {
     {
         return;
     }
-    shift
-        .activities
-        .retain(|activity| activity.kind == ActivityKind::Training);
+    shift.activities.retain(|activity| activity.kind == ActivityKind::Training);
     let network = Network::new(problem);
     let pool = network.pool_of[shift.agent];
     let mut staffing = Staffing::new(problem, &network, &all_needs(problem), others);
     staffing.change_shift(pool, shift, 1);
-    let template = problem
-        .templates
-        .iter()
-        .find(|template| template.name == shift.template);
+    let template = problem.templates.iter().find(|template| template.name == shift.template);
     for rule in template.into_iter().flat_map(|template| &template.breaks) {
         let (duty, middle) = (shift.duty_periods(), rule.positions() / 2);
         let options = (0..rule.positions()).map(|at| (at, rule.activity(shift.start_wall_ms, at)));
         let best = options
             .filter(|(_, a)| {
-                duty.iter()
-                    .any(|duty| overlap_ms(duty, &a.period()) == to_ms(rule.minutes))
+                duty.iter().any(|duty| overlap_ms(duty, &a.period()) == to_ms(rule.minutes))
             })
             .min_by_key(|(at, a)| {
-                (
-                    disruption(&mut staffing, pool, &[a.period()]),
-                    at.abs_diff(middle),
-                )
+                (disruption(&mut staffing, pool, &[a.period()]), at.abs_diff(middle))
             });
         if let Some((_, activity)) = best {
             staffing.change(pool, &activity.period(), -1);
             shift.activities.push(activity);
         }
     }
-    shift
-        .activities
-        .sort_by_key(|activity| activity.start_wall_ms);
+    shift.activities.sort_by_key(|activity| activity.start_wall_ms);
 }

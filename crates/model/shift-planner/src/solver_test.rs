@@ -30,10 +30,7 @@ fn feasible_week_is_covered_close_to_the_lower_bound() {
     assert_eq!((plan.gaps, plan.violations), (vec![], vec![]));
     let hours = f64::from(plan.shifts.iter().map(Shift::paid_minutes).sum::<u32>()) / 60.0;
     let bound = lower_bound(&problem).unwrap().unwrap();
-    assert!(
-        490.0 <= bound && bound <= hours && hours <= 1.1 * bound,
-        "{hours} h, bound {bound} h"
-    );
+    assert!(490.0 <= bound && bound <= hours && hours <= 1.1 * bound, "{hours} h, bound {bound} h");
 }
 
 #[test]
@@ -42,22 +39,16 @@ fn overloaded_week_breaks_no_rule_and_names_the_obstacle() {
     problem.first_day = date(2027, 3, 22);
     problem.start_wall_ms = local_time(&problem.agents[0].time_zone, problem.first_day, 0).unwrap();
     problem.agents[0].other_shifts = (-6..0).map(|day| shift(&problem, "night", day)).collect();
-    problem.agents[1].other_shifts = [-15, -9, -1, 7]
-        .map(|day| shift(&problem, "early", day))
-        .into();
-    problem.agents[2]
-        .time_off
-        .push(0..problem.start_wall_ms + to_ms(4 * 1_440));
+    problem.agents[1].other_shifts =
+        [-15, -9, -1, 7].map(|day| shift(&problem, "early", day)).into();
+    problem.agents[2].time_off.push(0..problem.start_wall_ms + to_ms(4 * 1_440));
     problem.agents[3].templates = vec!["part-time".to_owned()];
     let first = plan(&problem);
     assert_eq!(first.violations, []);
     assert!(first.shifts.len() >= 17, "{}", first.shifts.len());
     assert_eq!(first.gaps[0].cause, GapCause::PreviousWeek);
     assert!(
-        first
-            .gaps
-            .iter()
-            .any(|gap| matches!(gap.cause, GapCause::Rule(_))),
+        first.gaps.iter().any(|gap| matches!(gap.cause, GapCause::Rule(_))),
         "{:?}",
         first.gaps
     );
@@ -73,10 +64,7 @@ fn unmeetable_contract_and_unserved_queue_are_reported() {
     assert_eq!(plan(&problem).violations, []);
     problem.agents[0].templates = vec!["part-time".to_owned()];
     let plan = plan(&problem);
-    assert_eq!(
-        (plan.shifts.len(), plan.violations[0].rule),
-        (5, Rule::MinWeeklyHours)
-    );
+    assert_eq!((plan.shifts.len(), plan.violations[0].rule), (5, Rule::MinWeeklyHours));
     assert_eq!(plan.gaps[0].cause, GapCause::NoEligibleAgent);
 }
 
@@ -118,22 +106,14 @@ fn hours_that_the_next_week_can_serve_are_left_to_it() {
 #[test]
 fn training_takes_quiet_time_and_never_leaves_a_gap() {
     let mut problem = daily(3, 9..13, 1);
-    let training = |id: &str, minutes| Training {
-        id: id.to_owned(),
-        minutes,
-    };
+    let training = |id: &str, minutes| Training { id: id.to_owned(), minutes };
     problem.agents[0].training = vec![training("refunds", 90), training("too long", 900)];
     let plan = plan(&problem);
     assert_eq!((plan.gaps, plan.violations), (vec![], vec![]));
     assert_eq!(plan.unplaced_training, [(0, "too long".to_owned())]);
     let activities = plan.shifts.iter().flat_map(|shift| &shift.activities);
     let sessions = activities.filter(|it| it.label == "refunds");
-    assert_eq!(
-        sessions
-            .map(|it| it.end_wall_ms - it.start_wall_ms)
-            .sum::<u64>(),
-        to_ms(90)
-    );
+    assert_eq!(sessions.map(|it| it.end_wall_ms - it.start_wall_ms).sum::<u64>(), to_ms(90));
 }
 
 #[test]

@@ -40,11 +40,8 @@ impl Network {
             queues.sort_unstable();
             queues.dedup();
             let pool = *known.entry(queues).or_insert_with_key(|queues| {
-                let own: Vec<_> = queues
-                    .iter()
-                    .zip(&mut links)
-                    .map(|(&q, link)| (link, q))
-                    .collect();
+                let own: Vec<_> =
+                    queues.iter().zip(&mut links).map(|(&q, link)| (link, q)).collect();
                 for &(link, queue) in &own {
                     network.queues[queue].push((link, network.pools.len()));
                 }
@@ -59,10 +56,7 @@ impl Network {
     /// Returns the intervals that a period touches.
     pub fn span(&self, period: &Range<u64>) -> Range<usize> {
         let first = period.start.saturating_sub(self.start_wall_ms) / INTERVAL_MS;
-        let end = period
-            .end
-            .saturating_sub(self.start_wall_ms)
-            .div_ceil(INTERVAL_MS);
+        let end = period.end.saturating_sub(self.start_wall_ms).div_ceil(INTERVAL_MS);
         let end = end.min(self.intervals as u64);
         first.min(end) as usize..end as usize
     }
@@ -70,10 +64,7 @@ impl Network {
     /// Returns the seconds of a period that fall in an interval.
     pub fn seconds(&self, period: &Range<u64>, interval: usize) -> i64 {
         let start = self.start_wall_ms + interval as u64 * INTERVAL_MS;
-        let ms = period
-            .end
-            .min(start + INTERVAL_MS)
-            .saturating_sub(period.start.max(start));
+        let ms = period.end.min(start + INTERVAL_MS).saturating_sub(period.start.max(start));
         (ms / 1_000) as i64
     }
 }
@@ -177,18 +168,10 @@ impl<'a> Staffing<'a> {
             shortfall: 0,
         };
         let flows = vec![scratch.clone(); network.intervals];
-        let mut staffing = Self {
-            network,
-            flows,
-            scratch,
-        };
+        let mut staffing = Self { network, flows, scratch };
         let agents = problem.agents.iter().enumerate();
         let others = agents.flat_map(|(at, agent)| agent.other_shifts.iter().map(move |s| (at, s)));
-        for (agent, shift) in shifts
-            .iter()
-            .map(|shift| (shift.agent, shift))
-            .chain(others)
-        {
+        for (agent, shift) in shifts.iter().map(|shift| (shift.agent, shift)).chain(others) {
             if let Some(&pool) = network.pool_of.get(agent) {
                 staffing.change_shift(pool, shift, 1);
             }
@@ -239,11 +222,7 @@ impl<'a> Staffing<'a> {
 
 /// Returns every queue's requirements.
 pub(crate) fn all_needs(problem: &Problem) -> Vec<Vec<u32>> {
-    problem
-        .queues
-        .iter()
-        .map(|queue| queue.agents.clone())
-        .collect()
+    problem.queues.iter().map(|queue| queue.agents.clone()).collect()
 }
 
 /// Returns the agents that `shifts` and the agents' other shifts give each queue in each half hour.
@@ -251,9 +230,7 @@ pub(crate) fn all_needs(problem: &Problem) -> Vec<Vec<u32>> {
 /// Agents are divided so that as much of the requirements as possible is met. The remaining agents
 /// are divided in proportion to the requirements. An invalid problem has no coverage.
 pub fn coverage(problem: &Problem, shifts: &[Shift]) -> Vec<QueueCoverage> {
-    let empty = QueueCoverage {
-        agents: vec![0.0; problem.intervals()],
-    };
+    let empty = QueueCoverage { agents: vec![0.0; problem.intervals()] };
     let mut coverage = vec![empty; problem.queues.len()];
     if problem.validate().is_err() {
         return coverage;

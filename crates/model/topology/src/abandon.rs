@@ -111,11 +111,7 @@ impl ControlState {
             self.record_lineage(&region, (Some(from), to));
         }
         self.prune_lineages();
-        if self
-            .buckets
-            .default_cell
-            .is_some_and(|first| self.is_abandoned(first))
-        {
+        if self.buckets.default_cell.is_some_and(|first| self.is_abandoned(first)) {
             self.buckets.default_cell = self.fallback_cell();
         }
         self.assign_successors();

@@ -39,9 +39,7 @@ pub fn unreachable_nodes(
     let active = topology.member_nodes().filter(|(_, node)| node.is_active());
     let unreachable_nodes = active.filter(|(id, node)| {
         let others = reachability.iter().filter(|(from, _)| **from != node.site);
-        let reached_by: Vec<bool> = others
-            .map(|(_, reachable)| reachable.contains(id))
-            .collect();
+        let reached_by: Vec<bool> = others.map(|(_, reachable)| reachable.contains(id)).collect();
         // If no other site reported, nothing shows that the node is unreachable.
         !reached_by.is_empty() && !reached_by.contains(&true)
     });
@@ -75,9 +73,7 @@ impl AbsenceTracker {
             self.since.clear();
             return Vec::new();
         };
-        let drained = topology
-            .member_nodes()
-            .filter(|(_, node)| node.drained.is_some());
+        let drained = topology.member_nodes().filter(|(_, node)| node.drained.is_some());
         let drained = drained.map(|(id, _)| (id, *self.drained.get(&id).unwrap_or(&now_ms)));
         self.drained = drained.collect();
         let is_fully_drained = |id: NodeId, node: &NodeRecord| {

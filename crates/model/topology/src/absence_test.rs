@@ -44,10 +44,7 @@ fn absent_secondary_voter_shrinks_cell_to_three_voters_until_it_returns() {
     assert_eq!(wanted(&bench), BTreeSet::from([FRA, SHA, IAD]));
     bench.place(&[FRA, SHA, IAD]);
     declare(&mut bench, FRA_2, false);
-    assert_eq!(
-        wanted(&bench),
-        BTreeSet::from([FRA, SHA, IAD, FRA_2, SHA_2])
-    );
+    assert_eq!(wanted(&bench), BTreeSet::from([FRA, SHA, IAD, FRA_2, SHA_2]));
 }
 
 #[test]
@@ -59,10 +56,7 @@ fn secondary_voter_replaces_absent_primary_and_stays_primary() {
     assert_eq!(control(&bench), FRA_2);
     bench.place(&[SHA, IAD, FRA_2]);
     declare(&mut bench, FRA, false);
-    assert_eq!(
-        wanted(&bench),
-        BTreeSet::from([FRA, SHA, IAD, FRA_2, SHA_2])
-    );
+    assert_eq!(wanted(&bench), BTreeSet::from([FRA, SHA, IAD, FRA_2, SHA_2]));
     let members = &bench.control.state().cells[&FIRST_CELL].members;
     assert_eq!(
         members[&site("fra")],
@@ -76,10 +70,7 @@ fn secondary_voter_replaces_absent_primary_and_stays_primary() {
 fn absent_voter_keeps_vote_if_site_has_no_other_node() {
     let mut bench = five_voters();
     declare(&mut bench, IAD, true);
-    assert_eq!(
-        wanted(&bench),
-        BTreeSet::from([FRA, SHA, IAD, FRA_2, SHA_2])
-    );
+    assert_eq!(wanted(&bench), BTreeSet::from([FRA, SHA, IAD, FRA_2, SHA_2]));
 }
 
 #[test]
@@ -94,9 +85,7 @@ fn decommission_prefers_available_node_over_absent_successor() {
             node: SHA,
             successor,
         });
-        bench
-            .submit(retired)
-            .expect("the other node of the site can take over");
+        bench.submit(retired).expect("the other node of the site can take over");
         declare(&mut bench, sha_2, true);
         let waits = BTreeSet::from([FRA, IAD, sha_2]);
         assert_eq!(wanted(&bench), waits, "there is no other candidate");
@@ -112,10 +101,7 @@ fn votes_do_not_move_within_a_down_site() {
     let declared = ControlCommand::SetSiteState { site, state };
     bench.submit(declared).expect("the site exists");
     declare(&mut bench, FRA, true);
-    assert_eq!(
-        wanted(&bench),
-        BTreeSet::from([FRA, SHA, IAD, FRA_2, SHA_2])
-    );
+    assert_eq!(wanted(&bench), BTreeSet::from([FRA, SHA, IAD, FRA_2, SHA_2]));
     declare(&mut bench, FRA_2, true);
     assert_eq!(wanted(&bench), BTreeSet::from([FRA, SHA, IAD]));
 }
@@ -169,11 +155,7 @@ fn absence_and_return_each_take_ten_minutes() {
     };
     assert_eq!(poll(&bench, &away, 0), []);
     assert_eq!(poll(&bench, &away, 599_999), []);
-    assert_eq!(
-        poll(&bench, &no_nodes, 600_000),
-        [],
-        "it only restarted for an upgrade"
-    );
+    assert_eq!(poll(&bench, &no_nodes, 600_000), [], "it only restarted for an upgrade");
     assert_eq!(poll(&bench, &away, 600_001), []);
     assert_eq!(poll(&bench, &away, 1_200_001), [(SHA_2, true)]);
     declare(&mut bench, SHA_2, true);
@@ -222,11 +204,7 @@ fn drained_node_becomes_absent_even_if_reachable() {
     let (topology, no_nodes) = (bench.control.state(), BTreeSet::new());
     let mut tracker = AbsenceTracker::default();
     assert_eq!(tracker.due(topology, Some(&no_nodes), 0), []);
-    assert_eq!(
-        tracker.due(topology, None, 1),
-        [],
-        "there is no reachability data"
-    );
+    assert_eq!(tracker.due(topology, None, 1), [], "there is no reachability data");
     assert_eq!(tracker.due(topology, Some(&no_nodes), 2), []);
     let due = tracker.due(topology, Some(&no_nodes), 2 + ABSENT_AFTER_MS);
     assert_eq!(due, [(FRA_2, true)]);

@@ -25,10 +25,8 @@ impl BucketMap {
     /// Returns the cell that serves the customers in a hash bucket, or `None` if no cell exists
     /// yet.
     pub fn cell_of(&self, region: &SiteId, bucket: Bucket) -> Option<CellId> {
-        let named = self
-            .regions
-            .get(region)
-            .and_then(|cells| cells.get(usize::from(bucket.number())));
+        let named =
+            self.regions.get(region).and_then(|cells| cells.get(usize::from(bucket.number())));
         named.copied().or(self.default_cell)
     }
 
@@ -48,9 +46,7 @@ impl BucketMap {
         };
         for (region, cells) in &self.regions {
             let mut set = BucketSet::default();
-            let own = (0..BUCKETS)
-                .zip(cells)
-                .filter(|(_, holder)| **holder == cell);
+            let own = (0..BUCKETS).zip(cells).filter(|(_, holder)| **holder == cell);
             own.filter_map(|(number, _)| Bucket::from_number(number))
                 .for_each(|bucket| set.add(bucket));
             held.regions.insert(region.clone(), set);
@@ -64,16 +60,14 @@ impl BucketMap {
         if let Some(first) = self.default_cell
             && !self.regions.contains_key(region)
         {
-            self.regions
-                .insert(region.clone(), vec![first; usize::from(BUCKETS)]);
+            self.regions.insert(region.clone(), vec![first; usize::from(BUCKETS)]);
         }
     }
 
     /// Assigns all hash buckets of a region (one site's customers) to `cell`. Call this only after
     /// the cell has taken over the region, or before any customer was served.
     pub(super) fn assign_region(&mut self, region: &SiteId, cell: CellId) {
-        self.regions
-            .insert(region.clone(), vec![cell; usize::from(BUCKETS)]);
+        self.regions.insert(region.clone(), vec![cell; usize::from(BUCKETS)]);
     }
 
     /// Makes `cell` the default cell, which serves customers who have no other, and assigns it all

@@ -455,10 +455,7 @@ pub struct PlaceCell {
 impl PlaceCell {
     /// Returns all voters, primary and secondary.
     pub fn voters(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.members
-            .values()
-            .chain(self.secondary_voters.values())
-            .copied()
+        self.members.values().chain(self.secondary_voters.values()).copied()
     }
 }
 

@@ -35,10 +35,7 @@ pub(super) fn decide(topology: &ControlState, command: &ControlCommand) -> Contr
     if let ControlCommand::Bootstrap(bootstrap) = command {
         return decide_bootstrap(topology, bootstrap);
     }
-    let cluster = topology
-        .cluster
-        .as_ref()
-        .ok_or(ControlRefusal::NotBootstrapped)?;
+    let cluster = topology.cluster.as_ref().ok_or(ControlRefusal::NotBootstrapped)?;
     match command {
         // The state machine applies transactions itself.
         ControlCommand::Txn(_) | ControlCommand::WithTxn(..) => {
@@ -99,10 +96,7 @@ fn decide_move_region(
 ) -> (ControlOutcome, Vec<ControlEvent>) {
     let mut due = topology.regions_to_move();
     let is_due = due.any(|(of, _, to)| of == *region && to == cell);
-    let moved = is_due.then(|| ControlEvent::RegionMoved {
-        region: region.clone(),
-        cell,
-    });
+    let moved = is_due.then(|| ControlEvent::RegionMoved { region: region.clone(), cell });
     (ControlOutcome::Nothing, moved.into_iter().collect())
 }
 
@@ -111,15 +105,9 @@ fn decide_move_agents(
     agents: &[(AgentId, LogIndex)],
 ) -> (ControlOutcome, Vec<ControlEvent>) {
     let is_current = |(agent, since): &&(AgentId, LogIndex)| {
-        topology
-            .agent_placements
-            .get(agent)
-            .is_some_and(|seat| seat.since == *since)
+        topology.agent_placements.get(agent).is_some_and(|seat| seat.since == *since)
     };
-    let moved = agents
-        .iter()
-        .filter(is_current)
-        .map(|(agent, _)| agent.clone());
+    let moved = agents.iter().filter(is_current).map(|(agent, _)| agent.clone());
     let moved: Vec<AgentId> = moved.collect();
     let moved = (!moved.is_empty()).then_some(ControlEvent::AgentsMoved(moved));
     (ControlOutcome::Nothing, moved.into_iter().collect())
@@ -130,16 +118,10 @@ fn decide_bootstrap(topology: &ControlState, bootstrap: &BootstrapCluster) -> Co
         if cluster.id == bootstrap.cluster {
             return Ok((ControlOutcome::Joined { node: FIRST_NODE }, Vec::new()));
         }
-        return Err(ControlRefusal::AlreadyBootstrapped {
-            cluster: cluster.id.clone(),
-        });
+        return Err(ControlRefusal::AlreadyBootstrapped { cluster: cluster.id.clone() });
     }
     check_text("cluster name", &bootstrap.cluster_name, NAME_BYTES_MAX)?;
-    check_node(
-        &bootstrap.site,
-        &bootstrap.addresses,
-        &bootstrap.software_version,
-    )?;
+    check_node(&bootstrap.site, &bootstrap.addresses, &bootstrap.software_version)?;
     let bootstrapped = ControlEvent::Bootstrapped {
         cluster: bootstrap.cluster.clone(),
         name: bootstrap.cluster_name.clone(),
@@ -166,21 +148,14 @@ fn decide_bootstrap(topology: &ControlState, bootstrap: &BootstrapCluster) -> Co
         node: Box::new(node),
         site: bootstrap.site.clone(),
     };
-    Ok((
-        ControlOutcome::Joined { node: FIRST_NODE },
-        vec![bootstrapped, joined],
-    ))
+    Ok((ControlOutcome::Joined { node: FIRST_NODE }, vec![bootstrapped, joined]))
 }
 
 fn decide_join(topology: &ControlState, cluster: &ClusterRecord, join: &Join) -> ControlDecision {
-    let fingerprint = Fingerprint::default()
-        .text(join.node.as_str())
-        .text(join.site.site.as_str())
-        .finish();
-    let earlier = topology
-        .nodes
-        .iter()
-        .find(|(_, node)| node.request_id.as_ref() == Some(&join.request_id));
+    let fingerprint =
+        Fingerprint::default().text(join.node.as_str()).text(join.site.site.as_str()).finish();
+    let earlier =
+        topology.nodes.iter().find(|(_, node)| node.request_id.as_ref() == Some(&join.request_id));
     if let Some((id, node)) = earlier {
         return retried_join(*id, node, (join, fingerprint));
     }
@@ -195,10 +170,7 @@ fn decide_join(topology: &ControlState, cluster: &ClusterRecord, join: &Join) ->
         if mutant!(ReuseIdWithEmptyDisk) {
             return Ok((ControlOutcome::Joined { node }, Vec::new()));
         }
-        return Err(ControlRefusal::NodeNameInUse {
-            name: join.node.clone(),
-            node,
-        });
+        return Err(ControlRefusal::NodeNameInUse { name: join.node.clone(), node });
     }
     if topology.member_nodes().count() >= NODES_MAX {
         return Err(ControlRefusal::TooManyNodes { limit: NODES_MAX });
@@ -219,11 +191,7 @@ fn decide_join(topology: &ControlState, cluster: &ClusterRecord, join: &Join) ->
         removed_wall_ms: None,
     };
     let id = topology.next_node;
-    let joined = ControlEvent::NodeJoined {
-        id,
-        node: Box::new(node),
-        site: join.site.clone(),
-    };
+    let joined = ControlEvent::NodeJoined { id, node: Box::new(node), site: join.site.clone() };
     Ok((ControlOutcome::Joined { node: id }, vec![joined]))
 }
 
@@ -235,9 +203,7 @@ fn retried_join(
     (join, fingerprint): (&Join, u64),
 ) -> ControlDecision {
     if node.fingerprint != fingerprint || node.credential.public_key != join.credential.public_key {
-        return Err(ControlRefusal::RequestIdReused {
-            request_id: join.request_id.clone(),
-        });
+        return Err(ControlRefusal::RequestIdReused { request_id: join.request_id.clone() });
     }
     if node.removed_wall_ms.is_some() {
         return Err(ControlRefusal::NodeRemoved { node: id });
@@ -253,20 +219,13 @@ fn decide_address(
     let node = member_node(topology, moved.node)?;
     check_profile(cluster, moved.profile)?;
     check_addresses(&moved.addresses)?;
-    check_text(
-        "software version",
-        &moved.software_version,
-        SHORT_TEXT_BYTES_MAX,
-    )?;
+    check_text("software version", &moved.software_version, SHORT_TEXT_BYTES_MAX)?;
     let same_program = node.software_version == moved.software_version
         && node.machine_version == moved.machine_version;
     if same_program && node.addresses == moved.addresses {
         return Ok((ControlOutcome::Nothing, Vec::new()));
     }
-    Ok((
-        ControlOutcome::Nothing,
-        vec![ControlEvent::NodeUpdated(moved.clone())],
-    ))
+    Ok((ControlOutcome::Nothing, vec![ControlEvent::NodeUpdated(moved.clone())]))
 }
 
 fn decide_remove(topology: &ControlState, remove: &RemoveNode) -> ControlDecision {
@@ -282,10 +241,7 @@ fn decide_remove(topology: &ControlState, remove: &RemoveNode) -> ControlDecisio
     }
     member_node(topology, remove.node)?;
     if let Some(cell) = cells_of_node(topology, remove.node).next() {
-        return Err(ControlRefusal::NodeInCell {
-            node: remove.node,
-            cell,
-        });
+        return Err(ControlRefusal::NodeInCell { node: remove.node, cell });
     }
     if topology.member_nodes().count() == 1 {
         return Err(ControlRefusal::LastNode { node: remove.node });
@@ -299,9 +255,7 @@ fn decide_create_cell(topology: &ControlState, create: &CreateCell) -> ControlDe
         .members
         .iter()
         .fold(
-            Fingerprint::default()
-                .text(&create.name)
-                .text(create.home.as_str()),
+            Fingerprint::default().text(&create.name).text(create.home.as_str()),
             |hash, (site, node)| hash.text(site.as_str()).number(node.0),
         )
         .finish();
@@ -317,19 +271,14 @@ fn decide_create_cell(topology: &ControlState, create: &CreateCell) -> ControlDe
     check_text("cell name", &create.name, NAME_BYTES_MAX)?;
     let mut cells = topology.cells.keys().chain(topology.abandoned_cells.keys());
     if let Some(id) = cells.find(|id| topology.cell_name(**id) == create.name) {
-        return Err(ControlRefusal::CellNameInUse {
-            name: create.name.clone(),
-            cell: *id,
-        });
+        return Err(ControlRefusal::CellNameInUse { name: create.name.clone(), cell: *id });
     }
     if topology.cells.len() + topology.abandoned_cells.len() >= CELLS_MAX {
         return Err(ControlRefusal::TooManyCells { limit: CELLS_MAX });
     }
     check_members(topology, &create.members)?;
     if !create.members.contains_key(&create.home) {
-        return Err(ControlRefusal::HomeWithoutMember {
-            site: create.home.clone(),
-        });
+        return Err(ControlRefusal::HomeWithoutMember { site: create.home.clone() });
     }
     // A shared cell is exempt: it only accepts customers whose residency allows its sites.
     let cluster = topology.cluster.as_ref();
@@ -345,56 +294,35 @@ fn decide_create_cell(topology: &ControlState, create: &CreateCell) -> ControlDe
         running: false,
     };
     let id = topology.next_cell;
-    let created = ControlEvent::CellCreated {
-        id,
-        cell: Box::new(cell),
-    };
-    Ok(request.record_outcome(
-        topology,
-        ControlOutcome::CellCreated { cell: id },
-        Some(created),
-    ))
+    let created = ControlEvent::CellCreated { id, cell: Box::new(cell) };
+    Ok(request.record_outcome(topology, ControlOutcome::CellCreated { cell: id }, Some(created)))
 }
 
 fn decide_place_cell(topology: &ControlState, placement: &PlaceCell) -> ControlDecision {
     let cell = topology
         .cells
         .get(&placement.cell)
-        .ok_or(ControlRefusal::CellNotFound {
-            cell: placement.cell,
-        })?;
+        .ok_or(ControlRefusal::CellNotFound { cell: placement.cell })?;
     check_members(topology, &placement.members)?;
     check_secondary_voters(topology, placement)?;
     check_sites(topology, placement.cell, placement.members.keys())?;
     if cell.members == placement.members && cell.secondary_voters == placement.secondary_voters {
         return Ok((ControlOutcome::Nothing, Vec::new()));
     }
-    Ok((
-        ControlOutcome::Nothing,
-        vec![ControlEvent::CellPlaced(placement.clone())],
-    ))
+    Ok((ControlOutcome::Nothing, vec![ControlEvent::CellPlaced(placement.clone())]))
 }
 
 fn decide_running(topology: &ControlState, id: CellId) -> ControlDecision {
-    let cell = topology
-        .cells
-        .get(&id)
-        .ok_or(ControlRefusal::CellNotFound { cell: id })?;
-    let changed = if cell.running {
-        Vec::new()
-    } else {
-        vec![ControlEvent::CellStarted { cell: id }]
-    };
+    let cell = topology.cells.get(&id).ok_or(ControlRefusal::CellNotFound { cell: id })?;
+    let changed =
+        if cell.running { Vec::new() } else { vec![ControlEvent::CellStarted { cell: id }] };
     Ok((ControlOutcome::Nothing, changed))
 }
 
 fn decide_site_state(topology: &ControlState, id: &SiteId, state: SiteState) -> ControlDecision {
     let site = topology.sites.get(id);
     let site = site.ok_or_else(|| ControlRefusal::SiteNotFound { site: id.clone() })?;
-    let declared = ControlEvent::SiteStateChanged {
-        site: id.clone(),
-        state,
-    };
+    let declared = ControlEvent::SiteStateChanged { site: id.clone(), state };
     let changed = (site.state != state).then_some(declared);
     Ok((ControlOutcome::Nothing, changed.into_iter().collect()))
 }
@@ -415,20 +343,10 @@ fn decide_apply_routing_config(
     }
     let current = topology.routing_config_version();
     if apply.expected != current {
-        return Err(ControlRefusal::ConfigVersionMismatch {
-            expected: apply.expected,
-            current,
-        });
+        return Err(ControlRefusal::ConfigVersionMismatch { expected: apply.expected, current });
     }
-    if topology
-        .routing_configs
-        .last()
-        .is_some_and(|stored| has_same_content(stored, apply))
-    {
-        let outcome = ControlOutcome::RoutingConfigApplied {
-            version: current,
-            unchanged: true,
-        };
+    if topology.routing_configs.last().is_some_and(|stored| has_same_content(stored, apply)) {
+        let outcome = ControlOutcome::RoutingConfigApplied { version: current, unchanged: true };
         return Ok(request.record_outcome(topology, outcome, None));
     }
     if let Some(fault) = topology.residency_violations(&apply.config).first() {
@@ -446,10 +364,7 @@ fn decide_apply_routing_config(
     let applied = ControlEvent::RoutingConfigApplied(Arc::new(stored));
     Ok(request.record_outcome(
         topology,
-        ControlOutcome::RoutingConfigApplied {
-            version,
-            unchanged: false,
-        },
+        ControlOutcome::RoutingConfigApplied { version, unchanged: false },
         Some(applied),
     ))
 }
@@ -475,9 +390,7 @@ fn retried_apply(
         .iter()
         .any(|stored| stored.version == version && !has_same_content(stored, apply));
     if differs {
-        return Err(ControlRefusal::RequestIdReused {
-            request_id: apply.request_id.clone(),
-        });
+        return Err(ControlRefusal::RequestIdReused { request_id: apply.request_id.clone() });
     }
     Ok((outcome, Vec::new()))
 }
@@ -515,10 +428,7 @@ impl IdempotentRequest<'_> {
             at: topology.now,
             outcome: outcome.clone(),
         };
-        let remembered = ControlEvent::RequestRecorded {
-            scope: self.scope,
-            record: row,
-        };
+        let remembered = ControlEvent::RequestRecorded { scope: self.scope, record: row };
         (outcome, event.into_iter().chain([remembered]).collect())
     }
 }
@@ -582,10 +492,7 @@ fn check_node_sites(
 ) -> Result<(), ControlRefusal> {
     for (site, id) in nodes {
         if member_node(topology, *id)?.site != *site {
-            return Err(ControlRefusal::MemberOfOtherSite {
-                node: *id,
-                site: site.clone(),
-            });
+            return Err(ControlRefusal::MemberOfOtherSite { node: *id, site: site.clone() });
         }
     }
     Ok(())
@@ -595,10 +502,7 @@ fn check_profile(cluster: &ClusterRecord, node: TimingProfile) -> Result<(), Con
     if cluster.profile == node {
         return Ok(());
     }
-    Err(ControlRefusal::ProfileMismatch {
-        cluster: cluster.profile,
-        node,
-    })
+    Err(ControlRefusal::ProfileMismatch { cluster: cluster.profile, node })
 }
 
 fn check_node(

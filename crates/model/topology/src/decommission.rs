@@ -28,10 +28,7 @@ pub(super) fn decide(topology: &ControlState, command: &DecommissionNode) -> Con
     if let Some(outcome) = request.previous_outcome(topology)? {
         return Ok((outcome, Vec::new()));
     }
-    if member_node(topology, command.node)?
-        .decommissioning
-        .is_some()
-    {
+    if member_node(topology, command.node)?.decommissioning.is_some() {
         return Ok(request.record_outcome(topology, ControlOutcome::Nothing, None));
     }
     let decommissioning = DecommissionRecord {
@@ -41,10 +38,7 @@ pub(super) fn decide(topology: &ControlState, command: &DecommissionNode) -> Con
     };
     check_successor(topology, command)?;
     check_voters_remain(topology, command.node, &decommissioning)?;
-    let event = ControlEvent::NodeDecommissioning {
-        node: command.node,
-        decommissioning,
-    };
+    let event = ControlEvent::NodeDecommissioning { node: command.node, decommissioning };
     Ok(request.record_outcome(topology, ControlOutcome::Nothing, Some(event)))
 }
 
@@ -73,10 +67,7 @@ fn check_successor(
     }
     match can_replace_everywhere && successor != command.node {
         true => Ok(()),
-        false => Err(ControlRefusal::InvalidSuccessor {
-            node: command.node,
-            successor,
-        }),
+        false => Err(ControlRefusal::InvalidSuccessor { node: command.node, successor }),
     }
 }
 
@@ -98,12 +89,7 @@ pub(super) fn check_voters_remain(
     };
     let lacks_replacement = |(id, _): &(&CellId, &CellRecord)| {
         let mut members = desired_members(&after, **id).into_values();
-        members.any(|member| {
-            after
-                .nodes
-                .get(&member)
-                .is_none_or(|found| !found.is_active())
-        })
+        members.any(|member| after.nodes.get(&member).is_none_or(|found| !found.is_active()))
     };
     if !control_ok {
         let group = "control".to_owned();
@@ -115,10 +101,6 @@ pub(super) fn check_voters_remain(
     let (group, residency) = (cell.name.clone(), topology.residency_of(*id));
     Err(match residency.is_anywhere() {
         true => ControlRefusal::NoSuccessor { node, group },
-        false => ControlRefusal::NoSuccessorWithinResidency {
-            node,
-            cell: group,
-            residency,
-        },
+        false => ControlRefusal::NoSuccessorWithinResidency { node, cell: group, residency },
     })
 }

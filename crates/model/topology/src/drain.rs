@@ -59,10 +59,7 @@ impl ControlState {
 
     /// Returns true if the node's site has been declared down.
     pub fn is_site_down(&self, id: NodeId) -> bool {
-        let site = self
-            .nodes
-            .get(&id)
-            .and_then(|node| self.sites.get(&node.site));
+        let site = self.nodes.get(&id).and_then(|node| self.sites.get(&node.site));
         site.is_some_and(|site| site.state >= SiteState::Down)
     }
 
@@ -103,10 +100,7 @@ pub(super) fn drain(topology: &ControlState, drain: &Drain) -> ControlDecision {
         spread_ms: drain.spread_ms.min(SPREAD_MS_MAX),
     };
     check_leaders_remain(topology, &drain.target, &drained)?;
-    let event = ControlEvent::Drained {
-        target: drain.target.clone(),
-        drained: Some(drained),
-    };
+    let event = ControlEvent::Drained { target: drain.target.clone(), drained: Some(drained) };
     Ok(request.record_outcome(topology, ControlOutcome::Nothing, Some(event)))
 }
 
@@ -121,10 +115,7 @@ pub(super) fn resume(topology: &ControlState, resume: &Resume) -> ControlDecisio
         return Ok((outcome, Vec::new()));
     }
     check_target(topology, &resume.target)?;
-    let event = ControlEvent::Drained {
-        target: resume.target.clone(),
-        drained: None,
-    };
+    let event = ControlEvent::Drained { target: resume.target.clone(), drained: None };
     Ok(request.record_outcome(topology, ControlOutcome::Nothing, Some(event)))
 }
 
@@ -171,8 +162,6 @@ fn check_leaders_remain(
     let leaderless = groups.find(|(_, voters)| !voters.iter().any(leads));
     match leaderless {
         None => Ok(()),
-        Some((group, _)) => Err(ControlRefusal::NoEligibleLeader {
-            group: group.to_owned(),
-        }),
+        Some((group, _)) => Err(ControlRefusal::NoEligibleLeader { group: group.to_owned() }),
     }
 }

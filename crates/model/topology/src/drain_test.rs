@@ -31,11 +31,7 @@ fn drain_within(id: &str, target: DrainTarget, spread_ms: u64) -> ControlCommand
 }
 
 fn resume(id: &str, target: DrainTarget) -> ControlCommand {
-    ControlCommand::Resume(Resume {
-        request_id: request(id),
-        by: operator(),
-        target,
-    })
+    ControlCommand::Resume(Resume { request_id: request(id), by: operator(), target })
 }
 
 fn at(name: &str) -> DrainTarget {
@@ -58,10 +54,7 @@ fn voters(bench: &ControlFixture) -> Vec<NodeId> {
 }
 
 fn transfer_from(bench: &ControlFixture, leader: NodeId) -> Option<LeaderTransferAdvice> {
-    let near: Vec<NodeId> = [FRA, SHA, IAD]
-        .into_iter()
-        .filter(|node| *node != leader)
-        .collect();
+    let near: Vec<NodeId> = [FRA, SHA, IAD].into_iter().filter(|node| *node != leader).collect();
     recommended_transfer(bench.control.state(), leader, Some(&site("fra")), &near)
 }
 
@@ -70,32 +63,14 @@ fn drained_node_transfers_leadership_immediately_and_serves_after_resume() {
     let mut bench = ControlFixture::with_cell();
     assert!(bench.control.state().is_in_service(FRA));
     assert_eq!(transfer_from(&bench, FRA), None);
-    bench
-        .submit(drain("d1", DrainTarget::Node(FRA)))
-        .expect("the drain is accepted");
+    bench.submit(drain("d1", DrainTarget::Node(FRA))).expect("the drain is accepted");
     assert!(!bench.control.state().is_in_service(FRA));
-    assert_eq!(
-        transfer_from(&bench, FRA),
-        Some(LeaderTransferAdvice::Immediate(SHA))
-    );
-    assert_eq!(
-        transfer_from(&bench, SHA),
-        None,
-        "the home site cannot lead"
-    );
-    assert_eq!(
-        voters(&bench),
-        [FRA, SHA, IAD],
-        "the drained node keeps voting"
-    );
-    bench
-        .submit(resume("r1", DrainTarget::Node(FRA)))
-        .expect("serves");
+    assert_eq!(transfer_from(&bench, FRA), Some(LeaderTransferAdvice::Immediate(SHA)));
+    assert_eq!(transfer_from(&bench, SHA), None, "the home site cannot lead");
+    assert_eq!(voters(&bench), [FRA, SHA, IAD], "the drained node keeps voting");
+    bench.submit(resume("r1", DrainTarget::Node(FRA))).expect("serves");
     assert!(bench.control.state().is_in_service(FRA));
-    assert_eq!(
-        transfer_from(&bench, SHA),
-        Some(LeaderTransferAdvice::Deferred(FRA))
-    );
+    assert_eq!(transfer_from(&bench, SHA), Some(LeaderTransferAdvice::Deferred(FRA)));
 }
 
 #[test]
@@ -103,13 +78,9 @@ fn shorter_drain_period_applies_when_node_and_site_are_drained() {
     let mut bench = ControlFixture::with_cell();
     let within = |bench: &ControlFixture| bench.control.state().drain_period_ms(FRA);
     assert_eq!(within(&bench), None);
-    bench
-        .submit(drain("d1", DrainTarget::Node(FRA)))
-        .expect("the drain is accepted");
+    bench.submit(drain("d1", DrainTarget::Node(FRA))).expect("the drain is accepted");
     assert_eq!(within(&bench), Some(60_000));
-    bench
-        .submit(drain_within("d2", at("fra"), 0))
-        .expect("the immediate drain is accepted");
+    bench.submit(drain_within("d2", at("fra"), 0)).expect("the immediate drain is accepted");
     assert_eq!(within(&bench), Some(0));
     bench.submit(resume("r1", at("fra"))).expect("serves");
     assert_eq!(within(&bench), Some(60_000), "the node is still drained");
@@ -120,9 +91,7 @@ fn site_drain_involves_peers_only_if_site_has_several_nodes() {
     let mut bench = ControlFixture::with_cell();
     let with_peers =
         |bench: &ControlFixture| bench.control.state().is_draining_with_site_peers(FRA);
-    bench
-        .submit(drain("d1", at("fra")))
-        .expect("the drain is accepted");
+    bench.submit(drain("d1", at("fra"))).expect("the drain is accepted");
     assert!(!with_peers(&bench), "it is the site's only node");
     bench.join_second_node("fra");
     assert!(with_peers(&bench));
@@ -135,12 +104,8 @@ fn site_drain_involves_peers_only_if_site_has_several_nodes() {
 #[test]
 fn refuses_drain_that_leaves_group_without_leader() {
     let mut bench = ControlFixture::with_cell();
-    bench
-        .submit(drain("d1", at("fra")))
-        .expect("two sites remain");
-    bench
-        .submit(drain("d2", DrainTarget::Node(SHA)))
-        .expect("one site remains");
+    bench.submit(drain("d1", at("fra"))).expect("two sites remain");
+    bench.submit(drain("d2", DrainTarget::Node(SHA))).expect("one site remains");
     let group = "control".to_owned();
     let refused = bench.submit(drain("d3", at("iad")));
     assert_eq!(refused, Err(ControlRefusal::NoEligibleLeader { group }));
@@ -152,9 +117,7 @@ fn refuses_drain_that_leaves_group_without_leader() {
 fn down_site_does_not_count_as_remaining_leader() {
     let mut bench = ControlFixture::with_cell();
     declare(&mut bench, "sha", SiteState::Down);
-    bench
-        .submit(drain("d1", at("fra")))
-        .expect("one site remains");
+    bench.submit(drain("d1", at("fra"))).expect("one site remains");
     let group = "control".to_owned();
     let refused = bench.submit(drain("d2", at("iad")));
     assert_eq!(refused, Err(ControlRefusal::NoEligibleLeader { group }));
@@ -163,9 +126,7 @@ fn down_site_does_not_count_as_remaining_leader() {
 #[test]
 fn drained_site_hands_votes_to_spare_site_and_regains_home_votes_on_resume() {
     let mut bench = ControlFixture::with_cell();
-    bench
-        .submit(drain("d1", at("fra")))
-        .expect("the drain is accepted");
+    bench.submit(drain("d1", at("fra"))).expect("the drain is accepted");
     assert_eq!(voters(&bench), [FRA, SHA, IAD], "there is no spare site");
     bench.join_site("lon");
     assert_eq!(voters(&bench), [SHA, IAD, LON]);
@@ -183,16 +144,10 @@ fn recovered_site_leads_its_cell_again_after_resume() {
     let mut bench = ControlFixture::with_cell();
     declare(&mut bench, "fra", SiteState::Down);
     declare(&mut bench, "fra", SiteState::Up);
-    assert_eq!(
-        bench.control.state().sites[&site("fra")].failover,
-        SiteFailover::Leadership
-    );
+    assert_eq!(bench.control.state().sites[&site("fra")].failover, SiteFailover::Leadership);
     assert_eq!(transfer_from(&bench, SHA), None);
     bench.submit(resume("r1", at("fra"))).expect("serves");
-    assert_eq!(
-        transfer_from(&bench, SHA),
-        Some(LeaderTransferAdvice::Deferred(FRA))
-    );
+    assert_eq!(transfer_from(&bench, SHA), Some(LeaderTransferAdvice::Deferred(FRA)));
 }
 
 #[test]
@@ -203,16 +158,8 @@ fn failed_over_site_leads_only_as_last_resort_until_resumed() {
     let next = |bench: &ControlFixture, near: &[NodeId]| {
         next_leader(bench.control.state(), Some(&site("fra")), near)
     };
-    assert_eq!(
-        next(&bench, &[FRA, IAD]),
-        Some(IAD),
-        "no failback before a resume"
-    );
-    assert_eq!(
-        next(&bench, &[FRA]),
-        Some(FRA),
-        "better than having no leader"
-    );
+    assert_eq!(next(&bench, &[FRA, IAD]), Some(IAD), "no failback before a resume");
+    assert_eq!(next(&bench, &[FRA]), Some(FRA), "better than having no leader");
     assert_eq!(
         transfer_from(&bench, FRA),
         Some(LeaderTransferAdvice::Deferred(SHA)),
@@ -220,20 +167,12 @@ fn failed_over_site_leads_only_as_last_resort_until_resumed() {
     );
     let control = recommended_transfer(bench.control.state(), FRA, None, &[SHA, IAD]);
     assert_eq!(control, Some(LeaderTransferAdvice::Deferred(SHA)));
-    bench
-        .submit(drain("d1", DrainTarget::Node(SHA)))
-        .expect("the drain is accepted");
-    assert_eq!(
-        transfer_from(&bench, SHA),
-        Some(LeaderTransferAdvice::Immediate(IAD))
-    );
+    bench.submit(drain("d1", DrainTarget::Node(SHA))).expect("the drain is accepted");
+    assert_eq!(transfer_from(&bench, SHA), Some(LeaderTransferAdvice::Immediate(IAD)));
     declare(&mut bench, "iad", SiteState::Degraded);
     assert_eq!(transfer_from(&bench, FRA), None, "no other site is healthy");
     bench.submit(resume("r1", at("fra"))).expect("serves");
-    assert_eq!(
-        transfer_from(&bench, SHA),
-        Some(LeaderTransferAdvice::Immediate(FRA))
-    );
+    assert_eq!(transfer_from(&bench, SHA), Some(LeaderTransferAdvice::Immediate(FRA)));
     assert_eq!(transfer_from(&bench, FRA), None);
     assert_eq!(next(&bench, &[IAD, FRA]), Some(FRA));
 }
@@ -241,46 +180,28 @@ fn failed_over_site_leads_only_as_last_resort_until_resumed() {
 #[test]
 fn site_drained_before_shutdown_does_not_fail_over() {
     let mut bench = ControlFixture::with_cell();
-    bench
-        .submit(drain("d1", DrainTarget::Node(FRA)))
-        .expect("the drain is accepted");
+    bench.submit(drain("d1", DrainTarget::Node(FRA))).expect("the drain is accepted");
     declare(&mut bench, "fra", SiteState::Down);
     declare(&mut bench, "fra", SiteState::Up);
     assert_eq!(transfer_from(&bench, SHA), None, "still drained");
-    bench
-        .submit(resume("r1", DrainTarget::Node(FRA)))
-        .expect("serves");
-    assert_eq!(
-        transfer_from(&bench, SHA),
-        Some(LeaderTransferAdvice::Deferred(FRA))
-    );
+    bench.submit(resume("r1", DrainTarget::Node(FRA))).expect("serves");
+    assert_eq!(transfer_from(&bench, SHA), Some(LeaderTransferAdvice::Deferred(FRA)));
 }
 
 #[test]
 fn drained_node_leads_after_resume_regardless_of_downtime() {
     let mut bench = ControlFixture::with_cell();
     bench.join_site("lon");
-    bench
-        .submit(drain("d1", DrainTarget::Node(FRA)))
-        .expect("the drain is accepted");
+    bench.submit(drain("d1", DrainTarget::Node(FRA))).expect("the drain is accepted");
     declare(&mut bench, "fra", SiteState::Down);
     declare(&mut bench, "fra", SiteState::ExtendedOutage);
-    assert_eq!(
-        voters(&bench),
-        [SHA, IAD, LON],
-        "other sites vote during the outage"
-    );
+    assert_eq!(voters(&bench), [SHA, IAD, LON], "other sites vote during the outage");
     declare(&mut bench, "fra", SiteState::Up);
     bench.place(&[SHA, IAD, LON]);
     assert!(voters(&bench).contains(&FRA));
     assert_eq!(transfer_from(&bench, SHA), None, "still drained");
-    bench
-        .submit(resume("r1", DrainTarget::Node(FRA)))
-        .expect("serves");
-    assert_eq!(
-        transfer_from(&bench, SHA),
-        Some(LeaderTransferAdvice::Deferred(FRA))
-    );
+    bench.submit(resume("r1", DrainTarget::Node(FRA))).expect("serves");
+    assert_eq!(transfer_from(&bench, SHA), Some(LeaderTransferAdvice::Deferred(FRA)));
 }
 
 #[test]
@@ -288,11 +209,7 @@ fn site_in_extended_outage_loses_votes_until_resumed() {
     let mut bench = ControlFixture::with_cell();
     bench.join_site("lon");
     declare(&mut bench, "iad", SiteState::Down);
-    assert_eq!(
-        voters(&bench),
-        [FRA, SHA, IAD],
-        "the site may still recover"
-    );
+    assert_eq!(voters(&bench), [FRA, SHA, IAD], "the site may still recover");
     declare(&mut bench, "iad", SiteState::ExtendedOutage);
     assert_eq!(voters(&bench), [FRA, SHA, LON]);
     declare(&mut bench, "iad", SiteState::Up);
@@ -308,26 +225,14 @@ fn failback_waits_one_minute_and_repeats_at_most_every_five() {
     let mut damper = FailbackDamper::default();
     assert_eq!(damper.due(1, home, 0), None);
     assert_eq!(damper.due(1, home, 59_999), None);
-    assert_eq!(
-        damper.due(1, None, 60_000),
-        None,
-        "the home site was unhealthy"
-    );
+    assert_eq!(damper.due(1, None, 60_000), None, "the home site was unhealthy");
     assert_eq!(damper.due(1, home, 61_000), None);
     assert_eq!(damper.due(1, home, 121_000), Some(FRA));
-    assert_eq!(
-        damper.due(1, home, 122_000),
-        None,
-        "a transfer was just attempted"
-    );
+    assert_eq!(damper.due(1, home, 122_000), None, "a transfer was just attempted");
     assert_eq!(damper.due(1, home, 420_999), None);
     assert_eq!(damper.due(1, home, 421_000), Some(FRA));
     let drained = Some(LeaderTransferAdvice::Immediate(SHA));
-    assert_eq!(
-        damper.due(1, drained, 421_001),
-        Some(SHA),
-        "a drain is not delayed"
-    );
+    assert_eq!(damper.due(1, drained, 421_001), Some(SHA), "a drain is not delayed");
 }
 
 #[test]
@@ -340,12 +245,7 @@ fn failback_is_staggered_but_drain_transfers_are_immediate() {
     assert_eq!(at(2, FAILBACK_STAGGER_MS - 1), None);
     assert_eq!(at(2, FAILBACK_STAGGER_MS), Some(FRA));
     let drained_transfer = Some(LeaderTransferAdvice::Immediate(SHA));
-    let leaves = |group| {
-        damper.due(
-            group,
-            drained_transfer,
-            FAILBACK_DELAY_MS + FAILBACK_STAGGER_MS,
-        )
-    };
+    let leaves =
+        |group| damper.due(group, drained_transfer, FAILBACK_DELAY_MS + FAILBACK_STAGGER_MS);
     assert_eq!([1, 2].map(leaves), [Some(SHA); 2]);
 }

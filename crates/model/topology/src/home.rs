@@ -58,11 +58,7 @@ impl ControlState {
         account: &AccountId,
         customer: &CustomerKey,
     ) -> Result<CellId, HomeCellError> {
-        let config = &self
-            .routing_configs
-            .last()
-            .ok_or(HomeCellError::Forming)?
-            .config;
+        let config = &self.routing_configs.last().ok_or(HomeCellError::Forming)?.config;
         let cell = match config.channel_accounts.get(account) {
             Some(found) => {
                 let bucket = Bucket::for_customer(&config.tenant, account, customer);
@@ -70,10 +66,7 @@ impl ControlState {
             }
             None => self.buckets.default_cell,
         };
-        let region = config
-            .channel_accounts
-            .get(account)
-            .map(|found| &found.site);
+        let region = config.channel_accounts.get(account).map(|found| &found.site);
         let cell = self.effective_cell(region, cell.ok_or(HomeCellError::Forming)?);
         let cell = cell.ok_or(HomeCellError::Forming)?;
         match self.cells.get(&cell) {
@@ -105,8 +98,7 @@ impl ControlState {
     pub fn agent_placement(&self, agent: &AgentId) -> Option<AgentPlacement> {
         self.agent_placements.get(agent).copied().or_else(|| {
             let since = LogIndex(0);
-            self.cell_by_site(agent)
-                .map(|cell| AgentPlacement { cell, since })
+            self.cell_by_site(agent).map(|cell| AgentPlacement { cell, since })
         })
     }
 
@@ -168,10 +160,7 @@ impl ControlState {
                 // The region goes to the successor first. That cell may have owned the region
                 // before and knows which customers have open conversations, and it hands that list
                 // to the site's next cell.
-                None => self
-                    .assigned_successor(region)
-                    .filter(|_| self.is_abandoned(from))
-                    .or(own),
+                None => self.assigned_successor(region).filter(|_| self.is_abandoned(from)).or(own),
             };
             to.map(|to| (region.clone(), from, to))
         })
@@ -183,10 +172,7 @@ impl ControlState {
     pub fn agents_to_move(&self) -> BTreeMap<CellId, Vec<(AgentId, LogIndex)>> {
         let mut found = BTreeMap::<CellId, Vec<_>>::new();
         for (agent, placement) in &self.agent_placements {
-            if self
-                .cell_by_site(agent)
-                .is_none_or(|cell| cell == placement.cell)
-            {
+            if self.cell_by_site(agent).is_none_or(|cell| cell == placement.cell) {
                 continue;
             }
             let of_cell = found.entry(placement.cell).or_default();
@@ -221,8 +207,7 @@ impl ControlState {
                 // move was reverted and the cell may have released the agent already. Both cases
                 // need a new placement.
                 let since = self.applied;
-                self.agent_placements
-                    .insert(agent, AgentPlacement { cell: now, since });
+                self.agent_placements.insert(agent, AgentPlacement { cell: now, since });
             }
         }
     }
@@ -232,8 +217,7 @@ impl ControlState {
         for agent in agents {
             if let Some(cell) = self.cell_by_site(agent) {
                 let since = self.applied;
-                self.agent_placements
-                    .insert(agent.clone(), AgentPlacement { cell, since });
+                self.agent_placements.insert(agent.clone(), AgentPlacement { cell, since });
             }
         }
     }

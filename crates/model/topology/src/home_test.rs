@@ -100,25 +100,16 @@ fn region_that_may_be_reassigned_is_not_served_until_a_cell_runs() {
         Ok(ONE),
         "the cell's home is the customer's region"
     );
-    assert_eq!(
-        topology.home_cell(&web(), &upper),
-        Err(HomeCellError::Forming)
-    );
-    topology
-        .cells
-        .get_mut(&ONE)
-        .expect("the cell exists")
-        .running = true;
+    assert_eq!(topology.home_cell(&web(), &upper), Err(HomeCellError::Forming));
+    topology.cells.get_mut(&ONE).expect("the cell exists").running = true;
     assert_eq!(topology.home_cell(&web(), &upper), Ok(TWO));
 }
 
 #[test]
 fn agent_placement_is_provisional_while_a_new_cell_may_take_the_site() {
-    for (running, home, expected) in [
-        (false, sha(), true),
-        (false, fra(), false),
-        (true, sha(), false),
-    ] {
+    for (running, home, expected) in
+        [(false, sha(), true), (false, fra(), false), (true, sha(), false)]
+    {
         let mut topology = two_cells();
         topology.cells.remove(&TWO);
         topology.buckets.assign_region(&fra(), ONE);
@@ -161,10 +152,7 @@ fn held_buckets_match_bucket_map() {
     assert_eq!(seen, BTreeSet::from([(false, true)]));
     let elsewhere = SiteId::new("unheard-of").expect("well formed");
     let any = Bucket::from_number(7).expect("the number is in range");
-    assert!(
-        one.owns(&elsewhere, any),
-        "the default cell owns unlisted regions"
-    );
+    assert!(one.owns(&elsewhere, any), "the default cell owns unlisted regions");
     assert!(!two.owns(&elsewhere, any));
 }
 
@@ -174,20 +162,14 @@ fn unknown_cell_is_not_resolved_as_home() {
     topology.cells.remove(&TWO);
     let (lower, upper) = one_of_each();
     assert_eq!(topology.home_cell(&web(), &lower), Ok(ONE));
-    assert_eq!(
-        topology.home_cell(&web(), &upper),
-        Err(HomeCellError::UnknownCell { cell: TWO })
-    );
+    assert_eq!(topology.home_cell(&web(), &upper), Err(HomeCellError::UnknownCell { cell: TWO }));
 }
 
 #[test]
 fn no_home_cell_before_first_cell_and_config() {
     let (any_customer, _) = one_of_each();
     let forming = Err(HomeCellError::Forming);
-    assert_eq!(
-        ControlState::default().home_cell(&web(), &any_customer),
-        forming
-    );
+    assert_eq!(ControlState::default().home_cell(&web(), &any_customer), forming);
     let mut topology = two_cells();
     topology.buckets = BucketMap::default();
     assert_eq!(topology.home_cell(&web(), &any_customer), forming);
@@ -226,16 +208,9 @@ fn with_pending_move() -> (ControlState, AgentId) {
 fn apply_all(topology: ControlState, commands: Vec<ControlCommand>) -> ControlState {
     let mut control = ControlStateMachine::from_state(topology);
     for command in commands {
-        let entry = ControlEntry {
-            at: CellTime(0),
-            wall_ms: 0,
-            command,
-        };
+        let entry = ControlEntry { at: CellTime(0), wall_ms: 0, command };
         let index = LogIndex(control.state().applied.0 + 1);
-        control
-            .apply(index, &entry)
-            .reply
-            .expect("the command succeeds");
+        control.apply(index, &entry).reply.expect("the command succeeds");
     }
     control.state().clone()
 }
@@ -244,17 +219,10 @@ fn apply_all(topology: ControlState, commands: Vec<ControlCommand>) -> ControlSt
 fn region_moves_to_its_sites_cell_once_that_cell_runs() {
     let (mut topology, _) = with_pending_move();
     assert_eq!(topology.region_to_move(), Some((fra(), ONE, TWO)));
-    topology
-        .cells
-        .get_mut(&TWO)
-        .expect("the cell exists")
-        .running = false;
+    topology.cells.get_mut(&TWO).expect("the cell exists").running = false;
     assert_eq!(topology.region_to_move(), None);
     let (topology, _) = with_pending_move();
-    let moved = ControlCommand::MoveRegion {
-        region: fra(),
-        cell: TWO,
-    };
+    let moved = ControlCommand::MoveRegion { region: fra(), cell: TWO };
     let topology = apply_all(topology, vec![moved.clone(), moved]);
     assert_eq!(topology.region_to_move(), None);
     assert_eq!(topology.home_cell(&web(), &customer("ming")), Ok(TWO));
@@ -263,17 +231,9 @@ fn region_moves_to_its_sites_cell_once_that_cell_runs() {
 #[test]
 fn agent_stays_in_previous_cell_until_released() {
     let (topology, agent) = with_pending_move();
-    let placement = |cell, since| {
-        Some(AgentPlacement {
-            cell,
-            since: LogIndex(since),
-        })
-    };
+    let placement = |cell, since| Some(AgentPlacement { cell, since: LogIndex(since) });
     assert_eq!(topology.agent_placement(&agent), placement(ONE, 0));
-    let moved = ControlCommand::MoveRegion {
-        region: fra(),
-        cell: TWO,
-    };
+    let moved = ControlCommand::MoveRegion { region: fra(), cell: TWO };
     let topology = apply_all(topology, vec![moved]);
     assert_eq!(topology.agent_placement(&agent), placement(ONE, 0));
     let due = topology.agents_to_move();
@@ -305,10 +265,7 @@ fn reverted_site_change_gives_agent_a_new_placement() {
     };
     let mut topology = topology;
     let bucket_count = usize::from(BUCKETS);
-    topology
-        .buckets
-        .regions
-        .insert(sha(), vec![TWO; bucket_count]);
+    topology.buckets.regions.insert(sha(), vec![TWO; bucket_count]);
     let away = apply_all(topology, vec![config_with(sha(), 1)]);
     assert_eq!(away.agent_placement(&agent).expect("one").cell, ONE);
     assert_eq!(away.agents_to_move().len(), 1);
@@ -331,23 +288,13 @@ fn abandoned_cells_customers_and_agents_move_to_running_cell() {
     assert_eq!(topology.buckets.default_cell, Some(ONE));
     let since = topology.applied;
     let placement = Some(AgentPlacement { cell: ONE, since });
-    assert_eq!(
-        topology.agent_placement(&agent),
-        placement,
-        "agents move immediately"
-    );
-    let moved = ControlCommand::MoveRegion {
-        region: fra(),
-        cell: ONE,
-    };
+    assert_eq!(topology.agent_placement(&agent), placement, "agents move immediately");
+    let moved = ControlCommand::MoveRegion { region: fra(), cell: ONE };
     let topology = apply_all(topology, vec![moved]);
     assert_eq!(topology.home_cell(&web(), &customer("ming")), Ok(ONE));
     assert_eq!(topology.agent_placement(&agent), placement);
     assert_eq!(topology.region_to_move(), None);
-    assert!(
-        topology.agents_to_move().is_empty(),
-        "an abandoned cell cannot release agents"
-    );
+    assert!(topology.agents_to_move().is_empty(), "an abandoned cell cannot release agents");
     assert_eq!(topology.cell_name(TWO), "fra-c1");
 }
 
@@ -363,18 +310,11 @@ fn region_moving_to_abandoned_cell_returns_to_previous_owner() {
         "the previous owner serves the customer unless it released the region"
     );
     assert_eq!(topology.region_to_move(), Some((fra(), TWO, ONE)));
-    let moved = ControlCommand::MoveRegion {
-        region: fra(),
-        cell: ONE,
-    };
+    let moved = ControlCommand::MoveRegion { region: fra(), cell: ONE };
     let topology = apply_all(topology, vec![moved]);
     assert_eq!(topology.region_to_move(), None);
     assert_eq!(topology.home_cell(&web(), &customer("ming")), Ok(ONE));
-    assert_eq!(
-        topology.agent_placement(&agent),
-        placement,
-        "agents stay where they are"
-    );
+    assert_eq!(topology.agent_placement(&agent), placement, "agents stay where they are");
     assert!(topology.agents_to_move().is_empty());
 }
 
@@ -385,10 +325,7 @@ fn new_cell_of_site_takes_region_from_successor() {
     topology.abandon_cells(&BTreeSet::from([TWO]), None);
     topology.cells.insert(THREE, cell("fra-c2"));
     assert_eq!(topology.region_to_move(), Some((fra(), TWO, ONE)));
-    let moved = ControlCommand::MoveRegion {
-        region: fra(),
-        cell: ONE,
-    };
+    let moved = ControlCommand::MoveRegion { region: fra(), cell: ONE };
     let topology = apply_all(topology, vec![moved]);
     assert_eq!(topology.region_to_move(), Some((fra(), ONE, THREE)));
 }
@@ -410,14 +347,8 @@ fn abandon_is_idempotent_and_refused_for_last_running_cell() {
     let (topology, _) = with_pending_move();
     let topology = apply_all(topology, vec![abandon("g1", TWO), abandon("g2", TWO)]);
     assert_eq!(topology.abandoned_cells.len(), 1);
-    let entry = ControlEntry {
-        at: CellTime(0),
-        wall_ms: 0,
-        command: abandon("g3", ONE),
-    };
-    let refused = ControlStateMachine::from_state(topology)
-        .apply(LogIndex(9), &entry)
-        .reply;
+    let entry = ControlEntry { at: CellTime(0), wall_ms: 0, command: abandon("g3", ONE) };
+    let refused = ControlStateMachine::from_state(topology).apply(LogIndex(9), &entry).reply;
     let cell = "main".to_owned();
     assert_eq!(refused, Err(ControlRefusal::NoOtherCell { cell }));
 }

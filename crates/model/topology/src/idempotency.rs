@@ -47,20 +47,15 @@ impl ControlRequestTable {
         (principal, request_id): (&str, &RequestId),
         fingerprint: u64,
     ) -> Result<Option<ControlOutcome>, ControlRefusal> {
-        let unexpired = || {
-            self.records
-                .iter()
-                .filter(|record| now.since_ms(record.at) < REQUEST_RETENTION_MS)
-        };
+        let unexpired =
+            || self.records.iter().filter(|record| now.since_ms(record.at) < REQUEST_RETENTION_MS);
         if let Some(record) = unexpired()
             .find(|record| record.request_id == *request_id && record.principal == principal)
         {
             if record.fingerprint == fingerprint {
                 return Ok(Some(record.outcome.clone()));
             }
-            return Err(ControlRefusal::RequestIdReused {
-                request_id: request_id.clone(),
-            });
+            return Err(ControlRefusal::RequestIdReused { request_id: request_id.clone() });
         }
         match unexpired().next() {
             Some(oldest) if unexpired().count() >= RECORDS_MAX => {
@@ -75,8 +70,7 @@ impl ControlRequestTable {
     /// Adds a record and drops those that are older than ten minutes.
     pub fn insert(&mut self, record: ControlRequestRecord) {
         let now = record.at;
-        self.records
-            .retain(|old| now.since_ms(old.at) < REQUEST_RETENTION_MS);
+        self.records.retain(|old| now.since_ms(old.at) < REQUEST_RETENTION_MS);
         self.records.push(record);
     }
 }
@@ -106,16 +100,8 @@ mod tests {
             requests.insert(record(n, 1_000 + n as u64));
         }
         let refused = requests.find(CellTime(2_000), ("op", &id(99)), 7);
-        assert_eq!(
-            refused,
-            Err(ControlRefusal::TooManyRequests {
-                retry_after_ms: 599_000
-            })
-        );
-        assert_eq!(
-            requests.find(CellTime(601_000), ("op", &id(99)), 7),
-            Ok(None)
-        );
+        assert_eq!(refused, Err(ControlRefusal::TooManyRequests { retry_after_ms: 599_000 }));
+        assert_eq!(requests.find(CellTime(601_000), ("op", &id(99)), 7), Ok(None));
     }
 
     #[test]
@@ -128,9 +114,6 @@ mod tests {
         );
         assert_eq!(requests.find(CellTime(1), ("other", &id(1)), 9), Ok(None));
         let reused = requests.find(CellTime(1), ("op", &id(1)), 9);
-        assert_eq!(
-            reused,
-            Err(ControlRefusal::RequestIdReused { request_id: id(1) })
-        );
+        assert_eq!(reused, Err(ControlRefusal::RequestIdReused { request_id: id(1) }));
     }
 }

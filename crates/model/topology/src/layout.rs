@@ -53,9 +53,7 @@ impl LayoutHistory {
     /// Returns the voter sites of the active layout.
     pub fn voter_sites(&self) -> &VoterSites {
         const NONE: &VoterSites = &VoterSites::new();
-        self.applied
-            .last()
-            .map_or(NONE, |layout| &layout.voter_sites)
+        self.applied.last().map_or(NONE, |layout| &layout.voter_sites)
     }
 
     /// Returns the active version, or 0 if all cells are placed automatically because no layout was
@@ -75,11 +73,7 @@ impl LayoutHistory {
         self.staged = None;
         if self.applied.is_empty() {
             let (version, voter_sites) = (0, present());
-            self.applied.push(Layout {
-                version,
-                voter_sites,
-                ..layout.clone()
-            });
+            self.applied.push(Layout { version, voter_sites, ..layout.clone() });
         }
         self.applied.push(layout.clone());
         let surplus = self.applied.len().saturating_sub(LAYOUTS_RETAINED);
@@ -101,9 +95,7 @@ pub(super) fn stage(topology: &ControlState, stage: &StageLayout) -> ControlDeci
     let fingerprint = match &stage.change {
         LayoutChange::Assign { cell, sites } => sites
             .iter()
-            .fold(fingerprint.number(u64::from(cell.0)), |hash, site| {
-                hash.text(site.as_str())
-            }),
+            .fold(fingerprint.number(u64::from(cell.0)), |hash, site| hash.text(site.as_str())),
         LayoutChange::Restore { version } => fingerprint.text("restore").number(*version),
         LayoutChange::Discard => fingerprint,
     };
@@ -168,11 +160,7 @@ pub(super) fn apply(topology: &ControlState, apply: &ApplyLayout) -> ControlDeci
     };
     // The routing configuration may have changed since the layout was staged.
     check_residency(topology, &layout.voter_sites)?;
-    let layout = Layout {
-        wall_ms: topology.wall_ms,
-        by: apply.by.clone(),
-        ..layout.clone()
-    };
+    let layout = Layout { wall_ms: topology.wall_ms, by: apply.by.clone(), ..layout.clone() };
     let version = layout.version;
     let event = ControlEvent::LayoutApplied(layout);
     Ok(request.record_outcome(topology, ControlOutcome::Layout { version }, Some(event)))
@@ -207,9 +195,7 @@ fn check_voter_sites(
         return Err(ControlRefusal::NoNodeAt { site: site.clone() });
     }
     if !sites.contains(&cell.home) {
-        return Err(ControlRefusal::HomeWithoutMember {
-            site: cell.home.clone(),
-        });
+        return Err(ControlRefusal::HomeWithoutMember { site: cell.home.clone() });
     }
     Ok(())
 }

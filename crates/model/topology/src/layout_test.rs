@@ -63,22 +63,12 @@ fn votes_move_only_after_reviewed_version_is_applied() {
     assert_eq!(voting(&bench), sites(&["fra", "iad", "sha"]));
     assert_eq!(assign(&mut bench, "a2", &["fra", "iad", "osl"]), staged(2));
     let (expected, other) = (1, 2);
-    let stale = ControlRefusal::LayoutVersionMismatch {
-        expected,
-        staged: other,
-    };
+    let stale = ControlRefusal::LayoutVersionMismatch { expected, staged: other };
     assert_eq!(apply(&mut bench, "p1", 1), Err(stale));
     assert_eq!(apply(&mut bench, "p2", 2), staged(2));
     assert_eq!(voting(&bench), sites(&["fra", "iad", "osl"]));
-    assert_eq!(
-        apply(&mut bench, "p2", 2),
-        staged(2),
-        "a retry gets the same reply"
-    );
-    let none = ControlRefusal::LayoutVersionMismatch {
-        expected: 2,
-        staged: 0,
-    };
+    assert_eq!(apply(&mut bench, "p2", 2), staged(2), "a retry gets the same reply");
+    let none = ControlRefusal::LayoutVersionMismatch { expected: 2, staged: 0 };
     assert_eq!(apply(&mut bench, "p3", 2), Err(none));
 }
 
@@ -86,39 +76,17 @@ fn votes_move_only_after_reviewed_version_is_applied() {
 fn refuses_layout_that_cannot_survive_site_loss() {
     let mut bench = five_sites();
     for (id, names, refused) in [
-        (
-            "a1",
-            &["fra", "lon"][..],
-            ControlRefusal::InvalidVoterSiteCount { count: 2 },
-        ),
-        (
-            "a2",
-            &["fra", "iad", "lon", "osl"],
-            ControlRefusal::InvalidVoterSiteCount { count: 4 },
-        ),
-        (
-            "a3",
-            &["iad", "lon", "osl"],
-            ControlRefusal::HomeWithoutMember { site: site("fra") },
-        ),
-        (
-            "a4",
-            &["fra", "iad", "rom"],
-            ControlRefusal::NoNodeAt { site: site("rom") },
-        ),
+        ("a1", &["fra", "lon"][..], ControlRefusal::InvalidVoterSiteCount { count: 2 }),
+        ("a2", &["fra", "iad", "lon", "osl"], ControlRefusal::InvalidVoterSiteCount { count: 4 }),
+        ("a3", &["iad", "lon", "osl"], ControlRefusal::HomeWithoutMember { site: site("fra") }),
+        ("a4", &["fra", "iad", "rom"], ControlRefusal::NoNodeAt { site: site("rom") }),
     ] {
         assert_eq!(assign(&mut bench, id, names), Err(refused));
     }
-    let unknown = LayoutChange::Assign {
-        cell: CellId(9),
-        sites: sites(&[]),
-    };
+    let unknown = LayoutChange::Assign { cell: CellId(9), sites: sites(&[]) };
     let refused = ControlRefusal::CellNotFound { cell: CellId(9) };
     assert_eq!(stage(&mut bench, "a5", unknown), Err(refused));
-    assert_eq!(
-        assign(&mut bench, "a6", &["fra", "iad", "lon", "osl", "sha"]),
-        staged(1)
-    );
+    assert_eq!(assign(&mut bench, "a6", &["fra", "iad", "lon", "osl", "sha"]), staged(1));
 }
 
 #[test]
@@ -128,18 +96,12 @@ fn another_site_replaces_assigned_site_in_extended_outage() {
     apply(&mut bench, "p1", 1).expect("is applied");
     let mut declare = |state| {
         let site = site("osl");
-        bench
-            .submit(ControlCommand::SetSiteState { site, state })
-            .expect("the site exists");
+        bench.submit(ControlCommand::SetSiteState { site, state }).expect("the site exists");
         voting(&bench)
     };
     assert_eq!(declare(SiteState::Down), sites(&["fra", "lon", "osl"]));
     let without = declare(SiteState::ExtendedOutage);
-    assert_eq!(
-        without,
-        sites(&["fra", "iad", "lon"]),
-        "a current voter substitutes for the site"
-    );
+    assert_eq!(without, sites(&["fra", "iad", "lon"]), "a current voter substitutes for the site");
 }
 
 #[test]
@@ -159,17 +121,10 @@ fn forced_single_node_cluster_grows_to_three_voters_with_three_sites() {
     let topology = bench.control.state();
     let remaining: Vec<NodeId> = topology.member_nodes().map(|(id, _)| id).collect();
     assert_eq!(remaining, [node]);
-    assert_eq!(
-        topology.cluster.as_ref().map(|found| &found.id),
-        Some(&cluster)
-    );
+    assert_eq!(topology.cluster.as_ref().map(|found| &found.id), Some(&cluster));
     assert_eq!(voting(&bench), sites(&["sha"]));
     bench.join_second_node("fra");
-    assert_eq!(
-        voting(&bench),
-        sites(&["sha"]),
-        "two voters are less available than one"
-    );
+    assert_eq!(voting(&bench), sites(&["sha"]), "two voters are less available than one");
     bench.join_second_node("rom");
     assert_eq!(voting(&bench), sites(&["fra", "rom", "sha"]));
 }
@@ -185,12 +140,8 @@ fn sole_voter_cannot_be_decommissioned() {
     });
     bench.submit(force).expect("it is a member");
     bench.join_second_node("fra");
-    let decommission = DecommissionNode {
-        request_id: request("t1"),
-        by: operator(),
-        node,
-        successor: None,
-    };
+    let decommission =
+        DecommissionNode { request_id: request("t1"), by: operator(), node, successor: None };
     let group = "control".to_owned();
     let refused = bench.submit(ControlCommand::RetireNode(decommission));
     assert_eq!(refused, Err(ControlRefusal::NoSuccessor { node, group }));

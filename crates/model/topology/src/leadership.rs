@@ -64,16 +64,8 @@ pub fn next_leader(
     home: Option<&SiteId>,
     caught_up: &[NodeId],
 ) -> Option<NodeId> {
-    let ready = caught_up
-        .iter()
-        .copied()
-        .filter(|node| topology.is_in_service(*node));
-    ready.min_by_key(|node| {
-        (
-            has_failed_over(topology, *node),
-            !is_at(topology, home, *node),
-        )
-    })
+    let ready = caught_up.iter().copied().filter(|node| topology.is_in_service(*node));
+    ready.min_by_key(|node| (has_failed_over(topology, *node), !is_at(topology, home, *node)))
 }
 
 fn site_of(topology: &ControlState, node: NodeId) -> Option<(&SiteId, &SiteRecord)> {
@@ -119,10 +111,8 @@ impl FailbackDamper {
         };
         let since = *self.since.entry(group).or_insert(now_ms);
         let within = |ms: u64| move |sent: &u64| now_ms.saturating_sub(*sent) < ms;
-        let attempted_recently = self
-            .last_attempt
-            .get(&group)
-            .is_some_and(within(FAILBACK_INTERVAL_MS));
+        let attempted_recently =
+            self.last_attempt.get(&group).is_some_and(within(FAILBACK_INTERVAL_MS));
         let follows_another = self.last_attempt.values().any(within(FAILBACK_STAGGER_MS));
         if now_ms.saturating_sub(since) < FAILBACK_DELAY_MS || attempted_recently || follows_another
         {

@@ -85,9 +85,7 @@ impl ControlState {
     pub(super) fn prune_lineages(&mut self) {
         let cells = &self.cells;
         self.lineages.retain(|_, lineage| {
-            lineage
-                .previous_cells
-                .retain(|cell| cells.contains_key(cell));
+            lineage.previous_cells.retain(|cell| cells.contains_key(cell));
             *lineage != RegionLineage::default()
         });
     }

@@ -100,10 +100,7 @@ fn control(config: &Arc<RoutingConfig>) -> ControlStateMachine {
         config: config.clone(),
         source: "".into(),
     };
-    let three = Placed {
-        running: false,
-        ..placed("muc", ["dub", "fra", "muc"])
-    };
+    let three = Placed { running: false, ..placed("muc", ["dub", "fra", "muc"]) };
     ControlStateMachine::from_state(ControlState {
         cluster: Some(ClusterRecord {
             id: ClusterId::new("c").expect("well formed"),
@@ -148,14 +145,11 @@ impl World {
         };
         for id in cells {
             let held = world.control.state().buckets.held_by(id);
-            let adopted = VersionedRoutingConfig {
-                version: RoutingConfigVersion(1),
-                config: config.clone(),
-            };
-            for command in [
-                Command::ActivateRoutingConfig(adopted),
-                Command::AssignBuckets(Arc::new(held)),
-            ] {
+            let adopted =
+                VersionedRoutingConfig { version: RoutingConfigVersion(1), config: config.clone() };
+            for command in
+                [Command::ActivateRoutingConfig(adopted), Command::AssignBuckets(Arc::new(held))]
+            {
                 world.log(id, command).expect("the command succeeds");
             }
         }
@@ -165,22 +159,13 @@ impl World {
     fn log(&mut self, cell: CellId, command: Command) -> Reply {
         let cell = self.cells.get_mut(&cell).expect("the cell exists");
         let index = LogIndex(cell.state().meta().applied.0 + 1);
-        let entry = Entry {
-            at: CellTime(0),
-            wall_ms: 0,
-            command,
-            txn: None,
-        };
+        let entry = Entry { at: CellTime(0), wall_ms: 0, command, txn: None };
         cell.apply(index, &entry).reply
     }
 
     fn apply_control(&mut self, command: ControlCommand) {
         let index = LogIndex(self.control.state().applied.0 + 1);
-        let entry = ControlEntry {
-            at: CellTime(0),
-            wall_ms: 0,
-            command,
-        };
+        let entry = ControlEntry { at: CellTime(0), wall_ms: 0, command };
         let reply = self.control.apply(index, &entry).reply;
         reply.expect("the command succeeds");
     }
@@ -234,12 +219,8 @@ impl World {
             let open_customers = open_customers.collect();
             self.send_customers(to, (&region, cell), open_customers);
         }
-        let whole = TakeRegion {
-            region: region.clone(),
-            from,
-            customers: Vec::new(),
-            is_last_batch: true,
-        };
+        let whole =
+            TakeRegion { region: region.clone(), from, customers: Vec::new(), is_last_batch: true };
         let taken = self.log(to, Command::TakeRegion(Arc::new(whole)));
         taken.expect("the cell takes over the region");
         self.taken = Some((region, to));
@@ -251,12 +232,7 @@ impl World {
         (region, from): (&SiteId, CellId),
         customers: Vec<(AccountId, CustomerKey)>,
     ) {
-        let part = TakeRegion {
-            region: region.clone(),
-            from,
-            customers,
-            is_last_batch: false,
-        };
+        let part = TakeRegion { region: region.clone(), from, customers, is_last_batch: false };
         let taken = self.log(to, Command::TakeRegion(Arc::new(part)));
         taken.expect("the cell accepts the customer list");
     }
@@ -273,10 +249,7 @@ impl World {
         }
         self.written += 1;
         let id = request(&format!("r-{}", self.written));
-        let open = Open {
-            cleared_by_cell: before,
-            ..Open::new(id, web(), ann(), site("fra"))
-        };
+        let open = Open { cleared_by_cell: before, ..Open::new(id, web(), ann(), site("fra")) };
         self.log(cell, Command::Open(open)).is_ok()
     }
 
@@ -295,10 +268,7 @@ fn explore(world: &World, remaining: &[(Step, usize)], done: &[Step]) {
     for cell in [ONE, TWO, THREE] {
         probed.send_message(cell);
     }
-    assert!(
-        probed.open() <= 1,
-        "two conversations are open after {done:?}"
-    );
+    assert!(probed.open() <= 1, "two conversations are open after {done:?}");
     for (at, (step, times)) in remaining.iter().enumerate() {
         if *times == 0 {
             continue;
@@ -319,22 +289,12 @@ fn customer_has_at_most_one_open_conversation_in_every_interleaving() {
 #[test]
 fn assigned_successor_takes_region_even_if_better_cell_starts() {
     let mut world = World::new();
-    for step in [
-        Step::AbandonCell,
-        Step::Handover,
-        Step::CustomerMessage,
-        Step::StartThirdCell,
-    ] {
+    for step in [Step::AbandonCell, Step::Handover, Step::CustomerMessage, Step::StartThirdCell] {
         world.run_step(step);
     }
     let due = world.control.state().region_to_move();
     assert_eq!(due, Some((site("fra"), TWO, ONE)));
-    for step in [
-        Step::LeaderChange,
-        Step::Handover,
-        Step::Handover,
-        Step::CustomerMessage,
-    ] {
+    for step in [Step::LeaderChange, Step::Handover, Step::Handover, Step::CustomerMessage] {
         world.run_step(step);
     }
     assert_eq!(world.control.state().home_cell(&web(), &ann()), Ok(ONE));

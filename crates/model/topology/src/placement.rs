@@ -47,10 +47,7 @@ pub fn control_voters(topology: &ControlState) -> BTreeMap<SiteId, NodeId> {
         .take(keep)
         .map(|(_, node, site)| {
             let voter = control_successor(topology, site).unwrap_or(node);
-            (
-                site.clone(),
-                substitute(topology, site, voter).unwrap_or(voter),
-            )
+            (site.clone(), substitute(topology, site, voter).unwrap_or(voter))
         })
         .collect()
 }
@@ -147,9 +144,7 @@ fn nearest_sites(
     others.sort_by_key(|(site, _)| topology.rtt_ms(home, site).unwrap_or(u32::MAX));
     let own = all.get_key_value(home).into_iter();
     let nearest_sites = own.chain(others).take(VOTING_SITES_MIN);
-    nearest_sites
-        .map(|(site, node)| (site.clone(), *node))
-        .collect()
+    nearest_sites.map(|(site, node)| (site.clone(), *node)).collect()
 }
 
 /// Returns true if the node should host a replica of the cell, because it is a voter or is to
@@ -174,11 +169,7 @@ pub fn desired_placement(topology: &ControlState, id: CellId) -> PlaceCell {
         Some(cell) => desired_secondary_voters(topology, cell, &members),
         None => BTreeMap::new(),
     };
-    PlaceCell {
-        cell: id,
-        members,
-        secondary_voters,
-    }
+    PlaceCell { cell: id, members, secondary_voters }
 }
 
 /// Returns the desired secondary voters of a three-site cell. Among the sites with a second node,
@@ -241,8 +232,7 @@ fn secondary_voter_at(
     let mut follow = present.into_iter().chain(named);
     follow.find(fits).or_else(|| {
         let mut all = topology.member_nodes().map(|(id, _)| id);
-        all.find(fits)
-            .filter(|_| present.is_some() || is_site_usable())
+        all.find(fits).filter(|_| present.is_some() || is_site_usable())
     })
 }
 
@@ -258,9 +248,7 @@ fn site_without_secondary(
     let others = || sites.keys().filter(|site| **site != cell.home);
     let farthest = others().max_by_key(|site| rtt_to(site))?;
     let has_one = |site: &&SiteId| !cell.secondary_voters.contains_key(*site);
-    let present = others()
-        .find(has_one)
-        .filter(|_| !cell.secondary_voters.is_empty());
+    let present = others().find(has_one).filter(|_| !cell.secondary_voters.is_empty());
     let stays = present.filter(|site| !is_much_shorter(rtt_to(site), rtt_to(farthest)));
     Some(stays.unwrap_or(farthest).clone())
 }
@@ -324,16 +312,10 @@ fn replacement_voter(
         known.is_some_and(|known| residency.allows(&known.site))
             && can_replace(topology, desired, site, *node)
     };
-    let is_available = |node: &NodeId| {
-        topology
-            .nodes
-            .get(node)
-            .is_some_and(NodeRecord::is_available)
-    };
+    let is_available =
+        |node: &NodeId| topology.nodes.get(node).is_some_and(NodeRecord::is_available);
     let all = || topology.member_nodes();
-    let named = leaving
-        .and_then(|leaving| leaving.successor)
-        .filter(is_eligible);
+    let named = leaving.and_then(|leaving| leaving.successor).filter(is_eligible);
     let of_site = || {
         let nearest_sites = all().filter(|(_, node)| node.site == *site);
         let nearest_sites = nearest_sites.map(|(id, _)| id).filter(is_eligible);
@@ -342,19 +324,14 @@ fn replacement_voter(
     let elsewhere = || {
         // A node that already substitutes keeps the vote, and has the same grace period as any
         // other voter if it fails.
-        let present = cell
-            .members
-            .iter()
-            .filter(|(at, _)| topology.is_voting_site(at));
+        let present = cell.members.iter().filter(|(at, _)| topology.is_voting_site(at));
         let mut present = present.filter(|(at, _)| *at != site).map(|(_, id)| *id);
         let healthy =
             all().filter(|(_, node)| node.site != *site && is_healthy(topology, &node.site));
         let healthy = healthy.filter(|(id, _)| is_eligible(id));
         let rtt_to = |site| topology.rtt_ms(&cell.home, site).unwrap_or(u32::MAX);
         let nearest = || healthy.min_by_key(|(id, node)| (!is_available(id), rtt_to(&node.site)));
-        present
-            .find(is_eligible)
-            .or_else(|| nearest().map(|(id, _)| id))
+        present.find(is_eligible).or_else(|| nearest().map(|(id, _)| id))
     };
     match leaving {
         Some(_) => named
@@ -386,10 +363,7 @@ fn members_at(
         Some((site.clone(), *node))
     };
     let mut members: BTreeMap<SiteId, NodeId> = sites.iter().filter_map(at).collect();
-    let mut others = cell
-        .members
-        .iter()
-        .filter(|(site, _)| !sites.contains(*site));
+    let mut others = cell.members.iter().filter(|(site, _)| !sites.contains(*site));
     while members.len() < sites.len()
         && let Some((site, node)) = others.next()
     {
@@ -445,22 +419,15 @@ fn move_vote_closer(
     members: &mut BTreeMap<SiteId, NodeId>,
 ) {
     let rtt_to = |site: &SiteId| Some((topology.rtt_ms(home, site)?, site.clone()));
-    let farthest = members
-        .keys()
-        .filter(|site| *site != home)
-        .filter_map(rtt_to);
+    let farthest = members.keys().filter(|site| *site != home).filter_map(rtt_to);
     let all = allowed_candidates(topology, residency);
-    let others = all
-        .keys()
-        .filter(|site| !members.contains_key(*site) && is_healthy(topology, site));
+    let others =
+        all.keys().filter(|site| !members.contains_key(*site) && is_healthy(topology, site));
     let nearest = others.filter_map(rtt_to).min();
     let (Some((far_ms, from_site)), Some((near_ms, to_site))) = (farthest.max(), nearest) else {
         return;
     };
-    if let Some(node) = all
-        .get(&to_site)
-        .filter(|_| is_much_shorter(near_ms, far_ms))
-    {
+    if let Some(node) = all.get(&to_site).filter(|_| is_much_shorter(near_ms, far_ms)) {
         members.remove(&from_site);
         members.insert(to_site, *node);
     }

@@ -25,10 +25,7 @@ fn rule(attribute: &str, values: &[&str], to: &str) -> IntakeRule {
         attributes: BTreeMap::from([(attribute.to_owned(), values)]),
         ..IntakeCriteria::default()
     };
-    IntakeRule {
-        criteria: Some(Box::new(criteria)),
-        ..IntakeRule::catch_all(queue(to))
-    }
+    IntakeRule { criteria: Some(Box::new(criteria)), ..IntakeRule::catch_all(queue(to)) }
 }
 
 fn errors(config: &RoutingConfig) -> Vec<String> {
@@ -42,10 +39,7 @@ fn rejects_rule_shadowed_by_broader_earlier_rule() {
         let levels = AttributeConfig::Listed(vec!["gold".to_owned(), "silver".to_owned()]);
         let level = "level".parse().expect("well formed");
         config.attributes.insert(level, levels);
-        config.intake = vec![
-            rule("level", first, "orders"),
-            rule("level", second, "orders"),
-        ];
+        config.intake = vec![rule("level", first, "orders"), rule("level", second, "orders")];
         errors(&config)
     };
     assert_eq!(
@@ -61,21 +55,10 @@ fn restricted_config() -> RoutingConfig {
     let mut config = small_config();
     let fra = config.sites[&site("fra")].clone();
     let allowed = ["dub", "lon", "muc"];
-    config
-        .sites
-        .extend(allowed.map(|name| (site(name), fra.clone())));
-    let ana = config
-        .agents
-        .values()
-        .next()
-        .expect("the agent exists")
-        .clone();
-    let ben = AgentProfile {
-        site: site("dub"),
-        skills: BTreeMap::new(),
-        pool: Pool::BackOffice,
-        ..ana
-    };
+    config.sites.extend(allowed.map(|name| (site(name), fra.clone())));
+    let ana = config.agents.values().next().expect("the agent exists").clone();
+    let ben =
+        AgentProfile { site: site("dub"), skills: BTreeMap::new(), pool: Pool::BackOffice, ..ana };
     let name = AgentId::new("ben").expect("well formed");
     config.agents.insert(name, ben);
     let german = LanguageId::new("de").expect("well formed");
@@ -103,12 +86,6 @@ fn region_rule_makes_later_queues_unreachable_for_that_region() {
              the account's region before the rule that selects this queue"
         ]
     );
-    config
-        .intake
-        .insert(0, rule("region", &["dub"], "all-else"));
-    assert_eq!(
-        errors(&config),
-        Vec::<String>::new(),
-        "the suggested fix works"
-    );
+    config.intake.insert(0, rule("region", &["dub"], "all-else"));
+    assert_eq!(errors(&config), Vec::<String>::new(), "the suggested fix works");
 }

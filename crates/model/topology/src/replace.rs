@@ -69,10 +69,7 @@ fn decommission_nodes(
     for id in &replace.nodes {
         let node = member_node(topology, *id)?;
         if node.site != *site {
-            return Err(ControlRefusal::MemberOfOtherSite {
-                node: *id,
-                site: site.clone(),
-            });
+            return Err(ControlRefusal::MemberOfOtherSite { node: *id, site: site.clone() });
         }
         if node.decommissioning.is_some() {
             continue;
@@ -121,10 +118,8 @@ fn resume_site(
     }
     let known = topology.sites.get(site);
     let has_failed_over = known.is_some_and(|known| known.failover != SiteFailover::Inactive);
-    Ok(has_failed_over.then(|| ControlEvent::Drained {
-        target: DrainTarget::Site(site.clone()),
-        drained: None,
-    }))
+    Ok(has_failed_over
+        .then(|| ControlEvent::Drained { target: DrainTarget::Site(site.clone()), drained: None }))
 }
 
 /// Moves the home of the site's cells to the successor site, if their residency allows it.
@@ -135,8 +130,5 @@ fn rehome_cells(
     let (from, to) = (&replace.site, &replace.successor);
     let mut cells = topology.cells.iter().filter(|(_, cell)| cell.home == *from);
     cells.try_for_each(|(id, _)| check_sites(topology, *id, [to]))?;
-    Ok(Some(ControlEvent::HomeMoved {
-        from: from.clone(),
-        to: to.clone(),
-    }))
+    Ok(Some(ControlEvent::HomeMoved { from: from.clone(), to: to.clone() }))
 }

@@ -39,11 +39,7 @@ fn declare(bench: &mut ControlFixture, state: SiteState) {
 /// control group.
 fn voters(bench: &ControlFixture) -> [Vec<NodeId>; 2] {
     let topology = bench.control.state();
-    [
-        desired_members(topology, FIRST_CELL),
-        control_voters(topology),
-    ]
-    .map(|voters| {
+    [desired_members(topology, FIRST_CELL), control_voters(topology)].map(|voters| {
         let mut voters: Vec<NodeId> = voters.into_values().collect();
         voters.sort();
         voters
@@ -60,19 +56,12 @@ fn new_nodes_take_over_votes_and_leadership_in_one_entry() {
     declare(&mut bench, SiteState::Down);
     bench.join_second_node("fra");
     assert_eq!(failover_state(&bench), SiteFailover::Leadership);
-    assert_eq!(
-        replace(&mut bench, "r1", &[FRA], "fra"),
-        Ok(ControlOutcome::Nothing)
-    );
+    assert_eq!(replace(&mut bench, "r1", &[FRA], "fra"), Ok(ControlOutcome::Nothing));
     assert_eq!(voters(&bench), [[SHA, IAD, NEXT], [SHA, IAD, NEXT]]);
     assert_eq!(failover_state(&bench), SiteFailover::Inactive);
     let before = bench.control.state().clone();
     let again = replace(&mut bench, "r1", &[], "fra");
-    assert_eq!(
-        again,
-        Ok(ControlOutcome::Nothing),
-        "a retry gets the same reply"
-    );
+    assert_eq!(again, Ok(ControlOutcome::Nothing), "a retry gets the same reply");
     assert_eq!(bench.control.state().nodes, before.nodes);
 }
 
@@ -102,10 +91,7 @@ fn successor_site_becomes_home_and_layout_can_change() {
         bench.submit(ControlCommand::StageLayout(StageLayout {
             request_id: request(id),
             by: operator(),
-            change: LayoutChange::Assign {
-                cell: FIRST_CELL,
-                sites,
-            },
+            change: LayoutChange::Assign { cell: FIRST_CELL, sites },
         }))
     };
     let homeless = ControlRefusal::HomeWithoutMember { site: site("fra") };
@@ -114,10 +100,7 @@ fn successor_site_becomes_home_and_layout_can_change() {
     assert_eq!(voters(&bench), [[SHA, IAD, NEXT], [SHA, IAD, NEXT]]);
     let cell = &bench.control.state().cells[&FIRST_CELL];
     assert_eq!(cell.home, site("lon"));
-    assert_eq!(
-        assign(&mut bench, "l2"),
-        Ok(ControlOutcome::Layout { version: 1 })
-    );
+    assert_eq!(assign(&mut bench, "l2"), Ok(ControlOutcome::Layout { version: 1 }));
 }
 
 #[test]
@@ -125,10 +108,7 @@ fn replacement_is_atomic() {
     let mut bench = ControlFixture::with_cell();
     bench.join_second_node("fra");
     let before = bench.control.state().nodes.clone();
-    let refused = ControlRefusal::NoSuccessor {
-        node: NEXT,
-        group: "control".to_owned(),
-    };
+    let refused = ControlRefusal::NoSuccessor { node: NEXT, group: "control".to_owned() };
     let both = [FRA, NEXT];
     assert_eq!(
         replace(&mut bench, "r1", &both, "sha"),
@@ -148,10 +128,7 @@ fn refuses_unavailable_successor_and_intact_site() {
     assert_eq!(replace(&mut bench, "r2", &[], "fra"), Err(intact));
     let unknown = ControlRefusal::SiteNotFound { site: site("rom") };
     assert_eq!(replace(&mut bench, "r3", &[FRA], "rom"), Err(unknown));
-    let elsewhere = ControlRefusal::MemberOfOtherSite {
-        node: SHA,
-        site: site("fra"),
-    };
+    let elsewhere = ControlRefusal::MemberOfOtherSite { node: SHA, site: site("fra") };
     assert_eq!(replace(&mut bench, "r4", &[SHA], "lon"), Err(elsewhere));
     let (lost, state) = (site("lon"), SiteState::Down);
     let declared = ControlCommand::SetSiteState { site: lost, state };

@@ -54,9 +54,7 @@ impl ControlState {
         let accounts = self.routing_configs.last().into_iter();
         let accounts = accounts.flat_map(|stored| stored.config.channel_accounts.values());
         let here = accounts.filter(|account| account.site == *home);
-        here.fold(Residency::default(), |all, one| {
-            all.intersect(&one.residency)
-        })
+        here.fold(Residency::default(), |all, one| all.intersect(&one.residency))
     }
 
     /// Returns the cell in which an account's conversations start under `config`, and the cells in
@@ -73,10 +71,7 @@ impl ControlState {
     /// with a suggested fix. Unchanged accounts are skipped, so that the loss of a cell does not
     /// block unrelated changes.
     pub fn residency_violations(&self, config: &RoutingConfig) -> Vec<RoutingValidationError> {
-        let active = self
-            .routing_configs
-            .last()
-            .map(|stored| &stored.config.channel_accounts);
+        let active = self.routing_configs.last().map(|stored| &stored.config.channel_accounts);
         let accounts = config.channel_accounts.iter().filter(|(account, found)| {
             let was = active.and_then(|accounts| accounts.get(*account));
             was.is_none_or(|was| (&was.site, &was.residency) != (&found.site, &found.residency))
@@ -91,11 +86,7 @@ impl ControlState {
             let votes = cells.iter().flat_map(|id| {
                 let cell = self.cells.get(id);
                 let members = cell.into_iter().flat_map(|cell| cell.members.keys());
-                let staged = self
-                    .layouts
-                    .voter_sites()
-                    .get(id)
-                    .filter(|_| cell.is_some());
+                let staged = self.layouts.voter_sites().get(id).filter(|_| cell.is_some());
                 let sites = members.chain(staged.into_iter().flatten());
                 sites.map(move |site| (*id, site))
             });
@@ -118,10 +109,8 @@ impl ControlState {
     fn relocation_advice(&self, id: CellId, residency: &Residency) -> String {
         let candidates = candidate_members(self);
         let home = self.cells.get(&id).map(|cell| &cell.home);
-        let mut sites: Vec<&SiteId> = residency
-            .sites()
-            .filter(|site| candidates.contains_key(*site))
-            .collect();
+        let mut sites: Vec<&SiteId> =
+            residency.sites().filter(|site| candidates.contains_key(*site)).collect();
         // Sort the home site first so that it remains a voter site.
         sites.sort_by_key(|site| Some(*site) != home);
         let can_stay = home.is_none_or(|home| residency.allows(home));
@@ -187,9 +176,7 @@ impl ControlState {
         let accounts = self.routing_configs.last().into_iter();
         let accounts = accounts.flat_map(|stored| &stored.config.channel_accounts);
         let lost = accounts.filter(|(_, found)| {
-            let cell = self
-                .cell_for(&found.site)
-                .and_then(|id| self.cells.get(&id));
+            let cell = self.cell_for(&found.site).and_then(|id| self.cells.get(&id));
             cell.is_some_and(|cell| !cell.is_within(&found.residency))
         });
         lost.map(|(account, found)| (account, &found.residency))

@@ -30,10 +30,7 @@ fn restriction() -> Residency {
 /// restricted to the sites `dub`, `fra` and `muc`.
 fn restricted_config() -> RoutingConfig {
     let mut config = small_config();
-    let account = config
-        .channel_accounts
-        .get_mut(&web())
-        .expect("the account exists");
+    let account = config.channel_accounts.get_mut(&web()).expect("the account exists");
     account.residency = restriction();
     config
 }
@@ -64,9 +61,7 @@ fn create(bench: &mut ControlFixture, home: &str) -> CellId {
 /// Builds a cluster with one cell for the restricted account and one unrestricted cell.
 fn with_restricted_cell() -> ControlFixture {
     let mut bench = five_sites(ControlFixture::with_three_sites());
-    bench
-        .submit(apply("p1", 0, restricted_config()))
-        .expect("no cell exists yet");
+    bench.submit(apply("p1", 0, restricted_config())).expect("no cell exists yet");
     let cells = [create(&mut bench, "fra"), create(&mut bench, "iad")];
     for cell in cells {
         let runs = bench.submit(ControlCommand::CellRunning { cell });
@@ -136,13 +131,8 @@ fn cell_stays_within_residency_when_most_allowed_sites_are_lost() {
 #[test]
 fn config_violated_by_current_voters_is_refused_until_they_move() {
     let mut bench = five_sites(ControlFixture::with_cell());
-    bench
-        .submit(apply("p1", 0, small_config()))
-        .expect("the account is unrestricted");
-    let faults = bench
-        .control
-        .state()
-        .residency_violations(&restricted_config());
+    bench.submit(apply("p1", 0, small_config())).expect("the account is unrestricted");
+    let faults = bench.control.state().residency_violations(&restricted_config());
     let reported: Vec<String> = faults.iter().map(ToString::to_string).collect();
     let fault = "channel_account.web-de.residency: cell main stores this channel account's data but has a voter at \
      iad: run `antiphon layout assign main --site fra --site dub --site muc` and `antiphon layout \
@@ -150,10 +140,7 @@ fn config_violated_by_current_voters_is_refused_until_they_move() {
     assert_eq!(reported, [fault]);
     let fault = fault.to_owned();
     let refused = bench.submit(apply("p2", 1, restricted_config()));
-    assert_eq!(
-        refused,
-        Err(ControlRefusal::ConfigViolatesResidency { fault })
-    );
+    assert_eq!(refused, Err(ControlRefusal::ConfigViolatesResidency { fault }));
     // Nodes 1, 4 and 5 are at `fra`, `muc` and `dub`.
     bench.place(&[1, 4, 5].map(NodeId));
     bench
@@ -178,19 +165,11 @@ fn no_home_cell_while_successor_violates_residency() {
     assert_eq!(reported, [(&web(), &restriction())]);
     // Unrelated configuration changes are still accepted.
     let mut other = restricted_config();
-    other
-        .channel_accounts
-        .get_mut(&web())
-        .expect("the account exists")
-        .boost_ms = 1;
-    bench
-        .submit(apply("p2", 1, other))
-        .expect("the residency is unchanged");
+    other.channel_accounts.get_mut(&web()).expect("the account exists").boost_ms = 1;
+    bench.submit(apply("p2", 1, other)).expect("the residency is unchanged");
     // The site gets a new cell, which takes over the customers.
     let cell = create(&mut bench, "fra");
-    bench
-        .submit(ControlCommand::CellRunning { cell })
-        .expect("the cell starts");
+    bench.submit(ControlCommand::CellRunning { cell }).expect("the cell starts");
     let region = site("fra");
     // The region goes to the assigned successor first, which knows the customers who started there.
     let successor_cell = CellId(2);
@@ -198,10 +177,7 @@ fn no_home_cell_while_successor_violates_residency() {
         let mut moves = bench.control.state().regions_to_move();
         assert!(moves.any(|moves| moves == (region.clone(), from, to)));
         drop(moves);
-        let moved = ControlCommand::MoveRegion {
-            region: region.clone(),
-            cell: to,
-        };
+        let moved = ControlCommand::MoveRegion { region: region.clone(), cell: to };
         bench.submit(moved).expect("the move is recorded");
     }
     assert_eq!(home(bench.control.state()), Ok(cell));
@@ -212,29 +188,17 @@ fn no_home_cell_while_successor_violates_residency() {
 fn residual_data_keeps_restricting_its_cell() {
     let mut bench = with_restricted_cell();
     let mut moved = restricted_config();
-    let account = moved
-        .channel_accounts
-        .get_mut(&web())
-        .expect("the account exists");
+    let account = moved.channel_accounts.get_mut(&web()).expect("the account exists");
     account.site = site("muc");
     // `muc` has no cell of its own yet, so its customers also start in the default cell.
-    bench
-        .submit(apply("p2", 1, moved))
-        .expect("the cell still satisfies the residency");
+    bench.submit(apply("p2", 1, moved)).expect("the cell still satisfies the residency");
     let cell = create(&mut bench, "muc");
-    bench
-        .submit(ControlCommand::CellRunning { cell })
-        .expect("the cell starts");
+    bench.submit(ControlCommand::CellRunning { cell }).expect("the cell starts");
     let region = site("muc");
-    bench
-        .submit(ControlCommand::MoveRegion { region, cell })
-        .expect("the move is recorded");
+    bench.submit(ControlCommand::MoveRegion { region, cell }).expect("the move is recorded");
     let topology = bench.control.state();
     assert_eq!(home(topology), Ok(cell));
-    assert_eq!(
-        topology.residual_accounts,
-        BTreeMap::from([(FIRST_CELL, BTreeSet::from([web()]))])
-    );
+    assert_eq!(topology.residual_accounts, BTreeMap::from([(FIRST_CELL, BTreeSet::from([web()]))]));
     assert_eq!(topology.residency_of(FIRST_CELL), restriction());
 }
 
@@ -243,13 +207,8 @@ fn removed_account_keeps_restricting_its_cell() {
     let mut bench = with_restricted_cell();
     let mut without = restricted_config();
     without.channel_accounts.remove(&web());
-    bench
-        .submit(apply("p2", 1, without))
-        .expect("the configuration is accepted");
-    assert_eq!(
-        bench.control.state().residency_of(FIRST_CELL),
-        restriction()
-    );
+    bench.submit(apply("p2", 1, without)).expect("the configuration is accepted");
+    assert_eq!(bench.control.state().residency_of(FIRST_CELL), restriction());
 }
 
 /// Returns an arbitrary round-trip time to a site.
@@ -263,10 +222,8 @@ fn submit_random_command(bench: &mut ControlFixture, n: usize, (what, at, more):
     let name = site(SITES[usize::from(at) % SITES.len()]);
     let cell = CellId(1 + u32::from(more % 3));
     let topology = bench.control.state();
-    let nodes: Vec<(NodeId, SiteId)> = topology
-        .member_nodes()
-        .map(|(id, node)| (id, node.site.clone()))
-        .collect();
+    let nodes: Vec<(NodeId, SiteId)> =
+        topology.member_nodes().map(|(id, node)| (id, node.site.clone())).collect();
     let (node, _) = nodes[usize::from(more) % nodes.len()];
     let target = DrainTarget::Site(name.clone());
     let command = match what % 10 {
@@ -282,11 +239,7 @@ fn submit_random_command(bench: &mut ControlFixture, n: usize, (what, at, more):
             reason: "works".to_owned(),
             spread_ms: 0,
         }),
-        3 => ControlCommand::Resume(Resume {
-            request_id: id,
-            by,
-            target,
-        }),
+        3 => ControlCommand::Resume(Resume { request_id: id, by, target }),
         4 => ControlCommand::RetireNode(DecommissionNode {
             request_id: id,
             by,
@@ -297,11 +250,7 @@ fn submit_random_command(bench: &mut ControlFixture, n: usize, (what, at, more):
             let sites = (0..3).map(|step| SITES[(usize::from(at) + step * 2) % SITES.len()]);
             let sites = sites.map(site).collect();
             let change = LayoutChange::Assign { cell, sites };
-            ControlCommand::StageLayout(StageLayout {
-                request_id: id,
-                by,
-                change,
-            })
+            ControlCommand::StageLayout(StageLayout { request_id: id, by, change })
         }
         6 => ControlCommand::ApplyLayout(ApplyLayout {
             request_id: id,
@@ -318,11 +267,7 @@ fn submit_random_command(bench: &mut ControlFixture, n: usize, (what, at, more):
             let members = nodes.iter().skip(usize::from(at) % 5).take(3);
             let members = members.map(|(id, site)| (site.clone(), *id)).collect();
             let secondary_voters = BTreeMap::new();
-            ControlCommand::PlaceCell(PlaceCell {
-                cell,
-                members,
-                secondary_voters,
-            })
+            ControlCommand::PlaceCell(PlaceCell { cell, members, secondary_voters })
         }
     };
     drop(bench.submit(command));

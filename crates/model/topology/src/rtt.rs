@@ -85,10 +85,7 @@ impl RttTracker {
     ) -> Option<(SiteId, SiteRtts)> {
         let changes = topology.changed_rtts(measured);
         let since = |site| *self.since.get(site).unwrap_or(&now_ms);
-        self.since = changes
-            .keys()
-            .map(|site| (site.clone(), since(site)))
-            .collect();
+        self.since = changes.keys().map(|site| (site.clone(), since(site))).collect();
         changes.into_iter().find(|(id, site_rtts)| {
             let known = topology.sites.get(id).map_or(0, |site| site.rtt_ms.len());
             let since_ms = self.since.get(id).copied().unwrap_or(now_ms);
@@ -104,14 +101,10 @@ pub(super) fn decide_record_rtts(
 ) -> ControlDecision {
     let site = topology.sites.get(id);
     let site = site.ok_or_else(|| ControlRefusal::SiteNotFound { site: id.clone() })?;
-    let known = rtt_ms
-        .iter()
-        .filter(|(to, _)| topology.sites.contains_key(*to));
+    let known = rtt_ms.iter().filter(|(to, _)| topology.sites.contains_key(*to));
     let rtt_ms: SiteRtts = known.map(|(to, ms)| (to.clone(), *ms)).collect();
-    let measured = (site.rtt_ms != rtt_ms).then(|| ControlEvent::SiteRttsRecorded {
-        site: id.clone(),
-        rtt_ms,
-    });
+    let measured = (site.rtt_ms != rtt_ms)
+        .then(|| ControlEvent::SiteRttsRecorded { site: id.clone(), rtt_ms });
     Ok((ControlOutcome::Nothing, measured.into_iter().collect()))
 }
 
@@ -128,10 +121,7 @@ mod tests {
     }
 
     fn measure(bench: &mut ControlFixture, from: &str, of: &[(&str, u32)]) {
-        let measured = ControlCommand::RecordSiteRtts {
-            site: site(from),
-            rtt_ms: rtts(of),
-        };
+        let measured = ControlCommand::RecordSiteRtts { site: site(from), rtt_ms: rtts(of) };
         bench.submit(measured).expect("the site exists");
     }
 
@@ -144,22 +134,14 @@ mod tests {
         let mut bench = ControlFixture::with_three_sites();
         bench.join_site("lon");
         bench.join_site("syd");
-        measure(
-            &mut bench,
-            "lon",
-            &[("fra", 12), ("sha", 230), ("syd", 260)],
-        );
+        measure(&mut bench, "lon", &[("fra", 12), ("sha", 230), ("syd", 260)]);
         measure(&mut bench, "iad", &[("lon", 75), ("fra", 90)]);
         let at = |home| {
             let members = new_cell_members(bench.control.state(), &site(home));
             names(members.expect("there are enough sites"))
         };
         assert_eq!(at("lon"), ["fra", "iad", "lon"]);
-        assert_eq!(
-            at("sha"),
-            ["lon", "sha", "syd"],
-            "sites with a measured RTT are preferred"
-        );
+        assert_eq!(at("sha"), ["lon", "sha", "syd"], "sites with a measured RTT are preferred");
     }
 
     #[test]
@@ -169,16 +151,8 @@ mod tests {
         let voters =
             |bench: &ControlFixture| names(desired_members(bench.control.state(), CellId(1)));
         assert_eq!(voters(&bench), ["fra", "iad", "sha"]);
-        measure(
-            &mut bench,
-            "fra",
-            &[("iad", 90), ("sha", 220), ("lon", 190)],
-        );
-        assert_eq!(
-            voters(&bench),
-            ["fra", "iad", "sha"],
-            "only slightly closer"
-        );
+        measure(&mut bench, "fra", &[("iad", 90), ("sha", 220), ("lon", 190)]);
+        assert_eq!(voters(&bench), ["fra", "iad", "sha"], "only slightly closer");
         measure(&mut bench, "fra", &[("iad", 90), ("sha", 220), ("lon", 12)]);
         assert_eq!(voters(&bench), ["fra", "iad", "lon"]);
     }
@@ -191,21 +165,13 @@ mod tests {
         let mut changes = |bench: &ControlFixture, ms, at_ms| {
             tracker.due(bench.control.state(), &measured_rtts(ms), at_ms)
         };
-        assert_eq!(
-            changes(&bench, 220, 0),
-            None,
-            "with three sites, placement ignores RTTs"
-        );
+        assert_eq!(changes(&bench, 220, 0), None, "with three sites, placement ignores RTTs");
         bench.join_site("lon");
         let (from, site_rtts) = changes(&bench, 220, 1).expect("no RTT is recorded yet");
         assert_eq!((&from, &site_rtts), (&site("fra"), &rtts(&[("sha", 220)])));
         measure(&mut bench, "fra", &[("sha", 220), ("lon", 12)]);
         assert_eq!(changes(&bench, 231, 2), None);
-        assert_eq!(
-            changes(&bench, 120, 3),
-            None,
-            "traffic may be on a temporary route"
-        );
+        assert_eq!(changes(&bench, 120, 3), None, "traffic may be on a temporary route");
         assert_eq!(changes(&bench, 220, 4), None, "the change was temporary");
         assert_eq!(changes(&bench, 120, 5), None);
         assert_eq!(changes(&bench, 120, 4 + RTT_SETTLE_MS), None);

@@ -23,16 +23,12 @@ const IAD_2: NodeId = NodeId(6);
 /// cell whose home site is `fra`.
 fn six_nodes() -> ControlFixture {
     let mut bench = ControlFixture::with_cell();
-    ["fra", "sha", "iad"]
-        .into_iter()
-        .for_each(|name| bench.join_second_node(name));
+    ["fra", "sha", "iad"].into_iter().for_each(|name| bench.join_second_node(name));
     bench
 }
 
 fn place(bench: &mut ControlFixture, secondary_voters: &[(&str, NodeId)]) -> ControlReply {
-    let secondary_voters = secondary_voters
-        .iter()
-        .map(|(name, node)| (site(name), *node));
+    let secondary_voters = secondary_voters.iter().map(|(name, node)| (site(name), *node));
     let placed = PlaceCell {
         cell: FIRST_CELL,
         members: [("fra", FRA), ("sha", SHA), ("iad", IAD)]
@@ -79,11 +75,7 @@ fn home_and_nearest_site_get_secondary_voters() {
     assert_eq!(wanted(&bench), near_sha);
     bench.place(&near_sha);
     measure(&mut bench, 95, 90);
-    assert_eq!(
-        wanted(&bench),
-        near_sha,
-        "the other site is only slightly closer"
-    );
+    assert_eq!(wanted(&bench), near_sha, "the other site is only slightly closer");
     measure(&mut bench, 190, 90);
     assert_eq!(wanted(&bench), [FRA, SHA, IAD, FRA_2, IAD_2]);
 }
@@ -92,11 +84,7 @@ fn home_and_nearest_site_get_secondary_voters() {
 fn cell_keeps_three_voters_until_two_sites_have_two_nodes() {
     let mut bench = ControlFixture::with_cell();
     bench.join_second_node("fra");
-    assert_eq!(
-        wanted(&bench),
-        [FRA, SHA, IAD],
-        "four voters tolerate no more failures than three"
-    );
+    assert_eq!(wanted(&bench), [FRA, SHA, IAD], "four voters tolerate no more failures than three");
     bench.join_second_node("sha");
     assert_eq!(wanted(&bench), [FRA, SHA, IAD, FRA_2, SHA_2]);
 }
@@ -138,10 +126,7 @@ fn secondary_voter_replaces_decommissioned_primary() {
     let elsewhere = ControlRefusal::InvalidSuccessor { node, successor };
     let asked = decommission(&mut bench, node, Some(successor));
     assert_eq!(asked, Err(elsewhere), "a secondary vote stays at its site");
-    assert_eq!(
-        decommission(&mut bench, FRA, None),
-        Ok(ControlOutcome::Nothing)
-    );
+    assert_eq!(decommission(&mut bench, FRA, None), Ok(ControlOutcome::Nothing));
     assert_eq!(wanted(&bench), [SHA, IAD, FRA_2, SHA_2, IAD_2]);
 }
 
@@ -154,11 +139,7 @@ fn two_nodes_cannot_be_each_others_successor() {
     let (node, successor) = (SHA_2, SHA);
     let refused = ControlRefusal::InvalidSuccessor { node, successor };
     let back = decommission(&mut bench, node, Some(successor));
-    assert_eq!(
-        back,
-        Err(refused),
-        "refused even though it is not a voter yet"
-    );
+    assert_eq!(back, Err(refused), "refused even though it is not a voter yet");
 }
 
 #[test]
@@ -174,10 +155,7 @@ fn secondary_voter_needs_primary_and_no_site_may_have_majority() {
     ] {
         assert_eq!(place(&mut bench, secondary_voters), not_allowed(refused));
     }
-    let elsewhere = ControlRefusal::MemberOfOtherSite {
-        node: IAD_2,
-        site: site("sha"),
-    };
+    let elsewhere = ControlRefusal::MemberOfOtherSite { node: IAD_2, site: site("sha") };
     let asked = [("fra", FRA_2), ("sha", IAD_2)];
     assert_eq!(place(&mut bench, &asked), Err(elsewhere));
     let asked = [("fra", FRA_2), ("sha", SHA_2)];
@@ -195,19 +173,14 @@ fn secondary_voter_cannot_be_removed_and_becomes_primary_after_forced_recovery()
         by: operator(),
         node: SHA_2,
     }));
-    let refusal = ControlRefusal::NodeInCell {
-        node: SHA_2,
-        cell: FIRST_CELL,
-    };
+    let refusal = ControlRefusal::NodeInCell { node: SHA_2, cell: FIRST_CELL };
     assert_eq!(removed, Err(refusal));
     let force = ForceNewCluster {
         cluster: ClusterId::new("c2").expect("well formed"),
         node: SHA_2,
         surviving_cells: [FIRST_CELL].into(),
     };
-    bench
-        .submit(ControlCommand::ForceNewCluster(force))
-        .expect("the node is a member");
+    bench.submit(ControlCommand::ForceNewCluster(force)).expect("the node is a member");
     let cell = &bench.control.state().cells[&FIRST_CELL];
     assert_eq!(cell.members, BTreeMap::from([(site("sha"), SHA_2)]));
     assert!(cell.voters().eq([SHA_2]));

@@ -61,10 +61,8 @@ impl FailbackTimer {
     /// Returns the sites that have been healthy for the configured `failback` period. `now_ms` must
     /// be monotonic.
     pub fn due(&mut self, topology: &ControlState, now_ms: u64) -> Vec<SiteId> {
-        let after_ms = topology
-            .routing_configs
-            .last()
-            .map_or(0, |stored| stored.config.policy.failback_ms);
+        let after_ms =
+            topology.routing_configs.last().map_or(0, |stored| stored.config.policy.failback_ms);
         let waits = |site: &SiteRecord| {
             after_ms > 0
                 && site.state == SiteState::Up
@@ -92,18 +90,14 @@ pub fn assess_sites(
     for (id, node) in topology.member_nodes().filter(|(_, node)| node.is_active()) {
         nodes.entry(&node.site).or_default().insert(id);
     }
-    let reporting = reachability
-        .keys()
-        .filter(|site| nodes.contains_key(site))
-        .count();
+    let reporting = reachability.keys().filter(|site| nodes.contains_key(site)).count();
     if reporting * 2 <= nodes.len() {
         return None;
     }
     let observed = nodes.iter().map(|(site, nodes)| {
         let others = reachability.iter().filter(|(from, _)| from != site);
-        let there: Vec<usize> = others
-            .map(|(_, reachable)| nodes.intersection(reachable).count())
-            .collect();
+        let there: Vec<usize> =
+            others.map(|(_, reachable)| nodes.intersection(reachable).count()).collect();
         let state = if there.iter().all(|there| *there == nodes.len()) {
             SiteState::Up
         } else if there.iter().all(|there| *there == 0) {
@@ -135,12 +129,7 @@ pub fn stalled_without<'a>(
     site: &SiteId,
     reachable: &BTreeMap<NodeId, BTreeSet<NodeId>>,
 ) -> Option<StalledGroup<'a>> {
-    let is_at_site = |id: &NodeId| {
-        topology
-            .nodes
-            .get(id)
-            .is_some_and(|node| node.site == *site)
-    };
+    let is_at_site = |id: &NodeId| topology.nodes.get(id).is_some_and(|node| node.site == *site);
     let has_quorum = |voters: &[NodeId]| {
         let others = voters.iter().copied().filter(|node| !is_at_site(node));
         let there: Vec<NodeId> = others.filter(|node| reachable.contains_key(node)).collect();

@@ -31,22 +31,14 @@ fn assessed(reachability: &Reachability) -> Option<[SiteState; 3]> {
 #[test]
 fn unreachable_site_is_down_and_partly_reachable_site_is_degraded() {
     use SiteState::{Degraded, Down, Up};
-    let healthy = reachability(&[
-        ("fra", &[1, 2, 3]),
-        ("sha", &[1, 2, 3]),
-        ("iad", &[1, 2, 3]),
-    ]);
+    let healthy = reachability(&[("fra", &[1, 2, 3]), ("sha", &[1, 2, 3]), ("iad", &[1, 2, 3])]);
     assert_eq!(assessed(&healthy), Some([Up, Up, Up]));
     let lost = reachability(&[("fra", &[1, 2]), ("sha", &[1, 2])]);
     assert_eq!(assessed(&lost), Some([Up, Up, Down]));
     let cut = reachability(&[("fra", &[1, 2, 3]), ("sha", &[1, 2]), ("iad", &[1, 3])]);
     assert_eq!(assessed(&cut), Some([Up, Degraded, Degraded]));
     let alone = reachability(&[("fra", &[1])]);
-    assert_eq!(
-        assessed(&alone),
-        None,
-        "a minority of sites cannot assess health"
-    );
+    assert_eq!(assessed(&alone), None, "a minority of sites cannot assess health");
 }
 
 /// Returns the Raft group that has no quorum without site `fra`, given the peers that each
@@ -67,16 +59,9 @@ fn groups_survive_site_loss_while_a_connected_majority_responds() {
     bench.submit(running).expect("the cell starts");
     assert_eq!(stalled(&bench, &[(2, &[3]), (3, &[2])]), None);
     let one_direction = stalled(&bench, &[(2, &[3]), (3, &[])]);
-    assert_eq!(
-        one_direction, None,
-        "one node that reaches a majority is enough"
-    );
+    assert_eq!(one_direction, None, "one node that reaches a majority is enough");
     let control = Some(StalledGroup::Control);
-    assert_eq!(
-        stalled(&bench, &[(2, &[3])]),
-        control,
-        "node 3 did not respond"
-    );
+    assert_eq!(stalled(&bench, &[(2, &[3])]), control, "node 3 did not respond");
     assert_eq!(stalled(&bench, &[(2, &[1]), (3, &[1])]), control);
     assert_eq!(stalled(&bench, &[(1, &[2, 3]), (2, &[1])]), control);
     // Three of five sites are a majority of the control group, but not of a cell that votes at the
@@ -99,21 +84,14 @@ fn site_is_declared_down_after_3_seconds_and_up_after_30() {
     let down = vec![(site("iad"), SiteState::Down)];
     assert_eq!(poll(&bench, SiteState::Down, 0), []);
     assert_eq!(poll(&bench, SiteState::Down, 2_999), []);
-    assert_eq!(
-        poll(&bench, SiteState::Up, 3_000),
-        [],
-        "the outage was too short"
-    );
+    assert_eq!(poll(&bench, SiteState::Up, 3_000), [], "the outage was too short");
     assert_eq!(poll(&bench, SiteState::Degraded, 4_000), []);
     assert_eq!(
         poll(&bench, SiteState::Down, 7_000),
         down,
         "the site has been unhealthy throughout"
     );
-    let declare = |state| ControlCommand::SetSiteState {
-        site: site("iad"),
-        state,
-    };
+    let declare = |state| ControlCommand::SetSiteState { site: site("iad"), state };
     bench.submit(declare(SiteState::Down)).expect("is declared");
     assert_eq!(poll(&bench, SiteState::Down, 8_000), []);
     assert_eq!(poll(&bench, SiteState::Up, 9_000), []);
@@ -126,10 +104,7 @@ fn site_is_declared_down_after_3_seconds_and_up_after_30() {
 fn extended_outage_starts_after_ten_minutes_despite_leader_changes() {
     assert_eq!(EXTENDED_OUTAGE_AFTER_MS, 600_000);
     let mut bench = ControlFixture::with_three_sites();
-    let declared = ControlCommand::SetSiteState {
-        site: site("iad"),
-        state: SiteState::Down,
-    };
+    let declared = ControlCommand::SetSiteState { site: site("iad"), state: SiteState::Down };
     bench.submit(declared).expect("is declared");
     let topology = bench.control.state();
     let since = topology.sites[&site("iad")].since;
@@ -145,11 +120,7 @@ fn extended_outage_starts_after_ten_minutes_despite_leader_changes() {
     assert_eq!(poll(&mut second, SiteState::Down, 599_999), []);
     let extended_outage = [(site("iad"), SiteState::ExtendedOutage)];
     assert_eq!(poll(&mut second, SiteState::Down, 600_000), extended_outage);
-    assert_eq!(
-        poll(&mut third, SiteState::Up, 601_000),
-        [],
-        "the site is reachable again"
-    );
+    assert_eq!(poll(&mut third, SiteState::Up, 601_000), [], "the site is reachable again");
     assert_eq!(
         poll(&mut third, SiteState::Down, 602_000),
         [],
@@ -161,10 +132,7 @@ fn extended_outage_starts_after_ten_minutes_despite_leader_changes() {
 #[test]
 fn setting_site_state_is_idempotent_and_needs_existing_site() {
     let mut bench = ControlFixture::with_three_sites();
-    let declare = |name| ControlCommand::SetSiteState {
-        site: site(name),
-        state: SiteState::Down,
-    };
+    let declare = |name| ControlCommand::SetSiteState { site: site(name), state: SiteState::Down };
     assert_eq!(bench.apply(declare("iad")).1.len(), 1);
     assert_eq!(bench.apply(declare("iad")).1, []);
     let unknown = ControlRefusal::SiteNotFound { site: site("lon") };
@@ -175,10 +143,7 @@ fn setting_site_state_is_idempotent_and_needs_existing_site() {
 fn automatic_failback_happens_only_if_configured() {
     let mut bench = ControlFixture::with_three_sites();
     let mut failback = FailbackTimer::default();
-    let declare = |state| ControlCommand::SetSiteState {
-        site: site("iad"),
-        state,
-    };
+    let declare = |state| ControlCommand::SetSiteState { site: site("iad"), state };
     bench.submit(declare(SiteState::Down)).expect("is declared");
     bench.submit(declare(SiteState::Up)).expect("is declared");
     assert_eq!(failback.due(bench.control.state(), 0), []);
@@ -190,19 +155,11 @@ fn automatic_failback_happens_only_if_configured() {
 
     let mut config = small_config();
     config.policy.failback_ms = 600_000;
-    bench
-        .submit(apply("failback", 0, config))
-        .expect("is applied");
+    bench.submit(apply("failback", 0, config)).expect("is applied");
     assert_eq!(failback.due(bench.control.state(), 90_000_000), []);
     assert_eq!(failback.due(bench.control.state(), 90_599_999), []);
-    bench
-        .submit(declare(SiteState::Degraded))
-        .expect("is declared");
-    assert_eq!(
-        failback.due(bench.control.state(), 90_600_000),
-        [],
-        "the site is degraded"
-    );
+    bench.submit(declare(SiteState::Degraded)).expect("is declared");
+    assert_eq!(failback.due(bench.control.state(), 90_600_000), [], "the site is degraded");
     bench.submit(declare(SiteState::Up)).expect("is declared");
     assert_eq!(failback.due(bench.control.state(), 90_700_000), []);
     let due = failback.due(bench.control.state(), 91_300_000);

@@ -163,10 +163,7 @@ pub struct CellRecord {
 impl CellRecord {
     /// Returns all voters, primary and secondary.
     pub fn voters(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.members
-            .values()
-            .chain(self.secondary_voters.values())
-            .copied()
+        self.members.values().chain(self.secondary_voters.values()).copied()
     }
 
     /// Returns true if the node is a voter in this cell.
@@ -277,9 +274,7 @@ impl ControlState {
 
     /// Returns the version of the active routing configuration, or 0 if there is none.
     pub fn routing_config_version(&self) -> RoutingConfigVersion {
-        self.routing_configs
-            .last()
-            .map_or(RoutingConfigVersion(0), |stored| stored.version)
+        self.routing_configs.last().map_or(RoutingConfigVersion(0), |stored| stored.version)
     }
 }
 
@@ -325,10 +320,7 @@ impl ControlStateMachine {
 
     /// Restores a state machine from a snapshot's state.
     pub fn from_state(state: ControlState) -> Self {
-        Self {
-            state,
-            records: Records::default(),
-        }
+        Self { state, records: Records::default() }
     }
 
     /// Replaces the record store with that of a snapshot.
@@ -352,10 +344,7 @@ impl ControlStateMachine {
     /// Returns the active routing configuration with its version.
     pub fn routing_config(&self) -> Option<VersionedRoutingConfig> {
         let stored = self.state.routing_configs.last()?;
-        Some(VersionedRoutingConfig {
-            version: stored.version,
-            config: stored.config.clone(),
-        })
+        Some(VersionedRoutingConfig { version: stored.version, config: stored.config.clone() })
     }
 
     /// Returns the cell in which the customers of this hash bucket start conversations, or `None`
@@ -367,10 +356,7 @@ impl ControlStateMachine {
     /// Applies one committed entry. A panic during the decision is returned as a refusal, and then
     /// only the time and the applied index advance.
     pub fn apply(&mut self, index: LogIndex, entry: &ControlEntry) -> ControlApplied {
-        let time = Time {
-            at_ms: self.state.now.max(entry.at).0,
-            wall_ms: entry.wall_ms,
-        };
+        let time = Time { at_ms: self.state.now.max(entry.at).0, wall_ms: entry.wall_ms };
         let (command, txn) = match &entry.command {
             ControlCommand::Txn(txn) => {
                 return ControlApplied {
@@ -384,9 +370,8 @@ impl ControlStateMachine {
         self.state.applied = index;
         self.state.now = self.state.now.max(entry.at);
         self.state.wall_ms = entry.wall_ms;
-        let decided = catch_unwind(AssertUnwindSafe(|| {
-            super::decide::decide(&self.state, command)
-        }));
+        let decided =
+            catch_unwind(AssertUnwindSafe(|| super::decide::decide(&self.state, command)));
         let mut decided = decided.unwrap_or(Err(ControlRefusal::MachineDefect { index }));
         if let Some(txn) = txn {
             decided = self.write_attached(txn, time, decided);
@@ -396,15 +381,9 @@ impl ControlStateMachine {
                 for event in &events {
                     self.evolve(event);
                 }
-                ControlApplied {
-                    reply: Ok(outcome),
-                    events,
-                }
+                ControlApplied { reply: Ok(outcome), events }
             }
-            Err(refusal) => ControlApplied {
-                reply: Err(refusal),
-                events: Vec::new(),
-            },
+            Err(refusal) => ControlApplied { reply: Err(refusal), events: Vec::new() },
         }
     }
 
@@ -464,12 +443,7 @@ impl ControlStateMachine {
     fn evolve(&mut self, event: &ControlEvent) {
         let control = &mut self.state;
         match event {
-            ControlEvent::Bootstrapped {
-                cluster,
-                name,
-                profile,
-                one_cell,
-            } => {
+            ControlEvent::Bootstrapped { cluster, name, profile, one_cell } => {
                 control.cluster = Some(ClusterRecord {
                     id: cluster.clone(),
                     name: name.clone(),
@@ -481,10 +455,7 @@ impl ControlStateMachine {
             ControlEvent::UpgradeFinalized(version) => control.cluster_version = *version,
             ControlEvent::ProfileChanged(profile) => self.set_profile(*profile),
             ControlEvent::NodeUpdated(moved) => self.update_node(moved),
-            ControlEvent::NodeDecommissioning {
-                node,
-                decommissioning,
-            } => {
+            ControlEvent::NodeDecommissioning { node, decommissioning } => {
                 if let Some(node) = control.nodes.get_mut(node) {
                     node.decommissioning = Some(decommissioning.clone());
                 }
@@ -562,10 +533,7 @@ impl ControlStateMachine {
         let state = &mut self.state;
         let before = state.clone();
         state.routing_configs.push(stored.clone());
-        let surplus = state
-            .routing_configs
-            .len()
-            .saturating_sub(CONFIG_VERSIONS_RETAINED);
+        let surplus = state.routing_configs.len().saturating_sub(CONFIG_VERSIONS_RETAINED);
         state.routing_configs.drain(..surplus);
         state.update_agent_placements(&before);
         state.update_residual_accounts(&before);
@@ -575,10 +543,7 @@ impl ControlStateMachine {
     /// failovers and operator choices of voter sites.
     fn force_new_cluster(&mut self, force_new_cluster: &ForceNewCluster) {
         let others: Vec<NodeId> = self.state.member_nodes().map(|(id, _)| id).collect();
-        for id in others
-            .into_iter()
-            .filter(|id| *id != force_new_cluster.node)
-        {
+        for id in others.into_iter().filter(|id| *id != force_new_cluster.node) {
             self.remove_node(id);
         }
         let state = &mut self.state;
@@ -597,10 +562,8 @@ impl ControlStateMachine {
         for site in state.sites.values_mut() {
             (site.failover, site.drained) = (SiteFailover::Inactive, None);
         }
-        state.layouts = LayoutHistory {
-            last_version: state.layouts.last_version,
-            ..LayoutHistory::default()
-        };
+        state.layouts =
+            LayoutHistory { last_version: state.layouts.last_version, ..LayoutHistory::default() };
         let mut lost: BTreeSet<CellId> = state.cells.keys().copied().collect();
         lost.retain(|cell| !force_new_cluster.surviving_cells.contains(cell));
         state.abandon_cells(&lost, None);
@@ -676,12 +639,7 @@ impl ControlStateMachine {
         if let Some(node) = self.state.nodes.get_mut(&id) {
             node.removed_wall_ms = Some(wall_ms);
         }
-        let removed = || {
-            self.state
-                .nodes
-                .iter()
-                .filter(|(_, node)| node.removed_wall_ms.is_some())
-        };
+        let removed = || self.state.nodes.iter().filter(|(_, node)| node.removed_wall_ms.is_some());
         if removed().count() > REMOVED_NODES_RETAINED
             && let Some(oldest) = removed().map(|(id, _)| *id).next()
         {

@@ -32,17 +32,11 @@ pub(super) fn operator() -> StaffId {
 }
 
 fn addresses(host: &str) -> NodeAddresses {
-    NodeAddresses {
-        peer: format!("{host}:7101"),
-        api: format!("{host}:7100"),
-    }
+    NodeAddresses { peer: format!("{host}:7101"), api: format!("{host}:7100") }
 }
 
 fn site_descriptor(name: &str) -> SiteDescriptor {
-    SiteDescriptor {
-        site: site(name),
-        time_zone: "Europe/Berlin".to_owned(),
-    }
+    SiteDescriptor { site: site(name), time_zone: "Europe/Berlin".to_owned() }
 }
 
 /// A control state machine with a simulated log index and clock.
@@ -54,18 +48,12 @@ pub(super) struct ControlFixture {
 
 impl ControlFixture {
     fn new() -> Self {
-        Self {
-            control: ControlStateMachine::new(),
-            index: 0,
-            now: 0,
-        }
+        Self { control: ControlStateMachine::new(), index: 0, now: 0 }
     }
 
     fn bootstrapped() -> Self {
         let mut bench = Self::new();
-        bench
-            .submit(bootstrap("c1"))
-            .expect("the first entry bootstraps the cluster");
+        bench.submit(bootstrap("c1")).expect("the first entry bootstraps the cluster");
         bench
     }
 
@@ -79,9 +67,7 @@ impl ControlFixture {
     pub(super) fn with_cell() -> Self {
         let mut bench = Self::with_three_sites();
         let members = candidate_members(bench.control.state());
-        bench
-            .submit(create_cell("k1", "main", members))
-            .expect("is created");
+        bench.submit(create_cell("k1", "main", members)).expect("is created");
         bench
     }
 
@@ -106,13 +92,8 @@ impl ControlFixture {
                 false => members.insert(site, *id),
             };
         }
-        let placed = PlaceCell {
-            cell: FIRST_CELL,
-            members,
-            secondary_voters,
-        };
-        self.submit(ControlCommand::PlaceCell(placed))
-            .expect("is placed");
+        let placed = PlaceCell { cell: FIRST_CELL, members, secondary_voters };
+        self.submit(ControlCommand::PlaceCell(placed)).expect("is placed");
     }
 
     pub(super) fn submit(&mut self, command: ControlCommand) -> ControlReply {
@@ -121,11 +102,8 @@ impl ControlFixture {
 
     pub(super) fn apply(&mut self, command: ControlCommand) -> (ControlReply, Vec<ControlEvent>) {
         self.index += 1;
-        let entry = ControlEntry {
-            at: CellTime(self.now),
-            wall_ms: 1_700_000_000_000 + self.now,
-            command,
-        };
+        let entry =
+            ControlEntry { at: CellTime(self.now), wall_ms: 1_700_000_000_000 + self.now, command };
         let applied = self.control.apply(LogIndex(self.index), &entry);
         (applied.reply, applied.events)
     }
@@ -188,11 +166,7 @@ fn wanted(bench: &ControlFixture) -> Vec<u64> {
 }
 
 fn create_cell(id: &str, name: &str, members: BTreeMap<SiteId, NodeId>) -> ControlCommand {
-    let home = members
-        .keys()
-        .next()
-        .cloned()
-        .unwrap_or_else(|| site("fra"));
+    let home = members.keys().next().cloned().unwrap_or_else(|| site("fra"));
     ControlCommand::CreateCell(CreateCell {
         request_id: request(id),
         by: operator(),
@@ -273,9 +247,7 @@ fn retried_join_gets_same_id_at_any_time() {
         bench.apply(join("j2", "fra-n2", "fra")),
         (Ok(ControlOutcome::Joined { node: NodeId(2) }), Vec::new())
     );
-    let reused = ControlRefusal::RequestIdReused {
-        request_id: request("j2"),
-    };
+    let reused = ControlRefusal::RequestIdReused { request_id: request("j2") };
     assert_eq!(bench.submit(join("j2", "fra-n9", "fra")), Err(reused));
     bench.submit(remove("r1", 2)).expect("is removed");
     assert_eq!(
@@ -301,14 +273,8 @@ fn refuses_mismatched_profile_at_join_and_restart() {
         cluster: TimingProfile::Lan,
         node: TimingProfile::Global,
     };
-    let join = Join {
-        profile: TimingProfile::Global,
-        ..join_of("j2", "b", "fra")
-    };
-    assert_eq!(
-        bench.submit(ControlCommand::Join(join)),
-        Err(refusal.clone())
-    );
+    let join = Join { profile: TimingProfile::Global, ..join_of("j2", "b", "fra") };
+    assert_eq!(bench.submit(ControlCommand::Join(join)), Err(refusal.clone()));
     let moved = AnnounceNode {
         node: NodeId(1),
         addresses: addresses("elsewhere"),
@@ -316,10 +282,7 @@ fn refuses_mismatched_profile_at_join_and_restart() {
         software_version: "0.1.0".to_owned(),
         machine_version: MachineVersion(1),
     };
-    assert_eq!(
-        bench.submit(ControlCommand::NodeAddress(moved)),
-        Err(refusal)
-    );
+    assert_eq!(bench.submit(ControlCommand::NodeAddress(moved)), Err(refusal));
 }
 
 #[test]
@@ -335,34 +298,22 @@ fn address_announcement_is_idempotent() {
     let (reply, changed) = bench.apply(ControlCommand::NodeAddress(moved.clone()));
     assert_eq!(
         (reply, changed),
-        (
-            Ok(ControlOutcome::Nothing),
-            vec![ControlEvent::NodeUpdated(moved.clone())]
-        )
+        (Ok(ControlOutcome::Nothing), vec![ControlEvent::NodeUpdated(moved.clone())])
     );
-    assert_eq!(
-        bench.control.state().nodes[&NodeId(1)].addresses,
-        addresses("elsewhere")
-    );
+    assert_eq!(bench.control.state().nodes[&NodeId(1)].addresses, addresses("elsewhere"));
     assert_eq!(bench.apply(ControlCommand::NodeAddress(moved)).1, []);
 }
 
 #[test]
 fn remove_refuses_voters_and_reports_removed_nodes() {
     let mut bench = ControlFixture::with_cell();
-    let refusal = ControlRefusal::NodeInCell {
-        node: NodeId(2),
-        cell: FIRST_CELL,
-    };
+    let refusal = ControlRefusal::NodeInCell { node: NodeId(2), cell: FIRST_CELL };
     assert_eq!(bench.submit(remove("r1", 2)), Err(refusal));
     bench.submit(join("j4", "sha-n2", "sha")).expect("joins");
     bench.place(&[NodeId(1), NodeId(3), NodeId(4)]);
     assert_eq!(bench.submit(remove("r2", 2)), Ok(ControlOutcome::Nothing));
     assert_eq!(bench.submit(remove("r2", 2)), Ok(ControlOutcome::Nothing));
-    assert_eq!(
-        bench.submit(remove("r3", 2)),
-        Err(ControlRefusal::NodeRemoved { node: NodeId(2) })
-    );
+    assert_eq!(bench.submit(remove("r3", 2)), Err(ControlRefusal::NodeRemoved { node: NodeId(2) }));
     assert_eq!(
         bench.submit(remove("r4", 99)),
         Err(ControlRefusal::NodeNotFound { node: NodeId(99) })
@@ -376,49 +327,24 @@ fn decommissioned_vote_moves_within_site_then_to_spare_site() {
     for (id, name, site) in [("j4", "lhr-n1", "lhr"), ("j5", "sha-n2", "sha")] {
         bench.submit(join(id, name, site)).expect("joins");
     }
-    assert_eq!(
-        bench.submit(decommission("r1", 2, None)),
-        Ok(ControlOutcome::Nothing)
-    );
+    assert_eq!(bench.submit(decommission("r1", 2, None)), Ok(ControlOutcome::Nothing));
     assert_eq!(wanted(&bench), [1, 3, 5], "the second node of sha");
-    assert_eq!(
-        bench.submit(decommission("r2", 5, None)),
-        Ok(ControlOutcome::Nothing)
-    );
-    assert_eq!(
-        wanted(&bench),
-        [1, 3, 4],
-        "sha has no node left, so lhr votes"
-    );
+    assert_eq!(bench.submit(decommission("r2", 5, None)), Ok(ControlOutcome::Nothing));
+    assert_eq!(wanted(&bench), [1, 3, 4], "sha has no node left, so lhr votes");
     let voters = control_voters(bench.control.state());
-    assert_eq!(
-        voters.into_values().collect::<Vec<_>>(),
-        [NodeId(1), NodeId(3), NodeId(4)]
-    );
+    assert_eq!(voters.into_values().collect::<Vec<_>>(), [NodeId(1), NodeId(3), NodeId(4)]);
 }
 
 #[test]
 fn refuses_decommission_without_replacement_voter() {
     let mut bench = ControlFixture::with_cell();
     let no_successor = |node, group: &str| {
-        Err(ControlRefusal::NoSuccessor {
-            node: NodeId(node),
-            group: group.to_owned(),
-        })
+        Err(ControlRefusal::NoSuccessor { node: NodeId(node), group: group.to_owned() })
     };
-    assert_eq!(
-        bench.submit(decommission("r1", 2, None)),
-        no_successor(2, "control")
-    );
+    assert_eq!(bench.submit(decommission("r1", 2, None)), no_successor(2, "control"));
     bench.submit(join("j4", "lhr-n1", "lhr")).expect("joins");
-    assert_eq!(
-        bench.submit(decommission("r2", 2, None)),
-        Ok(ControlOutcome::Nothing)
-    );
-    assert_eq!(
-        bench.submit(decommission("r3", 3, None)),
-        no_successor(3, "control")
-    );
+    assert_eq!(bench.submit(decommission("r2", 2, None)), Ok(ControlOutcome::Nothing));
+    assert_eq!(bench.submit(decommission("r3", 3, None)), no_successor(3, "control"));
     assert_eq!(
         bench.submit(decommission("r4", 4, None)),
         no_successor(4, "control"),
@@ -438,25 +364,17 @@ fn named_successor_takes_vote_unless_already_a_voter() {
         bench.submit(join(id, name, site)).expect("joins");
     }
     for successor in [2, 3, 6] {
-        let refusal = ControlRefusal::InvalidSuccessor {
-            node: NodeId(2),
-            successor: NodeId(successor),
-        };
+        let refusal =
+            ControlRefusal::InvalidSuccessor { node: NodeId(2), successor: NodeId(successor) };
         let command = decommission(&format!("r{successor}"), 2, Some(successor));
         assert_eq!(bench.submit(command), Err(refusal));
     }
     let command = decommission("r7", 2, Some(5));
     assert_eq!(bench.submit(command.clone()), Ok(ControlOutcome::Nothing));
-    assert_eq!(
-        bench.apply(command),
-        (Ok(ControlOutcome::Nothing), Vec::new())
-    );
+    assert_eq!(bench.apply(command), (Ok(ControlOutcome::Nothing), Vec::new()));
     assert_eq!(wanted(&bench), [1, 3, 5]);
     let control = control_voters(bench.control.state()).into_values();
-    assert!(
-        control.eq([1, 3, 5].map(NodeId)),
-        "the control vote also goes to node 5, not node 4"
-    );
+    assert!(control.eq([1, 3, 5].map(NodeId)), "the control vote also goes to node 5, not node 4");
 }
 
 #[test]
@@ -478,15 +396,9 @@ fn first_cell_owns_all_buckets_including_later_sites() {
     }
     let tenant = TenantId::new("default").expect("well formed");
     let account = AccountId::new("web").expect("well formed");
-    let bucket = Bucket::for_customer(
-        &tenant,
-        &account,
-        &CustomerKey::new("ming").expect("well formed"),
-    );
-    assert_eq!(
-        bench.control.cell_of(&site("unheard-of"), bucket),
-        Some(FIRST_CELL)
-    );
+    let bucket =
+        Bucket::for_customer(&tenant, &account, &CustomerKey::new("ming").expect("well formed"));
+    assert_eq!(bench.control.cell_of(&site("unheard-of"), bucket), Some(FIRST_CELL));
 }
 
 #[test]
@@ -499,11 +411,7 @@ fn second_cell_gets_its_home_region_only_before_any_cell_runs() {
                 .expect("the cell starts");
         }
         let members = candidate_members(bench.control.state());
-        let home = members
-            .keys()
-            .next()
-            .cloned()
-            .expect("the cell has a member");
+        let home = members.keys().next().cloned().expect("the cell has a member");
         assert_eq!(
             bench.submit(create_cell("k2", "second", members)),
             Ok(ControlOutcome::CellCreated { cell: CellId(2) })
@@ -526,17 +434,11 @@ fn refuses_cell_with_invalid_members() {
         Err(ControlRefusal::NoMembers)
     );
     let wrong = BTreeMap::from([(site("sha"), NodeId(1))]);
-    let refusal = ControlRefusal::MemberOfOtherSite {
-        node: NodeId(1),
-        site: site("sha"),
-    };
+    let refusal = ControlRefusal::MemberOfOtherSite { node: NodeId(1), site: site("sha") };
     assert_eq!(bench.submit(create_cell("k2", "main", wrong)), Err(refusal));
     let unknown = BTreeMap::from([(site("sha"), NodeId(77))]);
     let refusal = ControlRefusal::NodeNotFound { node: NodeId(77) };
-    assert_eq!(
-        bench.submit(create_cell("k3", "main", unknown)),
-        Err(refusal)
-    );
+    assert_eq!(bench.submit(create_cell("k3", "main", unknown)), Err(refusal));
 }
 
 #[test]
@@ -544,10 +446,7 @@ fn marking_cell_running_is_idempotent() {
     let mut bench = ControlFixture::with_cell();
     assert!(!bench.control.state().cells[&FIRST_CELL].running);
     let running = ControlCommand::CellRunning { cell: FIRST_CELL };
-    assert_eq!(
-        bench.apply(running.clone()).1,
-        [ControlEvent::CellStarted { cell: FIRST_CELL }]
-    );
+    assert_eq!(bench.apply(running.clone()).1, [ControlEvent::CellStarted { cell: FIRST_CELL }]);
     assert_eq!(bench.apply(running).1, []);
     assert!(bench.control.state().cells[&FIRST_CELL].running);
 }
@@ -555,50 +454,31 @@ fn marking_cell_running_is_idempotent() {
 #[test]
 fn config_apply_requires_expected_version() {
     let mut bench = ControlFixture::bootstrapped();
-    assert_eq!(
-        bench.submit(apply_greeting("p1", 0, "one")),
-        applied_version(1)
-    );
+    assert_eq!(bench.submit(apply_greeting("p1", 0, "one")), applied_version(1));
     let refusal = ControlRefusal::ConfigVersionMismatch {
         expected: RoutingConfigVersion(0),
         current: RoutingConfigVersion(1),
     };
     assert_eq!(bench.submit(apply_greeting("p2", 0, "two")), Err(refusal));
-    assert_eq!(
-        bench.submit(apply_greeting("p3", 1, "two")),
-        applied_version(2)
-    );
+    assert_eq!(bench.submit(apply_greeting("p3", 1, "two")), applied_version(2));
 }
 
 #[test]
 fn retried_apply_is_idempotent_and_different_payload_is_refused() {
     let mut bench = ControlFixture::bootstrapped();
-    bench
-        .submit(apply_greeting("p1", 0, "one"))
-        .expect("is applied");
-    bench
-        .submit(apply_greeting("p2", 1, "two"))
-        .expect("is applied");
-    assert_eq!(
-        bench.apply(apply_greeting("p1", 0, "one")),
-        (applied_version(1), Vec::new())
-    );
-    let reused = ControlRefusal::RequestIdReused {
-        request_id: request("p1"),
-    };
+    bench.submit(apply_greeting("p1", 0, "one")).expect("is applied");
+    bench.submit(apply_greeting("p2", 1, "two")).expect("is applied");
+    assert_eq!(bench.apply(apply_greeting("p1", 0, "one")), (applied_version(1), Vec::new()));
+    let reused = ControlRefusal::RequestIdReused { request_id: request("p1") };
     assert_eq!(bench.submit(apply_greeting("p1", 0, "other")), Err(reused));
 }
 
 #[test]
 fn reapplying_active_config_creates_no_version() {
     let mut bench = ControlFixture::bootstrapped();
-    bench
-        .submit(apply_greeting("p1", 0, "one"))
-        .expect("is applied");
-    let unchanged = ControlOutcome::RoutingConfigApplied {
-        version: RoutingConfigVersion(1),
-        unchanged: true,
-    };
+    bench.submit(apply_greeting("p1", 0, "one")).expect("is applied");
+    let unchanged =
+        ControlOutcome::RoutingConfigApplied { version: RoutingConfigVersion(1), unchanged: true };
     assert_eq!(bench.submit(apply_greeting("p2", 1, "one")), Ok(unchanged));
     assert_eq!(bench.control.state().routing_configs.len(), 1);
 }
@@ -618,13 +498,9 @@ fn different_text_with_same_settings_is_a_new_version() {
     assert_eq!(bench.submit(apply_text("p1", 0, "# a")), applied_version(1));
     assert_eq!(bench.submit(apply_text("p2", 1, "# b")), applied_version(2));
     assert_eq!(bench.submit(apply_text("p2", 1, "# b")), applied_version(2));
-    let reused = ControlRefusal::RequestIdReused {
-        request_id: request("p2"),
-    };
+    let reused = ControlRefusal::RequestIdReused { request_id: request("p2") };
     assert_eq!(bench.submit(apply_text("p2", 1, "# c")), Err(reused));
-    bench
-        .submit(apply_text("p3", 2, "# b"))
-        .expect("is accepted");
+    bench.submit(apply_text("p3", 2, "# b")).expect("is accepted");
     let configs = &bench.control.state().routing_configs;
     let texts: Vec<&str> = configs.iter().map(|stored| &*stored.source).collect();
     assert_eq!(texts, ["# a", "# b"]);
@@ -646,10 +522,7 @@ fn last_sixteen_versions_are_retained_with_time_and_author() {
         (configs[0].version, configs[15].version),
         (RoutingConfigVersion(5), RoutingConfigVersion(20))
     );
-    assert_eq!(
-        (configs[15].wall_ms, &configs[15].by),
-        (1_700_000_020_000, &operator())
-    );
+    assert_eq!((configs[15].wall_ms, &configs[15].by), (1_700_000_020_000, &operator()));
     assert_eq!(
         bench.control.routing_config().map(|stored| stored.version),
         Some(RoutingConfigVersion(20))
@@ -671,9 +544,7 @@ fn control_group_has_one_voter_per_site_and_three_for_four_sites() {
     let mut bench = ControlFixture::with_three_sites();
     bench.submit(join("j4", "fra-n2", "fra")).expect("joins");
     let voters = |bench: &ControlFixture| {
-        control_voters(bench.control.state())
-            .into_values()
-            .collect::<Vec<_>>()
+        control_voters(bench.control.state()).into_values().collect::<Vec<_>>()
     };
     assert_eq!(voters(&bench), [NodeId(1), NodeId(3), NodeId(2)]);
     bench.submit(join("j5", "lhr-n1", "lhr")).expect("joins");

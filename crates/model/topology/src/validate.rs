@@ -53,11 +53,7 @@ pub struct RoutingKeyPath(pub Vec<PathSegment>);
 impl RoutingKeyPath {
     /// Builds a path from a sequence of keys.
     pub fn keys<'a>(keys: impl IntoIterator<Item = &'a str>) -> Self {
-        Self(
-            keys.into_iter()
-                .map(|key| PathSegment::Key(key.to_owned()))
-                .collect(),
-        )
+        Self(keys.into_iter().map(|key| PathSegment::Key(key.to_owned())).collect())
     }
 
     /// Returns this path with a key appended.
@@ -368,11 +364,7 @@ struct ErrorCollector(Vec<RoutingValidationError>);
 
 impl ErrorCollector {
     fn add(&mut self, path: RoutingKeyPath, problem: ValidationProblem) {
-        self.0.push(RoutingValidationError {
-            path,
-            problem,
-            suggestion: None,
-        });
+        self.0.push(RoutingValidationError { path, problem, suggestion: None });
     }
 
     /// Adds an error unless `name` is in `known`.
@@ -388,10 +380,7 @@ impl ErrorCollector {
         let suggestion = nearest(name, known).map(str::to_owned);
         self.0.push(RoutingValidationError {
             path,
-            problem: ValidationProblem::Unknown {
-                kind,
-                name: name.to_owned(),
-            },
+            problem: ValidationProblem::Unknown { kind, name: name.to_owned() },
             suggestion,
         });
     }
@@ -404,11 +393,7 @@ impl ErrorCollector {
 
     fn require_ms(&mut self, path: RoutingKeyPath, value_ms: u64, (least_ms, most_ms): (u64, u64)) {
         if !(least_ms..=most_ms).contains(&value_ms) {
-            let problem = ValidationProblem::TimerOutOfRange {
-                value_ms,
-                least_ms,
-                most_ms,
-            };
+            let problem = ValidationProblem::TimerOutOfRange { value_ms, least_ms, most_ms };
             self.add(path, problem);
         }
     }

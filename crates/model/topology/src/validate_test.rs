@@ -118,10 +118,7 @@ fn errors_after(change: impl FnOnce(&mut RoutingConfig)) -> Vec<String> {
 }
 
 fn orders(config: &mut RoutingConfig) -> &mut QueueConfig {
-    config
-        .queues
-        .get_mut(&queue("orders"))
-        .expect("the queue exists")
+    config.queues.get_mut(&queue("orders")).expect("the queue exists")
 }
 
 fn agent(config: &mut RoutingConfig) -> &mut AgentProfile {
@@ -144,19 +141,15 @@ fn queue_without_eligible_agent_reports_closest_match() {
     });
     assert_eq!(
         errors,
-        [
-            "queue.orders: no agent can serve this queue: the closest match, ana, has skill \
-             orders at level 3, but 4 is required"
-        ]
+        ["queue.orders: no agent can serve this queue: the closest match, ana, has skill \
+             orders at level 3, but 4 is required"]
     );
 }
 
 #[test]
 fn rejects_channel_cost_above_every_eligible_agents_capacity() {
     let errors = errors_after(|config| {
-        config
-            .channels
-            .insert(ChannelId::new("voice").expect("well formed"), channel(100));
+        config.channels.insert(ChannelId::new("voice").expect("well formed"), channel(100));
         agent(config).capacity = 50;
         let account = ChannelAccountConfig {
             channel: ChannelId::new("voice").expect("well formed"),
@@ -165,16 +158,12 @@ fn rejects_channel_cost_above_every_eligible_agents_capacity() {
             boost_ms: 0,
             residency: Residency::default(),
         };
-        config
-            .channel_accounts
-            .insert(AccountId::new("phone").expect("well formed"), account);
+        config.channel_accounts.insert(AccountId::new("phone").expect("well formed"), account);
     });
     assert_eq!(
         errors,
-        [
-            "queue.orders: channel voice routes to this queue, but no eligible agent has \
-             capacity for its cost of 100 units"
-        ]
+        ["queue.orders: channel voice routes to this queue, but no eligible agent has \
+             capacity for its cost of 100 units"]
     );
 }
 
@@ -192,21 +181,13 @@ fn rejects_unknown_names_with_suggestion() {
     agent(&mut config).skills.insert(skill("ordres"), Level(1));
     config.intake[0].queue = queue("order");
     let errors = validate(&config);
-    let reported: Vec<_> = errors
-        .iter()
-        .map(|fault| (fault.to_string(), fault.suggestion.as_deref()))
-        .collect();
+    let reported: Vec<_> =
+        errors.iter().map(|fault| (fault.to_string(), fault.suggestion.as_deref())).collect();
     assert_eq!(
         reported,
         [
-            (
-                "agent.ana.skills.ordres: unknown skill \"ordres\"".to_owned(),
-                Some("orders")
-            ),
-            (
-                "intake[0].queue: unknown queue \"order\"".to_owned(),
-                Some("orders")
-            ),
+            ("agent.ana.skills.ordres: unknown skill \"ordres\"".to_owned(), Some("orders")),
+            ("intake[0].queue: unknown queue \"order\"".to_owned(), Some("orders")),
         ]
     );
 }
@@ -218,37 +199,26 @@ fn every_reference_is_checked() {
         config.channel_accounts.values_mut().for_each(change)
     };
     let at = |errors: Vec<String>| {
-        errors
-            .first()
-            .map(|fault| fault.split(':').next().unwrap_or("").to_owned())
+        errors.first().map(|fault| fault.split(':').next().unwrap_or("").to_owned())
     };
     assert_eq!(
         at(errors_after(|config| agent(config).site = nowhere())).as_deref(),
         Some("agent.ana.site")
     );
     let errors = errors_after(|config| {
-        account(config, |account| {
-            account.site = SiteId::new("x").expect("well formed")
-        })
+        account(config, |account| account.site = SiteId::new("x").expect("well formed"))
     });
     assert_eq!(at(errors).as_deref(), Some("channel_account.web-de.site"));
     let errors = errors_after(|config| account(config, |account| account.queue = queue("nothing")));
     assert_eq!(at(errors).as_deref(), Some("channel_account.web-de.queue"));
     let errors = errors_after(|config| {
-        account(config, |account| {
-            account.channel = ChannelId::new("fax").expect("well formed")
-        });
+        account(config, |account| account.channel = ChannelId::new("fax").expect("well formed"));
     });
-    assert_eq!(
-        at(errors).as_deref(),
-        Some("channel_account.web-de.channel")
-    );
+    assert_eq!(at(errors).as_deref(), Some("channel_account.web-de.channel"));
     let errors = errors_after(|config| config.intake[0].language = Some(language("fr")));
     assert_eq!(at(errors).as_deref(), Some("intake[0].language"));
     let errors = errors_after(|config| {
-        agent(config)
-            .count_max
-            .insert(ChannelId::new("fax").expect("well formed"), 1);
+        agent(config).count_max.insert(ChannelId::new("fax").expect("well formed"), 1);
     });
     assert_eq!(at(errors).as_deref(), Some("agent.ana.count_max.fax"));
 }
@@ -258,25 +228,17 @@ fn rejects_level_outside_one_to_five() {
     let errors = errors_after(|config| {
         agent(config).languages.insert(language("de"), Level(6));
     });
-    assert_eq!(
-        errors,
-        ["agent.ana.languages.de: level 6 is out of range (1 to 5)"]
-    );
+    assert_eq!(errors, ["agent.ana.languages.de: level 6 is out of range (1 to 5)"]);
     let errors = errors_after(|config| {
         orders(config).requires[0] = Requirement::Skill(skill("orders"), Level(0))
     });
-    assert_eq!(
-        errors,
-        ["queue.orders.skills.orders: level 0 is out of range (1 to 5)"]
-    );
+    assert_eq!(errors, ["queue.orders.skills.orders: level 0 is out of range (1 to 5)"]);
 }
 
 #[test]
 fn rejects_duplicate_requirement() {
     let errors = errors_after(|config| {
-        orders(config)
-            .requires
-            .insert(0, Requirement::Skill(skill("orders"), Level(1)));
+        orders(config).requires.insert(0, Requirement::Skill(skill("orders"), Level(1)));
     });
     assert_eq!(
         errors,
@@ -295,18 +257,12 @@ fn rejects_unknown_names_in_conditions() {
         errors_after(|config| orders(config).requires.push(required))
     };
     assert_eq!(errors("skill.orders >= 2 and site == \"fra\""), [""; 0]);
-    assert_eq!(
-        errors("skill.ordres >= 2")[0],
-        "queue.orders.agents: unknown skill \"ordres\""
-    );
+    assert_eq!(errors("skill.ordres >= 2")[0], "queue.orders.agents: unknown skill \"ordres\"");
     assert_eq!(
         errors("not (site in [\"fra\", \"xyz\"])")[0],
         "queue.orders.agents: unknown site \"xyz\""
     );
-    assert_eq!(
-        errors("tags has \"refunds\"")[0],
-        "queue.orders.agents: unknown tag \"refunds\""
-    );
+    assert_eq!(errors("tags has \"refunds\"")[0], "queue.orders.agents: unknown tag \"refunds\"");
 }
 
 #[test]
@@ -325,10 +281,8 @@ fn overflow_steps_must_be_ordered_and_relax_requirements() {
     assert_eq!(errors(vec![step(30_000, 1)]), [""; 0]);
     assert_eq!(
         errors(vec![step(30_000, 3)]),
-        [
-            "queue.orders.overflow[0]: an overflow step can only relax requirements, but this one \
-             adds or tightens a requirement"
-        ]
+        ["queue.orders.overflow[0]: an overflow step can only relax requirements, but this one \
+             adds or tightens a requirement"]
     );
     assert_eq!(
         errors(vec![step(30_000, 2)]),
@@ -348,9 +302,7 @@ fn rejects_queue_without_catch_all_step_and_suggests_one() {
         errors_after(|config| {
             let mut ben = agent(config).clone();
             change(&mut ben);
-            config
-                .agents
-                .insert(AgentId::new("ben").expect("well formed"), ben);
+            config.agents.insert(AgentId::new("ben").expect("well formed"), ben);
             orders(config).overflow = overflow;
         })
     };
@@ -364,12 +316,10 @@ fn rejects_queue_without_catch_all_step_and_suggests_one() {
     let unskilled = |ben: &mut AgentProfile| ben.skills.clear();
     assert_eq!(
         with_ben(unskilled, Vec::new()),
-        [
-            "queue.orders.overflow: customers could wait indefinitely: agent ben lacks skill orders \
+        ["queue.orders.overflow: customers could wait indefinitely: agent ben lacks skill orders \
              and can never serve this queue; end `overflow` with \
              { after = \"10m\", any_agent = true } so that every frontline agent who speaks the \
-             language eventually becomes eligible"
-        ]
+             language eventually becomes eligible"]
     );
     let lower = vec![Requirement::Skill(skill("orders"), Level(1)), german()];
     let errors = with_ben(unskilled, vec![step(1_200_000, lower)]);
@@ -394,36 +344,19 @@ fn rejects_more_than_256_work_classes() {
         config.skills.insert(skill(&name), name.clone());
         agent(&mut config).skills.insert(skill(&name), Level(5));
         let requires = vec![Requirement::Skill(skill(&name), Level(1))];
-        config.queues.insert(
-            queue(&name),
-            QueueConfig {
-                requires,
-                ..orders_queue()
-            },
-        );
+        config.queues.insert(queue(&name), QueueConfig { requires, ..orders_queue() });
     }
-    let problems: Vec<_> = validate(&config)
-        .into_iter()
-        .map(|fault| fault.problem)
-        .collect();
+    let problems: Vec<_> = validate(&config).into_iter().map(|fault| fault.problem).collect();
     assert_eq!(
         problems,
-        [ValidationProblem::TooManyClasses {
-            sets: 257,
-            channels: 1,
-            classes: 257,
-            limit: 256
-        }]
+        [ValidationProblem::TooManyClasses { sets: 257, channels: 1, classes: 257, limit: 256 }]
     );
 }
 
 #[test]
 fn rejects_timers_out_of_range_or_order() {
     let errors = errors_after(|config| orders(config).timers.offer_ms = 0);
-    assert_eq!(
-        errors,
-        ["queue.orders.timers.offer: 0 ms is out of range (1 ms to 604800000 ms)"]
-    );
+    assert_eq!(errors, ["queue.orders.timers.offer: 0 ms is out of range (1 ms to 604800000 ms)"]);
     let errors = errors_after(|config| config.policy.agent_suspect_timeout_ms = 5_000);
     assert_eq!(
         errors,
@@ -446,10 +379,7 @@ fn rejects_timers_out_of_range_or_order() {
 #[test]
 fn rejects_unreachable_rule() {
     let errors = errors_after(|config| {
-        let rule = IntakeRule {
-            topic: Some("refund".to_owned()),
-            ..config.intake[0].clone()
-        };
+        let rule = IntakeRule { topic: Some("refund".to_owned()), ..config.intake[0].clone() };
         config.intake.push(rule);
     });
     assert_eq!(
@@ -484,10 +414,7 @@ fn rejects_boost_that_no_queue_allows() {
 #[test]
 fn rejects_boost_longer_than_a_day() {
     let errors = errors_after(|config| config.intake[0].boost_ms = 86_400_001);
-    assert_eq!(
-        errors,
-        ["intake[0].boost: 86400001 ms is out of range (0 ms to 86400000 ms)"]
-    );
+    assert_eq!(errors, ["intake[0].boost: 86400001 ms is out of range (0 ms to 86400000 ms)"]);
 }
 
 #[test]
@@ -507,20 +434,14 @@ fn rejects_channel_account_without_queue() {
 #[test]
 fn rejects_out_of_range_numbers_and_texts() {
     let errors = errors_after(|config| orders(config).waiting_max = 0);
-    assert_eq!(
-        errors,
-        ["queue.orders.waiting_max: 0 is out of range (1 to 1000000)"]
-    );
+    assert_eq!(errors, ["queue.orders.waiting_max: 0 is out of range (1 to 1000000)"]);
     let errors = errors_after(|config| orders(config).texts.full = "x".repeat(4_097).into());
     assert_eq!(
         errors,
         ["queue.orders.texts.full: the text is 4097 bytes long; it must be 0 to 4096 bytes"]
     );
     let errors = errors_after(|config| {
-        config
-            .sites
-            .values_mut()
-            .for_each(|site| "Berlin".clone_into(&mut site.time_zone))
+        config.sites.values_mut().for_each(|site| "Berlin".clone_into(&mut site.time_zone))
     });
     assert_eq!(
         errors,
@@ -539,25 +460,13 @@ fn requirement_set_counts_once_per_strategy() {
             let requires = vec![Requirement::Skill(skill(&name), Level(1))];
             config.queues.insert(
                 queue(&format!("{name}-{strategy:?}").to_lowercase()),
-                QueueConfig {
-                    requires,
-                    strategy,
-                    ..orders_queue()
-                },
+                QueueConfig { requires, strategy, ..orders_queue() },
             );
         }
     }
-    let problems: Vec<_> = validate(&config)
-        .into_iter()
-        .map(|fault| fault.problem)
-        .collect();
+    let problems: Vec<_> = validate(&config).into_iter().map(|fault| fault.problem).collect();
     assert_eq!(
         problems,
-        [ValidationProblem::TooManyClasses {
-            sets: 257,
-            channels: 1,
-            classes: 257,
-            limit: 256
-        }]
+        [ValidationProblem::TooManyClasses { sets: 257, channels: 1, classes: 257, limit: 256 }]
     );
 }

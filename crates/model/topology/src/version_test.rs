@@ -62,21 +62,10 @@ fn node_can_always_report_its_upgrade() {
 fn outdated_node_can_be_decommissioned_and_then_blocks_nothing() {
     let mut topology = with_older(FRA, NO_VERSION);
     assert_eq!(topology.check_version(&replace()), Ok(()));
-    let other = ControlCommand::SetNodeAbsent {
-        node: IAD,
-        absent: true,
-    };
+    let other = ControlCommand::SetNodeAbsent { node: IAD, absent: true };
     assert_eq!(topology.check_version(&other), outdated("fra-n1"));
-    let decommissioning = DecommissionRecord {
-        wall_ms: 1,
-        by: operator(),
-        successor: None,
-    };
-    topology
-        .nodes
-        .get_mut(&FRA)
-        .expect("the node exists")
-        .decommissioning = Some(decommissioning);
+    let decommissioning = DecommissionRecord { wall_ms: 1, by: operator(), successor: None };
+    topology.nodes.get_mut(&FRA).expect("the node exists").decommissioning = Some(decommissioning);
     assert_eq!(topology.check_version(&other), Ok(()));
 }
 
@@ -91,10 +80,7 @@ fn newer_version_is_usable_only_after_every_node_has_it_and_it_is_finalized() {
     let mut old_node = join_of("j4", "fra-n2", "fra");
     old_node.machine_version = FIRST_VERSION;
     let join = ControlCommand::Join(old_node);
-    assert_eq!(
-        upgraded.usable_version(&upgraded.nodes[&FRA]),
-        FIRST_VERSION
-    );
+    assert_eq!(upgraded.usable_version(&upgraded.nodes[&FRA]), FIRST_VERSION);
     assert_eq!(upgraded.check_version(&join), Ok(()));
     assert_eq!(upgraded.check_version(&finalize), Ok(()));
 
@@ -104,9 +90,6 @@ fn newer_version_is_usable_only_after_every_node_has_it_and_it_is_finalized() {
         fixture.submit(command).expect("is accepted");
     }
     let finalized = fixture.control.state();
-    assert_eq!(
-        finalized.usable_version(&finalized.nodes[&FRA]),
-        NEWEST_VERSION
-    );
+    assert_eq!(finalized.usable_version(&finalized.nodes[&FRA]), NEWEST_VERSION);
     assert_eq!(finalized.check_version(&join), outdated("fra-n2"));
 }

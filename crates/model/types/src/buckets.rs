@@ -125,9 +125,7 @@ impl OwnedBuckets {
     /// Returns true if the cell owns this hash bucket of `region` (one site's customers), so that
     /// the customers in it start conversations here.
     pub fn owns(&self, region: &SiteId, bucket: Bucket) -> bool {
-        self.regions
-            .get(region)
-            .map_or(self.owns_unlisted_regions, |set| set.contains(bucket))
+        self.regions.get(region).map_or(self.owns_unlisted_regions, |set| set.contains(bucket))
     }
 
     /// Returns true if the cell owns any hash bucket of `region` (one site's customers).
@@ -148,9 +146,7 @@ impl OwnedBuckets {
     /// no record of yet.
     pub fn add(&mut self, more: &Self) {
         for (region, set) in &more.regions {
-            self.regions
-                .entry(region.clone())
-                .or_insert_with(|| set.clone());
+            self.regions.entry(region.clone()).or_insert_with(|| set.clone());
         }
         self.owns_unlisted_regions |= more.owns_unlisted_regions;
     }
@@ -175,11 +171,7 @@ mod tests {
         // Golden values: if they change, customers are routed to cells that do not have their
         // conversations.
         assert_eq!(
-            [
-                bucket("web-cn", "ming"),
-                bucket("web-cn", "li"),
-                bucket("web-us", "ming")
-            ],
+            [bucket("web-cn", "ming"), bucket("web-cn", "li"), bucket("web-us", "ming")],
             [208, 80, 189]
         );
     }

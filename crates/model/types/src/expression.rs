@@ -126,10 +126,7 @@ impl<A: Attribute> Expression<A> {
     /// Returns the first syntax or type error, with its location and what was expected.
     pub fn compile(source: &str) -> Result<Self, ExpressionError> {
         let (root, _) = parse::parse(source)?;
-        Ok(Self {
-            source: source.into(),
-            root,
-        })
+        Ok(Self { source: source.into(), root })
     }
 
     /// Returns the source text of the condition.

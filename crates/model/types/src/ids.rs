@@ -165,15 +165,10 @@ fn normalize_language(tag: &str) -> Arc<str> {
         if index > 0 {
             normal.push('-');
         }
-        normal.extend(
-            subtag
-                .chars()
-                .enumerate()
-                .map(|(at, letter)| match at < capitals {
-                    true => letter.to_ascii_uppercase(),
-                    false => letter.to_ascii_lowercase(),
-                }),
-        );
+        normal.extend(subtag.chars().enumerate().map(|(at, letter)| match at < capitals {
+            true => letter.to_ascii_uppercase(),
+            false => letter.to_ascii_lowercase(),
+        }));
     }
     normal.into()
 }
@@ -348,10 +343,7 @@ impl FromStr for ConversationId {
     fn from_str(text: &str) -> Result<Self, IdError> {
         let [cell, index] = parse_numbers(text, "c1-1234")?;
         let cell = u32::try_from(cell).map_err(|_| IdError::BadForm { form: "c1-1234" })?;
-        Ok(Self {
-            cell: CellId(cell),
-            index: LogIndex(index),
-        })
+        Ok(Self { cell: CellId(cell), index: LogIndex(index) })
     }
 }
 
@@ -379,11 +371,7 @@ impl FromStr for OfferId {
         let [cell, agent_cell, n] = parse_numbers(text, "o1-1-42")?;
         let cell = u32::try_from(cell).map_err(|_| bad.clone())?;
         let agent_cell = u32::try_from(agent_cell).map_err(|_| bad)?;
-        Ok(Self {
-            cell: CellId(cell),
-            agent_cell: CellId(agent_cell),
-            n,
-        })
+        Ok(Self { cell: CellId(cell), agent_cell: CellId(agent_cell), n })
     }
 }
 
@@ -400,11 +388,7 @@ fn parse_numbers<const N: usize>(text: &str, form: &'static str) -> Result<[u64;
         }
         *slot = part.parse().map_err(|_| bad())?;
     }
-    if parts.next().is_some() {
-        Err(bad())
-    } else {
-        Ok(found)
-    }
+    if parts.next().is_some() { Err(bad()) } else { Ok(found) }
 }
 
 /// A client-generated idempotency key of at most 36 printable ASCII characters. A UUID is
@@ -430,9 +414,7 @@ impl RequestId {
             return Err(IdError::Empty);
         }
         if text.len() > REQUEST_ID_BYTES_MAX {
-            return Err(IdError::TooLong {
-                limit: REQUEST_ID_BYTES_MAX,
-            });
+            return Err(IdError::TooLong { limit: REQUEST_ID_BYTES_MAX });
         }
         if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(IdError::BadCharacter);
@@ -573,11 +555,7 @@ fn serialize_bytes<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, 
 impl Body {
     /// Creates an unencrypted body.
     pub fn plaintext(text: &str) -> Self {
-        Self {
-            key_id: 0,
-            bytes: Arc::from(text.as_bytes()),
-            attachments: Box::default(),
-        }
+        Self { key_id: 0, bytes: Arc::from(text.as_bytes()), attachments: Box::default() }
     }
 
     /// Returns the bytes that count toward a conversation's size: the text and the references to
@@ -601,17 +579,10 @@ mod tests {
 
     #[test]
     fn ids_round_trip_through_text() {
-        let conversation = ConversationId {
-            cell: CellId(7),
-            index: LogIndex(1_234),
-        };
+        let conversation = ConversationId { cell: CellId(7), index: LogIndex(1_234) };
         assert_eq!(conversation.to_string(), "c7-1234");
         assert_eq!("c7-1234".parse(), Ok(conversation));
-        let offer = OfferId {
-            cell: CellId(1),
-            agent_cell: CellId(2),
-            n: 9,
-        };
+        let offer = OfferId { cell: CellId(1), agent_cell: CellId(2), n: 9 };
         assert_eq!(offer.to_string().parse(), Ok(offer));
     }
 
@@ -634,35 +605,17 @@ mod tests {
         assert_eq!((bytes[0], bytes[15]), (0x6f, 0xab));
         assert_eq!(RequestId::from_uuid(bytes), id);
         assert_eq!(RequestId::from_uuid(bytes).to_string(), text);
-        assert_eq!(
-            RequestId::new("order-17").expect("well formed").as_uuid(),
-            None
-        );
+        assert_eq!(RequestId::new("order-17").expect("well formed").as_uuid(), None);
     }
 
     #[test]
     fn malformed_ids_are_rejected_with_reason() {
         assert_eq!(RequestId::new(""), Err(IdError::Empty));
         assert_eq!(RequestId::new("a b"), Err(IdError::BadCharacter));
-        assert_eq!(
-            RequestId::new(&"x".repeat(37)),
-            Err(IdError::TooLong { limit: 36 })
-        );
+        assert_eq!(RequestId::new(&"x".repeat(37)), Err(IdError::TooLong { limit: 36 }));
         assert_eq!(QueueId::new("a\nb"), Err(IdError::BadCharacter));
-        for text in [
-            "",
-            "7-1",
-            "c7",
-            "c7-",
-            "c7-1-2",
-            "c-1",
-            "c+7-1",
-            "c99999999999-1",
-        ] {
-            assert!(
-                text.parse::<ConversationId>().is_err(),
-                "{text} was accepted"
-            );
+        for text in ["", "7-1", "c7", "c7-", "c7-1-2", "c-1", "c+7-1", "c99999999999-1"] {
+            assert!(text.parse::<ConversationId>().is_err(), "{text} was accepted");
         }
     }
 
@@ -680,10 +633,7 @@ mod tests {
 
     #[test]
     fn body_debug_output_hides_content() {
-        assert_eq!(
-            format!("{:?}", Body::plaintext("secret")),
-            "Body(key 0, 6 bytes)"
-        );
+        assert_eq!(format!("{:?}", Body::plaintext("secret")), "Body(key 0, 6 bytes)");
     }
 
     #[test]

@@ -522,16 +522,8 @@ impl ChannelConfig {
     pub fn defaults_for(name: &str) -> Self {
         let defaults = match name {
             // A phone loses its connection more often than a browser does.
-            "app" => Self {
-                abandon_timeout_ms: 600_000,
-                ..Self::WEB
-            },
-            "voice" => Self {
-                cost: 100,
-                exclusive: true,
-                short_abandon_ms: 5_000,
-                ..Self::WEB
-            },
+            "app" => Self { abandon_timeout_ms: 600_000, ..Self::WEB },
+            "voice" => Self { cost: 100, exclusive: true, short_abandon_ms: 5_000, ..Self::WEB },
             // An email sender is never connected while waiting, so use the longest allowed timeout.
             "email" => Self {
                 cost: 10,
@@ -761,9 +753,7 @@ impl RoutingConfig {
     /// Precomputes an agent's cost for each queue with per-agent costs, so that it is not evaluated
     /// for every offer. Returns `None` if there is no such queue.
     pub fn agent_costs(&self, agent: &AgentProfile) -> Option<Arc<[u64]>> {
-        let costs = self
-            .queues_with_agent_costs()
-            .map(|(_, rules)| rules.cost_ms(agent));
+        let costs = self.queues_with_agent_costs().map(|(_, rules)| rules.cost_ms(agent));
         let per_queue: Arc<[u64]> = costs.collect();
         (!per_queue.is_empty()).then_some(per_queue)
     }
@@ -771,8 +761,7 @@ impl RoutingConfig {
     /// Returns a queue's index in the result of `agent_costs`, or `None` if all agents cost the
     /// same in that queue.
     pub fn cost_index(&self, queue: &QueueId) -> Option<usize> {
-        self.queues_with_agent_costs()
-            .position(|(priced, _)| priced == queue)
+        self.queues_with_agent_costs().position(|(priced, _)| priced == queue)
     }
 }
 
@@ -798,15 +787,8 @@ pub enum ContactAttribute {
 }
 
 impl Attribute for ContactAttribute {
-    const NAMES: &'static [&'static str] = &[
-        "language",
-        "channel",
-        "region",
-        "site",
-        "topics",
-        "customer.",
-        "number.",
-    ];
+    const NAMES: &'static [&'static str] =
+        &["language", "channel", "region", "site", "topics", "customer.", "number."];
 
     fn lookup(name: &str, member: Option<&str>) -> Option<(Self, ValueType)> {
         let found = match (name, member) {
@@ -815,10 +797,9 @@ impl Attribute for ContactAttribute {
             ("region", None) => (Self::Region, ValueType::Text),
             ("site", None) => (Self::Site, ValueType::Text),
             ("topics", None) => (Self::Topics, ValueType::TextSet),
-            ("customer", Some(of)) => (
-                Self::Customer(AttributeId::new(of).ok()?),
-                ValueType::TextSet,
-            ),
+            ("customer", Some(of)) => {
+                (Self::Customer(AttributeId::new(of).ok()?), ValueType::TextSet)
+            }
             ("number", Some(of)) => (Self::Number(AttributeId::new(of).ok()?), ValueType::Number),
             _ => return None,
         };

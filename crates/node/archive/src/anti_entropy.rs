@@ -56,10 +56,7 @@ impl RepairBackoff {
     fn next(before: Option<&Self>) -> Self {
         let doubled = before.map_or(RETRY_BACKOFF_MIN, |before| before.delay * 2);
         let delay = doubled.min(RETRY_BACKOFF_MAX);
-        Self {
-            until: Instant::now() + delay,
-            delay,
-        }
+        Self { until: Instant::now() + delay, delay }
     }
 }
 
@@ -76,20 +73,13 @@ pub(super) enum RangeCheck {
 
 impl AntiEntropy {
     pub(crate) fn new(archive: CellArchive) -> Self {
-        Self {
-            archive,
-            backoffs: BTreeMap::new(),
-            lost_recheck_at: BTreeMap::new(),
-        }
+        Self { archive, backoffs: BTreeMap::new(), lost_recheck_at: BTreeMap::new() }
     }
 
     /// Verifies the archived conversations and repairs them from peers until the node stops.
     pub(crate) async fn run(mut self) {
         let stop = self.archive.shared.node_archive.stop.clone();
-        while stop
-            .run_until_cancelled(sleep(CHECK_INTERVAL))
-            .await
-            .is_some()
+        while stop.run_until_cancelled(sleep(CHECK_INTERVAL)).await.is_some()
             && stop.run_until_cancelled(self.round()).await.is_some()
         {}
     }
@@ -145,8 +135,7 @@ impl AntiEntropy {
             return;
         }
         *due = now + LOST_RECHECK_INTERVAL;
-        self.repair_from_all(range, VerifiedPrefix::empty(range.after.0))
-            .await;
+        self.repair_from_all(range, VerifiedPrefix::empty(range.after.0)).await;
     }
 
     /// Verifies a range of archived conversations and repairs it if needed. Returns true if the
@@ -247,11 +236,7 @@ impl CellArchive {
     /// Returns the ranges of archived conversations that this node must store in full: those that
     /// the cell retains and that this node has not partly or fully dropped for lack of space.
     pub(super) fn retained_ranges(&self) -> Vec<ArchivedRange> {
-        let dropped_upto = self
-            .shared
-            .node_archive
-            .store
-            .evicted_upto(self.shared.cell.0);
+        let dropped_upto = self.shared.node_archive.store.evicted_upto(self.shared.cell.0);
         retained(self.archive_record().ranges, dropped_upto)
     }
 

@@ -58,23 +58,13 @@ struct EvictionCandidate {
 
 impl EvictionCandidate {
     fn new(after: LogIndex, upto: LogIndex, hashes: Vec<Hash16>) -> Self {
-        Self {
-            after,
-            upto,
-            range_digest: RangeDigest::from_hashes(&hashes),
-            hashes: hashes.into(),
-        }
+        Self { after, upto, range_digest: RangeDigest::from_hashes(&hashes), hashes: hashes.into() }
     }
 }
 
 impl EvictionPoller {
     pub(crate) fn new(archive: CellArchive, group: raft::GroupHandle<CellReplica>) -> Self {
-        Self {
-            archive,
-            group,
-            candidate: None,
-            rounds: 0,
-        }
+        Self { archive, group, candidate: None, rounds: 0 }
     }
 
     /// Polls the voters periodically until the node stops.
@@ -82,10 +72,7 @@ impl EvictionPoller {
         let stop = self.archive.shared.node_archive.stop.clone();
         // Clear any result left by a previous run of this task that panicked.
         self.archive.shared.safe.send_replace(None);
-        while stop
-            .run_until_cancelled(sleep(POLL_INTERVAL))
-            .await
-            .is_some()
+        while stop.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some()
             && stop.run_until_cancelled(self.round()).await.is_some()
         {}
     }
@@ -131,11 +118,7 @@ impl EvictionPoller {
             }
             false => return None,
         };
-        Some(EvictableRange {
-            term,
-            after: candidate.after,
-            next,
-        })
+        Some(EvictableRange { term, after: candidate.after, next })
     }
 
     /// Returns the range of conversations to evict next. That is the current candidate if it has
@@ -150,9 +133,7 @@ impl EvictionPoller {
         }
         let (after, upto, sealed) = self.archive.shared.view.with(|cell, applied| {
             let after = cell.state().meta().archive.upto;
-            let sealed = cell
-                .state()
-                .sealed_between(after, applied, EVICTION_BATCH_MAX + 1);
+            let sealed = cell.state().sealed_between(after, applied, EVICTION_BATCH_MAX + 1);
             (after, applied, sealed)
         });
         let upto = match sealed.last() {
@@ -172,9 +153,7 @@ impl EvictionPoller {
 
     async fn poll_voters(&self, candidate: &EvictionCandidate) -> Vec<VoterReport> {
         let voters = self.group.status().voters;
-        let reports = voters
-            .iter()
-            .map(|voter| self.voter_report(*voter, candidate));
+        let reports = voters.iter().map(|voter| self.voter_report(*voter, candidate));
         join_all(reports).await
     }
 
@@ -196,11 +175,7 @@ impl EvictionPoller {
                     count: expected.count,
                     digest: expected.digest.to_vec().into(),
                 };
-                parse_report(
-                    self.archive
-                        .call_peer(voter, request, PEER_CALL_TIMEOUT)
-                        .await,
-                )
+                parse_report(self.archive.call_peer(voter, request, PEER_CALL_TIMEOUT).await)
             }
         };
         if voter == node_archive.node
@@ -208,11 +183,7 @@ impl EvictionPoller {
         {
             self.archive.request_rewrite();
         }
-        VoterReport {
-            site: self.archive.site_of(voter),
-            range_digest,
-            day,
-        }
+        VoterReport { site: self.archive.site_of(voter), range_digest, day }
     }
 }
 
@@ -221,10 +192,8 @@ fn parse_report(answer: Option<ArchiveDigestResponse>) -> (Option<RangeDigest>, 
         return (None, None);
     };
     let digest = holds.digest.as_ref().try_into().ok();
-    let held = digest.filter(|_| holds.written).map(|digest| RangeDigest {
-        digest,
-        count: holds.count,
-    });
+    let held =
+        digest.filter(|_| holds.written).map(|digest| RangeDigest { digest, count: holds.count });
     (held, Some(holds.day))
 }
 
@@ -290,12 +259,7 @@ impl CellArchive {
     /// Computes the hash that each conversation has as an archive record.
     pub(super) async fn compute_hashes(&self, sealed: Vec<Arc<Conversation>>) -> Vec<Hash16> {
         let compute = &self.shared.node_archive.env.compute;
-        let hash = move || {
-            sealed
-                .iter()
-                .map(|conversation| record_hash(conversation))
-                .collect()
-        };
+        let hash = move || sealed.iter().map(|conversation| record_hash(conversation)).collect();
         compute.run(hash).await
     }
 
@@ -308,17 +272,8 @@ impl CellArchive {
             return None;
         }
         let cell = self.shared.cell.0;
-        match self
-            .shared
-            .node_archive
-            .store
-            .chain(cell, after, upto, [0; 16])
-            .await
-        {
-            Ok(chained) => Some(RangeDigest {
-                digest: chained.digest,
-                count: chained.count,
-            }),
+        match self.shared.node_archive.store.chain(cell, after, upto, [0; 16]).await {
+            Ok(chained) => Some(RangeDigest { digest: chained.digest, count: chained.count }),
             Err(error) => {
                 tracing::warn!(cell = CellId(cell).name(), after, upto, %error, "failed to read back an archive range");
                 // Only missing records need a rewrite. It would not help with a busy store or a
@@ -389,16 +344,8 @@ mod tests {
     #[test]
     fn old_ranges_expire_without_an_eviction() {
         let record = record(&[100, 101]);
-        assert_eq!(
-            expiry_command(&record, LogIndex(25), 100),
-            None,
-            "no range has expired"
-        );
-        assert_eq!(
-            expiry_command(&record, LogIndex(20), 101),
-            None,
-            "the log has not advanced"
-        );
+        assert_eq!(expiry_command(&record, LogIndex(25), 100), None, "no range has expired");
+        assert_eq!(expiry_command(&record, LogIndex(20), 101), None, "the log has not advanced");
         let next =
             expiry_command(&record, LogIndex(25), 101).expect("one range should have expired");
         assert_eq!((next.count, next.day, next.digest.0), (0, 101, [2; 16]));

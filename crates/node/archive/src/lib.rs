@@ -149,10 +149,7 @@ pub struct CellArchiveShared {
 impl NodeArchive {
     /// Returns a clone whose tasks are canceled by `stop`.
     pub fn with_cancellation(&self, stop: CancellationToken) -> Self {
-        Self {
-            stop,
-            ..self.clone()
-        }
+        Self { stop, ..self.clone() }
     }
 }
 
@@ -198,17 +195,12 @@ impl CellArchive {
     {
         let NodeArchive { env, stop, .. } = &self.shared.node_archive;
         let cell_archive = self.clone();
-        spawn_supervised(&env.edge, stop.clone(), name, move || {
-            make_task(cell_archive.clone())
-        });
+        spawn_supervised(&env.edge, stop.clone(), name, move || make_task(cell_archive.clone()));
     }
 
     /// Returns the archive handles that the cell's leader and readers use.
     pub fn for_cell(&self) -> actors::Archives {
-        actors::Archives {
-            store: Arc::new(self.clone()),
-            evictable: self.shared.safe.subscribe(),
-        }
+        actors::Archives { store: Arc::new(self.clone()), evictable: self.shared.safe.subscribe() }
     }
 
     /// Returns true if the local archive has all conversations that the cell has evicted from
@@ -230,10 +222,10 @@ impl CellArchive {
     /// can read, and the total number of them.
     fn lost_conversations(&self) -> (Vec<ConversationId>, u64) {
         let losses = self.shared.verified.lock().losses();
-        let named = losses.identified.iter().map(|at| ConversationId {
-            cell: self.shared.cell,
-            index: LogIndex(at.conversation),
-        });
+        let named = losses
+            .identified
+            .iter()
+            .map(|at| ConversationId { cell: self.shared.cell, index: LogIndex(at.conversation) });
         (named.take(LOST_SHOWN_MAX).collect(), losses.count())
     }
 
@@ -262,10 +254,7 @@ impl CellArchive {
     pub fn backlog(&self) -> ArchiveBacklog {
         self.shared.view.with(|cell, _| {
             let ended = cell.state().ended();
-            ArchiveBacklog {
-                count: ended.count(),
-                bytes: ended.bytes(),
-            }
+            ArchiveBacklog { count: ended.count(), bytes: ended.bytes() }
         })
     }
 
@@ -300,10 +289,7 @@ impl CellArchive {
         let members = cell.map(|cell| cell.voters().map(|node| node.0).collect());
         let members: Vec<u64> = members.unwrap_or_default();
         let local_id = self.shared.node_archive.node;
-        members
-            .into_iter()
-            .filter(|node| *node != local_id)
-            .collect()
+        members.into_iter().filter(|node| *node != local_id).collect()
     }
 }
 
@@ -329,10 +315,8 @@ impl NodeArchive {
             view.lost.extend(named.iter().map(ToString::to_string));
             view.lost_count += count;
         }
-        let awaited: BTreeSet<String> = cells
-            .iter()
-            .flat_map(CellArchive::awaited_members)
-            .collect();
+        let awaited: BTreeSet<String> =
+            cells.iter().flat_map(CellArchive::awaited_members).collect();
         view.awaited_nodes = awaited.into_iter().collect();
         if let Some(ArchiveStats { status, over_bytes }) = &*self.stats.lock() {
             view.conversations = status.records;

@@ -57,10 +57,7 @@ impl<C: Fn() -> Vec<CellArchive> + Clone + Send + Sync + 'static> ArchiveMainten
 
     async fn run(mut self) {
         let stop = self.node_archive.stop.clone();
-        while stop
-            .run_until_cancelled(sleep(NOTICE_INTERVAL))
-            .await
-            .is_some()
+        while stop.run_until_cancelled(sleep(NOTICE_INTERVAL)).await.is_some()
             && !stop.is_cancelled()
         {
             self.round().await;
@@ -75,9 +72,7 @@ impl<C: Fn() -> Vec<CellArchive> + Clone + Send + Sync + 'static> ArchiveMainten
         }
         if now >= self.scrub_at {
             self.scrub_at = now + SCRUB_INTERVAL;
-            self.node_archive
-                .refresh_stats(&self.retention_rules())
-                .await;
+            self.node_archive.refresh_stats(&self.retention_rules()).await;
             self.sweep_journal().await;
             if let Err(error) = self.node_archive.store.scrub_step(SCRUB_BYTES).await {
                 tracing::debug!(%error, "archive scrub step failed");
@@ -122,9 +117,7 @@ impl<C: Fn() -> Vec<CellArchive> + Clone + Send + Sync + 'static> ArchiveMainten
             left.any(|left| left.cell == archive.shared.cell.0 && left.allows_deletion())
         };
         let archives = (self.cells)().into_iter();
-        archives
-            .filter(gone)
-            .for_each(|archive| archive.invalidate());
+        archives.filter(gone).for_each(|archive| archive.invalidate());
         match pruned {
             Ok(pruned) if pruned.files > 0 => tracing::info!(
                 files = pruned.files,
@@ -179,11 +172,8 @@ mod tests {
 
     #[test]
     fn cell_id_is_parsed_from_the_damaged_file_path() {
-        let damage = |file: &str| DamagedRegion {
-            file: PathBuf::from(file),
-            offset: 0,
-            what: "damaged",
-        };
+        let damage =
+            |file: &str| DamagedRegion { file: PathBuf::from(file), offset: 0, what: "damaged" };
         let known = damage("/data/archive/7/2026-11-27-0.seg");
         assert_eq!(cell_of(&known), Some(7));
         assert_eq!(cell_of(&damage("other")), None);

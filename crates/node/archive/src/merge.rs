@@ -147,12 +147,7 @@ impl Reconstruction {
 
 /// Returns the hash that the most archives report for a position. The earliest archive wins a tie.
 fn most_common_hash(statuses: &[RecordStatus]) -> Option<Hash16> {
-    let votes = |hash: Hash16| {
-        statuses
-            .iter()
-            .filter(|status| status.hash() == Some(hash))
-            .count()
-    };
+    let votes = |hash: Hash16| statuses.iter().filter(|status| status.hash() == Some(hash)).count();
     let read = statuses.iter().filter_map(|status| status.hash());
     // `max_by_key` returns the last maximum, so reverse the order to favor the first archive.
     read.rev().max_by_key(|hash| votes(*hash))
@@ -199,9 +194,7 @@ impl RangeMerger {
     /// Processes the next record that any archive lists, given its position `at` and its status in
     /// each archive.
     pub(super) fn step(&mut self, at: SealPosition, statuses: Vec<RecordStatus>) {
-        self.candidates
-            .iter_mut()
-            .for_each(|one| one.step(&statuses));
+        self.candidates.iter_mut().for_each(|one| one.step(&statuses));
         self.known += 1;
         let mut read = statuses.iter().filter_map(|status| status.hash());
         match read.next() {
@@ -241,28 +234,18 @@ impl RangeMerger {
         });
         let unidentified = range.count - self.read - self.lost.len() as u64;
         let identified = self.lost;
-        MergeOutcome::WithLosses(
-            plan,
-            LostRecords {
-                identified,
-                unidentified,
-            },
-        )
+        MergeOutcome::WithLosses(plan, LostRecords { identified, unidentified })
     }
 
     fn plan(&self, choose: impl Fn(&[RecordStatus]) -> RecordChoice) -> RepairPlan {
-        let mut plan = RepairPlan {
-            more: self.more,
-            ..RepairPlan::default()
-        };
+        let mut plan = RepairPlan { more: self.more, ..RepairPlan::default() };
         for DisputedPosition { at, statuses } in &self.positions {
             let local = statuses.first().copied().unwrap_or(RecordStatus::Absent);
             match choose(statuses) {
                 RecordChoice::Nothing if local != RecordStatus::Absent => plan.surplus.push(*at),
                 RecordChoice::Record(hash) if local != RecordStatus::Readable(hash) => {
-                    let has = statuses
-                        .iter()
-                        .position(|status| *status == RecordStatus::Readable(hash));
+                    let has =
+                        statuses.iter().position(|status| *status == RecordStatus::Readable(hash));
                     let of = plan.wanted.entry(has.unwrap_or_default()).or_default();
                     of.insert(*at, hash);
                 }
@@ -282,10 +265,7 @@ mod tests {
     use super::*;
 
     fn at(sealed: u64) -> SealPosition {
-        SealPosition {
-            sealed,
-            conversation: sealed,
-        }
+        SealPosition { sealed, conversation: sealed }
     }
 
     fn is(byte: u8) -> RecordStatus {
@@ -316,10 +296,7 @@ mod tests {
     fn wanted(plan: &RepairPlan) -> Vec<(usize, u64)> {
         let of = |(from, records): (&usize, &BTreeMap<SealPosition, Hash16>)| {
             let from = *from;
-            records
-                .keys()
-                .map(|at| (from, at.sealed))
-                .collect::<Vec<_>>()
+            records.keys().map(|at| (from, at.sealed)).collect::<Vec<_>>()
         };
         plan.wanted.iter().flat_map(of).collect()
     }
@@ -341,11 +318,7 @@ mod tests {
 
     #[test]
     fn range_digest_identifies_the_archive_with_a_wrong_record() {
-        let positions = [
-            [is(9), is(1), Damaged],
-            [is(2), Damaged, is(2)],
-            [is(8), Absent, Absent],
-        ];
+        let positions = [[is(9), is(1), Damaged], [is(2), Damaged, is(2)], [is(8), Absent, Absent]];
         let MergeOutcome::Complete(plan) = merged(&of(&[1, 2]), &positions) else {
             panic!("expected a complete range");
         };
@@ -355,11 +328,8 @@ mod tests {
 
     #[test]
     fn unreadable_records_are_listed_and_the_rest_are_fetched() {
-        let positions = [
-            [Damaged, is(1), Absent],
-            [Damaged, Absent, Damaged],
-            [is(3), is(3), is(3)],
-        ];
+        let positions =
+            [[Damaged, is(1), Absent], [Damaged, Absent, Damaged], [is(3), is(3), is(3)]];
         let MergeOutcome::WithLosses(plan, losses) = merged(&of(&[1, 2, 3]), &positions) else {
             panic!("expected one lost record");
         };
@@ -391,11 +361,7 @@ mod tests {
     #[test]
     fn merge_continues_from_the_verified_prefix() {
         let whole = of(&[1, 2]);
-        let before = VerifiedPrefix {
-            upto: 1,
-            digest: of(&[1]).digest.0,
-            count: 1,
-        };
+        let before = VerifiedPrefix { upto: 1, digest: of(&[1]).digest.0, count: 1 };
         let mut merge = RangeMerger::new(2, before);
         merge.step(at(2), vec![Absent, is(2)]);
         assert!(matches!(merge.finish(&whole), MergeOutcome::Complete(_)));

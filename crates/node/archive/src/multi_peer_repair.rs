@@ -62,9 +62,7 @@ impl HashCursor {
         match self.buffered.pop_front_if(|hashed| hashed.at == at) {
             None => RecordStatus::Absent,
             Some(RecordHash { hash: None, .. }) => RecordStatus::Damaged,
-            Some(RecordHash {
-                hash: Some(hash), ..
-            }) => RecordStatus::Readable(hash),
+            Some(RecordHash { hash: Some(hash), .. }) => RecordStatus::Readable(hash),
         }
     }
 }
@@ -90,16 +88,12 @@ impl CellArchive {
                 return Ok(MultiPeerOutcome::Repaired(RepairOutcome::Dropped));
             }
             MergeOutcome::WithLosses(plan, losses)
-                if cursors
-                    .iter()
-                    .all(|cursor| self.is_exhausted(range, cursor)) =>
+                if cursors.iter().all(|cursor| self.is_exhausted(range, cursor)) =>
             {
                 (plan, Some(losses))
             }
             MergeOutcome::WithLosses(..) => {
-                let unreachable = cursors
-                    .iter()
-                    .filter(|cursor| cursor.dropped_upto.is_none());
+                let unreachable = cursors.iter().filter(|cursor| cursor.dropped_upto.is_none());
                 let unreachable: BTreeSet<u64> =
                     unreachable.filter_map(|cursor| cursor.peer).collect();
                 self.shared.verified.lock().set_awaited(range, unreachable);
@@ -289,23 +283,11 @@ mod tests {
             is_dropped(&range, &cursors, |peer| peer == 1)
         };
         assert!(dropped(&[Some(20), Some(30)]));
-        assert!(
-            dropped(&[None, Some(20), Some(30)]),
-            "the lost member is ignored"
-        );
-        assert!(
-            !dropped(&[None, Some(20)]),
-            "the unreachable member may still have the range"
-        );
+        assert!(dropped(&[None, Some(20), Some(30)]), "the lost member is ignored");
+        assert!(!dropped(&[None, Some(20)]), "the unreachable member may still have the range");
         let unreachable = [Some(20), None, Some(30)];
-        assert!(
-            !dropped(&unreachable),
-            "the second member must be queried again"
-        );
-        assert!(
-            !dropped(&[Some(20), Some(10)]),
-            "the second member retains the range"
-        );
+        assert!(!dropped(&unreachable), "the second member must be queried again");
+        assert!(!dropped(&[Some(20), Some(10)]), "the second member retains the range");
         assert!(!dropped(&[]));
     }
 }

@@ -31,10 +31,7 @@ pub(super) struct StoredExtent {
 
 impl From<StoredExtent> for ArchiveCoverageResponse {
     fn from(held: StoredExtent) -> Self {
-        Self {
-            after: held.after,
-            expired_upto: held.expired_upto,
-        }
+        Self { after: held.after, expired_upto: held.expired_upto }
     }
 }
 
@@ -77,10 +74,7 @@ fn stored_after(
 /// Computes which archived conversations to keep for a cell that this node has left, given what
 /// each current member reports that it stores.
 fn cell_retention(cell: u32, reports: Vec<Option<StoredExtent>>) -> CellRetention {
-    let all = CellRetention {
-        cell,
-        ..CellRetention::default()
-    };
+    let all = CellRetention { cell, ..CellRetention::default() };
     let reports: Option<Vec<StoredExtent>> = reports.into_iter().collect();
     let Some(reports) = reports.filter(|reports| !reports.is_empty()) else {
         return all;
@@ -93,10 +87,7 @@ fn cell_retention(cell: u32, reports: Vec<Option<StoredExtent>>) -> CellRetentio
     let forgotten = reports.iter().map(|held| held.expired_upto).max();
     let expired_upto = forgotten.unwrap_or_default();
     if stored_after <= expired_upto {
-        return CellRetention {
-            expired_upto: u64::MAX,
-            ..all
-        };
+        return CellRetention { expired_upto: u64::MAX, ..all };
     }
     // The members dropped the older ranges for lack of space. Keep them here, subject to the local
     // size cap like any other day.
@@ -164,14 +155,9 @@ impl NodeArchive {
 
     async fn fetch_stored_extent(&self, node: u64, cell: u32, upto: u64) -> Option<StoredExtent> {
         let request = ArchiveCoverageRequest { upto };
-        let pending = self
-            .forwarder
-            .call_node(node, cell, request, PEER_CALL_TIMEOUT);
+        let pending = self.forwarder.call_node(node, cell, request, PEER_CALL_TIMEOUT);
         let held = pending.await?;
-        Some(StoredExtent {
-            after: held.after,
-            expired_upto: held.expired_upto,
-        })
+        Some(StoredExtent { after: held.after, expired_upto: held.expired_upto })
     }
 }
 
@@ -181,10 +167,7 @@ mod tests {
     use super::*;
 
     fn held(after: u64) -> Option<StoredExtent> {
-        Some(StoredExtent {
-            after,
-            expired_upto: 10,
-        })
+        Some(StoredExtent { after, expired_upto: 10 })
     }
 
     #[test]

@@ -130,11 +130,7 @@ impl CellArchive {
         range: &ArchivedRange,
         peer: u64,
     ) -> Result<RepairOutcome, String> {
-        let RangeDiff {
-            wanted,
-            surplus,
-            more,
-        } = self.diff_with_peer(range, peer).await?;
+        let RangeDiff { wanted, surplus, more } = self.diff_with_peer(range, peer).await?;
         if !self.retains(range) {
             return Ok(RepairOutcome::Dropped);
         }
@@ -249,15 +245,9 @@ impl CellArchive {
         let Some(page) = answer else {
             return Err("the peer did not respond".to_owned());
         };
-        let next = SealPosition {
-            sealed: page.sealed,
-            conversation: page.conversation,
-        };
+        let next = SealPosition { sealed: page.sealed, conversation: page.conversation };
         let read = |hash: &proto_internal::raft::v1::ArchiveHash| {
-            let at = SealPosition {
-                sealed: hash.sealed,
-                conversation: hash.conversation,
-            };
+            let at = SealPosition { sealed: hash.sealed, conversation: hash.conversation };
             let hash = match hash.hash.is_empty() {
                 true => None,
                 false => Some(hash.hash.as_ref().try_into().ok()?),
@@ -268,9 +258,7 @@ impl CellArchive {
         let hashes = hashes.filter(|hashes| {
             let is_sorted = hashes.windows(2).all(|pair| pair[0].at < pair[1].at);
             let starts_after_cursor = hashes.first().is_none_or(|first| first.at > after);
-            let within = hashes
-                .last()
-                .is_none_or(|last| last.at.sealed <= range.upto.0);
+            let within = hashes.last().is_none_or(|last| last.at.sealed <= range.upto.0);
             let has_valid_cursor = !page.more || hashes.last().is_none_or(|last| last.at <= next);
             is_sorted
                 && starts_after_cursor
@@ -318,17 +306,11 @@ mod tests {
     use super::*;
 
     fn at(sealed: u64) -> SealPosition {
-        SealPosition {
-            sealed,
-            conversation: 1,
-        }
+        SealPosition { sealed, conversation: 1 }
     }
 
     fn local(sealed: u64, hash: Option<u8>) -> Option<RecordHash> {
-        Some(RecordHash {
-            at: at(sealed),
-            hash: hash.map(|byte| [byte; 16]),
-        })
+        Some(RecordHash { at: at(sealed), hash: hash.map(|byte| [byte; 16]) })
     }
 
     fn remote(sealed: u64, hash: u8) -> Option<(SealPosition, Hash16)> {

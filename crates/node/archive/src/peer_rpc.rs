@@ -38,9 +38,7 @@ impl CellArchive {
         within: Duration,
     ) -> Option<R::Response> {
         let forwarder = &self.shared.node_archive.forwarder;
-        forwarder
-            .call_node(peer, self.shared.cell.0, request, within)
-            .await
+        forwarder.call_node(peer, self.shared.cell.0, request, within).await
     }
 
     /// Sends a request to all other members concurrently and yields the responses as they arrive. A
@@ -50,9 +48,7 @@ impl CellArchive {
         request: &R,
     ) -> FuturesUnordered<impl Future<Output = Option<R::Response>>> {
         let peers = self.peers().into_iter();
-        peers
-            .map(|peer| self.call_peer(peer, request.clone(), PEER_CALL_TIMEOUT))
-            .collect()
+        peers.map(|peer| self.call_peer(peer, request.clone(), PEER_CALL_TIMEOUT)).collect()
     }
 
     /// Reports the digest of this node's archived copy of conversations that have not been evicted
@@ -68,20 +64,14 @@ impl CellArchive {
             false => None,
         };
         let Some(held) = held else {
-            return ArchiveDigestResponse {
-                day,
-                ..ArchiveDigestResponse::default()
-            };
+            return ArchiveDigestResponse { day, ..ArchiveDigestResponse::default() };
         };
         let expected = req
             .digest
             .as_ref()
             .try_into()
             .ok()
-            .map(|digest| RangeDigest {
-                digest,
-                count: req.count,
-            });
+            .map(|digest| RangeDigest { digest, count: req.count });
         if expected.is_some_and(|expected| expected != held) {
             self.request_rewrite();
         }
@@ -96,12 +86,7 @@ impl CellArchive {
     async fn handle_get(&self, req: &ArchiveGetRequest) -> Option<ArchiveGetResponse> {
         let cell = self.shared.cell.0;
         let before = self.coverage(req.upto);
-        let found = self
-            .shared
-            .node_archive
-            .store
-            .get(cell, req.conversation)
-            .await;
+        let found = self.shared.node_archive.store.get(cell, req.conversation).await;
         let after = self.coverage(req.upto);
         let lost = self.is_lost(req.conversation);
         let record = match found {
@@ -122,10 +107,7 @@ impl CellArchive {
     }
 
     async fn handle_hashes(&self, req: &ArchiveHashesRequest) -> Option<ArchiveHashesResponse> {
-        let after = SealPosition {
-            sealed: req.sealed,
-            conversation: req.conversation,
-        };
+        let after = SealPosition { sealed: req.sealed, conversation: req.conversation };
         let (store, cell) = (&self.shared.node_archive.store, self.shared.cell.0);
         // Records that are still in the state may not have been written yet.
         let current = req.upto <= self.evicted_upto().0 && !self.is_halted();
@@ -134,10 +116,7 @@ impl CellArchive {
         let to_proto = |hashed: &RecordHash| ArchiveHash {
             sealed: hashed.at.sealed,
             conversation: hashed.at.conversation,
-            hash: hashed
-                .hash
-                .map(|hash| Bytes::copy_from_slice(&hash))
-                .unwrap_or_default(),
+            hash: hashed.hash.map(|hash| Bytes::copy_from_slice(&hash)).unwrap_or_default(),
         };
         Some(ArchiveHashesResponse {
             hashes: page.hashes.iter().map(to_proto).collect(),
@@ -152,18 +131,10 @@ impl CellArchive {
     }
 
     async fn handle_copy(&self, req: &ArchiveCopyRequest) -> Option<ArchiveCopyResponse> {
-        let after = SealPosition {
-            sealed: req.sealed,
-            conversation: req.conversation,
-        };
+        let after = SealPosition { sealed: req.sealed, conversation: req.conversation };
         let cell = self.shared.cell.0;
-        let page = self
-            .shared
-            .node_archive
-            .store
-            .in_seal_order(cell, after, req.upto)
-            .await
-            .ok()?;
+        let page =
+            self.shared.node_archive.store.in_seal_order(cell, after, req.upto).await.ok()?;
         let next = page.next.unwrap_or(after);
         Some(ArchiveCopyResponse {
             records: page.records.into_iter().map(|record| record.blob).collect(),
@@ -192,12 +163,7 @@ fn declare(handlers: &mut Handlers<CellArchive>) {
         })
     });
     handlers.add::<ArchiveFindRequest>(|archive, request, _| {
-        Box::pin(async move {
-            archive
-                .handle_find(request)
-                .await
-                .ok_or_else(read_timed_out)
-        })
+        Box::pin(async move { archive.handle_find(request).await.ok_or_else(read_timed_out) })
     });
     handlers.add::<ArchiveReportRequest>(|archive, request, _| {
         Box::pin(async move {
@@ -207,19 +173,9 @@ fn declare(handlers: &mut Handlers<CellArchive>) {
         })
     });
     handlers.add::<ArchiveHashesRequest>(|archive, request, _| {
-        Box::pin(async move {
-            archive
-                .handle_hashes(request)
-                .await
-                .ok_or_else(read_timed_out)
-        })
+        Box::pin(async move { archive.handle_hashes(request).await.ok_or_else(read_timed_out) })
     });
     handlers.add::<ArchiveCopyRequest>(|archive, request, _| {
-        Box::pin(async move {
-            archive
-                .handle_copy(request)
-                .await
-                .ok_or_else(read_timed_out)
-        })
+        Box::pin(async move { archive.handle_copy(request).await.ok_or_else(read_timed_out) })
     });
 }

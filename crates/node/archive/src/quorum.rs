@@ -29,18 +29,13 @@ impl RangeDigest {
     /// Computes the digest and count from conversation hashes, given in archive order (the order in
     /// which the ended conversations were sealed).
     pub(super) fn from_hashes(hashes: &[Hash16]) -> Self {
-        Self {
-            digest: chain_hashes([0; 16], hashes),
-            count: hashes.len() as u64,
-        }
+        Self { digest: chain_hashes([0; 16], hashes), count: hashes.len() as u64 }
     }
 }
 
 /// Extends the chained hash `start` with `hashes`.
 pub(super) fn chain_hashes(start: Hash16, hashes: &[Hash16]) -> Hash16 {
-    hashes
-        .iter()
-        .fold(start, |digest, hash| chain_step(digest, *hash))
+    hashes.iter().fold(start, |digest, hash| chain_step(digest, *hash))
 }
 
 /// One voter's report on whether it has archived a range of ended conversations.
@@ -61,9 +56,7 @@ pub(super) fn is_safe(expected: RangeDigest, reports: &[VoterReport]) -> bool {
     let majority = reports.len() / 2 + 1;
     let all_sites: BTreeSet<&str> = reports.iter().map(|report| report.site.as_str()).collect();
     let behind = mutant!(CountArchiveBehind);
-    let same = reports
-        .iter()
-        .filter(|report| report.range_digest == Some(expected) || behind);
+    let same = reports.iter().filter(|report| report.range_digest == Some(expected) || behind);
     let sites: BTreeSet<&str> = same.clone().map(|report| report.site.as_str()).collect();
     same.count() >= majority && sites.len() >= all_sites.len().min(2)
 }
@@ -75,10 +68,7 @@ pub(super) fn is_safe(expected: RangeDigest, reports: &[VoterReport]) -> bool {
 /// from a peer, which costs both nodes more than the wait.
 pub(super) fn can_evict(expected: RangeDigest, reports: &[VoterReport], rounds: u32) -> bool {
     let answers = |report: &&VoterReport| report.day.is_some();
-    let all = reports
-        .iter()
-        .filter(answers)
-        .all(|report| report.range_digest == Some(expected));
+    let all = reports.iter().filter(answers).all(|report| report.range_digest == Some(expected));
     is_safe(expected, reports) && (all || rounds >= LAGGARD_ROUNDS)
 }
 
@@ -94,37 +84,25 @@ pub(super) fn quorum_day(reports: &[VoterReport]) -> Option<u32> {
 mod tests {
     use super::*;
 
-    const EXPECTED: RangeDigest = RangeDigest {
-        digest: [1; 16],
-        count: 5,
-    };
+    const EXPECTED: RangeDigest = RangeDigest { digest: [1; 16], count: 5 };
 
     fn report(site: &str, held: Option<(u8, u64)>) -> VoterReport {
         VoterReport {
             site: site.to_owned(),
-            range_digest: held.map(|(byte, count)| RangeDigest {
-                digest: [byte; 16],
-                count,
-            }),
+            range_digest: held.map(|(byte, count)| RangeDigest { digest: [byte; 16], count }),
             day: None,
         }
     }
 
     fn days(days: &[Option<u32>]) -> Vec<VoterReport> {
-        let report = |day: &Option<u32>| VoterReport {
-            day: *day,
-            ..VoterReport::default()
-        };
+        let report = |day: &Option<u32>| VoterReport { day: *day, ..VoterReport::default() };
         days.iter().map(report).collect()
     }
 
     #[test]
     fn majority_across_two_sites_is_safe() {
-        let reports = [
-            report("fra", Some((1, 5))),
-            report("iad", Some((1, 5))),
-            report("sha", None),
-        ];
+        let reports =
+            [report("fra", Some((1, 5))), report("iad", Some((1, 5))), report("sha", None)];
         assert!(is_safe(EXPECTED, &reports));
     }
 
@@ -142,17 +120,11 @@ mod tests {
 
     #[test]
     fn majority_in_one_of_two_sites_is_not_safe() {
-        let reports = [
-            report("fra", Some((1, 5))),
-            report("fra", Some((1, 5))),
-            report("iad", None),
-        ];
+        let reports =
+            [report("fra", Some((1, 5))), report("fra", Some((1, 5))), report("iad", None)];
         assert!(!is_safe(EXPECTED, &reports));
-        let one_site = [
-            report("fra", Some((1, 5))),
-            report("fra", Some((1, 5))),
-            report("fra", None),
-        ];
+        let one_site =
+            [report("fra", Some((1, 5))), report("fra", Some((1, 5))), report("fra", None)];
         assert!(is_safe(EXPECTED, &one_site));
     }
 
@@ -170,34 +142,21 @@ mod tests {
 
     #[test]
     fn single_copy_is_not_safe() {
-        let reports = [
-            report("fra", Some((1, 5))),
-            report("iad", None),
-            report("sha", None),
-        ];
+        let reports = [report("fra", Some((1, 5))), report("iad", None), report("sha", None)];
         assert!(!is_safe(EXPECTED, &reports));
         assert!(!is_safe(EXPECTED, &[]));
     }
 
     #[test]
     fn eviction_waits_a_bounded_time_for_lagging_voters() {
-        let mut reports = [
-            report("fra", Some((1, 5))),
-            report("iad", Some((1, 5))),
-            report("sha", None),
-        ];
-        assert!(
-            can_evict(EXPECTED, &reports, 1),
-            "a voter that is down must not delay eviction"
-        );
+        let mut reports =
+            [report("fra", Some((1, 5))), report("iad", Some((1, 5))), report("sha", None)];
+        assert!(can_evict(EXPECTED, &reports, 1), "a voter that is down must not delay eviction");
         reports[2].day = Some(20_000);
         assert!(!can_evict(EXPECTED, &reports, LAGGARD_ROUNDS - 1));
         assert!(can_evict(EXPECTED, &reports, LAGGARD_ROUNDS));
         reports[1].range_digest = None;
-        assert!(
-            !can_evict(EXPECTED, &reports, LAGGARD_ROUNDS),
-            "the range is not safely archived"
-        );
+        assert!(!can_evict(EXPECTED, &reports, LAGGARD_ROUNDS), "the range is not safely archived");
         reports[1].range_digest = Some(EXPECTED);
         reports[2].range_digest = Some(EXPECTED);
         assert!(can_evict(EXPECTED, &reports, 1));

@@ -37,10 +37,7 @@ impl ArchiveCoverage {
     /// Combines the coverage sampled before and after a read. The result is complete only if both
     /// were.
     pub(super) fn and_earlier(self, before: Self) -> Self {
-        Self {
-            complete: self.complete && before.complete,
-            ..self
-        }
+        Self { complete: self.complete && before.complete, ..self }
     }
 }
 
@@ -49,24 +46,14 @@ impl CellArchive {
     /// log index `upto`. A halted or lagging replica is never complete, because it cannot know what
     /// it is missing.
     pub(super) fn coverage(&self, upto: u64) -> ArchiveCoverage {
-        let dropped_upto = self
-            .shared
-            .node_archive
-            .store
-            .evicted_upto(self.shared.cell.0);
+        let dropped_upto = self.shared.node_archive.store.evicted_upto(self.shared.cell.0);
         let is_verified = self.shared.view.with(|cell, _| {
             let record = &cell.state().meta().archive;
             let checked = self.shared.verified.lock();
-            let mut stored = record
-                .ranges
-                .iter()
-                .filter(|range| is_retained(range, dropped_upto));
+            let mut stored = record.ranges.iter().filter(|range| is_retained(range, dropped_upto));
             upto <= record.upto.0 && stored.all(|range| checked.is_present(range))
         });
-        ArchiveCoverage {
-            complete: is_verified && !self.is_halted(),
-            dropped_upto,
-        }
+        ArchiveCoverage { complete: is_verified && !self.is_halted(), dropped_upto }
     }
 }
 
@@ -101,10 +88,7 @@ impl Archive for CellArchive {
                 all_complete = false;
                 continue;
             };
-            let remote = ArchiveCoverage {
-                complete: got.complete,
-                dropped_upto: got.dropped_upto,
-            };
+            let remote = ArchiveCoverage { complete: got.complete, dropped_upto: got.dropped_upto };
             match got.record.is_empty() {
                 false if got.complete => return Ok(Some(got.record)),
                 false => unverified = unverified.or(Some(got.record)),
@@ -143,10 +127,7 @@ mod tests {
 
     #[test]
     fn miss_in_a_dropped_range_is_not_authoritative() {
-        let coverage_with = |complete, dropped_upto| ArchiveCoverage {
-            complete,
-            dropped_upto,
-        };
+        let coverage_with = |complete, dropped_upto| ArchiveCoverage { complete, dropped_upto };
         assert!(coverage_with(true, 0).is_authoritative_for(5));
         assert!(
             coverage_with(true, 5).is_authoritative_for(5),

@@ -31,11 +31,7 @@ pub(super) fn record(conversation: &Conversation, blob: Bytes) -> Option<Archive
         sealed: closed.sealed?.0,
         conversation: conversation.id.index.0,
         customer: archive_key(&conversation.account, &conversation.customer),
-        agents: agents
-            .iter()
-            .take(storage::archive::AGENTS_MAX)
-            .map(ToString::to_string)
-            .collect(),
+        agents: agents.iter().take(storage::archive::AGENTS_MAX).map(ToString::to_string).collect(),
         labels: labels(conversation),
         opened_wall_ms: conversation.created_wall_ms,
         closed_wall_ms: conversation.last_wall_ms(),
@@ -67,9 +63,8 @@ fn labels(conversation: &Conversation) -> Vec<ReportLabel> {
     let attributes = conversation.attributes.iter();
     let attributes = attributes.map(|attribute| format!("{}={}", attribute.name, attribute.value));
     // Count duplicate attributes only once.
-    let attributes: BTreeSet<String> = attributes
-        .map(|attribute| truncate_name(&attribute).to_owned())
-        .collect();
+    let attributes: BTreeSet<String> =
+        attributes.map(|attribute| truncate_name(&attribute).to_owned()).collect();
     let attributes = attributes.into_iter();
     labels.extend(
         attributes.map(|attribute| ReportLabel::new(Dimension::Attribute, attribute, handle_ms)),

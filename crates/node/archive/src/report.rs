@@ -62,9 +62,8 @@ impl CellArchive {
             ReportDimension::Topic => Dimension::Topic,
             ReportDimension::Attribute => Dimension::Attribute,
         };
-        let figures = store
-            .report_totals_with(cell, by, query.days.clone(), query.include_synthetic)
-            .await?;
+        let figures =
+            store.report_totals_with(cell, by, query.days.clone(), query.include_synthetic).await?;
         Ok(ArchiveReportResponse {
             rows: rows(figures, query.name.as_deref()),
             complete: self.coverage(upto).and_earlier(before).complete,
@@ -105,22 +104,14 @@ fn rows(figures: BTreeMap<(u32, String), ReportTotals>, name: Option<&str>) -> V
         names.entry(name).or_default().merge(&figures);
     }
     let names = names.into_iter();
-    names
-        .map(|(name, figures)| row(name, 0, &figures))
-        .collect()
+    names.map(|(name, figures)| row(name, 0, &figures)).collect()
 }
 
 fn row(name: String, day_wall_ms: u64, figures: &ReportTotals) -> ReportRow {
-    let waits = figures
-        .answered_within
-        .into_iter()
-        .zip(figures.abandoned_within);
+    let waits = figures.answered_within.into_iter().zip(figures.abandoned_within);
     let within = WAIT_THRESHOLDS_S.into_iter().zip(waits);
-    let within = within.map(|(seconds, (answered, abandoned))| WaitBucket {
-        seconds,
-        answered,
-        abandoned,
-    });
+    let within =
+        within.map(|(seconds, (answered, abandoned))| WaitBucket { seconds, answered, abandoned });
     ReportRow {
         name,
         day_wall_ms,
@@ -145,10 +136,7 @@ mod tests {
 
     #[test]
     fn rows_are_per_day_for_one_name_and_per_name_otherwise() {
-        let of = |closed| ReportTotals {
-            closed,
-            ..ReportTotals::default()
-        };
+        let of = |closed| ReportTotals { closed, ..ReportTotals::default() };
         let figures = || {
             BTreeMap::from([
                 ((7, "help".to_owned()), of(1)),

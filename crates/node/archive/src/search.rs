@@ -94,12 +94,7 @@ impl SearchPage {
             }
             records.extend(record);
         }
-        ArchivePage {
-            records,
-            damaged,
-            lost,
-            next: self.next,
-        }
+        ArchivePage { records, damaged, lost, next: self.next }
     }
 }
 
@@ -211,9 +206,7 @@ impl CellArchive {
             };
             Some((lost, found))
         };
-        let found = iter(lost.iter().copied())
-            .map(one)
-            .buffered(RECOVERY_CONCURRENCY);
+        let found = iter(lost.iter().copied()).map(one).buffered(RECOVERY_CONCURRENCY);
         found.filter_map(std::future::ready).collect().await
     }
 
@@ -223,10 +216,7 @@ impl CellArchive {
         query: &ArchiveQuery,
         upto: u64,
     ) -> Result<SearchPage, storage::archive::ArchiveError> {
-        let page = PageRequest {
-            after: query.after.map(token),
-            records_max: query.size,
-        };
+        let page = PageRequest { after: query.after.map(token), records_max: query.size };
         let within = SearchScope {
             cell: Some(self.shared.cell.0),
             closed_ms: query.from_ms..=query.to_ms.saturating_sub(1),
@@ -238,11 +228,7 @@ impl CellArchive {
             ArchiveFilter::Agent(agent) => store.by_agent(agent, within, page).await,
             ArchiveFilter::Time => store.by_time(within, page).await,
         };
-        let SearchResults {
-            records,
-            damaged,
-            next,
-        } = found?;
+        let SearchResults { records, damaged, next } = found?;
         Ok(SearchPage {
             records: records.into_iter().map(|record| record.blob).collect(),
             lost: damaged,
@@ -282,18 +268,11 @@ fn peer_query(query: ArchiveQuery, upto: u64) -> ArchiveFindRequest {
 
 /// Converts a page cursor into the store's page token for a single cell.
 fn token(cursor: ArchiveCursor) -> PageToken {
-    PageToken {
-        closed_ms: cursor.closed_ms,
-        conversation: cursor.conversation,
-        cell: 0,
-    }
+    PageToken { closed_ms: cursor.closed_ms, conversation: cursor.conversation, cell: 0 }
 }
 
 fn cursor_from_token(token: PageToken) -> ArchiveCursor {
-    ArchiveCursor {
-        closed_ms: token.closed_ms,
-        conversation: token.conversation,
-    }
+    ArchiveCursor { closed_ms: token.closed_ms, conversation: token.conversation }
 }
 
 /// Serializes a page cursor for node-to-node messages, where empty bytes mean no cursor.
@@ -332,27 +311,15 @@ mod tests {
             ArchiveFilter::Agent("ana".to_owned()),
             ArchiveFilter::Time,
         ];
-        let after = ArchiveCursor {
-            closed_ms: 8,
-            conversation: 3,
-        };
+        let after = ArchiveCursor { closed_ms: 8, conversation: 3 };
         for (by, after) in by.into_iter().zip([None, Some(after), None]) {
-            let whole = ArchiveQuery {
-                by,
-                from_ms: 5,
-                to_ms: 9,
-                after,
-                size: 7,
-            };
+            let whole = ArchiveQuery { by, from_ms: 5, to_ms: 9, after, size: 7 };
             assert_eq!(query(&peer_query(whole.clone(), 3)), whole);
         }
     }
 
     fn lost(conversation: u64, preceding_records: usize) -> UnreadableRecord {
-        UnreadableRecord {
-            conversation,
-            preceding_records,
-        }
+        UnreadableRecord { conversation, preceding_records }
     }
 
     #[test]
@@ -365,10 +332,7 @@ mod tests {
             ..SearchPage::default()
         };
         let same = SearchPage::from(ArchiveFindResponse::from(page.clone()));
-        assert_eq!(
-            same, page,
-            "the page should round-trip through a peer response"
-        );
+        assert_eq!(same, page, "the page should round-trip through a peer response");
         let found = vec![
             (lost(5, 0), RecoveryResult::Found(blob("a"))),
             (lost(4, 1), RecoveryResult::Lost),
@@ -378,10 +342,7 @@ mod tests {
         let filled = page.with_recovered(found);
         assert_eq!(filled.records, [blob("a"), blob("b"), blob("d"), blob("e")]);
         assert_eq!(filled.lost, [4]);
-        assert_eq!(
-            filled.damaged, 2,
-            "one record is not recovered yet and one has no ID"
-        );
+        assert_eq!(filled.damaged, 2, "one record is not recovered yet and one has no ID");
     }
 
     #[test]

@@ -29,10 +29,7 @@ pub(super) fn spawn_supervised<B, F>(
         let task = make_task();
         task.await;
     };
-    supervise(executor, name, task, move || {
-        restart_after_delay(next, name, restart)
-    })
-    .detach();
+    supervise(executor, name, task, move || restart_after_delay(next, name, restart)).detach();
 }
 
 fn restart_after_delay<B, F>(
@@ -45,12 +42,7 @@ fn restart_after_delay<B, F>(
 {
     let next = executor.clone();
     let delayed = async move {
-        if stop
-            .run_until_cancelled(sleep(RESTART_DELAY))
-            .await
-            .is_some()
-            && !stop.is_cancelled()
-        {
+        if stop.run_until_cancelled(sleep(RESTART_DELAY)).await.is_some() && !stop.is_cancelled() {
             spawn_supervised(&next, stop, name, make_task);
         }
     };
@@ -66,10 +58,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn panicking_task_restarts_after_a_delay_until_stopped() {
-        let (executor, stop) = (
-            platform::memory::env(1).edge,
-            CancellationToken::new().drop_guard(),
-        );
+        let (executor, stop) =
+            (platform::memory::env(1).edge, CancellationToken::new().drop_guard());
         let (began, mut begins) = mpsc::channel(1);
         spawn_supervised(&executor, stop.token().clone(), "broken", move || {
             let began = began.clone();

@@ -40,19 +40,11 @@ pub(super) struct VerifiedPrefix {
 impl VerifiedPrefix {
     /// Returns the empty prefix of a range that starts after log index `after`.
     pub(super) fn empty(after: u64) -> Self {
-        Self {
-            upto: after,
-            digest: [0; 16],
-            count: 0,
-        }
+        Self { upto: after, digest: [0; 16], count: 0 }
     }
 
     fn full(range: &ArchivedRange) -> Self {
-        Self {
-            upto: range.upto.0,
-            digest: range.digest.0,
-            count: range.count,
-        }
+        Self { upto: range.upto.0, digest: range.digest.0, count: range.count }
     }
 }
 
@@ -124,8 +116,7 @@ impl VerifiedRanges {
     /// an invalidation is ignored.
     pub(super) fn mark_verified(&mut self, range: &ArchivedRange, generation: u64) {
         if generation == self.generation {
-            self.verified
-                .insert(range.after.0, VerifiedPrefix::full(range));
+            self.verified.insert(range.after.0, VerifiedPrefix::full(range));
             self.awaited.remove(&range.after.0);
         }
     }
@@ -168,12 +159,10 @@ impl VerifiedRanges {
         {
             losses.merge(earlier.losses);
         }
-        self.verified
-            .insert(range.after.0, VerifiedPrefix::full(range));
+        self.verified.insert(range.after.0, VerifiedPrefix::full(range));
         self.awaited.remove(&range.after.0);
         let upto = range.upto.0;
-        self.lossy
-            .insert(range.after.0, RangeLosses { losses, upto });
+        self.lossy.insert(range.after.0, RangeLosses { losses, upto });
     }
 
     /// Returns true if the range has archived records that no member can read.
@@ -215,9 +204,7 @@ impl VerifiedRanges {
         let all = VerifiedPrefix::full(range);
         let before = self.verified.get(&range.after.0);
         let before = before.filter(|before| before.upto < all.upto || **before == all);
-        before
-            .copied()
-            .unwrap_or_else(|| VerifiedPrefix::empty(range.after.0))
+        before.copied().unwrap_or_else(|| VerifiedPrefix::empty(range.after.0))
     }
 
     /// Returns true if the entire range was read back and matched its digest.
@@ -315,10 +302,7 @@ mod tests {
         verified_ranges.mark_written(span(0, 30));
         verified_ranges.mark_mismatch(&range(0, 10, 1));
         assert!(!verified_ranges.is_present(&range(0, 10, 1)));
-        assert!(
-            verified_ranges.is_present(&range(10, 30, 2)),
-            "other ranges are unaffected"
-        );
+        assert!(verified_ranges.is_present(&range(10, 30, 2)), "other ranges are unaffected");
         assert_eq!(
             verified_ranges.written().upto,
             30,
@@ -334,15 +318,9 @@ mod tests {
         let grown = range(0, 20, 2);
         verified_ranges.mark_mismatch(&grown);
         assert!(!verified_ranges.is_present(&grown));
-        assert_eq!(
-            verified_ranges.verified_prefix(&grown),
-            VerifiedPrefix::full(&range(0, 10, 1))
-        );
+        assert_eq!(verified_ranges.verified_prefix(&grown), VerifiedPrefix::full(&range(0, 10, 1)));
         verified_ranges.reset(&grown);
-        assert_eq!(
-            verified_ranges.verified_prefix(&grown),
-            VerifiedPrefix::empty(0)
-        );
+        assert_eq!(verified_ranges.verified_prefix(&grown), VerifiedPrefix::empty(0));
     }
 
     fn losses(conversations: &[u64], unidentified: u64) -> LostRecords {
@@ -350,10 +328,7 @@ mod tests {
             sealed: conversation + 1,
             conversation: *conversation,
         });
-        LostRecords {
-            identified: named.collect(),
-            unidentified,
-        }
+        LostRecords { identified: named.collect(), unidentified }
     }
 
     #[test]
@@ -365,19 +340,12 @@ mod tests {
         assert!(verified_ranges.is_lost(4) && !verified_ranges.is_lost(3));
         let grown = range(0, 20, 2);
         let before = verified_ranges.verified_prefix(&grown);
-        assert_eq!(
-            before,
-            VerifiedPrefix::full(&first),
-            "verification resumes after the prefix"
-        );
+        assert_eq!(before, VerifiedPrefix::full(&first), "verification resumes after the prefix");
         verified_ranges.mark_lossy(&grown, before, losses(&[12], 0), 0);
         assert!(verified_ranges.is_lost(4) && verified_ranges.is_lost(12));
         assert_eq!(verified_ranges.losses().count(), 2);
         verified_ranges.mark_lossy(&grown, VerifiedPrefix::empty(0), losses(&[12], 0), 0);
-        assert!(
-            !verified_ranges.is_lost(4),
-            "the whole range was queried again"
-        );
+        assert!(!verified_ranges.is_lost(4), "the whole range was queried again");
         verified_ranges.reset(&grown);
         assert!(!verified_ranges.is_present(&grown) && !verified_ranges.is_lossy(&grown));
     }
@@ -385,28 +353,12 @@ mod tests {
     #[test]
     fn unidentified_loss_covers_every_conversation_opened_earlier() {
         let mut verified_ranges = VerifiedRanges::default();
-        verified_ranges.mark_lossy(
-            &range(0, 10, 1),
-            VerifiedPrefix::empty(0),
-            losses(&[], 1),
-            0,
-        );
+        verified_ranges.mark_lossy(&range(0, 10, 1), VerifiedPrefix::empty(0), losses(&[], 1), 0);
         assert!(verified_ranges.is_lost(9) && !verified_ranges.is_lost(10));
         verified_ranges.invalidate();
-        assert!(
-            !verified_ranges.is_lost(9),
-            "invalidation clears the losses"
-        );
-        verified_ranges.mark_lossy(
-            &range(0, 10, 1),
-            VerifiedPrefix::empty(0),
-            losses(&[], 1),
-            0,
-        );
-        assert!(
-            !verified_ranges.is_lost(9),
-            "the query started before the invalidation"
-        );
+        assert!(!verified_ranges.is_lost(9), "invalidation clears the losses");
+        verified_ranges.mark_lossy(&range(0, 10, 1), VerifiedPrefix::empty(0), losses(&[], 1), 0);
+        assert!(!verified_ranges.is_lost(9), "the query started before the invalidation");
     }
 
     #[test]
@@ -414,9 +366,6 @@ mod tests {
         let mut verified_ranges = VerifiedRanges::default();
         verified_ranges.mark_verified(&range(0, 10, 1), 0);
         assert!(!verified_ranges.is_present(&range(0, 10, 2)));
-        assert_eq!(
-            verified_ranges.verified_prefix(&range(0, 10, 2)),
-            VerifiedPrefix::empty(0)
-        );
+        assert_eq!(verified_ranges.verified_prefix(&range(0, 10, 2)), VerifiedPrefix::empty(0));
     }
 }

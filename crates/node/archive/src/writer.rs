@@ -113,9 +113,7 @@ impl ArchiveWriter {
         let shared = self.archive.shared.clone();
         let (sealed, applied, from) = shared.view.with(|cell, applied| {
             let from = LogIndex(self.after.max(cell.state().meta().archive.upto.0));
-            let sealed = cell
-                .state()
-                .sealed_between(from, applied, APPEND_RECORDS_MAX);
+            let sealed = cell.state().sealed_between(from, applied, APPEND_RECORDS_MAX);
             (sealed, applied, from)
         });
         let is_last_batch = sealed.len() < APPEND_RECORDS_MAX;
@@ -128,10 +126,7 @@ impl ArchiveWriter {
         let sealed = sealed.into_iter().map(|(_, conversation)| conversation);
         self.put(sealed.collect()).await?;
         self.after = upto.max(from.0);
-        shared.verified.lock().mark_written(LogSpan {
-            after: from.0,
-            upto: self.after,
-        });
+        shared.verified.lock().mark_written(LogSpan { after: from.0, upto: self.after });
         Ok(is_last_batch)
     }
 
@@ -208,10 +203,7 @@ impl ArchiveWriter {
             // The contents are unknown, which is no reason to discard anything.
             return Ok(());
         };
-        let found = RangeDigest {
-            digest: chained.digest,
-            count: chained.count,
-        };
+        let found = RangeDigest { digest: chained.digest, count: chained.count };
         if found == RangeDigest::from_hashes(&hashes) {
             return Ok(());
         }
@@ -224,13 +216,8 @@ impl ArchiveWriter {
         // Invalidate first, so that the range does not count as present if the rewrite is
         // interrupted.
         shared.verified.lock().invalidate();
-        let from = SealPosition {
-            sealed: after.saturating_add(1),
-            conversation: 0,
-        };
-        self.archive
-            .discard(from, SealPosition::last_of(upto))
-            .await?;
+        let from = SealPosition { sealed: after.saturating_add(1), conversation: 0 };
+        self.archive.discard(from, SealPosition::last_of(upto)).await?;
         self.put(sealed).await?;
         shared.verified.lock().mark_written(LogSpan { after, upto });
         Ok(())
@@ -259,9 +246,7 @@ impl CellArchive {
                         conversation,
                         "replacing a conflicting archive record"
                     );
-                    store
-                        .discard(cell, existing.seal_position(), existing.seal_position())
-                        .await?;
+                    store.discard(cell, existing.seal_position(), existing.seal_position()).await?;
                 }
                 done => return done,
             }

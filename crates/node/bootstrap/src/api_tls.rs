@@ -66,10 +66,7 @@ struct Served {
 impl CertificateExpiry {
     /// Creates a reporter that knows of no certificate yet.
     pub fn new(env: &Env) -> Arc<Self> {
-        Arc::new(Self {
-            clock: env.clock.clone(),
-            served: Mutex::default(),
-        })
+        Arc::new(Self { clock: env.clock.clone(), served: Mutex::default() })
     }
 
     fn serve_operators(&self, chain: &[u8]) {
@@ -95,8 +92,7 @@ impl CertificateExpiry {
     pub fn write_metrics(&self, page: &mut MetricsPage) {
         if let Some(served) = *self.served.lock() {
             let is_expiring = self.clock.now_ms() >= served.notice_wall_ms;
-            page.metric(&EXPIRY)
-                .sample(&[], served.expires_wall_ms / 1_000);
+            page.metric(&EXPIRY).sample(&[], served.expires_wall_ms / 1_000);
             page.metric(&EXPIRING).sample(&[], u8::from(is_expiring));
         }
     }
@@ -105,10 +101,7 @@ impl CertificateExpiry {
 impl ports::ProblemSource for CertificateExpiry {
     fn problems(&self) -> Vec<String> {
         let now_ms = self.clock.now_ms();
-        let expiring = self
-            .served
-            .lock()
-            .filter(|served| now_ms >= served.notice_wall_ms);
+        let expiring = self.served.lock().filter(|served| now_ms >= served.notice_wall_ms);
         let describe = |served: Served| {
             let state = match served.expires_wall_ms.saturating_sub(now_ms) {
                 0 => "has expired, so clients refuse to connect".to_owned(),
@@ -248,8 +241,7 @@ impl ClusterIssuer {
                 continue;
             }
             let replace = |(chain, key): (String, String)| {
-                tls.replace(chain.as_bytes(), key.as_bytes())
-                    .map(|()| chain)
+                tls.replace(chain.as_bytes(), key.as_bytes()).map(|()| chain)
             };
             match self.issue().await.and_then(replace) {
                 Ok(chain) => {

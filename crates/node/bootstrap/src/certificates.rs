@@ -49,10 +49,7 @@ pub(crate) fn generate_authority(env: &Env, name: &str) -> io::Result<Authority>
 
 /// Generates the cluster key and the CA of a new cluster.
 pub(crate) fn generate_keys(env: &Env, name: &str) -> io::Result<(Keyring, Authority)> {
-    Ok((
-        Keyring::generate(&env.random),
-        generate_authority(env, name)?,
-    ))
+    Ok((Keyring::generate(&env.random), generate_authority(env, name)?))
 }
 
 /// Stores a new CA, and pins only this node. `next_id` is the next node ID to be assigned.
@@ -122,13 +119,7 @@ pub(crate) async fn save_admission(
     node_id: u64,
     admission: &[u8],
 ) -> io::Result<()> {
-    files::write(
-        env,
-        dir,
-        &admission_file(node_id),
-        admission.to_vec().into(),
-    )
-    .await
+    files::write(env, dir, &admission_file(node_id), admission.to_vec().into()).await
 }
 
 /// The keys of a member, as stored in its data directory.

@@ -16,14 +16,9 @@ pub const FILE: &str = "cluster.key";
 pub async fn load(env: &Env, dir: &Path) -> io::Result<Keyring> {
     let path = dir.join(FILE);
     let failed = |cause: &dyn std::fmt::Display| {
-        io::Error::other(format!(
-            "cannot read the cluster key {}: {cause}",
-            path.display()
-        ))
+        io::Error::other(format!("cannot read the cluster key {}: {cause}", path.display()))
     };
-    let bytes = storage::files::read(env, &path)
-        .await
-        .map_err(|error| failed(&error))?;
+    let bytes = storage::files::read(env, &path).await.map_err(|error| failed(&error))?;
     let bytes = bytes.ok_or_else(|| failed(&"the file does not exist"))?;
     Keyring::decode(&bytes).map_err(|error| failed(&error))
 }

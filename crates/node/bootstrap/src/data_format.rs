@@ -24,9 +24,7 @@ async fn read(env: &Env, dir: &Path) -> io::Result<Option<(MachineVersion, Strin
     let text = String::from_utf8_lossy(&content);
     let mut words = text.split_whitespace();
     let version = words.next().and_then(|word| word.parse().ok());
-    Ok(version
-        .map(MachineVersion)
-        .zip(words.next().map(str::to_owned)))
+    Ok(version.map(MachineVersion).zip(words.next().map(str::to_owned)))
 }
 
 /// Checks that this binary supports the data in `dir`.
@@ -35,10 +33,9 @@ async fn read(env: &Env, dir: &Path) -> io::Result<Option<(MachineVersion, Strin
 /// Returns [`NodeError::ReleaseTooOld`] or a read error.
 pub async fn check(env: &Env, dir: &Path) -> Result<(), NodeError> {
     match read(env, dir).await? {
-        Some((version, needed)) if version > NEWEST_VERSION => Err(NodeError::ReleaseTooOld {
-            dir: dir.display().to_string(),
-            needed,
-        }),
+        Some((version, needed)) if version > NEWEST_VERSION => {
+            Err(NodeError::ReleaseTooOld { dir: dir.display().to_string(), needed })
+        }
         _ => Ok(()),
     }
 }

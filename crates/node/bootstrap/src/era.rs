@@ -57,10 +57,8 @@ impl EraWriter {
     }
 
     async fn write(&self, group: u32, chunks: impl Iterator<Item = Vec<u8>>) -> io::Result<()> {
-        let member = Member {
-            name: self.identity.node_name.clone(),
-            site: self.identity.site.clone(),
-        };
+        let member =
+            Member { name: self.identity.node_name.clone(), site: self.identity.site.clone() };
         let log = self.wal.group(GroupId(group));
         let voter = (self.identity.node_id, member);
         raft::import_state((&self.snapshots, &log), voter, self.era.number(), chunks).await

@@ -84,9 +84,7 @@ pub(crate) async fn join_cluster(
         region: config.site.region.clone(),
         api_address: advertised.api.clone(),
         peer_address: advertised.peer.clone(),
-        cluster_id: former
-            .map(|former| former.cluster_id.clone())
-            .unwrap_or_default(),
+        cluster_id: former.map(|former| former.cluster_id.clone()).unwrap_or_default(),
         profile: config.cluster.profile.clone(),
         version: control_state::VERSION.to_owned(),
         machine_version: NEWEST_VERSION.0,
@@ -131,19 +129,14 @@ async fn with_tls(
     let security: Arc<dyn PeerSecurity> = match former {
         Some(former) => {
             let dir = Path::new(&config.node.data_dir);
-            Credentials::load(env, dir, former)
-                .await?
-                .tls(config, env)?
+            Credentials::load(env, dir, former).await?.tls(config, env)?
         }
         None => {
             let authority = JoinToken::parse(&config.cluster.join_token)?.authority;
             Arc::new(GuestTls::joining(key, authority, env.clock.now_ms())?)
         }
     };
-    Ok(Env {
-        network: tls::secure(&env.network, security),
-        ..env.clone()
-    })
+    Ok(Env { network: tls::secure(&env.network, security), ..env.clone() })
 }
 
 fn warn_if_unreachable(advertised: &AdvertisedAddresses, members: &[NodeView]) {
@@ -161,10 +154,7 @@ fn warn_if_unreachable(advertised: &AdvertisedAddresses, members: &[NodeView]) {
 async fn save_keys(env: &Env, dir: &Path, joined: &JoinResponse) -> io::Result<()> {
     let keyring = Keyring::decode(&joined.keyring).map_err(io::Error::other)?;
     let authority = Authority::from_parts(joined.ca_certificate.clone(), joined.ca_key.to_vec())?;
-    let mut pins = Pins {
-        next_id: joined.next_node_id,
-        ..Pins::default()
-    };
+    let mut pins = Pins { next_id: joined.next_node_id, ..Pins::default() };
     for member in &joined.member_keys {
         let key = member.public_key[..].try_into().map_err(io::Error::other)?;
         pins.members.insert(member.node_id, key);
@@ -193,10 +183,8 @@ pub async fn check_same_cluster(
 ) -> Result<(), NodeError> {
     let network = anonymous(&env.network)?;
     let attempts = config.cluster.join.iter().map(|seed| {
-        let request = JoinRequest {
-            cluster_id: identity.cluster_id.clone(),
-            ..JoinRequest::default()
-        };
+        let request =
+            JoinRequest { cluster_id: identity.cluster_id.clone(), ..JoinRequest::default() };
         timeout(SEED_CHECK_TIMEOUT, send_join(&network, seed, request))
     });
     let mut mismatch = Ok(());
@@ -245,10 +233,7 @@ async fn join_with_retries(
     // node, which does not answer until it has joined.
     let mut wrong: BTreeMap<&String, String> = BTreeMap::new();
     let seeds = &config.cluster.join;
-    for own in seeds
-        .iter()
-        .filter(|seed| config.listen.is_own_address(seed))
-    {
+    for own in seeds.iter().filter(|seed| config.listen.is_own_address(seed)) {
         wrong.insert(own, format!("{own} is this node's own address"));
     }
     while start.elapsed() < JOIN_TIMEOUT {
@@ -287,11 +272,7 @@ async fn join_with_retries(
         tokio::time::sleep(env.random.jitter(RETRY_DELAY, 0.5)).await;
     }
     let seeds = config.cluster.join.join(", ");
-    Err(NodeError::JoinTimedOut {
-        seeds,
-        waited_s: JOIN_TIMEOUT.as_secs(),
-        last,
-    })
+    Err(NodeError::JoinTimedOut { seeds, waited_s: JOIN_TIMEOUT.as_secs(), last })
 }
 
 /// Returns the reason why `seed` is not a peer port, if that is why a join request failed.
@@ -310,9 +291,7 @@ pub(crate) async fn send_join(
     request: JoinRequest,
 ) -> Result<JoinResponse, Status> {
     let channel = link::channel(Arc::clone(network), seed.to_owned());
-    let channel = channel
-        .await
-        .map_err(|error| Status::unavailable(link::root_cause(&error)))?;
+    let channel = channel.await.map_err(|error| Status::unavailable(link::root_cause(&error)))?;
     let joined = ForwardServiceClient::new(channel).join(request).await?;
     Ok(joined.into_inner())
 }
@@ -337,8 +316,5 @@ pub(crate) fn reason(status: &Status) -> String {
 }
 
 fn refused(status: &Status) -> NodeError {
-    NodeError::JoinRefused {
-        reason: reason(status),
-        message: status.message().to_owned(),
-    }
+    NodeError::JoinRefused { reason: reason(status), message: status.message().to_owned() }
 }

@@ -107,12 +107,10 @@ async fn init_with_keys(
         one_cell: options.one_cell,
         single_node: options.single_node,
     };
-    spec.store(env, data.path())
-        .await
-        .map_err(|error| match error.kind() {
-            ErrorKind::FileTooLarge => NodeError::RoutingConfig(vec![error.to_string()]),
-            _ => error.into(),
-        })?;
+    spec.store(env, data.path()).await.map_err(|error| match error.kind() {
+        ErrorKind::FileTooLarge => NodeError::RoutingConfig(vec![error.to_string()]),
+        _ => error.into(),
+    })?;
     let identity = NodeIdentity {
         cluster_id: env.random.uuid(),
         node_id: FIRST_NODE.0,
@@ -187,11 +185,7 @@ const JOURNAL_RESERVED_SEGMENTS: u64 = 64;
 /// Returns the segment size and journal limits of the write-ahead log from the configuration.
 pub fn wal_options(config: &Config) -> WalOptions {
     let mib = config.limits.log_segment_mib;
-    let base = if mib < SMALL_SEGMENT_MIB {
-        WalOptions::small()
-    } else {
-        WalOptions::default()
-    };
+    let base = if mib < SMALL_SEGMENT_MIB { WalOptions::small() } else { WalOptions::default() };
     let segment_bytes = config.limits.log_segment_bytes();
     WalOptions {
         segment_bytes,

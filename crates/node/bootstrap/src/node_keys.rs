@@ -99,10 +99,7 @@ impl NodeKeys {
             Ok(id) => id,
             Err(_) if state.has_member_key(&request.site, &request.public_key) => 0,
             Err(error) => {
-                return Err(errors::refusal(
-                    ErrorReason::JoinTokenInvalid,
-                    error.to_string(),
-                ));
+                return Err(errors::refusal(ErrorReason::JoinTokenInvalid, error.to_string()));
             }
         };
         Ok(())
@@ -110,15 +107,8 @@ impl NodeKeys {
 
     /// Adds the cluster's keys and a signed admission to the response for a node that has joined.
     pub fn welcome(&self, response: &mut JoinResponse, key: &PublicKey) {
-        let Credentials {
-            authority,
-            name,
-            key: own_key,
-            ..
-        } = &self.credentials;
-        let admission = name
-            .admission
-            .extend((name.node_id, own_key), (response.node_id, key));
+        let Credentials { authority, name, key: own_key, .. } = &self.credentials;
+        let admission = name.admission.extend((name.node_id, own_key), (response.node_id, key));
         response.admission = admission.as_bytes().to_vec().into();
         response.keyring = self.keyring().encode().into();
         response.ca_certificate = authority.certificate_pem().to_owned();
@@ -208,8 +198,6 @@ fn pins_of(state: &ControlState) -> Pins {
     let members = state.member_nodes();
     Pins {
         next_id: state.next_node.0,
-        members: members
-            .map(|(id, node)| (id.0, node.credential.public_key))
-            .collect(),
+        members: members.map(|(id, node)| (id.0, node.credential.public_key)).collect(),
     }
 }

@@ -77,10 +77,7 @@ pub async fn identify_port(network: &Arc<dyn Network>, address: &str) -> Option<
 
 /// Sends a join request for a cluster that does not exist, which every node refuses immediately.
 async fn probe_as_peer(network: &Arc<dyn Network>, address: &str) -> Option<PortKind> {
-    let request = JoinRequest {
-        cluster_id: "probe".to_owned(),
-        ..JoinRequest::default()
-    };
+    let request = JoinRequest { cluster_id: "probe".to_owned(), ..JoinRequest::default() };
     let network = anonymous(network).ok()?;
     let refusal = send_join(&network, address, request).await.err()?;
     (reason(&refusal) == WRONG_CLUSTER).then_some(PortKind::Peer)

@@ -132,10 +132,7 @@ pub async fn recover(config: &Config, env: &Env) -> Result<Recovered, RecoverErr
     let (wal, _) = Wal::open(env, &data.log_dir(), wal_options(config)).await?;
     let done = rewrite_groups(&verified, (&mut data, &wal), env).await;
     wal.close().await;
-    let recovered = Recovered {
-        cluster_id: done?,
-        plan: verified.to_plan(),
-    };
+    let recovered = Recovered { cluster_id: done?, plan: verified.to_plan() };
     drop((report, data));
     begin_era(config, env, &dir).await?;
     Ok(recovered)
@@ -146,10 +143,7 @@ async fn begin_era(config: &Config, env: &Env, dir: &Path) -> Result<(), Recover
     let report = verify_directory(env.disk.clone(), dir).await?;
     let data = DataDir::open(env, dir).await?;
     let verified = VerifiedDirectory::new(&report, &data)?;
-    if verified
-        .surviving_groups()
-        .any(|group| group.uncommitted > 0)
-    {
+    if verified.surviving_groups().any(|group| group.uncommitted > 0) {
         let message = "the last entries were not committed; run the recovery again";
         return Err(std::io::Error::other(message).into());
     }
@@ -168,9 +162,7 @@ async fn begin_era(config: &Config, env: &Env, dir: &Path) -> Result<(), Recover
         identity,
         cells,
         snapshots: snapshots.map_err(std::io::Error::other)?,
-        wal: Wal::open(env, &data.log_dir(), wal_options(config))
-            .await?
-            .0,
+        wal: Wal::open(env, &data.log_dir(), wal_options(config)).await?.0,
     };
     let write = async {
         // The control group is first, because a repeated recovery chooses its era above this one.
@@ -249,16 +241,10 @@ impl<'a> VerifiedDirectory<'a> {
         if lost.len() == state.cells.len() {
             return Err(RecoverError::NoCell);
         }
-        let verified = Self {
-            name: identity.node_name.clone(),
-            node,
-            state,
-            groups: &report.groups,
-            lost,
-        };
-        let broken = verified
-            .surviving_groups()
-            .find_map(|found| Some((found, found.violation.as_ref()?)));
+        let verified =
+            Self { name: identity.node_name.clone(), node, state, groups: &report.groups, lost };
+        let broken =
+            verified.surviving_groups().find_map(|found| Some((found, found.violation.as_ref()?)));
         match broken {
             Some((found, violation)) => Err(RecoverError::VerificationFailed {
                 group: verified.name_of(found),
@@ -292,9 +278,7 @@ impl<'a> VerifiedDirectory<'a> {
             log.last().map_or(0, |end| end.index) < found.last
         };
         match self.surviving_groups().find(is_ahead) {
-            Some(found) => Err(RecoverError::SnapshotAhead {
-                group: self.name_of(found),
-            }),
+            Some(found) => Err(RecoverError::SnapshotAhead { group: self.name_of(found) }),
             None => Ok(()),
         }
     }
@@ -309,11 +293,7 @@ impl<'a> VerifiedDirectory<'a> {
         RecoveryPlan {
             node: self.name.clone(),
             groups: self.surviving_groups().map(summarize).collect(),
-            lost_cells: self
-                .lost
-                .iter()
-                .map(|cell| self.state.cell_name(*cell))
-                .collect(),
+            lost_cells: self.lost.iter().map(|cell| self.state.cell_name(*cell)).collect(),
         }
     }
 }

@@ -133,11 +133,7 @@ pub async fn rejoin_with_new_id(
     // A saved peer address may have been reassigned to a node of another cluster.
     let joining = join::join_cluster(&join_attempt, env, &aside, advertised, Some(&former));
     let (identity, members) = joining.await?;
-    let former = FormerIdentity {
-        id: former.node_id,
-        name: former.node_name,
-        is_aside: false,
-    };
+    let former = FormerIdentity { id: former.node_id, name: former.node_name, is_aside: false };
     former.write(env, &dir).await?;
     // The old ID is never used after this point.
     data.replace_identity(identity.clone()).await?;
@@ -156,9 +152,7 @@ pub async fn move_former_data_aside(env: &Env, data: &DataDir) -> io::Result<()>
         return Ok(());
     };
     // If the join never completed, the node still has its old identity and nothing must be moved.
-    let is_other = data
-        .identity()
-        .is_some_and(|local| local.node_id != former.id);
+    let is_other = data.identity().is_some_and(|local| local.node_id != former.id);
     if former.is_aside || !is_other {
         return Ok(());
     }
@@ -167,10 +161,7 @@ pub async fn move_former_data_aside(env: &Env, data: &DataDir) -> io::Result<()>
         move_files(env, (&dir.join(folder), &aside.join(folder)), |_| true).await?;
     }
     move_files(env, (dir, &aside), group_markers::is_marker).await?;
-    let former = FormerIdentity {
-        is_aside: true,
-        ..former
-    };
+    let former = FormerIdentity { is_aside: true, ..former };
     former.write(env, dir).await
 }
 
@@ -186,12 +177,8 @@ pub fn spawn_tasks(
 ) {
     let here = (env.clone(), dir);
     let save_peers = save_peer_addresses(here.clone(), local.node_id, control.clone());
-    let remove_unused = remove_unused_replacement(
-        here.clone(),
-        local.node_id,
-        control.clone(),
-        forwarder.clone(),
-    );
+    let remove_unused =
+        remove_unused_replacement(here.clone(), local.node_id, control.clone(), forwarder.clone());
     let remove_former = remove_former_identity(here, local, control, forwarder);
     let following = async move {
         let all = futures::future::join3(save_peers, remove_unused, remove_former);
@@ -245,12 +232,7 @@ async fn remove_former_identity(
         }
     };
     let removal_state = |state: &ControlState| {
-        let stays = |id| {
-            state
-                .nodes
-                .get(&NodeId(id))
-                .is_some_and(NodeRecord::is_active)
-        };
+        let stays = |id| state.nodes.get(&NodeId(id)).is_some_and(NodeRecord::is_active);
         match (stays(local.node_id), stays(former.id)) {
             (true, false) => RemovalState::Removed,
             (true, true) => RemovalState::Request {
@@ -320,11 +302,7 @@ enum RemovalState {
     Removed,
     /// The removal must be requested. The node's voter roles go to `successor`, or to any eligible
     /// node if that is empty.
-    Request {
-        request_id: String,
-        node: String,
-        successor: String,
-    },
+    Request { request_id: String, node: String, successor: String },
     /// The control state must change before the removal can proceed.
     Wait,
 }
@@ -342,11 +320,7 @@ async fn request_until_removed(
         let removal = removal_state(&control.latest_and_mark_seen());
         match removal {
             RemovalState::Removed => return true,
-            RemovalState::Request {
-                request_id,
-                node,
-                successor,
-            } => {
+            RemovalState::Request { request_id, node, successor } => {
                 let answer = request_removal(forwarder, request_id, (&node, &successor)).await;
                 if let Err(refusal) = answer
                     && last_logged != refusal.message
@@ -487,19 +461,12 @@ mod tests {
         mark.await.unwrap();
         let old = files::write(&env, &log, SEGMENT, "old".into());
         old.await.unwrap();
-        let former = FormerIdentity {
-            id: 2,
-            name: "fra-n1".to_owned(),
-            is_aside: false,
-        };
+        let former = FormerIdentity { id: 2, name: "fra-n1".to_owned(), is_aside: false };
         former.write(&env, dir).await.unwrap();
         let mark = dir.join(MARK);
         move_former_data_aside(&env, &data).await.unwrap();
         let unanswered = files::read(&env, &mark).await.unwrap();
-        assert!(
-            unanswered.is_some(),
-            "nothing moves until the node has a new identity"
-        );
+        assert!(unanswered.is_some(), "nothing moves until the node has a new identity");
 
         data.replace_identity(identity(4)).await.unwrap();
         move_former_data_aside(&env, &data).await.unwrap();

@@ -30,14 +30,8 @@ use crate::era::{self, EraWriter};
 use crate::{certificates, cluster_key, wal_options};
 
 /// The entries of a data directory that show that a node or a restore has used it.
-const NODE_DATA: [&str; 6] = [
-    "identity",
-    "cluster.key",
-    "log",
-    "snapshots",
-    "archive",
-    "attachments",
-];
+const NODE_DATA: [&str; 6] =
+    ["identity", "cluster.key", "log", "snapshots", "archive", "attachments"];
 
 /// A Raft group's state, as `raft::ExportedState` describes it.
 pub struct GroupState {
@@ -85,37 +79,26 @@ impl RestorePlan {
         let (state, name) = (machine.state(), &config.site.name);
         let Some(site) = state.sites.keys().find(|site| site.as_str() == name) else {
             let sites = Vec::from_iter(state.sites.keys().map(SiteId::as_str)).join(", ");
-            return refuse(format!(
-                "the cluster has no site {name}; its sites are {sites}"
-            ));
+            return refuse(format!("the cluster has no site {name}; its sites are {sites}"));
         };
         let profile = state.cluster.as_ref().map(|it| it.profile.to_string());
         let profile = profile.unwrap_or_default();
         if ![profile.as_str(), ""].contains(&config.cluster.profile.as_str()) {
-            return refuse(format!(
-                "cluster.profile must be {profile}, as in the backup"
-            ));
+            return refuse(format!("cluster.profile must be {profile}, as in the backup"));
         }
         let cells = cells.iter().copied().map(CellId);
         let cells = BTreeSet::from_iter(cells.filter(|cell| state.cells.contains_key(cell)));
         if cells.is_empty() {
             return refuse("there is no cell to restore".to_owned());
         }
-        if let Some(cell) = cells
-            .iter()
-            .find(|it| !state.residency_of(**it).allows(site))
-        {
+        if let Some(cell) = cells.iter().find(|it| !state.residency_of(**it).allows(site)) {
             return refuse(format!(
                 "the data residency of cell {} excludes site {site}; restore at another site, or \
                  select other cells with --cell",
                 state.cell_name(*cell)
             ));
         }
-        Ok(Self {
-            site: site.clone(),
-            control: machine,
-            cells,
-        })
+        Ok(Self { site: site.clone(), control: machine, cells })
     }
 
     /// Returns the cells to restore.
@@ -157,11 +140,8 @@ impl RestorePlan {
         self.control.begin_era(era, &cluster_id, wall_ms);
         let node_id = self.control.restore_to(cluster, node, self.cells).0;
         let state = self.control.state().clone();
-        let entry = ControlEntry {
-            at: state.now,
-            wall_ms,
-            command: ControlCommand::Txn(Arc::new(txn)),
-        };
+        let entry =
+            ControlEntry { at: state.now, wall_ms, command: ControlCommand::Txn(Arc::new(txn)) };
         let applied = self.control.apply(state.applied, &entry).reply;
         if !matches!(applied, Ok(topology::reply::ControlOutcome::Txn(Ok(_)))) {
             return Err(io::Error::other("cannot pause the channels and webhooks"));
@@ -183,20 +163,12 @@ impl RestorePlan {
                 node_name: config.node_name(),
                 site: config.site.name.clone(),
                 region: config.site.region.clone(),
-                profile: state
-                    .cluster
-                    .map(|it| it.profile.to_string())
-                    .unwrap_or_default(),
+                profile: state.cluster.map(|it| it.profile.to_string()).unwrap_or_default(),
             },
         };
         writer.write_control(&self.control).await?;
         group_markers::write_marker(env, dir, GroupId(CONTROL_GROUP)).await?;
-        Ok(Restore {
-            env: env.clone(),
-            data,
-            writer,
-            indexes: Vec::new(),
-        })
+        Ok(Restore { env: env.clone(), data, writer, indexes: Vec::new() })
     }
 
     /// Returns the new node's record. The node corrects its addresses when it starts.
@@ -212,10 +184,7 @@ impl RestorePlan {
             machine_version: NEWEST_VERSION,
             request_id: None,
             fingerprint: 0,
-            credential: NodeCredential {
-                public_key,
-                token_id: 0,
-            },
+            credential: NodeCredential { public_key, token_id: 0 },
             joined_wall_ms: env.clock.now_ms(),
             decommissioning: None,
             drained: None,
@@ -256,10 +225,7 @@ impl Restore {
         let archive = archive::open(&self.env, self.data.path(), options).await?;
         // The files were copied after the state. They can have conversations that it lacks.
         for (cell, index) in self.indexes {
-            let from = SealPosition {
-                sealed: index + 1,
-                conversation: 0,
-            };
+            let from = SealPosition { sealed: index + 1, conversation: 0 };
             let discarded = archive.discard(cell, from, SealPosition::last_of(u64::MAX));
             discarded.await.map_err(io::Error::other)?;
         }

@@ -55,10 +55,7 @@ impl BootstrapSecret {
             Some(dir) => certificates::load_authority(env, dir).await?,
             None => certificates::generate_keys(env, &env.random.uuid())?,
         };
-        let tokens = JoinTokens {
-            keyring,
-            authority: authority.fingerprint(),
-        };
+        let tokens = JoinTokens { keyring, authority: authority.fingerprint() };
         let issue = |site: &String| (site.clone(), tokens.issue_reusable(site));
         Ok(Self {
             cluster_key: STANDARD.encode(tokens.keyring.encode()),
@@ -78,9 +75,7 @@ impl BootstrapSecret {
     /// # Errors
     /// Fails if the secret is corrupt.
     pub fn keyring(&self) -> io::Result<Keyring> {
-        let bytes = STANDARD
-            .decode(&self.cluster_key)
-            .map_err(|_| malformed())?;
+        let bytes = STANDARD.decode(&self.cluster_key).map_err(|_| malformed())?;
         Keyring::decode(&bytes).map_err(|_| malformed())
     }
 
@@ -135,16 +130,10 @@ pub async fn init_if_first(config: &Config, env: &Env) -> Result<(), NodeError> 
 /// Returns true if a node of any cluster answers at a seed, even if it has no quorum.
 async fn finds_member(config: &Config, env: &Env) -> io::Result<bool> {
     let (network, end) = (join::anonymous(&env.network)?, Instant::now() + SEARCH_TIME);
-    let request = JoinRequest {
-        cluster_id: env.random.uuid(),
-        ..JoinRequest::default()
-    };
+    let request = JoinRequest { cluster_id: env.random.uuid(), ..JoinRequest::default() };
     while Instant::now() < end && !config.cluster.join.is_empty() {
         let probe = async |seed: &String| {
-            let answer = timeout(
-                PROBE_TIMEOUT,
-                join::send_join(&network, seed, request.clone()),
-            );
+            let answer = timeout(PROBE_TIMEOUT, join::send_join(&network, seed, request.clone()));
             // Only a node attaches a reason code.
             matches!(answer.await, Ok(Err(status)) if status.get_details_error_info().is_some())
         };

@@ -155,10 +155,7 @@ mod tests {
     use super::*;
 
     fn tokens(random: &Random) -> JoinTokens {
-        JoinTokens {
-            keyring: Keyring::generate(random),
-            authority: [7; 32],
-        }
+        JoinTokens { keyring: Keyring::generate(random), authority: [7; 32] }
     }
 
     #[test]

@@ -83,10 +83,7 @@ impl<A: Unpin> InFlightActions<A> {
     /// Allows only one action in flight while the cell is overloaded, so that further messages wait
     /// at the client. Agent streams must not use this, because it would delay their heartbeats.
     pub(crate) fn throttled_by_overload(self) -> Self {
-        Self {
-            is_throttled_by_overload: true,
-            ..self
-        }
+        Self { is_throttled_by_overload: true, ..self }
     }
 
     /// Starts an action when those in flight have completed. No request is read until then.
@@ -137,9 +134,7 @@ impl<A: Unpin> InFlightActions<A> {
             return (self.handle.submit(command), None);
         };
         let span =
-            self.handle
-                .tracer()
-                .start_child_span(trace, "handle action", SpanKind::Consumer);
+            self.handle.tracer().start_child_span(trace, "handle action", SpanKind::Consumer);
         // Propagate the trace even if this node does not record spans.
         let trace = span.as_ref().map_or(trace, ActiveSpan::trace);
         (self.handle.with_trace(trace).submit(command), span)

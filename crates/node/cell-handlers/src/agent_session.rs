@@ -55,28 +55,19 @@ pub(super) async fn log_in(
     let mut login = convert::log_in(hello, site)?;
     login.placement = leader.placement_index(&login.agent).await?;
     let agent = login.agent.clone();
-    let done = leader
-        .handle
-        .execute(Command::LogIn(login))
-        .await
-        .map_err(|error| action_error(&error))?;
+    let done =
+        leader.handle.execute(Command::LogIn(login)).await.map_err(|error| action_error(&error))?;
     let CommandResult::LoggedIn(LoggedIn { session, resumed }) = done else {
         return Err(internal("logging in produced an unexpected result type"));
     };
     let (summary, heartbeat_ms) = leader.handle.view().with(|cell, _| {
         let state = cell.state();
-        let heartbeat_ms = state
-            .routing_config()
-            .map_or(5_000, |config| config.policy.heartbeat_ms);
+        let heartbeat_ms =
+            state.routing_config().map_or(5_000, |config| config.policy.heartbeat_ms);
         let summary = convert::agent_summary(StateAt::at_last_entry(state), &agent);
         (summary, heartbeat_ms)
     });
-    Ok(LogInResponse {
-        session: session.0,
-        resumed,
-        agent: summary,
-        heartbeat_ms,
-    })
+    Ok(LogInResponse { session: session.0, resumed, agent: summary, heartbeat_ms })
 }
 
 /// Opens an agent stream. The agent is logged in when this returns.
@@ -97,12 +88,8 @@ pub async fn open(
     let identity = AgentIdentity { agent, session };
     let view = leader.handle.view();
     let remote_cells = view.with(|cell, _| cell.state().cells_reserving(&identity.agent));
-    let handler = AgentSessionStream::new(
-        leader,
-        (identity, edge, acts_as_self),
-        session_view,
-        subscription,
-    );
+    let handler =
+        AgentSessionStream::new(leader, (identity, edge, acts_as_self), session_view, subscription);
     let welcome = work_message(Response::Welcome(AgentSessionWelcome {
         session: logged_in.session,
         resumed: logged_in.resumed,
@@ -111,9 +98,7 @@ pub async fn open(
         endpoints: Vec::new(),
     }));
     let actions = InFlightActions::new(leader.handle.clone());
-    let first = [welcome]
-        .into_iter()
-        .chain(remote_cells.into_iter().map(remote_work_hint));
+    let first = [welcome].into_iter().chain(remote_cells.into_iter().map(remote_work_hint));
     Ok(OpenedStream::new(move |requests| {
         Box::pin(StreamDriver::new(handler, actions, first, requests))
     }))
@@ -131,16 +116,9 @@ pub(super) fn open_remote(
     let subscription = leader.handle.subscribe_remote_agent(&agent);
     let subscription = subscription.map_err(|error| action_error(&error))?;
     let session_view = AgentSessionView::for_remote_agent(agent.clone());
-    let identity = AgentIdentity {
-        agent,
-        session: Session(asked.session),
-    };
-    let handler = AgentSessionStream::new(
-        leader,
-        (identity, edge, acts_as_self),
-        session_view,
-        subscription,
-    );
+    let identity = AgentIdentity { agent, session: Session(asked.session) };
+    let handler =
+        AgentSessionStream::new(leader, (identity, edge, acts_as_self), session_view, subscription);
     if handler.snapshot.is_empty() && !asked.expected {
         let all = [
             work_message(Response::SnapshotComplete(SnapshotComplete::default())),
@@ -200,9 +178,7 @@ impl StreamHandler for AgentSessionStream {
         }
         if !self.ready {
             self.ready = true;
-            out.push_back(work_message(Response::SnapshotComplete(
-                SnapshotComplete::default(),
-            )));
+            out.push_back(work_message(Response::SnapshotComplete(SnapshotComplete::default())));
             return true;
         }
         false
@@ -240,11 +216,7 @@ impl StreamHandler for AgentSessionStream {
         match result {
             Err(SessionEnded { current }) if !self.logging_out => {
                 let AgentIdentity { agent, session } = self.identity.clone();
-                Err(refused_by_domain(&Domain::StaleSession {
-                    agent,
-                    session,
-                    current,
-                }))
+                Err(refused_by_domain(&Domain::StaleSession { agent, session, current }))
             }
             Err(SessionEnded { .. }) => {
                 self.is_over = true;
@@ -274,11 +246,7 @@ impl StreamHandler for AgentSessionStream {
                 };
                 let handle = &self.leader.handle;
                 let renewed = handle.heartbeat(&self.identity.agent, session, self.edge);
-                out.extend(
-                    renewed
-                        .err()
-                        .map(|error| refused(&request, action_error(&error))),
-                );
+                out.extend(renewed.err().map(|error| refused(&request, action_error(&error))));
             }
             Request::Indicator(mark) => {
                 let marked = self.send_indicator(mark);
@@ -418,9 +386,7 @@ fn ends_session(request: &Request) -> bool {
 
 fn refused(request: &Request, refusal: Refusal) -> StreamResponse {
     let refused = action_refused(request, refusal);
-    StreamResponse::Message(Box::new(forward_stream_response::Response::AgentSession(
-        refused,
-    )))
+    StreamResponse::Message(Box::new(forward_stream_response::Response::AgentSession(refused)))
 }
 
 /// Converts one event into responses for the agent.
@@ -432,12 +398,7 @@ fn translate_event(
 ) -> Result<(), SessionEnded> {
     match event {
         AgentStreamEvent::Event(event) => return session_view.on_event(state, event, output),
-        AgentStreamEvent::Indicator {
-            conversation,
-            from,
-            typing,
-            read,
-        } => {
+        AgentStreamEvent::Indicator { conversation, from, typing, read } => {
             let by = match from {
                 IndicatorSender::Customer => By::Customer,
                 IndicatorSender::Agent(agent) => By::Agent(agent.clone()),
@@ -445,9 +406,7 @@ fn translate_event(
             output.extend(session_view.indicator(state, *conversation, &by, (*typing, read.0)));
         }
         AgentStreamEvent::Interrupted { since_ms } => {
-            output.push(Response::Interrupted(Interrupted {
-                since_ms: *since_ms,
-            }))
+            output.push(Response::Interrupted(Interrupted { since_ms: *since_ms }))
         }
         // Any message after an interruption signals that it is over, so send one immediately.
         AgentStreamEvent::Resumed => session_view.on_resumed(state, output),
@@ -459,11 +418,7 @@ fn translate_event(
 fn reserved_for(event: &AgentStreamEvent) -> Option<CellId> {
     match event {
         AgentStreamEvent::Event(event) => match &**event {
-            Event::ReservationAnswered {
-                offer,
-                reservation: Some(_),
-                ..
-            } => Some(offer.cell),
+            Event::ReservationAnswered { offer, reservation: Some(_), .. } => Some(offer.cell),
             _ => None,
         },
         _ => None,
@@ -473,9 +428,7 @@ fn reserved_for(event: &AgentStreamEvent) -> Option<CellId> {
 /// Builds the message that instructs the edge to open a stream to `cell` for this agent.
 fn remote_work_hint(cell: CellId) -> StreamResponse {
     let cell = RemoteWork { cell: cell.0 };
-    StreamResponse::Message(Box::new(forward_stream_response::Response::RemoteWork(
-        cell,
-    )))
+    StreamResponse::Message(Box::new(forward_stream_response::Response::RemoteWork(cell)))
 }
 
 /// Refuses a typing or read indicator unless `agent` owns the conversation.
@@ -490,10 +443,7 @@ fn check_indicator_sender(
         match found.phase.owner() {
             Some(owner) if owner == agent => Ok(()),
             _ if found.phase.is_over() => Err(Domain::ConversationClosed { conversation }),
-            owner => Err(Domain::NotOwner {
-                agent: agent.clone(),
-                owner: owner.cloned(),
-            }),
+            owner => Err(Domain::NotOwner { agent: agent.clone(), owner: owner.cloned() }),
         }
     });
     checked.map_err(|refused| refused_by_domain(&refused))
@@ -501,9 +451,8 @@ fn check_indicator_sender(
 
 /// Returns the agent's current status, or `Ready` if the agent is unknown.
 pub(super) fn current_status(handle: &CellHandle, agent: &AgentId) -> AgentStatus {
-    let intent = handle
-        .view()
-        .with(|cell, _| cell.state().agent(agent).map(|found| found.status.clone()));
+    let intent =
+        handle.view().with(|cell, _| cell.state().agent(agent).map(|found| found.status.clone()));
     intent.unwrap_or(AgentStatus::Ready)
 }
 
@@ -549,9 +498,7 @@ pub(super) async fn unary(
     let failed = |error: CellActionError| action_error(&error);
     match &request {
         Request::Heartbeat(beat) => {
-            handle
-                .heartbeat(&agent, Session(beat.session), edge)
-                .map_err(failed)?;
+            handle.heartbeat(&agent, Session(beat.session), edge).map_err(failed)?;
             return Ok(work_done(&request, CommandResult::Nothing));
         }
         Request::Indicator(mark) => {
@@ -573,24 +520,16 @@ pub(super) async fn unary(
         }
         _ => {}
     }
-    let identity = AgentIdentity {
-        agent: agent.clone(),
-        session: Session(0),
-    };
+    let identity = AgentIdentity { agent: agent.clone(), session: Session(0) };
     if let Request::Transfer(action) = &request
         && names_site(action)
     {
         let done = leader.agent_transfer_to_site(action, &identity).await;
-        return Ok(work_done(
-            &request,
-            done.map_err(ActionFailure::into_refusal)?,
-        ));
+        return Ok(work_done(&request, done.map_err(ActionFailure::into_refusal)?));
     }
     let command = convert::action(&request, &identity, || current_status(handle, &agent))?;
     let Some(command) = check_transfer_hours(leader, &request, command)? else {
-        return Err(internal(
-            "an action that needs no log entry was not handled",
-        ));
+        return Err(internal("an action that needs no log entry was not handled"));
     };
     let done = leader.execute(command).await?;
     Ok(work_done(&request, done))
@@ -598,10 +537,7 @@ pub(super) async fn unary(
 
 fn work_message(response: Response) -> StreamResponse {
     StreamResponse::Message(Box::new(forward_stream_response::Response::AgentSession(
-        AgentSessionResponse {
-            number: 0,
-            response: Some(response),
-        },
+        AgentSessionResponse { number: 0, response: Some(response) },
     )))
 }
 
@@ -614,8 +550,5 @@ pub fn action_refused(request: &Request, refusal: Refusal) -> AgentSessionRespon
         conversation_id: fields.conversation_id.to_owned(),
         draft: fields.draft.to_owned(),
     };
-    AgentSessionResponse {
-        number: 0,
-        response: Some(Response::Refused(refused)),
-    }
+    AgentSessionResponse { number: 0, response: Some(Response::Refused(refused)) }
 }

@@ -18,31 +18,15 @@ use super::test_clients::*;
 async fn agent_accepts_offer_replies_and_closes() {
     let node = TestCell::start().await;
     let mut ana = TestAgent::log_in(&node, "ana", "d1").await;
-    assert!(matches!(
-        ana.next().await,
-        AgentResponse::SnapshotComplete(_)
-    ));
-    let id = open_conversation(&node, "o1", "li", "hello")
-        .await
-        .conversation_id;
+    assert!(matches!(ana.next().await, AgentResponse::SnapshotComplete(_)));
+    let id = open_conversation(&node, "o1", "li", "hello").await.conversation_id;
     let mut customer = attach(&node, &id, 0).await.expect("attached");
     let offer = until!(ana.next(), AgentResponse::Offer(offer) => offer);
-    assert_eq!(
-        offer
-            .conversation
-            .as_ref()
-            .expect("a summary")
-            .conversation_id,
-        id
-    );
+    assert_eq!(offer.conversation.as_ref().expect("a summary").conversation_id, id);
     assert!(offer.expires_in_ms > 0);
     ana.accept("a1", &offer);
     let assigned = until!(ana.next(), AgentResponse::Conversation(assigned) => assigned);
-    let texts: Vec<_> = assigned
-        .items
-        .iter()
-        .filter_map(|item| item.content.clone())
-        .collect();
+    let texts: Vec<_> = assigned.items.iter().filter_map(|item| item.content.clone()).collect();
     assert!(
         texts
             .iter()
@@ -93,18 +77,9 @@ async fn transferred_conversation_stays_in_wrap_up_without_later_messages() {
     let agent = "ana".to_owned();
     let shown = node.call(GetAgentRequest { agent }).await.expect("found");
     let listed = shown.conversations.iter();
-    let listed: Vec<_> = listed
-        .map(|one| (&one.conversation_id, one.state()))
-        .collect();
-    assert_eq!(
-        listed,
-        [(&id, ConversationState::WrapUp)],
-        "supervisors see it too"
-    );
-    let sent = node
-        .call(a_send(&id, "m1", "for bo"))
-        .await
-        .expect("stored");
+    let listed: Vec<_> = listed.map(|one| (&one.conversation_id, one.state())).collect();
+    assert_eq!(listed, [(&id, ConversationState::WrapUp)], "supervisors see it too");
+    let sent = node.call(a_send(&id, "m1", "for bo")).await.expect("stored");
     let mut phone = TestAgent::log_in(&node, "ana", "phone").await;
     let assigned = until!(phone.next(), AgentResponse::Conversation(assigned) => assigned);
     let summary = assigned.conversation.expect("a summary");
@@ -141,9 +116,7 @@ async fn supervisor_signs_agent_out_and_the_reason_is_shown() {
 async fn stale_actions_are_refused_and_return_the_draft() {
     let node = TestCell::start().await;
     let mut ana = TestAgent::log_in(&node, "ana", "d1").await;
-    let id = open_conversation(&node, "o1", "li", "hello")
-        .await
-        .conversation_id;
+    let id = open_conversation(&node, "o1", "li", "hello").await.conversation_id;
     let offer = until!(ana.next(), AgentResponse::Offer(offer) => offer);
     ana.accept("a1", &offer);
     let assigned = until!(ana.next(), AgentResponse::Conversation(assigned) => assigned);
@@ -151,16 +124,10 @@ async fn stale_actions_are_refused_and_return_the_draft() {
     ana.accept("a2", &offer);
     let (reason, refused) = ana.refused().await;
     assert_eq!(reason, ErrorReason::OfferEnded);
-    assert_eq!(
-        refused.refusal.expect("has error details").metadata["outcome"],
-        "accepted"
-    );
+    assert_eq!(refused.refusal.expect("has error details").metadata["outcome"], "accepted");
     ana.reply("m1", &id, owner_epoch - 1, "too late");
     let (reason, refused) = ana.refused().await;
-    assert_eq!(
-        (reason, refused.draft.as_str()),
-        (ErrorReason::StaleOwnerEpoch, "too late")
-    );
+    assert_eq!((reason, refused.draft.as_str()), (ErrorReason::StaleOwnerEpoch, "too late"));
     ana.send_action(Action::Reply(ReplyRequest {
         session: ana.session + 1,
         request_id: "m2".into(),
@@ -170,19 +137,14 @@ async fn stale_actions_are_refused_and_return_the_draft() {
         ..ReplyRequest::default()
     }));
     let (reason, refused) = ana.refused().await;
-    assert_eq!(
-        (reason, refused.draft.as_str()),
-        (ErrorReason::StaleSession, "from another login")
-    );
+    assert_eq!((reason, refused.draft.as_str()), (ErrorReason::StaleSession, "from another login"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn reconnect_sends_assigned_conversations_before_ready() {
     let node = TestCell::start().await;
     let mut ana = TestAgent::log_in(&node, "ana", "d1").await;
-    let id = open_conversation(&node, "o1", "li", "hello")
-        .await
-        .conversation_id;
+    let id = open_conversation(&node, "o1", "li", "hello").await.conversation_id;
     let offer = until!(ana.next(), AgentResponse::Offer(offer) => offer);
     ana.accept("a1", &offer);
     until!(ana.next(), AgentResponse::Conversation(_));
@@ -192,15 +154,9 @@ async fn reconnect_sends_assigned_conversations_before_ready() {
     let AgentResponse::Conversation(assigned) = again.next().await else {
         panic!("expected the assigned conversation")
     };
-    assert_eq!(
-        assigned.conversation.expect("a summary").conversation_id,
-        id
-    );
+    assert_eq!(assigned.conversation.expect("a summary").conversation_id, id);
     assert!(matches!(again.next().await, AgentResponse::Offer(_)));
-    assert!(matches!(
-        again.next().await,
-        AgentResponse::SnapshotComplete(_)
-    ));
+    assert!(matches!(again.next().await, AgentResponse::SnapshotComplete(_)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -215,17 +171,12 @@ async fn logout_ends_the_sessions_stream() {
     };
     let out = node
         .call(AgentActionRequest {
-            action: Some(AgentSessionRequest {
-                request: Some(Action::LogOut(log_out)),
-            }),
+            action: Some(AgentSessionRequest { request: Some(Action::LogOut(log_out)) }),
         })
         .await;
     assert!(out.is_ok(), "{out:?}");
     let refusal = loop {
-        match timeout(TIMEOUT, ana.stream.down.recv())
-            .await
-            .expect("no timeout")
-            .expect("a reason")
+        match timeout(TIMEOUT, ana.stream.down.recv()).await.expect("no timeout").expect("a reason")
         {
             StreamResponse::Failed(refusal) => break refusal,
             StreamResponse::Message(_) => {}
@@ -238,37 +189,22 @@ async fn logout_ends_the_sessions_stream() {
 async fn queues_agents_and_routing_decisions_can_be_read() {
     let node = TestCell::start().await;
     let mut ana = TestAgent::log_in(&node, "ana", "d1").await;
-    let id = open_conversation(&node, "o1", "li", "hello")
-        .await
-        .conversation_id;
+    let id = open_conversation(&node, "o1", "li", "hello").await.conversation_id;
     until!(ana.next(), AgentResponse::Offer(_));
     let Ok(queues) = node.call(ListQueuesRequest {}).await else {
         panic!("no queues");
     };
-    assert_eq!(
-        (queues.queues[0].queue.as_str(), queues.queues[0].offered),
-        ("help", 1)
-    );
+    assert_eq!((queues.queues[0].queue.as_str(), queues.queues[0].offered), ("help", 1));
     let Ok(agents) = node.call(ListAgentsRequest::default()).await else {
         panic!("no agents");
     };
-    let names: Vec<_> = agents
-        .agents
-        .iter()
-        .map(|agent| (agent.agent.as_str(), agent.used_units))
-        .collect();
+    let names: Vec<_> =
+        agents.agents.iter().map(|agent| (agent.agent.as_str(), agent.used_units)).collect();
     assert_eq!(names, [("ana", 25), ("bo", 0)]);
-    let ask = GetConversationRequest {
-        conversation_id: id,
-    };
-    let Ok(shown) = node.call(ask).await else {
-        panic!("not shown")
-    };
+    let ask = GetConversationRequest { conversation_id: id };
+    let Ok(shown) = node.call(ask).await else { panic!("not shown") };
     assert_eq!(
-        (
-            shown.routing_decisions[0].decision.as_str(),
-            shown.routing_decisions[0].agent.as_str()
-        ),
+        (shown.routing_decisions[0].decision.as_str(), shown.routing_decisions[0].agent.as_str()),
         ("offered", "ana")
     );
 }
@@ -324,11 +260,8 @@ async fn unary_close_can_request_wrap_up() {
     };
     (close_request.agent, close_request.session) = ("ana".into(), ana.session);
     let request = Some(Action::Close(close_request));
-    let done = node
-        .call(AgentActionRequest {
-            action: Some(AgentSessionRequest { request }),
-        })
-        .await;
+    let done =
+        node.call(AgentActionRequest { action: Some(AgentSessionRequest { request }) }).await;
     assert!(done.is_ok(), "{done:?}");
     until!(ana.next(), AgentResponse::Summary(summary) if summary.state() == ConversationState::WrapUp);
 }
@@ -387,10 +320,7 @@ async fn set_next_status(
 async fn clearing_next_status_keeps_current_status() {
     let node = TestCell::start().await;
     let (mut ana, ..) = agent_with_conversation(&node, "ana").await;
-    let lunch = AgentStatus {
-        ready: false,
-        reason: "lunch".into(),
-    };
+    let lunch = AgentStatus { ready: false, reason: "lunch".into() };
     let later = await_next_status(&mut ana, &lunch).await;
     assert!(later.status.expect("a status").ready);
     let back = set_next_status(&mut ana, None, "n2").await;
@@ -441,11 +371,8 @@ async fn not_owner_and_not_allowed_are_distinct_reasons() {
         owner_epoch,
     });
     let request = Some(hold);
-    let refused = node
-        .call(AgentActionRequest {
-            action: Some(AgentSessionRequest { request }),
-        })
-        .await;
+    let refused =
+        node.call(AgentActionRequest { action: Some(AgentSessionRequest { request }) }).await;
     let refused = refused.expect_err("the conversation is assigned to ana");
     assert_eq!(refused.reason(), ErrorReason::NotOwner);
     assert_eq!(refused.metadata["owner"], "ana");
@@ -459,10 +386,7 @@ async fn not_owner_and_not_allowed_are_distinct_reasons() {
         ..Default::default()
     };
     node.call(rate("s1")).await.expect("the first rating");
-    let refused = node
-        .call(rate("s2"))
-        .await
-        .expect_err("a second rating is refused");
+    let refused = node.call(rate("s2")).await.expect_err("a second rating is refused");
     assert_eq!(refused.reason(), ErrorReason::NotAllowed);
     assert_eq!(refused.metadata["action"], "rate twice");
 }
@@ -471,17 +395,11 @@ async fn not_owner_and_not_allowed_are_distinct_reasons() {
 async fn agent_summary_is_sent_only_on_change() {
     let node = TestCell::start().await;
     let mut ana = TestAgent::log_in(&node, "ana", "d1").await;
-    assert!(matches!(
-        ana.next().await,
-        AgentResponse::SnapshotComplete(_)
-    ));
+    assert!(matches!(ana.next().await, AgentResponse::SnapshotComplete(_)));
     let ready = |request_id: &str, reason: &str| {
         Action::SetStatus(SetStatusRequest {
             request_id: request_id.into(),
-            status: Some(AgentStatus {
-                ready: reason.is_empty(),
-                reason: reason.into(),
-            }),
+            status: Some(AgentStatus { ready: reason.is_empty(), reason: reason.into() }),
             ..Default::default()
         })
     };
@@ -491,10 +409,7 @@ async fn agent_summary_is_sent_only_on_change() {
     let agent = until!(ana.next(), AgentResponse::Agent(agent) => agent);
     assert_eq!(agent.status.expect("a status").reason, "lunch");
     let again = TestAgent::log_in(&node, "ana", "d2").await;
-    assert_eq!(
-        again.session, ana.session,
-        "a second device joins the same session"
-    );
+    assert_eq!(again.session, ana.session, "a second device joins the same session");
 }
 
 #[tokio::test(start_paused = true)]
@@ -502,9 +417,7 @@ async fn half_closed_agent_stream_gets_responses_then_ends_cleanly() {
     let node = TestCell::start().await;
     let (mut ana, id, owner_epoch) = agent_with_conversation(&node, "ana").await;
     ana.reply("m1", &id, owner_epoch, "last words");
-    let stop = StreamRequest::Stop {
-        server_caused: false,
-    };
+    let stop = StreamRequest::Stop { server_caused: false };
     ana.stream.up.try_send(stop).expect("has capacity");
     until!(ana.next(), AgentResponse::Done(done) if done.request_id == "m1");
     until!(ana.next(), AgentResponse::Ended(ended) if ended.reason() == ErrorReason::Unspecified);
@@ -538,20 +451,11 @@ async fn abandoned_conversation_ends_with_an_abandoned_change() {
         _ => None,
     };
     let node = TestCell::start().await;
-    let id = open_conversation(&node, "o1", "li", "hello")
-        .await
-        .conversation_id;
-    let read = GetTranscriptRequest {
-        conversation_id: id.clone(),
-        ..Default::default()
-    };
+    let id = open_conversation(&node, "o1", "li", "hello").await.conversation_id;
+    let read = GetTranscriptRequest { conversation_id: id.clone(), ..Default::default() };
     let cursor = node.call(read.clone()).await.unwrap().items.len() as u64;
     let mut stream = attach(&node, &id, cursor).await.unwrap();
-    let close = CloseRequest {
-        conversation_id: id,
-        request_id: "c1".into(),
-        ..Default::default()
-    };
+    let close = CloseRequest { conversation_id: id, request_id: "c1".into(), ..Default::default() };
     node.call(close).await.unwrap();
     let live = loop {
         if let CustomerResponse::Item(item) = next_response(&mut stream).await {

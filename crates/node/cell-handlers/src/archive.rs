@@ -134,10 +134,7 @@ impl LeaderHandler {
 
 /// Returns the page token that resumes after `position`.
 fn token(position: ArchiveCursor) -> String {
-    let position = PageCursor {
-        time: position.closed_ms,
-        index: position.conversation,
-    };
+    let position = PageCursor { time: position.closed_ms, index: position.conversation };
     position.token()
 }
 
@@ -216,11 +213,7 @@ mod tests {
     fn report_covers_whole_days() {
         const DAY_MS: u64 = 86_400_000;
         let days = |from_ms, to_ms| {
-            let requested = GetReportRequest {
-                from_ms,
-                to_ms,
-                ..GetReportRequest::default()
-            };
+            let requested = GetReportRequest { from_ms, to_ms, ..GetReportRequest::default() };
             report_query(&requested).map(|query| query.days)
         };
         assert_eq!(days(0, 0), Ok(0..=u32::MAX));

@@ -31,10 +31,7 @@ impl LeaderHandler {
     /// Sets the source of the records that say which channel accounts have a bot.
     #[must_use]
     pub fn with_control_records(self, records: ControlRecords) -> Self {
-        Self {
-            control_records: Some(records),
-            ..self
-        }
+        Self { control_records: Some(records), ..self }
     }
 
     /// Returns true if a new conversation starts with its account's bot. That waits for the version

@@ -138,9 +138,7 @@ pub(super) fn declare_supervisor_actions(handlers: &mut Handlers<LeaderHandler>)
 
 impl LeaderHandler {
     pub(super) async fn execute(&self, command: Command) -> Result<CommandResult, Refusal> {
-        self.perform(command)
-            .await
-            .map_err(ActionFailure::into_refusal)
+        self.perform(command).await.map_err(ActionFailure::into_refusal)
     }
 
     pub(super) async fn commit(&self, command: Command) -> Result<(), Refusal> {
@@ -184,8 +182,7 @@ impl LeaderHandler {
         conversation_id: &str,
         command: Result<Command, Refusal>,
     ) -> Result<T, Refusal> {
-        self.authorize_customer(call.principal.as_deref(), conversation_id)
-            .await?;
+        self.authorize_customer(call.principal.as_deref(), conversation_id).await?;
         self.commit(command?).await.map(|()| T::default())
     }
 
@@ -219,10 +216,7 @@ impl LeaderHandler {
             ControlFlow::Continue(cleared_by_cell) => cleared_by_cell,
         };
         let (time_zone, skip_bot) = (request.time_zone.clone(), request.skip_bot);
-        let mut open = Open {
-            cleared_by_cell,
-            ..convert::open(request, &call.site)?
-        };
+        let mut open = Open { cleared_by_cell, ..convert::open(request, &call.site)? };
         let admitted = self.handle.shed_open(&open);
         admitted.map_err(|error| requests::errors::action_error(&error))?;
         self.handle.view().with(|cell, _| {
@@ -261,9 +255,7 @@ impl LeaderHandler {
                     endpoints: Vec::new(),
                 })
             }
-            _ => Err(internal(
-                "opening a conversation produced an unexpected result type",
-            )),
+            _ => Err(internal("opening a conversation produced an unexpected result type")),
         }
     }
 
@@ -273,16 +265,12 @@ impl LeaderHandler {
         call: &ForwardCall,
     ) -> Result<SendResponse, Refusal> {
         let principal = call.principal.as_deref();
-        let conversation = self
-            .authorize_customer(principal, &request.conversation_id)
-            .await?;
+        let conversation = self.authorize_customer(principal, &request.conversation_id).await?;
         match self.execute(convert::send(request, conversation)?).await? {
             CommandResult::Sent(sent) => {
                 Ok(self.acknowledge_send(request.request_id.clone(), sent, None))
             }
-            _ => Err(internal(
-                "sending a message produced an unexpected result type",
-            )),
+            _ => Err(internal("sending a message produced an unexpected result type")),
         }
     }
 
@@ -291,15 +279,10 @@ impl LeaderHandler {
         request: &PostNoticeRequest,
         call: &ForwardCall,
     ) -> Result<PostNoticeResponse, Refusal> {
-        self.authorize_customer(call.principal.as_deref(), &request.conversation_id)
-            .await?;
+        self.authorize_customer(call.principal.as_deref(), &request.conversation_id).await?;
         match self.execute(convert::post_notice(request)?).await? {
-            CommandResult::Sent(sent) => Ok(PostNoticeResponse {
-                sequence: sent.sequence.0,
-            }),
-            _ => Err(internal(
-                "posting a notice produced an unexpected result type",
-            )),
+            CommandResult::Sent(sent) => Ok(PostNoticeResponse { sequence: sent.sequence.0 }),
+            _ => Err(internal("posting a notice produced an unexpected result type")),
         }
     }
 
@@ -326,9 +309,7 @@ impl LeaderHandler {
         call: &ForwardCall,
     ) -> Result<SendIndicatorResponse, Refusal> {
         let principal = call.principal.as_deref();
-        let conversation = self
-            .authorize_customer(principal, &request.conversation_id)
-            .await?;
+        let conversation = self.authorize_customer(principal, &request.conversation_id).await?;
         let read = Sequence(request.read_sequence);
         let marked = self.handle.send_indicator(
             conversation,
@@ -336,9 +317,7 @@ impl LeaderHandler {
             request.typing,
             read,
         );
-        marked
-            .map(|()| SendIndicatorResponse {})
-            .map_err(|error| action_error(&error))
+        marked.map(|()| SendIndicatorResponse {}).map_err(|error| action_error(&error))
     }
 
     async fn agent_action(
@@ -349,10 +328,7 @@ impl LeaderHandler {
         match request.action.clone().and_then(|action| action.request) {
             Some(agent_session_request::Request::Hello(hello)) => {
                 let log_in = agent_session::log_in(self, &hello, &call.site).await?;
-                Ok(AgentActionResponse {
-                    done: None,
-                    log_in: Some(log_in),
-                })
+                Ok(AgentActionResponse { done: None, log_in: Some(log_in) })
             }
             Some(agent_action) => Ok(AgentActionResponse {
                 done: Some(agent_session::unary(self, agent_action, NodeId(call.edge)).await?),

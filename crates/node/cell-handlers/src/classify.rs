@@ -31,9 +31,9 @@ impl LeaderHandler {
     pub(super) async fn classify(&self, open: &Open) -> Option<Box<IntakeMatches>> {
         let (config_version, classifier) = self.handle.view().with(|cell, _| {
             let state = cell.state();
-            let classifier = self.classifier.get(state, |config_version| {
-                self.compile_classifier(config_version)
-            })??;
+            let classifier = self
+                .classifier
+                .get(state, |config_version| self.compile_classifier(config_version))??;
             Some((state.meta().config_version, classifier))
         })?;
         let earlier = match classifier.reader.history_window_ms {
@@ -42,10 +42,7 @@ impl LeaderHandler {
         };
         let intents = classifier.intents.get();
         let rows = (classifier.reader).matching_rows(open.body.as_ref(), &earlier, intents);
-        Some(Box::new(IntakeMatches {
-            config_version,
-            rows,
-        }))
+        Some(Box::new(IntakeMatches { config_version, rows }))
     }
 
     /// Compiles the queue selection (intake) rules, and starts training the model that predicts a

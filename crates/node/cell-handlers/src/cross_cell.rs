@@ -70,9 +70,7 @@ impl LeaderHandler {
             Ok(CommandResult::Reservation(reply)) => {
                 Ok(cross_cell::reservation_reply_to_wire(&reply))
             }
-            Ok(_) => Err(internal(
-                "a remote agent request produced an unexpected result type",
-            )),
+            Ok(_) => Err(internal("a remote agent request produced an unexpected result type")),
             Err(error) => Err(action_error(&error)),
         }
     }
@@ -123,9 +121,7 @@ impl LeaderHandler {
             let now = view.now_with_state(cell);
             let presence = query.into_iter();
             let presence = presence.map(|query| cell.state().presence_report(query, now));
-            presence
-                .map(|presence| cross_cell::remote_agent_presence_to_wire(&presence))
-                .collect()
+            presence.map(|presence| cross_cell::remote_agent_presence_to_wire(&presence)).collect()
         });
         Ok(AgentPresenceResponse { agents })
     }
@@ -145,9 +141,7 @@ impl LeaderHandler {
             remote_requests: agents.collect::<Result<_, Refusal>>()?,
             reservations: query.reservations,
         };
-        let unknown = self
-            .handle
-            .find_unknown_work(CellId(query.cell), &in_common);
+        let unknown = self.handle.find_unknown_work(CellId(query.cell), &in_common);
         let unknown = unknown.await.map_err(|error| action_error(&error))?;
         Ok(ReconcileReservationsResponse {
             unknown_requests: unknown.remote_requests,
@@ -178,16 +172,12 @@ impl LeaderHandler {
                     cost_ms: load.cost_ms,
                 })
             };
-            kinds
-                .map(|kind| of_kind(kind).unwrap_or_default())
-                .collect()
+            kinds.map(|kind| of_kind(kind).unwrap_or_default()).collect()
         });
         Ok(CellLoadResponse { loads })
     }
 }
 
 pub(super) fn decode_error(error: codec::CodecError) -> Refusal {
-    internal(format!(
-        "failed to decode a request from another cell: {error}"
-    ))
+    internal(format!("failed to decode a request from another cell: {error}"))
 }

@@ -49,21 +49,16 @@ pub async fn open(
     principal: Option<&Principal>,
     edge: NodeId,
 ) -> Result<OpenedStream, Refusal> {
-    let id = leader
-        .authorize_customer(principal, &begin.conversation_id)
-        .await?;
-    let attached = leader
-        .handle
-        .attach(id, Sequence(begin.cursor), begin.observe, edge)
-        .await;
+    let id = leader.authorize_customer(principal, &begin.conversation_id).await?;
+    let attached = leader.handle.attach(id, Sequence(begin.cursor), begin.observe, edge).await;
     let mut attachment = attached.map_err(|error| action_error(&error))?;
     leader.check_not_erased(id, attachment.archived.as_deref())?;
     // Until the client is connected to the stream, a disconnect counts as a server fault.
     attachment.set_our_fault(true);
-    let here = leader.handle.view().with(|cell, _| {
-        cell.conversation(id)
-            .map(|found| AuthorCache::for_conversation(found))
-    });
+    let here = leader
+        .handle
+        .view()
+        .with(|cell, _| cell.conversation(id).map(|found| AuthorCache::for_conversation(found)));
     let archived = attachment.archived.clone();
     let Some(speakers) = here.or_else(|| archived.as_deref().map(AuthorCache::for_conversation))
     else {
@@ -213,8 +208,7 @@ impl StreamHandler for CustomerStream {
     fn on_completed(&mut self, (request_id, outcome): CompletedAction<String>, out: &mut Outbox) {
         out.push_back(match outcome {
             Ok(CommandResult::Sent(sent)) => customer_message(Response::Sent(
-                self.leader
-                    .acknowledge_send(request_id, sent, Some(&self.queue_confirmed)),
+                self.leader.acknowledge_send(request_id, sent, Some(&self.queue_confirmed)),
             )),
             Ok(_) => self.refused(
                 request_id,
@@ -247,9 +241,7 @@ impl CustomerStream {
                 }
             });
         }
-        let item = convert::item(item, &mut self.speakers, |agent| {
-            display_name(handle, agent)
-        });
+        let item = convert::item(item, &mut self.speakers, |agent| display_name(handle, agent));
         customer_message(Response::Item(convert::customer_item(item)))
     }
 
@@ -263,9 +255,7 @@ impl CustomerStream {
             IndicatorSender::Customer => By::Customer,
             IndicatorSender::Agent(agent) => By::Agent(agent.clone()),
         };
-        let author = self
-            .speakers
-            .author(&by, |agent| display_name(&self.leader.handle, agent));
+        let author = self.speakers.author(&by, |agent| display_name(&self.leader.handle, agent));
         customer_message(Response::Indicator(CustomerIndicator {
             author: Some(convert::customer_author(author)),
             typing,
@@ -288,15 +278,10 @@ impl CustomerStream {
                 position if self.observe => self.leader.positions.wait(state, found, position),
                 position => self.leader.positions.give_estimate(state, found, position),
             };
-            Some(ConversationSummary {
-                wait_estimate,
-                ..summary
-            })
+            Some(ConversationSummary { wait_estimate, ..summary })
         })?;
-        self.last_update = PositionUpdate {
-            position: summary.position,
-            wait: summary.wait_estimate,
-        };
+        self.last_update =
+            PositionUpdate { position: summary.position, wait: summary.wait_estimate };
         self.callback_offered = summary.callback_offered;
         self.position_timer = (summary.position > 0).then(|| timer(POSITION_CHECK_INTERVAL));
         Some(convert::customer_summary(summary))
@@ -342,17 +327,13 @@ impl CustomerStream {
 
 fn customer_message(response: Response) -> StreamResponse {
     StreamResponse::Message(Box::new(forward_stream_response::Response::Conversation(
-        StreamConversationResponse {
-            response: Some(response),
-        },
+        StreamConversationResponse { response: Some(response) },
     )))
 }
 
 /// Looks up an agent's display name in the local replica.
 pub(super) fn display_name(handle: &CellHandle, agent: &AgentId) -> String {
-    handle
-        .view()
-        .with(|cell, _| convert::agent_display_name(cell.state(), agent))
+    handle.view().with(|cell, _| convert::agent_display_name(cell.state(), agent))
 }
 
 /// Converts the reason why the leader ended a stream into the refusal that the edge receives.

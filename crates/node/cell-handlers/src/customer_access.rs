@@ -74,17 +74,12 @@ impl LeaderHandler {
         match self.find(id).await {
             Ok(found) if allows(access, &found) => Ok(found),
             Err(refusal) if !is_hidden(&refusal) => Err(refusal),
-            _ => Err(acd_refusal(&Domain::ConversationNotFound {
-                conversation: id,
-            })),
+            _ => Err(acd_refusal(&Domain::ConversationNotFound { conversation: id })),
         }
     }
 }
 
 fn allows(access: CustomerAccess<'_>, conversation: &Conversation) -> bool {
     access.reaches(conversation.id)
-        && access.allows(
-            conversation.account.as_str(),
-            conversation.customer.as_str(),
-        )
+        && access.allows(conversation.account.as_str(), conversation.customer.as_str())
 }

@@ -19,11 +19,7 @@ fn visitor(name: &str) -> Option<Principal> {
 }
 
 fn an_open(request_id: &str, text: &str) -> OpenRequest {
-    OpenRequest {
-        request_id: request_id.into(),
-        text: text.into(),
-        ..OpenRequest::default()
-    }
+    OpenRequest { request_id: request_id.into(), text: text.into(), ..OpenRequest::default() }
 }
 
 async fn open_as(node: &TestCell, name: &str) -> String {
@@ -32,28 +28,17 @@ async fn open_as(node: &TestCell, name: &str) -> String {
 }
 
 fn a_read(id: &str, after_sequence: u64) -> GetTranscriptRequest {
-    GetTranscriptRequest {
-        conversation_id: id.into(),
-        after_sequence,
-        page_size: 0,
-    }
+    GetTranscriptRequest { conversation_id: id.into(), after_sequence, page_size: 0 }
 }
 
 fn a_close(id: &str) -> CloseRequest {
-    CloseRequest {
-        conversation_id: id.into(),
-        request_id: "c1".into(),
-        ..CloseRequest::default()
-    }
+    CloseRequest { conversation_id: id.into(), request_id: "c1".into(), ..CloseRequest::default() }
 }
 
 /// Tries every call and the stream on a conversation, and returns the refusals.
 async fn attack(node: &TestCell, who: Option<Principal>, id: &str) -> Vec<Refusal> {
-    let indicator = SendIndicatorRequest {
-        conversation_id: id.into(),
-        typing: true,
-        read_sequence: 1,
-    };
+    let indicator =
+        SendIndicatorRequest { conversation_id: id.into(), typing: true, read_sequence: 1 };
     let rate = RateRequest {
         conversation_id: id.into(),
         request_id: "r1".into(),
@@ -62,12 +47,8 @@ async fn attack(node: &TestCell, who: Option<Principal>, id: &str) -> Vec<Refusa
     };
     let results = [
         // The victim's first message has this ID and text.
-        node.call_as(who.clone(), a_send(id, "o1", "hello"))
-            .await
-            .err(),
-        node.call_as(who.clone(), a_send(id, "m1", "forged"))
-            .await
-            .err(),
+        node.call_as(who.clone(), a_send(id, "o1", "hello")).await.err(),
+        node.call_as(who.clone(), a_send(id, "m1", "forged")).await.err(),
         node.call_as(who.clone(), indicator).await.err(),
         node.call_as(who.clone(), a_read(id, 0)).await.err(),
         node.call_as(who.clone(), a_read(id, 9_999)).await.err(),
@@ -97,10 +78,7 @@ async fn another_customers_conversation_looks_like_one_that_does_not_exist() {
     assert_not_found(&node, visitor("eve"), "c1-9999").await;
     assert_not_found(&node, visitor("eve"), &ann).await;
     assert_not_found(&node, visitor("ann"), &eve).await;
-    let namesake = visitor("ann").map(|ann| Principal {
-        account: "web-us".into(),
-        ..ann
-    });
+    let namesake = visitor("ann").map(|ann| Principal { account: "web-us".into(), ..ann });
     assert_not_found(&node, namesake, &ann).await;
     let after = node.call_as(visitor("ann"), a_read(&ann, 0)).await.unwrap();
     assert_eq!(after.items, before.items);
@@ -127,10 +105,7 @@ async fn former_leader_does_not_reveal_which_conversations_exist() {
 async fn visitor_cannot_join_a_conversation_by_naming_its_customer() {
     let node = TestCell::start().await;
     open_as(&node, "ann").await;
-    let open = OpenRequest {
-        customer: "ann".into(),
-        ..an_open("o2", "forged")
-    };
+    let open = OpenRequest { customer: "ann".into(), ..an_open("o2", "forged") };
     let refused = node.call_as(visitor("eve"), open).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::PermissionDenied);
 }
@@ -173,10 +148,7 @@ async fn customer_sees_display_names_but_no_logins_or_queues() {
             break;
         }
     }
-    let staff = SupervisorServiceGetTranscriptRequest {
-        conversation_id: id,
-        ..Default::default()
-    };
+    let staff = SupervisorServiceGetTranscriptRequest { conversation_id: id, ..Default::default() };
     let staff = format!("{:?}", node.call(staff).await.unwrap());
     assert!(shown.contains("\"ANA\""), "{shown}");
     for internal in ["ana", "help", "fra", "rude"] {

@@ -79,10 +79,7 @@ fn append_facts(open: &mut Open, facts: &RoutingFacts, config: &RoutingConfig) {
     let tags = facts.tags.iter().map(|tag| ("tag", tag));
     for (name, value) in std::iter::once(("level", &facts.level)).chain(tags) {
         let Ok(id) = name.parse() else { continue };
-        let mut attribute = CustomerAttribute {
-            name: id,
-            value: value.as_str().into(),
-        };
+        let mut attribute = CustomerAttribute { name: id, value: value.as_str().into() };
         config.normalize_attribute(&mut attribute);
         let is_given = open.attributes.iter().any(|given| {
             given.name == attribute.name && (name == "level" || given.value == attribute.value)

@@ -43,24 +43,15 @@ impl ActionFailure {
 
     /// Returns true if the action was definitely not applied.
     pub(crate) fn is_definite(&self) -> bool {
-        matches!(
-            self,
-            Self::Local(CellActionError::Refused(_)) | Self::Remote(_)
-        )
+        matches!(self, Self::Local(CellActionError::Refused(_)) | Self::Remote(_))
     }
 }
 
 /// Returns the conversation and target agent of a direct transfer or an assignment.
 fn target_agent(command: &mut Command) -> Option<(ConversationId, &mut AgentTarget)> {
     match command {
-        Command::Transfer(Transfer {
-            conversation,
-            target: TransferTarget::Agent(to),
-            ..
-        })
-        | Command::Assign(Assign {
-            conversation, to, ..
-        }) => Some((*conversation, to)),
+        Command::Transfer(Transfer { conversation, target: TransferTarget::Agent(to), .. })
+        | Command::Assign(Assign { conversation, to, .. }) => Some((*conversation, to)),
         _ => None,
     }
 }
@@ -85,13 +76,8 @@ impl LeaderHandler {
         let home = self.home_cell(&agent);
         let mut current = Session(0);
         if let Some(peers) = self.peers.as_ref().filter(|_| home != self.cell) {
-            let home = PeerCall {
-                timeout_ms: HOME_CELL_TIMEOUT_MS,
-                ..PeerCall::cell(home)
-            };
-            let request = GetAgentRequest {
-                agent: agent.to_string(),
-            };
+            let home = PeerCall { timeout_ms: HOME_CELL_TIMEOUT_MS, ..PeerCall::cell(home) };
+            let request = GetAgentRequest { agent: agent.to_string() };
             let answer = peers.call(home, request).await;
             let summary = answer.map_err(ActionFailure::Remote)?.agent;
             current = Session(summary.map_or(0, |summary| summary.session));
@@ -99,11 +85,7 @@ impl LeaderHandler {
         if current == session && current != Session(0) {
             return Ok(());
         }
-        let stale = Domain::StaleSession {
-            agent,
-            session,
-            current,
-        };
+        let stale = Domain::StaleSession { agent, session, current };
         Err(ActionFailure::Remote(refused_by_domain(&stale)))
     }
 
@@ -159,15 +141,9 @@ impl LeaderHandler {
         let Some((queue, channel)) = found.filter(|_| !is_retry) else {
             return Ok(());
         };
-        let check = CheckTransferTargetRequest {
-            to: Some(agent_target_to_wire(to)),
-            queue,
-            channel,
-        };
-        let home = PeerCall {
-            timeout_ms: HOME_CELL_TIMEOUT_MS,
-            ..PeerCall::cell(home)
-        };
+        let check =
+            CheckTransferTargetRequest { to: Some(agent_target_to_wire(to)), queue, channel };
+        let home = PeerCall { timeout_ms: HOME_CELL_TIMEOUT_MS, ..PeerCall::cell(home) };
         let answer = peers.call(home, check).await;
         answer.map(drop).map_err(ActionFailure::Remote)
     }
@@ -182,9 +158,7 @@ impl LeaderHandler {
         let (Some(Ok(to)), Ok(queue), Ok(channel)) =
             (to, check.queue.parse(), check.channel.parse())
         else {
-            return Err(internal(
-                "failed to decode a transfer check from another cell",
-            ));
+            return Err(internal("failed to decode a transfer check from another cell"));
         };
         let view = self.handle.view();
         let may = view.with(|cell, _| cell.state().check_may_transfer_to(&to, &queue, &channel));

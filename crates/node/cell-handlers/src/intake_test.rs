@@ -31,34 +31,15 @@ fn refunds(config: &mut RoutingConfig) {
             min_confidence_permille: 550,
             ..IntakeCriteria::default()
         };
-        IntakeRule {
-            criteria: Some(Box::new(words)),
-            ..IntakeRule::catch_all(refunds.clone())
-        }
+        IntakeRule { criteria: Some(Box::new(words)), ..IntakeRule::catch_all(refunds.clone()) }
     };
     config.intake = vec![rule(&["refund*", "退款"], &[]), rule(&[], &["refund"])];
     for (intent, phrases) in [
-        (
-            "refund",
-            [
-                "I want my money back",
-                "please pay it back to me",
-                "return my money",
-            ],
-        ),
-        (
-            "other",
-            [
-                "where is my parcel",
-                "how do I log in",
-                "what are your hours",
-            ],
-        ),
+        ("refund", ["I want my money back", "please pay it back to me", "return my money"]),
+        ("other", ["where is my parcel", "how do I log in", "what are your hours"]),
     ] {
         let phrases = phrases.map(str::to_owned).to_vec();
-        config
-            .intents
-            .insert(intent.parse().expect("valid name"), phrases);
+        config.intents.insert(intent.parse().expect("valid name"), phrases);
     }
 }
 
@@ -88,9 +69,7 @@ async fn first_message_reclassifies_conversation_opened_without_one() {
     let queue_of = async |id: &str| {
         // Classification runs in the background.
         tokio::time::sleep(Duration::from_millis(10)).await;
-        let show = GetConversationRequest {
-            conversation_id: id.into(),
-        };
+        let show = GetConversationRequest { conversation_id: id.into() };
         match node.call(show).await {
             Ok(shown) => shown.conversation.expect("exists").queue,
             other => panic!("not shown: {other:?}"),
@@ -102,9 +81,7 @@ async fn first_message_reclassifies_conversation_opened_without_one() {
         .await
         .expect("the conversation is open");
     assert_eq!(queue_of(&li.conversation_id).await, "refunds");
-    send_unary(&node, &li.conversation_id, "m2", "hello?")
-        .await
-        .expect("the conversation is open");
+    send_unary(&node, &li.conversation_id, "m2", "hello?").await.expect("the conversation is open");
     assert_eq!(queue_of(&li.conversation_id).await, "refunds");
     let wu = open_conversation(&node, "o2", "wu", "").await;
     let again = open_conversation(&node, "o3", "wu", "refund, please").await;
@@ -135,30 +112,15 @@ async fn attributes_and_history_select_the_queue() {
         let region = ("region".to_owned(), vec!["fra".to_owned()]);
         to(
             "gold",
-            IntakeCriteria {
-                attributes: [level, region].into(),
-                ..IntakeCriteria::default()
-            },
+            IntakeCriteria { attributes: [level, region].into(), ..IntakeCriteria::default() },
         );
-        let recent = RecentContacts {
-            count_min: 1,
-            within_ms: 3_600_000,
-            topic: Some("refund".into()),
-        };
-        to(
-            "again",
-            IntakeCriteria {
-                recent: Some(recent),
-                ..IntakeCriteria::default()
-            },
-        );
+        let recent =
+            RecentContacts { count_min: 1, within_ms: 3_600_000, topic: Some("refund".into()) };
+        to("again", IntakeCriteria { recent: Some(recent), ..IntakeCriteria::default() });
     })
     .await;
     let open = async |request_id: &str, customer: &str, level: &str| {
-        let known = CustomerAttribute {
-            name: "level".into(),
-            value: level.into(),
-        };
+        let known = CustomerAttribute { name: "level".into(), value: level.into() };
         let open = OpenRequest {
             request_id: request_id.into(),
             account: "web-cn".into(),
@@ -172,10 +134,7 @@ async fn attributes_and_history_select_the_queue() {
             other => panic!("not opened: {other:?}"),
         }
     };
-    assert_eq!(
-        staff_queue(&node, &open("o1", "li", "gold").await).await,
-        "gold"
-    );
+    assert_eq!(staff_queue(&node, &open("o1", "li", "gold").await).await, "gold");
     let first = open("o2", "wu", "silver").await;
     assert_eq!(staff_queue(&node, &first).await, "help");
     let end = EndConversationRequest {
@@ -185,10 +144,7 @@ async fn attributes_and_history_select_the_queue() {
         reason: "solved".into(),
     };
     node.call(end).await.expect("the conversation is open");
-    assert_eq!(
-        staff_queue(&node, &open("o3", "wu", "silver").await).await,
-        "again"
-    );
+    assert_eq!(staff_queue(&node, &open("o3", "wu", "silver").await).await, "again");
 }
 
 #[tokio::test(start_paused = true)]
@@ -198,9 +154,7 @@ async fn closed_queue_shows_opening_time_in_customers_time_zone() {
             time_zone: "Asia/Shanghai".into(),
             open: vec!["daily 09:00-18:00".into()],
         };
-        config
-            .hours
-            .insert("day".parse().expect("valid name"), hours);
+        config.hours.insert("day".parse().expect("valid name"), hours);
         let queue = config.queues.values_mut().next().expect("exists");
         queue.hours = Some("day".parse().expect("valid name"));
         queue.texts.closed = "Back at {opens}".into();
@@ -237,9 +191,7 @@ async fn queue_accepts_conversations_during_its_opening_hours() {
             time_zone: "Asia/Shanghai".into(),
             open: vec!["daily 09:00-18:00".into()],
         };
-        config
-            .hours
-            .insert("day".parse().expect("valid name"), hours);
+        config.hours.insert("day".parse().expect("valid name"), hours);
         let queue = config.queues.values_mut().next().expect("exists");
         queue.hours = Some("day".parse().expect("valid name"));
     })
@@ -267,14 +219,8 @@ struct EchoHook {
 impl IntakeHook for EchoHook {
     async fn decide(&self, received: DecideRequest) -> Option<DecideResponse> {
         let queue = received.text.clone();
-        self.received
-            .lock()
-            .expect("lock is not poisoned")
-            .push(received);
-        let answer = DecideResponse {
-            queue,
-            ..DecideResponse::default()
-        };
+        self.received.lock().expect("lock is not poisoned").push(received);
+        let answer = DecideResponse { queue, ..DecideResponse::default() };
         Some(answer)
     }
 
@@ -290,21 +236,13 @@ async fn routing_hook_is_called_once_per_new_conversation() {
     let echo = Arc::new(EchoHook::default());
     node.leader = node.leader.clone().with_routing_hook(Some(echo.clone()));
     assert_eq!(
-        staff_queue(
-            &node,
-            &open_conversation(&node, "o1", "li", "refunds").await
-        )
-        .await,
+        staff_queue(&node, &open_conversation(&node, "o1", "li", "refunds").await).await,
         "refunds"
     );
     let again = open_conversation(&node, "o2", "li", "help").await;
     assert!(again.existing && staff_queue(&node, &again).await == "refunds");
     assert_eq!(
-        staff_queue(
-            &node,
-            &open_conversation(&node, "o3", "wu", "refund!").await
-        )
-        .await,
+        staff_queue(&node, &open_conversation(&node, "o3", "wu", "refund!").await).await,
         "refunds"
     );
     let received = echo.received.lock().expect("lock is not poisoned");
@@ -321,10 +259,7 @@ async fn routing_hook_is_called_once_per_new_conversation() {
     assert_eq!(received[0], known);
     assert_eq!(received.len(), 2);
     let rejected = echo.rejected.lock().expect("lock is not poisoned");
-    assert_eq!(
-        *rejected,
-        ["queue \"refund!\" is not in the routing configuration"]
-    );
+    assert_eq!(*rejected, ["queue \"refund!\" is not in the routing configuration"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -333,10 +268,7 @@ async fn attributes_are_visible_to_hook_and_supervisors_but_not_customer() {
     let echo = Arc::new(EchoHook::default());
     node.leader = node.leader.clone().with_routing_hook(Some(echo.clone()));
     let open = |level: &str| {
-        let known = CustomerAttribute {
-            name: "level".into(),
-            value: level.into(),
-        };
+        let known = CustomerAttribute { name: "level".into(), value: level.into() };
         OpenRequest {
             request_id: level.into(),
             account: "web-cn".into(),
@@ -348,9 +280,7 @@ async fn attributes_are_visible_to_hook_and_supervisors_but_not_customer() {
     let Ok(opened) = node.call(open("gold")).await else {
         panic!("not opened");
     };
-    let show = GetConversationRequest {
-        conversation_id: opened.conversation_id.clone(),
-    };
+    let show = GetConversationRequest { conversation_id: opened.conversation_id.clone() };
     let Ok(shown) = node.call(show).await else {
         panic!("not shown");
     };
@@ -382,17 +312,9 @@ async fn attributes_are_stored_in_their_declared_spelling() {
     })
     .await;
     let attributes = |pairs: [(&str, &str); 4]| {
-        pairs.map(|(name, value)| CustomerAttribute {
-            name: name.into(),
-            value: value.into(),
-        })
+        pairs.map(|(name, value)| CustomerAttribute { name: name.into(), value: value.into() })
     };
-    let sent = [
-        ("LEVEL", "gold"),
-        ("orders", "０７"),
-        ("Vip", "TRUE"),
-        ("Contract", "aB7"),
-    ];
+    let sent = [("LEVEL", "gold"), ("orders", "０７"), ("Vip", "TRUE"), ("Contract", "aB7")];
     let open = OpenRequest {
         request_id: "o1".into(),
         account: "web-cn".into(),
@@ -402,12 +324,7 @@ async fn attributes_are_stored_in_their_declared_spelling() {
     };
     let conversation_id = node.call(open).await.unwrap().conversation_id;
     let shown = node.call(GetConversationRequest { conversation_id }).await;
-    let stored = [
-        ("level", "Gold"),
-        ("orders", "7"),
-        ("vip", "true"),
-        ("contract", "aB7"),
-    ];
+    let stored = [("level", "Gold"), ("orders", "7"), ("vip", "true"), ("contract", "aB7")];
     let summary = shown.unwrap().conversation.unwrap();
     assert_eq!(summary.attributes, attributes(stored));
 }

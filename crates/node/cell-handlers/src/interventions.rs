@@ -107,12 +107,8 @@ impl LeaderHandler {
             instance: None,
         };
         match self.execute(Command::Send(send)).await? {
-            CommandResult::Sent(sent) => Ok(BargeResponse {
-                sequence: sent.sequence.0,
-            }),
-            _ => Err(internal(
-                "sending a message produced an unexpected result type",
-            )),
+            CommandResult::Sent(sent) => Ok(BargeResponse { sequence: sent.sequence.0 }),
+            _ => Err(internal("sending a message produced an unexpected result type")),
         }
     }
 

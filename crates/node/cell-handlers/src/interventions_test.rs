@@ -35,11 +35,7 @@ fn whisper(id: &str) -> WhisperRequest {
 }
 
 fn barge(id: &str) -> BargeRequest {
-    BargeRequest {
-        conversation_id: id.into(),
-        request_id: "b1".into(),
-        text: "let me help".into(),
-    }
+    BargeRequest { conversation_id: id.into(), request_id: "b1".into(), text: "let me help".into() }
 }
 
 fn take_over(id: &str) -> TakeOverRequest {
@@ -63,9 +59,7 @@ fn to_site(id: &str, site: &str) -> SupervisorServiceTransferConversationRequest
 }
 
 fn get(id: &str) -> GetConversationRequest {
-    GetConversationRequest {
-        conversation_id: id.into(),
-    }
+    GetConversationRequest { conversation_id: id.into() }
 }
 
 async fn owner_epoch(node: &TestCell, id: &str) -> u64 {
@@ -78,11 +72,7 @@ async fn grant(node: &TestCell, id: &str, user: &str) {
     let key = Key::new(CONVERSATION_GRANT, &conversation_grant_id(id, user));
     let mut record = Record::new(key, Vec::new());
     record.expires_at_ms = node.wall.now_ms() + 60_000;
-    let txn = Txn {
-        puts: vec![record],
-        quota_bytes: 1 << 30,
-        ..Txn::default()
-    };
+    let txn = Txn { puts: vec![record], quota_bytes: 1 << 30, ..Txn::default() };
     let command = Command::Txn(Arc::new(txn));
     node.leader.commit(command).await.unwrap();
 }
@@ -103,10 +93,7 @@ async fn customer_sees_a_barge_but_no_whisper_and_no_user_name() {
     while !seen.contains("let me help") {
         seen += &format!("{:?}", next_response(&mut stream).await);
     }
-    let request = GetTranscriptRequest {
-        conversation_id: id.clone(),
-        ..Default::default()
-    };
+    let request = GetTranscriptRequest { conversation_id: id.clone(), ..Default::default() };
     let mut page = node.call(request).await.unwrap();
     seen += &format!("{page:?}");
     assert!(!seen.contains("refund") && !seen.contains("mia"), "{seen}");
@@ -147,10 +134,7 @@ async fn grant_lets_an_agent_read_and_whisper_until_it_expires() {
     let page = node.call_as(Some(bo.clone()), transcript(&id)).await;
     let by = page.unwrap().notes.remove(0).author.unwrap();
     assert_eq!((by.kind(), &*by.display_name), (author::Kind::Agent, "BO"));
-    let earlier = ListEarlierConversationsRequest {
-        conversation_id: id.clone(),
-        page_size: 0,
-    };
+    let earlier = ListEarlierConversationsRequest { conversation_id: id.clone(), page_size: 0 };
     assert_eq!(refusal(&node, &bo, earlier).await, MISSING);
     node.wall.advance_ms(60_000);
     assert_eq!(refusal(&node, &bo, get(&id)).await, MISSING);
@@ -309,10 +293,7 @@ async fn agent_of_another_cell_can_whisper_and_receive_a_transfer_to_their_site(
 async fn transfer_to_a_site_checks_ownership_before_it_searches() {
     let node = TestCell::start().await;
     let (ana, id) = assigned_to_ana(&node).await;
-    for (name, reason) in [
-        ("bo", ErrorReason::NotOwner),
-        ("ana", ErrorReason::AgentNotReady),
-    ] {
+    for (name, reason) in [("bo", ErrorReason::NotOwner), ("ana", ErrorReason::AgentNotReady)] {
         let request = Some(Action::Transfer(TransferConversationRequest {
             agent: name.into(),
             session: ana.session,

@@ -17,9 +17,7 @@ const RECEIVE_BYTES: usize = 4 << 20;
 /// stream and its last sequence number.
 async fn large_conversation(node: &TestCell) -> (String, TestAgent, u64) {
     let mut ana = TestAgent::log_in(node, "ana", "d1").await;
-    let id = open_conversation(node, "o1", "li", "hello")
-        .await
-        .conversation_id;
+    let id = open_conversation(node, "o1", "li", "hello").await.conversation_id;
     let offer = until!(ana.next(), AgentResponse::Offer(offer) => offer);
     ana.accept("a1", &offer);
     let assigned = until!(ana.next(), AgentResponse::Conversation(assigned) => assigned);

@@ -42,11 +42,7 @@ impl LeaderHandler {
         let now_ms = self.handle.env().clock.now_ms();
         let customer = (&open.account, &open.customer);
         let from_ms = now_ms.saturating_sub(within_ms);
-        let found = self
-            .handle
-            .recent_conversations(customer, from_ms)
-            .await
-            .into_iter();
+        let found = self.handle.recent_conversations(customer, from_ms).await.into_iter();
         // Exclude the customer's current conversation.
         let found = found.filter(|past| past.phase.is_over() && !self.is_erased(past));
         found
@@ -60,8 +56,6 @@ impl LeaderHandler {
     /// Returns the cell that an agent logs in to.
     pub(super) fn home_cell(&self, agent: &AgentId) -> CellId {
         let peers = self.peers.as_ref();
-        peers.map_or(self.cell, |peers| {
-            peers.locator.cell_for_agent(agent.as_str())
-        })
+        peers.map_or(self.cell, |peers| peers.locator.cell_for_agent(agent.as_str()))
     }
 }

@@ -13,11 +13,8 @@ use super::test_cell::TestCell;
 use super::test_clients::*;
 
 /// A customer who returns within an hour waits up to 30 seconds for their last agent.
-const STICKY: StickyRouting = StickyRouting {
-    within_ms: 3_600_000,
-    wait_ms: 30_000,
-    only_if: StickyCondition::Ready,
-};
+const STICKY: StickyRouting =
+    StickyRouting { within_ms: 3_600_000, wait_ms: 30_000, only_if: StickyCondition::Ready };
 
 fn id_of(offer: Offer) -> String {
     offer.conversation.expect("a summary").conversation_id
@@ -71,14 +68,9 @@ fn sticky_refunds_queue(config: &mut RoutingConfig) {
     rules.sticky = Some(STICKY);
     let refunds: QueueId = "refunds".parse().expect("valid name");
     config.queues.insert(refunds.clone(), rules);
-    let words = IntakeCriteria {
-        keywords: vec!["refund*".into()],
-        ..IntakeCriteria::default()
-    };
-    config.intake = vec![IntakeRule {
-        criteria: Some(Box::new(words)),
-        ..IntakeRule::catch_all(refunds)
-    }];
+    let words = IntakeCriteria { keywords: vec!["refund*".into()], ..IntakeCriteria::default() };
+    config.intake =
+        vec![IntakeRule { criteria: Some(Box::new(words)), ..IntakeRule::catch_all(refunds) }];
 }
 
 #[tokio::test(start_paused = true)]

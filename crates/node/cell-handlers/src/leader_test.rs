@@ -12,15 +12,10 @@ use super::test_clients::*;
 #[tokio::test(start_paused = true)]
 async fn send_is_idempotent_by_request_id() {
     let node = TestCell::start().await;
-    let id = open_conversation(&node, "o1", "li", "hello")
-        .await
-        .conversation_id;
+    let id = open_conversation(&node, "o1", "li", "hello").await.conversation_id;
     let first = send_unary(&node, &id, "r1", "one").await.expect("stored");
     assert_eq!(send_unary(&node, &id, "r1", "one").await, Ok(first));
-    assert_eq!(
-        send_unary(&node, &id, "r1", "another").await,
-        Err(ErrorReason::RequestIdReused)
-    );
+    assert_eq!(send_unary(&node, &id, "r1", "another").await, Err(ErrorReason::RequestIdReused));
     assert_eq!(
         send_unary(&node, "c1-9999", "r2", "lost").await,
         Err(ErrorReason::ConversationNotFound)
@@ -32,10 +27,7 @@ async fn open_returns_existing_conversation_and_refuses_unknown_queue() {
     let node = TestCell::start().await;
     let first = open_conversation(&node, "o1", "li", "hello").await;
     let second = open_conversation(&node, "o2", "li", "again").await;
-    assert_eq!(
-        (second.existing, second.conversation_id),
-        (true, first.conversation_id)
-    );
+    assert_eq!((second.existing, second.conversation_id), (true, first.conversation_id));
     let nowhere = OpenRequest {
         request_id: "o3".into(),
         account: "web-cn".into(),
@@ -50,25 +42,16 @@ async fn open_returns_existing_conversation_and_refuses_unknown_queue() {
 #[tokio::test(start_paused = true)]
 async fn transcript_is_paginated_and_future_cursor_is_refused() {
     let node = TestCell::start().await;
-    let id = open_conversation(&node, "o1", "li", "one")
-        .await
-        .conversation_id;
+    let id = open_conversation(&node, "o1", "li", "one").await.conversation_id;
     for n in 2..=5 {
-        send_unary(&node, &id, &format!("r{n}"), &format!("message {n}"))
-            .await
-            .expect("stored");
+        send_unary(&node, &id, &format!("r{n}"), &format!("message {n}")).await.expect("stored");
     }
     let mut after_sequence = 0;
     let mut texts = Vec::new();
     loop {
-        let request = GetTranscriptRequest {
-            conversation_id: id.clone(),
-            after_sequence,
-            page_size: 2,
-        };
-        let Ok(page) = node.call(request).await else {
-            panic!("no page")
-        };
+        let request =
+            GetTranscriptRequest { conversation_id: id.clone(), after_sequence, page_size: 2 };
+        let Ok(page) = node.call(request).await else { panic!("no page") };
         for item in &page.items {
             assert_eq!(item.sequence, after_sequence + 1, "gapless");
             after_sequence = item.sequence;
@@ -80,10 +63,7 @@ async fn transcript_is_paginated_and_future_cursor_is_refused() {
             break;
         }
     }
-    assert_eq!(
-        texts,
-        ["one", "message 2", "message 3", "message 4", "message 5"]
-    );
+    assert_eq!(texts, ["one", "message 2", "message 3", "message 4", "message 5"]);
     let beyond = GetTranscriptRequest {
         conversation_id: id.clone(),
         after_sequence: after_sequence + 1,
@@ -92,19 +72,14 @@ async fn transcript_is_paginated_and_future_cursor_is_refused() {
     let refused = node.call(beyond).await.expect_err("ahead");
     assert_eq!(refused.reason(), ErrorReason::CursorOutOfRange);
     assert_eq!(refused.metadata["lastSequence"], after_sequence.to_string());
-    let refused = attach(&node, &id, after_sequence + 1)
-        .await
-        .err()
-        .expect("ahead");
+    let refused = attach(&node, &id, after_sequence + 1).await.err().expect("ahead");
     assert_eq!(refused.reason(), ErrorReason::CursorOutOfRange);
 }
 
 #[tokio::test(start_paused = true)]
 async fn stream_sends_welcome_then_backlog_then_new_items_in_order() {
     let node = TestCell::start().await;
-    let id = open_conversation(&node, "o1", "li", "hello")
-        .await
-        .conversation_id;
+    let id = open_conversation(&node, "o1", "li", "hello").await.conversation_id;
     let mut stream = attach(&node, &id, 0).await.expect("attached");
     let CustomerResponse::Welcome(welcome) = next_response(&mut stream).await else {
         panic!("not a welcome")
@@ -142,9 +117,7 @@ async fn stream_sends_welcome_then_backlog_then_new_items_in_order() {
 #[tokio::test(start_paused = true)]
 async fn rate_limited_client_is_not_read_for_a_while() {
     let node = TestCell::start_with(|config| config.policy.customer_commands_max = 4).await;
-    let id = open_conversation(&node, "o1", "li", "hello")
-        .await
-        .conversation_id;
+    let id = open_conversation(&node, "o1", "li", "hello").await.conversation_id;
     let mut stream = attach(&node, &id, 0).await.expect("attached");
     let total = 4 * limits::STREAM_ACTIONS_MAX;
     for n in 0..total {
@@ -163,10 +136,7 @@ async fn rate_limited_client_is_not_read_for_a_while() {
         }
     }
     assert!(refused > 0, "the rate limit applies");
-    assert!(
-        refused <= limits::STREAM_ACTIONS_MAX,
-        "{refused} were read and refused"
-    );
+    assert!(refused <= limits::STREAM_ACTIONS_MAX, "{refused} were read and refused");
     // Eventually every message gets a response; none is skipped.
     while refused + seen < total {
         match next_response(&mut stream).await {
@@ -182,15 +152,9 @@ async fn stream_resumes_from_cursor_without_gaps_or_duplicates() {
     let node = TestCell::start().await;
     let opening = open_conversation(&node, "o1", "li", "hello").await;
     let id = opening.conversation_id;
-    let last = send_unary(&node, &id, "r1", "one")
-        .await
-        .expect("stored")
-        .sequence;
+    let last = send_unary(&node, &id, "r1", "one").await.expect("stored").sequence;
     let mut stream = attach(&node, &id, last - 1).await.expect("attached");
-    assert!(matches!(
-        next_response(&mut stream).await,
-        CustomerResponse::Welcome(_)
-    ));
+    assert!(matches!(next_response(&mut stream).await, CustomerResponse::Welcome(_)));
     let CustomerResponse::Item(item) = next_response(&mut stream).await else {
         panic!("not an item")
     };
@@ -200,22 +164,12 @@ async fn stream_resumes_from_cursor_without_gaps_or_duplicates() {
 #[tokio::test(start_paused = true)]
 async fn half_closed_stream_gets_responses_then_ends_cleanly() {
     let node = TestCell::start().await;
-    let id = open_conversation(&node, "o1", "li", "hello")
-        .await
-        .conversation_id;
+    let id = open_conversation(&node, "o1", "li", "hello").await.conversation_id;
     let mut stream = attach(&node, &id, 0).await.expect("attached");
     send_on_stream(&stream, "r1", "last words");
-    stream
-        .up
-        .try_send(StreamRequest::Stop {
-            server_caused: false,
-        })
-        .expect("has capacity");
+    stream.up.try_send(StreamRequest::Stop { server_caused: false }).expect("has capacity");
     until!(next_response(&mut stream), CustomerResponse::Sent(sent) => assert_eq!(sent.request_id, "r1"));
-    while let Some(message) = timeout(TIMEOUT, stream.down.recv())
-        .await
-        .expect("no timeout")
-    {
+    while let Some(message) = timeout(TIMEOUT, stream.down.recv()).await.expect("no timeout") {
         assert!(matches!(message, StreamResponse::Message(_)), "no failure");
     }
 }
@@ -228,20 +182,13 @@ async fn listing_resumes_from_page_token() {
     }
     let (mut token, mut seen) = (String::new(), Vec::new());
     loop {
-        let request = ListConversationsRequest {
-            page_size: 2,
-            page_token: token,
-            ..Default::default()
-        };
+        let request =
+            ListConversationsRequest { page_size: 2, page_token: token, ..Default::default() };
         let Ok(page) = node.call(request).await else {
             panic!("no page");
         };
         assert!(page.applied_index > 0);
-        seen.extend(
-            page.conversations
-                .into_iter()
-                .map(|found| (found.customer, found.position)),
-        );
+        seen.extend(page.conversations.into_iter().map(|found| (found.customer, found.position)));
         token = page.next_page_token;
         if token.is_empty() {
             break;
@@ -287,9 +234,7 @@ async fn listing_larger_than_one_scan_batch_returns_each_row_once() {
 #[tokio::test(start_paused = true)]
 async fn deposed_leader_acknowledges_committed_messages_before_ending_stream() {
     let node = TestCell::start().await;
-    let id = open_conversation(&node, "o1", "anna", "")
-        .await
-        .conversation_id;
+    let id = open_conversation(&node, "o1", "anna", "").await.conversation_id;
     let mut stream = attach(&node, &id, 0).await.expect("attached");
     node.set_responding(false);
     send_on_stream(&stream, "m1", "is anybody there?");
@@ -317,18 +262,11 @@ async fn deposed_leader_acknowledges_committed_messages_before_ending_stream() {
 #[tokio::test(start_paused = true)]
 async fn listing_by_unknown_queue_or_agent_is_not_found() {
     let node = TestCell::start().await;
-    let unknown_queue = ListConversationsRequest {
-        queue: "nowhere".into(),
-        ..Default::default()
-    };
-    let unknown_agent = ListConversationsRequest {
-        agent: "nobody".into(),
-        ..Default::default()
-    };
-    for (request, reason) in [
-        (unknown_queue, ErrorReason::QueueNotFound),
-        (unknown_agent, ErrorReason::AgentNotFound),
-    ] {
+    let unknown_queue = ListConversationsRequest { queue: "nowhere".into(), ..Default::default() };
+    let unknown_agent = ListConversationsRequest { agent: "nobody".into(), ..Default::default() };
+    for (request, reason) in
+        [(unknown_queue, ErrorReason::QueueNotFound), (unknown_agent, ErrorReason::AgentNotFound)]
+    {
         let refused = node.call(request).await;
         assert_eq!(refused.expect_err("unknown").reason(), reason);
     }

@@ -147,11 +147,7 @@ impl LeaderHandler {
         locator: Arc<dyn CellLocator>,
         leader_client: Arc<dyn LeaderClient>,
     ) -> Self {
-        let peers = Some(PeerCells {
-            locator,
-            leader_client,
-            staffing_cache: Arc::default(),
-        });
+        let peers = Some(PeerCells { locator, leader_client, staffing_cache: Arc::default() });
         Self { peers, ..self }
     }
 
@@ -166,15 +162,10 @@ impl LeaderHandler {
     /// Handles a traced call. Its span, log messages and proposals all belong to `trace`.
     async fn dispatch_traced(&self, call: &ForwardCall, trace: TraceContext) -> CallResult {
         let mut span =
-            self.handle
-                .tracer()
-                .start_child_span(trace, "handle request", SpanKind::Server);
+            self.handle.tracer().start_child_span(trace, "handle request", SpanKind::Server);
         // Propagate the trace even if this node does not record spans.
         let trace = span.as_ref().map_or(trace, ActiveSpan::trace);
-        let traced = Self {
-            handle: self.handle.with_trace(trace),
-            ..self.clone()
-        };
+        let traced = Self { handle: self.handle.with_trace(trace), ..self.clone() };
         let answering = HANDLERS.call(&traced, call).instrument(trace.log_span());
         let answered = answering.await;
         if let Some(span) = &mut span {
@@ -202,10 +193,7 @@ impl LeaderClient for LeaderHandler {
             let with_attachment;
             let mut leader = self;
             if !call.attached_txn.is_empty() {
-                with_attachment = Self {
-                    attachment: Attachment::of(&call)?,
-                    ..self.clone()
-                };
+                with_attachment = Self { attachment: Attachment::of(&call)?, ..self.clone() };
                 leader = &with_attachment;
             }
             match TraceContext::parse_sampled(&call.traceparent) {
@@ -214,9 +202,7 @@ impl LeaderClient for LeaderHandler {
             }
         };
         // An action that times out here may still commit.
-        timeout(deadline, answering)
-            .await
-            .unwrap_or_else(|_| Err(outcome_unknown()))
+        timeout(deadline, answering).await.unwrap_or_else(|_| Err(outcome_unknown()))
     }
 
     async fn open(&self, first: ForwardStreamRequest) -> Result<OpenedStream, Refusal> {
@@ -230,17 +216,13 @@ impl LeaderClient for LeaderHandler {
                 Some(stream_conversation_request::Request::Start(begin)) => {
                     customer::open(self, &begin, first.principal.as_deref(), edge).await
                 }
-                _ => Err(stream_protocol(
-                    "the first message on this stream must be `begin`",
-                )),
+                _ => Err(stream_protocol("the first message on this stream must be `begin`")),
             },
             Some(forward_stream_request::Request::AgentSession(work)) => match work.request {
                 Some(agent_session_request::Request::Hello(hello)) => {
                     agent_session::open(self, &hello, (&first.site, edge), is_self).await
                 }
-                _ => Err(stream_protocol(
-                    "the first message on this stream must be `hello`",
-                )),
+                _ => Err(stream_protocol("the first message on this stream must be `hello`")),
             },
             Some(forward_stream_request::Request::RemoteAgent(guest)) => {
                 agent_session::open_remote(self, &guest, edge, is_self)

@@ -126,14 +126,10 @@ impl LeaderHandler {
             .read_linearizable(|state| {
                 let queue =
                     convert::queue_view(state, &*self.positions, &name).ok_or_else(|| {
-                        refused_by_domain(&Domain::QueueNotFound {
-                            queue: name.clone(),
-                        })
+                        refused_by_domain(&Domain::QueueNotFound { queue: name.clone() })
                     })?;
-                let head: Vec<_> = state
-                    .queued_conversations(&name)
-                    .take(limits::QUEUE_HEAD_MAX)
-                    .collect();
+                let head: Vec<_> =
+                    state.queued_conversations(&name).take(limits::QUEUE_HEAD_MAX).collect();
                 let waiting = convert::conversation_summaries(state, &head);
                 Ok(GetQueueResponse {
                     queue: Some(queue),
@@ -187,11 +183,8 @@ impl LeaderHandler {
     ) -> Result<GetAgentResponse, Refusal> {
         let name = convert::agent_name(&request.agent)?;
         self.read_linearizable(|state| {
-            let agent = convert::agent_summary(state, &name).ok_or_else(|| {
-                refused_by_domain(&Domain::AgentNotFound {
-                    agent: name.clone(),
-                })
-            })?;
+            let agent = convert::agent_summary(state, &name)
+                .ok_or_else(|| refused_by_domain(&Domain::AgentNotFound { agent: name.clone() }))?;
             let view = state.agent_view(&name);
             let ids = view
                 .map(|view| [view.conversations, view.personal_queue].concat())
@@ -215,10 +208,7 @@ impl LeaderHandler {
         scope: StaffScope,
     ) -> Result<ListConversationsResponse, Refusal> {
         let criteria = ConversationFilter::from_request(request, scope, self.adopted_config())?;
-        if matches!(
-            criteria.state,
-            ConversationState::Closed | ConversationState::Abandoned
-        ) {
+        if matches!(criteria.state, ConversationState::Closed | ConversationState::Abandoned) {
             return self.list_ended_conversations(&criteria).await;
         }
         let mut scan = ListingScan::default();
@@ -253,11 +243,8 @@ impl LeaderHandler {
         &self,
         criteria: &ConversationFilter,
     ) -> Result<ListConversationsResponse, Refusal> {
-        let check = |state: StateAt<'_>| {
-            criteria
-                .check_names(&state)
-                .map(|()| state.meta().applied.0)
-        };
+        let check =
+            |state: StateAt<'_>| criteria.check_names(&state).map(|()| state.meta().applied.0);
         let applied_index = self.read_linearizable(check).await??;
         let query = ArchiveQuery {
             by: match (&criteria.customer, &criteria.agent) {
@@ -293,9 +280,7 @@ impl LeaderHandler {
         let (receipts, names) = (found.routing_decisions.iter(), &|cell| self.cell_name(cell));
         Ok(GetConversationResponse {
             conversation: Some(self.summary(&found)),
-            routing_decisions: receipts
-                .map(|one| convert::routing_decision(one, names))
-                .collect(),
+            routing_decisions: receipts.map(|one| convert::routing_decision(one, names)).collect(),
             applied_index: self.handle.view().with(|_, applied| applied.0),
         })
     }
@@ -316,10 +301,7 @@ impl LeaderHandler {
         self.read_local(|state| {
             let summary = self.positions.summary(state, found);
             let wait_estimate = self.positions.wait(state, found, summary.position);
-            ConversationSummary {
-                wait_estimate,
-                ..summary
-            }
+            ConversationSummary { wait_estimate, ..summary }
         })
     }
 
@@ -438,19 +420,11 @@ impl ConversationFilter {
 
     /// Refuses an unknown queue or agent, so that a typo does not produce an empty list.
     fn check_names(&self, state: &State) -> Result<(), Refusal> {
-        if let Some(queue) = self
-            .queue
-            .as_ref()
-            .filter(|name| state.queue(name).is_none())
-        {
+        if let Some(queue) = self.queue.as_ref().filter(|name| state.queue(name).is_none()) {
             let queue = queue.clone();
             return Err(refused_by_domain(&Domain::QueueNotFound { queue }));
         }
-        if let Some(agent) = self
-            .agent
-            .as_ref()
-            .filter(|name| state.agent(name).is_none())
-        {
+        if let Some(agent) = self.agent.as_ref().filter(|name| state.agent(name).is_none()) {
             let agent = agent.clone();
             return Err(refused_by_domain(&Domain::AgentNotFound { agent }));
         }
@@ -467,10 +441,7 @@ impl ConversationFilter {
         state_fits
             && customer.is_none_or(|it| found.account == it.0 && found.customer == it.1)
             && self.scope.covers(self.config.as_deref(), found)
-            && self
-                .queue
-                .as_ref()
-                .is_none_or(|queue| found.queue == *queue)
+            && self.queue.as_ref().is_none_or(|queue| found.queue == *queue)
             && self
                 .agent
                 .as_ref()
@@ -525,18 +496,13 @@ impl ConversationFilter {
         let more = scan.keys.len() > self.size;
         let cell = state.meta().cell;
         let shown: Vec<PageCursor> = scan.keys.into_iter().take(self.size).collect();
-        let id = |sort_key: &PageCursor| ConversationId {
-            cell,
-            index: LogIndex(sort_key.index),
-        };
+        let id = |sort_key: &PageCursor| ConversationId { cell, index: LogIndex(sort_key.index) };
         let mut ids: Vec<ConversationId> = Vec::with_capacity(shown.len());
         let mut cursors = Vec::with_capacity(shown.len());
         for sort_key in &shown {
             let id = id(sort_key);
             // Skip a conversation that has changed since the scan and no longer matches.
-            let is_match = state
-                .conversation(id)
-                .is_some_and(|found| self.is_match(found));
+            let is_match = state.conversation(id).is_some_and(|found| self.is_match(found));
             if is_match {
                 ids.push(id);
                 cursors.push(sort_key.token());
@@ -570,8 +536,5 @@ struct ListingScan {
 /// Returns an open conversation's sort key: oldest first. It does not depend on the state, queue or
 /// wait time, which can change between pages.
 fn sort_key(found: &Conversation) -> PageCursor {
-    PageCursor {
-        time: found.created_at.0,
-        index: found.id.index.0,
-    }
+    PageCursor { time: found.created_at.0, index: found.id.index.0 }
 }

@@ -21,10 +21,7 @@ pub trait CellLocator: Send + Sync + 'static {
     fn cell_for_agent(&self, agent: &str) -> CellId;
     /// Returns the agent's home cell together with the log index that authorizes a login there.
     fn agent_placement(&self, agent: &str) -> AgentPlacement {
-        AgentPlacement {
-            cell: self.cell_for_agent(agent),
-            since: LogIndex(0),
-        }
+        AgentPlacement { cell: self.cell_for_agent(agent), since: LogIndex(0) }
     }
     /// Returns true while the cluster is forming and another cell may still take over the agent.
     fn is_agent_placement_provisional(&self, _agent: &AgentId) -> bool {

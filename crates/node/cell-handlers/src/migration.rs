@@ -112,12 +112,8 @@ impl LeaderHandler {
         customers: Vec<(AccountId, CustomerKey)>,
         is_last_batch: bool,
     ) -> Result<(), Refusal> {
-        let taken = TakeRegion {
-            region: region.clone(),
-            from: self.cell,
-            customers,
-            is_last_batch,
-        };
+        let taken =
+            TakeRegion { region: region.clone(), from: self.cell, customers, is_last_batch };
         let request = migration::take_region_to_wire(&taken);
         self.call_peer(PeerCall::cell(to), request).await.map(drop)
     }
@@ -157,8 +153,7 @@ impl LeaderHandler {
         // Most agents stay busy for hours, so propose a log entry only if some can be released.
         let go = view.with(|cell, _| cell.state().movable_agents(&args.agents));
         if !go.is_empty() {
-            self.commit(Command::GiveAgents(GiveAgents { agents: go }))
-                .await?;
+            self.commit(Command::GiveAgents(GiveAgents { agents: go })).await?;
         }
         let gone = view.with(|cell, _| {
             let gone = args.agents.iter().filter(|(agent, placement)| {
@@ -246,9 +241,7 @@ impl LeaderHandler {
             "the customer may have an open conversation in cell {name}, which has no leader; retry \
          after a short delay"
         );
-        refusal(ErrorReason::QuorumLost, message)
-            .with("cell", name)
-            .retry(limits::RETRY_QUORUM_MS)
+        refusal(ErrorReason::QuorumLost, message).with("cell", name).retry(limits::RETRY_QUORUM_MS)
     }
 
     /// Returns true if an `Open` request would find or create a conversation in this cell.

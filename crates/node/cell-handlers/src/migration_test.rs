@@ -53,9 +53,7 @@ async fn open_fails_within_one_attempt_if_previous_cell_has_no_leader() {
     let take = Command::TakeRegion(Arc::new(taken));
     let done = node.leader.handle.execute(take).await;
     done.expect("the command succeeds");
-    node.leader = node
-        .leader
-        .with_peers(Arc::new(SingleCell(CELL)), Arc::new(Leaderless));
+    node.leader = node.leader.with_peers(Arc::new(SingleCell(CELL)), Arc::new(Leaderless));
     let open = OpenRequest {
         request_id: "o1".into(),
         account: account.into(),
@@ -71,11 +69,7 @@ async fn open_fails_within_one_attempt_if_previous_cell_has_no_leader() {
         ..ForwardCall::new(&open)
     };
     let begun = Instant::now();
-    let refused = node
-        .leader
-        .call(call)
-        .await
-        .expect_err("the previous cell has no leader");
+    let refused = node.leader.call(call).await.expect_err("the previous cell has no leader");
     assert_eq!(refused.reason(), ErrorReason::QuorumLost, "{refused:?}");
     assert!(refused.retry_after_ms > 0, "the refusal has a retry hint");
     assert!(begun.elapsed() <= Duration::from_millis(ATTEMPT_MS / 2));
@@ -114,17 +108,12 @@ impl CellLocator for FormingUntil {
 async fn agent_cannot_sign_in_until_a_forming_cluster_has_settled_their_cell() {
     let mut node = TestCell::start().await;
     let forming = FormingUntil(Instant::now() + Duration::from_millis(1_500));
-    node.leader = node
-        .leader
-        .with_peers(Arc::new(forming), Arc::new(Leaderless));
+    node.leader = node.leader.with_peers(Arc::new(forming), Arc::new(Leaderless));
     let hello = LogInRequest {
         request_id: "l1".into(),
         agent: "ana".into(),
         device_id: "desk".into(),
-        status: Some(AgentStatus {
-            ready: true,
-            reason: String::new(),
-        }),
+        status: Some(AgentStatus { ready: true, reason: String::new() }),
         session: 0,
     };
     let log_in = || crate::agent_session::log_in(&node.leader, &hello, "fra");

@@ -26,9 +26,7 @@ impl LeaderHandler {
     /// Returns whether a queue is open now, or `None` if it is always open.
     fn opening(&self, state: &State, queue: &QueueId) -> Option<OpeningState> {
         let name = state.routing_config()?.queues.get(queue)?.hours.as_ref()?;
-        let hours = self
-            .hours
-            .get(state, |config| Arc::new(parse_all_hours(config)))?;
+        let hours = self.hours.get(state, |config| Arc::new(parse_all_hours(config)))?;
         Some(hours.get(name)?.at(self.handle.env().clock.now_ms()))
     }
 
@@ -55,9 +53,7 @@ impl LeaderHandler {
     /// result.
     pub(super) fn check_queue_open(&self, command: &Command, waits: bool) -> Result<(), Refusal> {
         let Command::Transfer(Transfer {
-            conversation,
-            target: TransferTarget::Queue(queue),
-            ..
+            conversation, target: TransferTarget::Queue(queue), ..
         }) = command
         else {
             return Ok(());
@@ -72,13 +68,7 @@ impl LeaderHandler {
             let closed = Domain::QueueClosed {
                 queue: queue.clone(),
                 opens_wall_ms: opens_ms.unwrap_or(0),
-                text: state
-                    .routing_config()?
-                    .queues
-                    .get(queue)?
-                    .texts
-                    .closed
-                    .to_string(),
+                text: state.routing_config()?.queues.get(queue)?.texts.closed.to_string(),
             };
             let refuses = !waits && !is_waiting_there && !state.is_request_processed(command);
             refuses.then(|| (closed, found.account.clone()))
@@ -143,11 +133,7 @@ pub fn refusal_if_closed(
         opens_wall_ms: opens_ms.unwrap_or(0),
         text: rules.texts.closed.to_string(),
     };
-    Some(insert_opening_time(
-        refused_by_domain(&closed),
-        Some(config),
-        locale,
-    ))
+    Some(insert_opening_time(refused_by_domain(&closed), Some(config), locale))
 }
 
 /// Inserts the next opening time into the customer message of a `QUEUE_CLOSED` refusal.

@@ -40,23 +40,15 @@ impl PageCursor {
                 "is not valid; pass the next_page_token of the previous response, or leave it empty",
             )
         };
-        let mut numbers = token
-            .splitn(2, '.')
-            .map(|part| u64::from_str_radix(part, 16));
+        let mut numbers = token.splitn(2, '.').map(|part| u64::from_str_radix(part, 16));
         let mut next = || numbers.next().and_then(Result::ok).ok_or_else(bad);
-        Ok(Some(Self {
-            time: next()?,
-            index: next()?,
-        }))
+        Ok(Some(Self { time: next()?, index: next()? }))
     }
 }
 
 impl From<PageCursor> for ArchiveCursor {
     fn from(cursor: PageCursor) -> Self {
-        Self {
-            closed_ms: cursor.time,
-            conversation: cursor.index,
-        }
+        Self { closed_ms: cursor.time, conversation: cursor.index }
     }
 }
 
@@ -99,10 +91,7 @@ mod tests {
 
     #[test]
     fn token_round_trips_and_malformed_tokens_are_refused() {
-        let cursor = PageCursor {
-            time: u64::MAX,
-            index: 17,
-        };
+        let cursor = PageCursor { time: u64::MAX, index: 17 };
         assert_eq!(PageCursor::parse(&cursor.token()), Ok(Some(cursor)));
         assert_eq!(PageCursor::parse(""), Ok(None));
         for token in ["1", "1.", "x.y", "1.2.3"] {

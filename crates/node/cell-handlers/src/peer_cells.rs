@@ -41,13 +41,7 @@ pub(super) struct PeerCall<'a> {
 impl PeerCall<'_> {
     /// Targets `cell` with the default timeout and no client.
     pub(super) fn cell(cell: CellId) -> Self {
-        Self {
-            cell,
-            site: "",
-            principal: None,
-            timeout_ms: 0,
-            attached_txn: &[],
-        }
+        Self { cell, site: "", principal: None, timeout_ms: 0, attached_txn: &[] }
     }
 }
 

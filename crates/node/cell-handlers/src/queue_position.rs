@@ -46,10 +46,7 @@ pub struct EwtAccuracy {
 
 impl Default for EwtAccuracy {
     fn default() -> Self {
-        Self {
-            within_p80: EWT_PREDICTIONS.counter(),
-            beyond_p80: EWT_PREDICTIONS.counter(),
-        }
+        Self { within_p80: EWT_PREDICTIONS.counter(), beyond_p80: EWT_PREDICTIONS.counter() }
     }
 }
 
@@ -203,9 +200,7 @@ impl router::EwtSource for QueuePositions {
 impl QueueScan {
     fn rescan(&mut self, state: StateAt<'_>, queue: &QueueId) {
         let positions = (1..).zip(state.queued_conversations(queue));
-        self.positions = positions
-            .map(|(position, id)| (id.index, position))
-            .collect();
+        self.positions = positions.map(|(position, id)| (id.index, position)).collect();
         self.positions.sort_unstable();
         self.waits.clear();
         self.pace = self.recent.rates(&state, state.now(), queue);
@@ -214,30 +209,22 @@ impl QueueScan {
         };
         // Include one extra position for the next customer to arrive.
         let waits = pace.waits_by_position().take(self.positions.len() + 1);
-        self.waits.extend(waits.map(|wait| WaitEstimate {
-            p50_ms: wait.p50_ms(),
-            p80_ms: wait.p80_ms(),
-        }));
+        self.waits.extend(
+            waits.map(|wait| WaitEstimate { p50_ms: wait.p50_ms(), p80_ms: wait.p80_ms() }),
+        );
     }
 
     /// Records the accuracy of wait estimates for conversations that left the queue without a
     /// customer stream on this node noticing, because they had no stream or went through another
     /// node.
     fn record_outcome(&mut self, state: StateAt<'_>, queue: &QueueId, accuracy: &EwtAccuracy) {
-        let waits = |index| {
-            self.positions
-                .binary_search_by_key(&index, |(at, _)| *at)
-                .is_ok()
-        };
+        let waits = |index| self.positions.binary_search_by_key(&index, |(at, _)| *at).is_ok();
         self.given.retain(|index, quote| {
             if waits(*index) {
                 return true;
             }
             let cell = state.meta().cell;
-            let id = ConversationId {
-                cell,
-                index: *index,
-            };
+            let id = ConversationId { cell, index: *index };
             let found = state.conversation(id).filter(|found| found.queue == *queue);
             match found.and_then(|found| wait_outcome(found)) {
                 Some(WaitOutcome::NotYet) => true,
@@ -274,11 +261,9 @@ fn wait_outcome(found: &Conversation) -> Option<WaitOutcome> {
     match &found.phase {
         Phase::Queued(_) | Phase::Offered(_) => Some(WaitOutcome::NotYet),
         Phase::Active(active) => Some(WaitOutcome::At(active.since, true)),
-        Phase::Closed(Closed {
-            at,
-            how: Ending::Abandoned { .. },
-            ..
-        }) => Some(WaitOutcome::At(*at, false)),
+        Phase::Closed(Closed { at, how: Ending::Abandoned { .. }, .. }) => {
+            Some(WaitOutcome::At(*at, false))
+        }
         _ => None,
     }
 }
@@ -295,11 +280,7 @@ pub(super) struct GivenEstimate {
 
 impl GivenEstimate {
     pub(super) fn new(now: CellTime, wait: WaitEstimate) -> Self {
-        Self {
-            wait,
-            since: now,
-            until: now.plus_ms(wait.p80_ms),
-        }
+        Self { wait, since: now, until: now.plus_ms(wait.p80_ms) }
     }
 
     /// Returns the wait estimate to show the customer, given the newly computed `wait`. It is
@@ -326,11 +307,7 @@ impl EwtAccuracy {
     /// cannot be determined.
     fn count(&self, quote: GivenEstimate, ended_at: CellTime, was_served: bool) -> Option<bool> {
         let within_estimate = met(ended_at <= quote.until, was_served)?;
-        let counter = if within_estimate {
-            &self.within_p80
-        } else {
-            &self.beyond_p80
-        };
+        let counter = if within_estimate { &self.within_p80 } else { &self.beyond_p80 };
         counter.inc();
         Some(within_estimate)
     }

@@ -58,12 +58,8 @@ fn end(agent: &TestAgent, work: &ConversationSummary) {
 async fn customer_receives_position_and_wait_as_queue_advances() {
     let node = node().await;
     open_conversation(&node, "o1", "li", "hello").await;
-    let wei = open_conversation(&node, "o2", "wei", "hello")
-        .await
-        .conversation_id;
-    let bob = open_conversation(&node, "o3", "bob", "hello")
-        .await
-        .conversation_id;
+    let wei = open_conversation(&node, "o2", "wei", "hello").await.conversation_id;
+    let bob = open_conversation(&node, "o3", "bob", "hello").await.conversation_id;
     let mut wei = attach(&node, &wei, 0).await.expect("attached");
     let mut bob = attach(&node, &bob, 0).await.expect("attached");
     let CustomerResponse::Welcome(welcome) = next_response(&mut wei).await else {
@@ -106,10 +102,7 @@ fn estimate_increases_only_after_it_has_elapsed() {
     let slower = range(900, 1_500);
     assert_eq!(quote.next(CellTime(1_500), slower), range(300, 500));
     assert_eq!(quote.next(CellTime(1_501), slower), slower);
-    assert_eq!(
-        quote.next(CellTime(1_100), range(200, 600)),
-        range(200, 500)
-    );
+    assert_eq!(quote.next(CellTime(1_100), range(200, 600)), range(200, 500));
 }
 
 #[test]
@@ -119,10 +112,7 @@ fn position_update_requires_ten_percent_change() {
     assert!(!far.is_stale(update(181, Some(range(90_000, 181_000)))));
     assert!(far.is_stale(update(180, far.wait)));
     assert!(far.is_stale(update(200, Some(range(90_000, 180_000)))));
-    assert!(
-        far.is_stale(update(200, None)),
-        "the estimate is no longer available"
-    );
+    assert!(far.is_stale(update(200, None)), "the estimate is no longer available");
     assert!(update(3, None).is_stale(update(2, None)));
     assert!(!update(3, None).is_stale(update(3, None)));
 }
@@ -136,39 +126,24 @@ async fn reconnect_does_not_raise_estimate_and_supervisor_sees_the_same() {
     accept_next(&mut ana, "a1").await;
     open_conversation(&node, "o2", "lu", "hello").await;
     let work = accept_next(&mut bo, "b1").await;
-    let wei = open_conversation(&node, "o3", "wei", "hello")
-        .await
-        .conversation_id;
-    let first = welcome_estimate(&node, &wei)
-        .await
-        .expect("two agents serve the queue");
+    let wei = open_conversation(&node, "o3", "wei", "hello").await.conversation_id;
+    let first = welcome_estimate(&node, &wei).await.expect("two agents serve the queue");
 
     // One of the two agents goes to lunch, which doubles the expected wait.
     bo.send_action(Action::SetNextStatus(SetNextStatusRequest {
         request_id: "n1".into(),
-        status: Some(AgentStatus {
-            ready: false,
-            reason: "lunch".into(),
-        }),
+        status: Some(AgentStatus { ready: false, reason: "lunch".into() }),
         ..Default::default()
     }));
     end(&bo, &work);
     until!(bo.next(), AgentResponse::Removed(_));
     tokio::time::sleep(std::time::Duration::from_secs(2)).await;
     assert_eq!(welcome_estimate(&node, &wei).await, Some(first));
-    let ask = GetConversationRequest {
-        conversation_id: wei.clone(),
-    };
-    let Ok(shown) = node.call(ask).await else {
-        panic!("not shown")
-    };
+    let ask = GetConversationRequest { conversation_id: wei.clone() };
+    let Ok(shown) = node.call(ask).await else { panic!("not shown") };
     assert_eq!(shown.conversation.unwrap().wait_estimate, Some(first));
-    let next = open_conversation(&node, "o4", "bob", "hello")
-        .await
-        .conversation_id;
-    let next = welcome_estimate(&node, &next)
-        .await
-        .expect("one agent serves the queue");
+    let next = open_conversation(&node, "o4", "bob", "hello").await.conversation_id;
+    let next = welcome_estimate(&node, &next).await.expect("one agent serves the queue");
     assert!(next.p50_ms > first.p50_ms * 3, "{next:?} behind {first:?}");
 }
 
@@ -182,10 +157,7 @@ async fn site_and_cell_report_the_longest_queue_wait() {
     // A queue scan is cached for one second.
     tokio::time::sleep(std::time::Duration::from_secs(2)).await;
 
-    let stats = node
-        .leader
-        .local_stats("main")
-        .cell_stats(StatsDetail::Totals);
+    let stats = node.leader.local_stats("main").cell_stats(StatsDetail::Totals);
     let estimate = stats.queues[0].estimated_wait;
     assert!(estimate.is_some_and(|wait| wait.p80_ms > 0), "{estimate:?}");
     let figures = [&stats.sites[0].kpis, &stats.cells[0].kpis];

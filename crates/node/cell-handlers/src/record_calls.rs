@@ -15,9 +15,7 @@ use super::LeaderHandler;
 pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
     handlers.add::<QueryRecordsRequest>(|leader, request, _| {
         let revisions = leader.handle.view().record_revisions();
-        Box::pin(answer_query(request, revisions, move || {
-            leader.read_records()
-        }))
+        Box::pin(answer_query(request, revisions, move || leader.read_records()))
     });
     handlers.add::<CommitTxnRequest>(|leader, request, _| Box::pin(leader.commit_txn(request)));
 }

@@ -40,11 +40,7 @@ impl LeaderHandler {
                 return None;
             }
             let queue = state.queue_for(open)?;
-            let channel = &state
-                .routing_config()?
-                .channel_accounts
-                .get(&open.account)?
-                .channel;
+            let channel = &state.routing_config()?.channel_accounts.get(&open.account)?.channel;
             let residency = state.residency_of(&open.account);
             let staffed = state.staffed_from(&queue, residency);
             staffed.is_none().then(|| WorkKind {
@@ -65,9 +61,7 @@ impl LeaderHandler {
             queries.map(|cell| peers.query_load(cell, &kind)).collect();
         let is_staffed =
             |load: Option<CellLoad>| load.is_some_and(|load| load.staffed_from_level.is_some());
-        let result = queries
-            .any(|load| std::future::ready(is_staffed(load)))
-            .await;
+        let result = queries.any(|load| std::future::ready(is_staffed(load))).await;
         peers.cache_staffing(kind, result);
         result
     }
@@ -121,9 +115,7 @@ pub(super) type StaffingCache = BTreeMap<(String, Vec<String>), (bool, Instant)>
 
 impl PeerCells {
     fn lock_cache(&self) -> MutexGuard<'_, StaffingCache> {
-        self.staffing_cache
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.staffing_cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the cached answer to whether another cell has agents for this work, if it is fresh.
@@ -149,13 +141,8 @@ impl PeerCells {
 
     /// Queries a cell's load for one kind of work. Returns `None` if the call fails or times out.
     async fn query_load(&self, cell: CellId, kind: &WorkKind) -> Option<CellLoad> {
-        let queries = CellLoadRequest {
-            kinds: vec![kind.clone()],
-        };
-        let cell = PeerCall {
-            timeout_ms: QUERY_TIMEOUT_MS,
-            ..PeerCall::cell(cell)
-        };
+        let queries = CellLoadRequest { kinds: vec![kind.clone()] };
+        let cell = PeerCall { timeout_ms: QUERY_TIMEOUT_MS, ..PeerCall::cell(cell) };
         let pending = self.call(cell, queries);
         let answer = timeout(Duration::from_millis(QUERY_TIMEOUT_MS), pending).await;
         match answer {

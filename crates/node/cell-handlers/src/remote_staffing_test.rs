@@ -53,9 +53,7 @@ impl LeaderClient for FakePeers {
             staffed_from_level: (self.staffed == Some(CellId(call.group))).then_some(0),
             ..CellLoad::default()
         };
-        Ok(encode(&CellLoadResponse {
-            loads: vec![room; query.kinds.len()],
-        }))
+        Ok(encode(&CellLoadResponse { loads: vec![room; query.kinds.len()] }))
     }
 
     async fn open(&self, _first: ForwardStreamRequest) -> Result<OpenedStream, Refusal> {
@@ -90,9 +88,7 @@ async fn no_agents_notice_is_sent_only_if_no_cell_is_staffed() {
 #[tokio::test(start_paused = true)]
 async fn explain_conversation_includes_peer_cell_staffing() {
     let node = node(Some(CellId(3))).await;
-    let conversation_id = open_conversation(&node, "o1", "li", "hello")
-        .await
-        .conversation_id;
+    let conversation_id = open_conversation(&node, "o1", "li", "hello").await.conversation_id;
     let query = ExplainConversationRequest { conversation_id };
     let Ok(explained) = node.call(query).await else {
         panic!("not explained");
@@ -104,8 +100,5 @@ async fn explain_conversation_includes_peer_cell_staffing() {
         ..CellAvailability::default()
     };
     assert_eq!(explained.cells, [verdict("2", false), verdict("3", true)]);
-    assert_eq!(
-        explained.cell, "1",
-        "the response names the conversation's own cell"
-    );
+    assert_eq!(explained.cell, "1", "the response names the conversation's own cell");
 }

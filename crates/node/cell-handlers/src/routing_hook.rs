@@ -94,9 +94,5 @@ fn parse_hook_response(state: &State, answer: DecideResponse) -> Result<RoutingH
         hook::Priority::Normal => Some(Priority::Normal),
         hook::Priority::Background => Some(Priority::Background),
     };
-    Ok(RoutingHookResult {
-        queue,
-        priority,
-        boost_ms: answer.boost_ms,
-    })
+    Ok(RoutingHookResult { queue, priority, boost_ms: answer.boost_ms })
 }

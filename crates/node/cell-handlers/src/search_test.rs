@@ -43,16 +43,10 @@ async fn search_finds_ended_conversations_before_they_are_archived() {
     let node = TestCell::start().await;
     let ended = ended(&node, &["li", "bo", "cy"]).await;
     open_conversation(&node, "o-open", "dan", "hello").await;
-    let first = SearchArchiveRequest {
-        page_size: 2,
-        ..SearchArchiveRequest::default()
-    };
+    let first = SearchArchiveRequest { page_size: 2, ..SearchArchiveRequest::default() };
     let page = found(&node, first.clone()).await;
     assert_eq!(ids(&page), [&ended[2], &ended[1]], "newest first");
-    let rest = SearchArchiveRequest {
-        page_token: page.next_page_token,
-        ..first
-    };
+    let rest = SearchArchiveRequest { page_token: page.next_page_token, ..first };
     let page = found(&node, rest).await;
     assert_eq!((ids(&page), &*page.next_page_token), (vec![&*ended[0]], ""));
     let of_bo = SearchArchiveRequest {
@@ -68,19 +62,12 @@ async fn search_returns_timestamps_and_filters_by_end_time() {
     let node = TestCell::start().await;
     ended(&node, &["li", "bo"]).await;
     let all = found(&node, SearchArchiveRequest::default()).await;
-    let [bo, li] = &all.conversations[..] else {
-        panic!("{all:?}")
-    };
+    let [bo, li] = &all.conversations[..] else { panic!("{all:?}") };
     assert!(li.opened_wall_ms > 0 && li.opened_wall_ms <= li.ended_wall_ms);
     assert!(li.ended_wall_ms < bo.ended_wall_ms);
-    let since = SearchArchiveRequest {
-        from_ms: bo.ended_wall_ms,
-        ..SearchArchiveRequest::default()
-    };
+    let since =
+        SearchArchiveRequest { from_ms: bo.ended_wall_ms, ..SearchArchiveRequest::default() };
     assert_eq!(ids(&found(&node, since).await), [&bo.conversation_id]);
-    let until = SearchArchiveRequest {
-        to_ms: bo.ended_wall_ms,
-        ..SearchArchiveRequest::default()
-    };
+    let until = SearchArchiveRequest { to_ms: bo.ended_wall_ms, ..SearchArchiveRequest::default() };
     assert_eq!(ids(&found(&node, until).await), [&li.conversation_id]);
 }

@@ -102,11 +102,7 @@ impl AgentSessionView {
         for id in self.assigned.keys() {
             if let Some(wrap_up) = state.detached_wrap_up(&self.agent, *id) {
                 let at = StateAt::at_last_entry(state);
-                out.push(Response::Summary(convert::wrap_up_summary(
-                    at,
-                    &self.agent,
-                    wrap_up,
-                )));
+                out.push(Response::Summary(convert::wrap_up_summary(at, &self.agent, wrap_up)));
                 continue;
             }
             let found = state.conversation(*id);
@@ -168,10 +164,8 @@ impl AgentSessionView {
                 .unwrap_or_default(),
         };
         self.assigned.insert(id, progress);
-        let mut assigned = AssignedConversation {
-            conversation: Some(summary),
-            ..AssignedConversation::default()
-        };
+        let mut assigned =
+            AssignedConversation { conversation: Some(summary), ..AssignedConversation::default() };
         let mut history = AgentResponses::new();
         self.emit_unsent(state, id, PART_BYTES, &mut history);
         self.partly_sent.insert(id);
@@ -194,9 +188,8 @@ impl AgentSessionView {
         part: SnapshotSection,
         out: &mut AgentResponses,
     ) {
-        if let Some(wrap_up) = state
-            .detached_wrap_up(&self.agent, id)
-            .filter(|_| part == SnapshotSection::Assigned)
+        if let Some(wrap_up) =
+            state.detached_wrap_up(&self.agent, id).filter(|_| part == SnapshotSection::Assigned)
         {
             return self.emit_detached(state, wrap_up, out);
         }
@@ -229,22 +222,13 @@ impl AgentSessionView {
                     self.emit_offer(state, conversation, out);
                 }
             }
-            Event::OfferEnded {
-                offer,
-                conversation,
-                outcome,
-                ..
-            } => {
+            Event::OfferEnded { offer, conversation, outcome, .. } => {
                 self.offer_ended(*offer, *conversation, *outcome, out);
             }
             Event::AgentChanged { agent } if agent.name == self.agent => {
                 return self.on_agent_changed(state, out);
             }
-            Event::Warned {
-                conversation,
-                warning,
-                ..
-            } if self.is_assigned(*conversation) => {
+            Event::Warned { conversation, warning, .. } if self.is_assigned(*conversation) => {
                 out.push(Response::Warning(ConversationWarning {
                     conversation_id: conversation.to_string(),
                     warning: convert::warning(*warning).into(),
@@ -275,9 +259,7 @@ impl AgentSessionView {
         // The event may predate this login, so read the current session from the state.
         let current = state.agent(&self.agent).and_then(|found| found.session);
         if self.session.is_some() && current != self.session {
-            return Err(SessionEnded {
-                current: current.unwrap_or_default(),
-            });
+            return Err(SessionEnded { current: current.unwrap_or_default() });
         }
         // The end of wrap-up produces only an agent event, so recheck every assigned conversation.
         let assigned: Vec<_> = self.assigned.keys().copied().collect();
@@ -300,14 +282,9 @@ impl AgentSessionView {
         (typing, read): (bool, u64),
     ) -> Option<Response> {
         let progress = self.assigned.get_mut(&id)?;
-        let author = progress
-            .speakers
-            .author(by, |agent| convert::agent_display_name(state, agent));
-        let marker = Indicator {
-            author: Some(author),
-            typing,
-            read_sequence: read,
-        };
+        let author =
+            progress.speakers.author(by, |agent| convert::agent_display_name(state, agent));
+        let marker = Indicator { author: Some(author), typing, read_sequence: read };
         Some(Response::Indicator(ConversationIndicator {
             conversation_id: id.to_string(),
             indicator: Some(marker),
@@ -534,10 +511,7 @@ fn may_change_load(event: &Event) -> bool {
 
 /// Returns the summary without its time-dependent fields, for detecting changes.
 fn without_idle_time(summary: &AgentSummary) -> AgentSummary {
-    AgentSummary {
-        idle_ms: 0,
-        ..summary.clone()
-    }
+    AgentSummary { idle_ms: 0, ..summary.clone() }
 }
 
 /// Describes why a conversation left the agent. If a supervisor moved it after `since`, includes
@@ -549,18 +523,12 @@ fn removal_reason(found: &Conversation, since: CellTime) -> String {
     let last = orders.next();
     let text = destination_text(&found.phase, last.and_then(|order| order.to.as_ref()));
     match last {
-        Some(RoutingDirective {
-            by: By::Supervisor(supervisor),
-            reason,
-            ..
-        }) if reason.is_empty() => {
+        Some(RoutingDirective { by: By::Supervisor(supervisor), reason, .. })
+            if reason.is_empty() =>
+        {
             format!("{text}: by supervisor {supervisor}")
         }
-        Some(RoutingDirective {
-            by: By::Supervisor(supervisor),
-            reason,
-            ..
-        }) => {
+        Some(RoutingDirective { by: By::Supervisor(supervisor), reason, .. }) => {
             format!("{text}: by supervisor {supervisor}, {reason}")
         }
         _ => text,

@@ -60,13 +60,7 @@ impl LeaderHandler {
             let command = convert::action(&request, identity, status)?;
             command.ok_or_else(|| internal("a transfer produced no command"))
         };
-        self.transfer_to_site(
-            &action.conversation_id,
-            site,
-            Some(&identity.agent),
-            to_agent,
-        )
-        .await
+        self.transfer_to_site(&action.conversation_id, site, Some(&identity.agent), to_agent).await
     }
 
     /// Transfers a conversation to an available agent at `site`. `to_agent` builds the direct
@@ -162,10 +156,8 @@ impl LeaderHandler {
             let answer = match self.peers.as_ref().filter(|_| cell != self.cell) {
                 None => self.find_local_agent(&request),
                 Some(peers) => {
-                    let home = PeerCall {
-                        timeout_ms: HOME_CELL_TIMEOUT_MS,
-                        ..PeerCall::cell(cell)
-                    };
+                    let home =
+                        PeerCall { timeout_ms: HOME_CELL_TIMEOUT_MS, ..PeerCall::cell(cell) };
                     peers.call(home, request.clone()).await
                 }
             };
@@ -208,15 +200,11 @@ impl LeaderHandler {
             let available = state.agents().filter(|agent| {
                 agent.profile.site.as_str() == request.site
                     && !is_excluded(&agent.name)
-                    && state
-                        .units_available_for(&agent.name, &queue, &channel)
-                        .is_ok()
+                    && state.units_available_for(&agent.name, &queue, &channel).is_ok()
             });
             let best = available.min_by_key(|agent| (agent.last_offer_index, agent.idle_since));
             best.map(|agent| agent.name.to_string())
         });
-        Ok(FindAvailableAgentResponse {
-            agent: agent.unwrap_or_default(),
-        })
+        Ok(FindAvailableAgentResponse { agent: agent.unwrap_or_default() })
     }
 }

@@ -65,20 +65,14 @@ pub(super) async fn refusal<R: Rpc>(
 }
 
 pub(super) fn transcript(id: &str) -> SupervisorServiceGetTranscriptRequest {
-    SupervisorServiceGetTranscriptRequest {
-        conversation_id: id.into(),
-        ..Default::default()
-    }
+    SupervisorServiceGetTranscriptRequest { conversation_id: id.into(), ..Default::default() }
 }
 
 #[tokio::test(start_paused = true)]
 async fn agent_cannot_read_or_annotate_the_conversation_of_another() {
     let node = TestCell::start().await;
     let (_ana, id) = assigned_to_ana(&node).await;
-    let earlier = ListEarlierConversationsRequest {
-        conversation_id: id.clone(),
-        page_size: 0,
-    };
+    let earlier = ListEarlierConversationsRequest { conversation_id: id.clone(), page_size: 0 };
     for (caller, expected) in [(agent("ana"), None), (agent("bo"), MISSING)] {
         assert_eq!(refusal(&node, &caller, transcript(&id)).await, expected);
         assert_eq!(refusal(&node, &caller, earlier.clone()).await, expected);
@@ -91,9 +85,7 @@ async fn agent_cannot_read_or_annotate_the_conversation_of_another() {
         text: "refund approved".into(),
         ..AddNoteRequest::default()
     });
-    let action = Some(AgentSessionRequest {
-        request: Some(note),
-    });
+    let action = Some(AgentSessionRequest { request: Some(note) });
     let refused = refusal(&node, &agent("bo"), AgentActionRequest { action }).await;
     assert_eq!(refused, MISSING);
 }

@@ -102,9 +102,7 @@ impl StaffScope {
         stats.cells.clear();
         stats.queues.retain(|row| self.covers_queue(&row.queue));
         stats.sites.retain(|row| self.covers_site(&row.site));
-        stats
-            .agents
-            .retain(|row| self.covers_agent(config, &row.agent));
+        stats.agents.retain(|row| self.covers_agent(config, &row.agent));
     }
 
     /// Refuses access to `what`, such as `this queue`, unless it is covered.

@@ -171,14 +171,12 @@ impl<S: StreamHandler> StreamDriver<S> {
             }
             DriverEvent::Completed(answered) => self.handler.on_completed(answered, &mut self.out),
             DriverEvent::Request(Some(StreamRequest::Message(message))) => {
-                self.handler
-                    .on_request(*message, &mut self.actions, &mut self.out);
+                self.handler.on_request(*message, &mut self.actions, &mut self.out);
             }
             DriverEvent::Request(Some(StreamRequest::Traced(traced))) => {
                 self.actions.set_trace(Some(traced.trace));
                 let message = traced.message;
-                self.handler
-                    .on_request(message, &mut self.actions, &mut self.out);
+                self.handler.on_request(message, &mut self.actions, &mut self.out);
                 self.actions.set_trace(None);
             }
             DriverEvent::Request(Some(StreamRequest::Stop { server_caused })) => {
@@ -245,9 +243,7 @@ impl<S: StreamHandler> Drop for StreamDriver<S> {
 /// Returns true if an action definitely succeeded or was definitely refused. The client retries
 /// other actions on a new stream with the same request ID.
 fn is_definite<A>((_, outcome): &CompletedAction<A>) -> bool {
-    outcome
-        .as_ref()
-        .map_or_else(ActionFailure::is_definite, |_| true)
+    outcome.as_ref().map_or_else(ActionFailure::is_definite, |_| true)
 }
 
 fn failed(refusal: Refusal) -> StreamResponse {

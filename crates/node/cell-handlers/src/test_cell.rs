@@ -29,11 +29,7 @@ pub(crate) const CELL: CellId = CellId(1);
 
 /// Returns a caller who may do everything.
 pub(crate) fn admin() -> Principal {
-    Principal {
-        role: Role::Admin.into(),
-        name: "root".into(),
-        ..Principal::default()
-    }
+    Principal { role: Role::Admin.into(), name: "root".into(), ..Principal::default() }
 }
 
 /// A Raft group stand-in with a single replica.
@@ -55,10 +51,7 @@ impl Group<Reply> for SingleReplicaGroup {
             let reply = replica.apply(LogPosition { index: *last, term }, &payload);
             replica.flush();
             self.applied.send_replace(*last);
-            Committed {
-                index: *last,
-                reply,
-            }
+            Committed { index: *last, reply }
         };
         let mut gate = self.gate.subscribe();
         let opened = gate.wait_for(|open| *open).await;
@@ -87,10 +80,7 @@ impl Group<Reply> for SingleReplicaGroup {
     }
 
     fn status(&self) -> GroupStatus {
-        GroupStatus {
-            quorum_ok: true,
-            ..GroupStatus::default()
-        }
+        GroupStatus { quorum_ok: true, ..GroupStatus::default() }
     }
 
     async fn transfer_leadership(&self) -> Result<(), TransferLeadershipError> {
@@ -112,10 +102,7 @@ impl FaultAttribution for NoFaults {
 
 fn queue_config() -> QueueConfig {
     QueueConfig {
-        texts: QueueTexts {
-            greeting: "Welcome".into(),
-            ..QueueTexts::default()
-        },
+        texts: QueueTexts { greeting: "Welcome".into(), ..QueueTexts::default() },
         ..QueueConfig::default()
     }
 }
@@ -172,10 +159,7 @@ fn base_config() -> RoutingConfig {
         agents: ["ana", "bo"]
             .map(|name| (AgentId::new(name).expect("valid name"), agent(name)))
             .into(),
-        policy: RoutingPolicy {
-            customer_commands_max: 0,
-            ..RoutingPolicy::default()
-        },
+        policy: RoutingPolicy { customer_commands_max: 0, ..RoutingPolicy::default() },
     }
 }
 
@@ -199,28 +183,19 @@ impl TestCell {
         let mut config = base_config();
         change(&mut config);
         let (replica, view) = replica(CELL);
-        let leadership = Leadership {
-            term: 1,
-            leader: Some(1),
-            is_self: true,
-        };
+        let leadership = Leadership { term: 1, leader: Some(1), is_self: true };
         let group = Arc::new(SingleReplicaGroup {
             replica: Mutex::new((replica, 0)),
             leadership: watch::Sender::new(leadership),
             applied: watch::Sender::new(0),
             gate: watch::Sender::new(true),
         });
-        let adopted = VersionedRoutingConfig {
-            version: RoutingConfigVersion(1),
-            config: Arc::new(config),
-        };
+        let adopted =
+            VersionedRoutingConfig { version: RoutingConfigVersion(1), config: Arc::new(config) };
         let config_sender = watch::Sender::new(Some(adopted));
         let stop = CancellationToken::new().drop_guard();
         let wall = ManualClock::default();
-        let env = platform::Env {
-            clock: Arc::new(wall.clone()),
-            ..platform::memory::env(7)
-        };
+        let env = platform::Env { clock: Arc::new(wall.clone()), ..platform::memory::env(7) };
         let (handle, task) = actors::start_standalone(CellDeps {
             cell: CELL,
             env,
@@ -252,11 +227,7 @@ impl TestCell {
 
     /// Makes another node the leader.
     pub(crate) fn step_down(&self) {
-        self.group.leadership.send_replace(Leadership {
-            term: 2,
-            leader: Some(2),
-            is_self: false,
-        });
+        self.group.leadership.send_replace(Leadership { term: 2, leader: Some(2), is_self: false });
     }
 
     pub(crate) async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, Refusal> {

@@ -52,10 +52,7 @@ fn connect(opened: OpenedStream) -> TestStream {
     };
     let executor = Executor::new("edge", tokio::runtime::Handle::current());
     let _connection = executor.spawn("connection", reading).abort_on_drop();
-    TestStream {
-        up,
-        down: TestResponses { read, _connection },
-    }
+    TestStream { up, down: TestResponses { read, _connection } }
 }
 
 pub(super) async fn open_conversation(
@@ -80,9 +77,7 @@ pub(super) async fn open_conversation(
 
 /// Returns the current queue of an opened conversation, which only staff can see.
 pub(super) async fn staff_queue(node: &TestCell, opened: &OpenResponse) -> String {
-    let request = GetConversationRequest {
-        conversation_id: opened.conversation_id.clone(),
-    };
+    let request = GetConversationRequest { conversation_id: opened.conversation_id.clone() };
     let shown = node.call(request).await.expect("the conversation exists");
     shown.conversation.expect("a summary").queue
 }
@@ -116,14 +111,8 @@ pub(super) async fn attach_as(
     id: &str,
     cursor: u64,
 ) -> Result<TestStream, Refusal> {
-    let begin = ConversationStreamStart {
-        conversation_id: id.into(),
-        cursor,
-        observe: false,
-    };
-    let first = StreamConversationRequest {
-        request: Some(CustomerRequest::Start(begin)),
-    };
+    let begin = ConversationStreamStart { conversation_id: id.into(), cursor, observe: false };
+    let first = StreamConversationRequest { request: Some(CustomerRequest::Start(begin)) };
     let request = Some(forward_stream_request::Request::Conversation(first));
     node.leader
         .open(ForwardStreamRequest {
@@ -145,10 +134,8 @@ fn content(message: StreamResponse) -> forward_stream_response::Response {
 }
 
 pub(super) async fn next_response(stream: &mut TestStream) -> CustomerResponse {
-    let message = timeout(TIMEOUT, stream.down.recv())
-        .await
-        .expect("no timeout")
-        .expect("not closed");
+    let message =
+        timeout(TIMEOUT, stream.down.recv()).await.expect("no timeout").expect("not closed");
     match content(message) {
         forward_stream_response::Response::Conversation(response) => {
             response.response.expect("a response")
@@ -194,14 +181,9 @@ impl TestAgent {
             request_id: format!("login-{device}"),
             device_id: device.into(),
             session: 0,
-            status: Some(AgentStatus {
-                ready: true,
-                reason: String::new(),
-            }),
+            status: Some(AgentStatus { ready: true, reason: String::new() }),
         };
-        let first = AgentSessionRequest {
-            request: Some(Action::Hello(hello)),
-        };
+        let first = AgentSessionRequest { request: Some(Action::Hello(hello)) };
         let request = Some(forward_stream_request::Request::AgentSession(first));
         let opened = node
             .leader
@@ -212,10 +194,8 @@ impl TestAgent {
                 ..ForwardStreamRequest::default()
             })
             .await;
-        let mut test_agent = Self {
-            stream: opened.map(connect).expect("the agent stream opens"),
-            session: 0,
-        };
+        let mut test_agent =
+            Self { stream: opened.map(connect).expect("the agent stream opens"), session: 0 };
         let AgentResponse::Welcome(welcome) = test_agent.next().await else {
             panic!("not a welcome")
         };
@@ -242,11 +222,10 @@ impl TestAgent {
     }
 
     pub(super) fn send_action(&self, action: Action) {
-        let message = StreamRequest::Message(Box::new(
-            forward_stream_request::Request::AgentSession(AgentSessionRequest {
-                request: Some(action),
-            }),
-        ));
+        let message =
+            StreamRequest::Message(Box::new(forward_stream_request::Request::AgentSession(
+                AgentSessionRequest { request: Some(action) },
+            )));
         self.stream.up.try_send(message).expect("has capacity");
     }
 
@@ -271,13 +250,6 @@ impl TestAgent {
 
     pub(super) async fn refused(&mut self) -> (ErrorReason, ActionRefused) {
         let refused = until!(self.next(), AgentResponse::Refused(refused) => refused);
-        (
-            refused
-                .refusal
-                .as_ref()
-                .expect("has error details")
-                .reason(),
-            refused,
-        )
+        (refused.refusal.as_ref().expect("has error details").reason(), refused)
     }
 }

@@ -60,9 +60,7 @@ impl LeaderHandler {
         let notes = convert::notes_within(&found, request.after_note, limits::NOTES_PAGE_BYTES);
         let notes: Vec<InternalNote> = notes
             .map(|note| {
-                convert::note(note, &mut speakers, |agent| {
-                    display_name(&self.handle, agent)
-                })
+                convert::note(note, &mut speakers, |agent| display_name(&self.handle, agent))
             })
             .collect();
         let last_note = found.last_note();
@@ -82,17 +80,13 @@ impl LeaderHandler {
         after: u64,
         page_size: u32,
     ) -> Result<(Vec<TranscriptItem>, bool), Refusal> {
-        found
-            .check_cursor(Sequence(after))
-            .map_err(|refusal| acd_refusal(&refusal))?;
+        found.check_cursor(Sequence(after)).map_err(|refusal| acd_refusal(&refusal))?;
         let mut speakers = AuthorCache::for_conversation(found);
         let page = convert::items_within(found, after, limits::TRANSCRIPT_PAGE_BYTES);
         let items: Vec<TranscriptItem> = page
             .take(limits::TRANSCRIPT_PAGE.size(page_size))
             .map(|item| {
-                convert::item(&item, &mut speakers, |agent| {
-                    display_name(&self.handle, agent)
-                })
+                convert::item(&item, &mut speakers, |agent| display_name(&self.handle, agent))
             })
             .collect();
         let has_more = items.last().map_or(after, |item| item.sequence) < found.last_sequence().0;

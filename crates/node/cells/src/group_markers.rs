@@ -43,15 +43,8 @@ pub async fn prepare_group(
     group: GroupId,
     (name, running): (&str, bool),
 ) -> Result<(), ReplicaStartError> {
-    let GroupStartContext {
-        env,
-        dir,
-        wal,
-        host,
-    } = context;
-    let marked = files::read(env, &dir.join(marker_file_name(group)))
-        .await?
-        .is_some();
+    let GroupStartContext { env, dir, wal, host } = context;
+    let marked = files::read(env, &dir.join(marker_file_name(group))).await?.is_some();
     let log = wal.group(group);
     let empty = log.last().is_none() && log.vote().is_none();
     if empty && (marked || running) {
@@ -70,13 +63,7 @@ pub async fn prepare_group(
 /// Writes a group's marker file, which prevents the group from starting with an empty log in that
 /// directory.
 pub async fn write_marker(env: &Env, dir: &Path, group: GroupId) -> io::Result<()> {
-    files::write(
-        env,
-        dir,
-        &marker_file_name(group),
-        Bytes::from_static(b"started\n"),
-    )
-    .await
+    files::write(env, dir, &marker_file_name(group), Bytes::from_static(b"started\n")).await
 }
 
 fn marker_file_name(group: GroupId) -> String {

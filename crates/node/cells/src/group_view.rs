@@ -22,10 +22,7 @@ pub fn add_halt(
     local_node: &str,
     halted: &watch::Receiver<Option<Arc<Halt>>>,
 ) {
-    let member = view
-        .members
-        .iter_mut()
-        .find(|member| member.node == local_node);
+    let member = view.members.iter_mut().find(|member| member.node == local_node);
     if let (Some(halt), Some(member)) = (halted.borrow().as_deref(), member) {
         member.halted = Some(HaltView {
             index: halt.index,
@@ -57,14 +54,10 @@ pub fn group_view(
     control: &ControlState,
 ) -> GroupView {
     let node_name = |id: u64| {
-        control
-            .nodes
-            .get(&NodeId(id))
-            .map_or_else(|| format!("node {id}"), |n| n.name.to_string())
+        control.nodes.get(&NodeId(id)).map_or_else(|| format!("node {id}"), |n| n.name.to_string())
     };
-    let named = |voters: &Vec<u64>| VoterSet {
-        nodes: voters.iter().copied().map(node_name).collect(),
-    };
+    let named =
+        |voters: &Vec<u64>| VoterSet { nodes: voters.iter().copied().map(node_name).collect() };
     let leads = status.leader == Some(local_node);
     let member = |(id, voter): (u64, bool)| {
         let follower = status.followers.iter().find(|one| one.node == id);
@@ -73,9 +66,7 @@ pub fn group_view(
             _ if leads && id == local_node => Some(0),
             _ => None,
         };
-        let acked = follower
-            .and_then(|one| one.last_ack_ms)
-            .is_some_and(|ms| ms <= REACHABLE_MS);
+        let acked = follower.and_then(|one| one.last_ack_ms).is_some_and(|ms| ms <= REACHABLE_MS);
         MemberView {
             node: node_name(id),
             voter,

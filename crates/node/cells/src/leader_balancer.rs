@@ -66,8 +66,7 @@ impl LeaderBalancer {
             for cell in self.cells.all() {
                 let home = self.home_of(cell.id);
                 let group = (cell.id.0, &*cell.name, home);
-                self.balance_group(group, &cell.group, &mut damper, now_ms)
-                    .await;
+                self.balance_group(group, &cell.group, &mut damper, now_ms).await;
             }
             tokio::select! {
                 biased;
@@ -141,14 +140,10 @@ pub(crate) async fn eligible_voters(
     name: &str,
     group: &RunningGroup,
 ) -> Vec<NodeId> {
-    let requests = group
-        .transfer_targets()
-        .await
-        .into_iter()
-        .map(|node| async move {
-            let node_status = forwarder.node_status(node, STATUS_TIMEOUT).await?;
-            can_lead(&node_status, name).then_some(NodeId(node))
-        });
+    let requests = group.transfer_targets().await.into_iter().map(|node| async move {
+        let node_status = forwarder.node_status(node, STATUS_TIMEOUT).await?;
+        can_lead(&node_status, name).then_some(NodeId(node))
+    });
     join_all(requests).await.into_iter().flatten().collect()
 }
 
@@ -159,10 +154,7 @@ fn can_lead(node_status: &NodeStatusResponse, name: &str) -> bool {
         return false;
     }
     // A node reports only its own replica as halted.
-    let mut groups = node_status
-        .groups
-        .iter()
-        .filter(|group| group.group == name);
+    let mut groups = node_status.groups.iter().filter(|group| group.group == name);
     let is_halted = groups.any(|group| group.members.iter().any(|one| one.halted.is_some()));
     !is_halted && node_status.stalled.iter().all(|stalled| stalled != name)
 }
@@ -175,10 +167,7 @@ mod tests {
 
     #[test]
     fn halted_stalled_or_full_replica_is_not_a_transfer_target() {
-        let halted = MemberView {
-            halted: Some(HaltView::default()),
-            ..MemberView::default()
-        };
+        let halted = MemberView { halted: Some(HaltView::default()), ..MemberView::default() };
         let group = |group: &str, members: Vec<MemberView>| GroupView {
             group: group.to_owned(),
             members,
@@ -195,10 +184,7 @@ mod tests {
         };
         let found = ["fra-c1", "sha-c1", "iad-c1"].map(|name| can_lead(&node_status, name));
         assert_eq!(found, [true, false, false]);
-        let full = NodeStatusResponse {
-            disk_full: true,
-            ..node_status
-        };
+        let full = NodeStatusResponse { disk_full: true, ..node_status };
         assert!(
             !can_lead(&full, "fra-c1"),
             "a leader with a full disk could not write its first entry"

@@ -131,8 +131,7 @@ pub struct LocalCell {
 impl LocalCell {
     /// Returns the version of the routing configuration that this replica currently uses.
     pub fn routing_config_version(&self) -> u64 {
-        self.view
-            .with(|cell, _| cell.state().meta().config_version.0)
+        self.view.with(|cell, _| cell.state().meta().config_version.0)
     }
 }
 
@@ -144,12 +143,7 @@ impl CellHost {
 
     /// Creates a manager without replicas. [`Self::watch_control_state`] starts them.
     pub fn new(deps: CellHostDeps) -> Self {
-        Self {
-            shared: Arc::new(Shared {
-                deps,
-                cells: RwLock::default(),
-            }),
-        }
+        Self { shared: Arc::new(Shared { deps, cells: RwLock::default() }) }
     }
 
     /// Returns the external intake hook, if one is configured.
@@ -181,20 +175,14 @@ impl CellHost {
             let known = state.cells.get(&cell.id);
             known.is_some_and(|known| self.is_voter_in(known))
         };
-        self.all_including_former()
-            .into_iter()
-            .filter(ours)
-            .collect()
+        self.all_including_former().into_iter().filter(ours).collect()
     }
 
     /// Returns true if this node is connected to a quorum of some cell in which it does not vote,
     /// and so can forward client requests to it.
     pub(crate) fn reaches_remote_cell(&self) -> bool {
         let control = self.shared.deps.control.latest();
-        let mut others = control
-            .cells
-            .iter()
-            .filter(|(_, cell)| !self.is_voter_in(cell));
+        let mut others = control.cells.iter().filter(|(_, cell)| !self.is_voter_in(cell));
         others.any(|(id, cell)| self.is_connected_to(*id, cell))
     }
 
@@ -225,9 +213,7 @@ impl CellHost {
     /// Returns the local replica of a cell if this node is a voter in it. The replica of a former
     /// member is stale.
     pub fn voting_replica(&self, cell: CellId) -> Option<Arc<LocalCell>> {
-        self.voting_replicas()
-            .into_iter()
-            .find(|local| local.id == cell)
+        self.voting_replicas().into_iter().find(|local| local.id == cell)
     }
 
     /// Returns true if the local log has entries for the cell. The replica of a cell that this node
@@ -293,10 +279,7 @@ impl CellHost {
             self.shared.deps.forwarder.unregister_group(abandoned.0);
             local.stop.token().cancel();
             local.group.shutdown().await;
-            tracing::warn!(
-                cell = local.name,
-                "stopped the local replica of an abandoned cell"
-            );
+            tracing::warn!(cell = local.name, "stopped the local replica of an abandoned cell");
         }
         let log = self.shared.deps.wal.group(GroupId(abandoned.0));
         let Some(last) = log.last() else { return true };
@@ -307,12 +290,7 @@ impl CellHost {
             tracing::warn!(cell = abandoned.name(), %error, "failed to purge the log of an abandoned cell");
             return false;
         }
-        let forgotten = self
-            .shared
-            .deps
-            .snapshots
-            .remove_group(GroupId(abandoned.0))
-            .await;
+        let forgotten = self.shared.deps.snapshots.remove_group(GroupId(abandoned.0)).await;
         if let Err(error) = &forgotten {
             tracing::warn!(cell = abandoned.name(), %error, "failed to delete the snapshots of an abandoned cell");
         }
@@ -324,9 +302,7 @@ impl CellHost {
         let deps = &self.shared.deps;
         let cells = Arc::downgrade(&self.shared);
         let archives = move || {
-            let cells = cells
-                .upgrade()
-                .map(|shared| Self { shared }.all_including_former());
+            let cells = cells.upgrade().map(|shared| Self { shared }.all_including_former());
             let cells = cells.unwrap_or_default();
             cells.iter().map(|cell| cell.archive.clone()).collect()
         };
@@ -336,12 +312,8 @@ impl CellHost {
     async fn start(&self, id: CellId, cell: &CellRecord) -> Result<(), ReplicaStartError> {
         let deps = &self.shared.deps;
         let group = GroupId(id.0);
-        let start_context = GroupStartContext {
-            env: &deps.env,
-            dir: &deps.dir,
-            wal: &deps.wal,
-            host: &deps.host,
-        };
+        let start_context =
+            GroupStartContext { env: &deps.env, dir: &deps.dir, wal: &deps.wal, host: &deps.host };
         let name = format!("cell {}", cell.name);
         // A node that was not yet a voter had no log to lose.
         let ran_here = cell.running && self.is_voter_in(cell);
@@ -362,13 +334,9 @@ impl CellHost {
             self.serve((id, stop.token().clone()), &handle, (&view, &archive));
         let handler = self.leader_handler(id, cell_handle.clone());
         let realtime_stats = handler.local_stats(&cell.name);
-        let router = self.start_router(
-            (id, stop.token().clone()),
-            cell_handle,
-            handler.wait_estimator(),
-        );
-        deps.forwarder
-            .register_group(id.0, Arc::new(handler), handle.leadership());
+        let router =
+            self.start_router((id, stop.token().clone()), cell_handle, handler.wait_estimator());
+        deps.forwarder.register_group(id.0, Arc::new(handler), handle.leadership());
         self.initialize(cell, &handle).await?;
         let members = MembershipReconciler {
             cell: id,
@@ -379,10 +347,7 @@ impl CellHost {
             control: deps.control.clone(),
             forwarder: deps.forwarder.clone(),
         };
-        let members = deps
-            .env
-            .raft
-            .spawn("members", members.run(stop.token().clone()));
+        let members = deps.env.raft.spawn("members", members.run(stop.token().clone()));
         let local = LocalCell {
             id,
             name: cell.name.clone(),
@@ -532,18 +497,14 @@ impl CellHost {
         let (mut adopted, mut behind) = (Vec::new(), Vec::new());
         for (id, cell) in cells {
             let has_adopted = match self.voting_replica(id) {
-                Some(local) => timeout_at(until, wait_for_local_adoption(&local, version))
-                    .await
-                    .is_ok(),
-                None => timeout_at(until, self.wait_for_remote_adoption(&cell, version))
-                    .await
-                    .is_ok(),
+                Some(local) => {
+                    timeout_at(until, wait_for_local_adoption(&local, version)).await.is_ok()
+                }
+                None => {
+                    timeout_at(until, self.wait_for_remote_adoption(&cell, version)).await.is_ok()
+                }
             };
-            if has_adopted {
-                adopted.push(cell.name)
-            } else {
-                behind.push(cell.name)
-            }
+            if has_adopted { adopted.push(cell.name) } else { behind.push(cell.name) }
         }
         (adopted, behind)
     }
@@ -579,12 +540,7 @@ impl CellHost {
 
     /// Fetches the status of a cell's Raft group from another node.
     async fn fetch_group_status(&self, node: u64, cell: &CellRecord) -> Option<GroupView> {
-        let node_status = self
-            .shared
-            .deps
-            .forwarder
-            .node_status(node, STATUS_TIMEOUT)
-            .await?;
+        let node_status = self.shared.deps.forwarder.node_status(node, STATUS_TIMEOUT).await?;
         let mut groups = node_status.groups.into_iter();
         groups.find(|group| group.group == cell.name)
     }
@@ -641,18 +597,14 @@ impl CellHost {
         };
         // If a voter's name is not in the control state yet, return `None` and retry on the next
         // pass.
-        voters
-            .map(|voter| named(&voter.node).map(|(id, _)| id.0))
-            .collect()
+        voters.map(|voter| named(&voter.node).map(|(id, _)| id.0)).collect()
     }
 
     /// Returns the status of each local cell replica's Raft group.
     pub fn group_views(&self) -> Vec<GroupView> {
         let control = self.shared.deps.control.latest();
         let local_node = control.nodes.get(&NodeId(self.shared.deps.node));
-        let local_node = local_node
-            .map(|node| node.name.to_string())
-            .unwrap_or_default();
+        let local_node = local_node.map(|node| node.name.to_string()).unwrap_or_default();
         let view = |cell: Arc<LocalCell>| {
             let status = cell.group.status();
             let mut view = group_view(&cell.name, &status, self.shared.deps.node, &control);
@@ -704,10 +656,7 @@ fn all_voters_replicated(
     let is_reachable = |voter: &u64| {
         *voter == local_node
             || is_leaving(*voter)
-            || status
-                .followers
-                .iter()
-                .any(|one| one.node == *voter && one.matched > 0)
+            || status.followers.iter().any(|one| one.node == *voter && one.matched > 0)
     };
     status.voters.iter().all(is_reachable)
 }

@@ -52,10 +52,7 @@ pub(crate) struct MembershipReconciler {
 /// Returns a node's Raft member metadata, or `None` if the ID is not in the control state.
 pub fn member(state: &ControlState, node: NodeId) -> Option<Member> {
     let found = state.nodes.get(&node)?;
-    Some(Member {
-        name: found.name.to_string(),
-        site: found.site.to_string(),
-    })
+    Some(Member { name: found.name.to_string(), site: found.site.to_string() })
 }
 
 impl MembershipReconciler {
@@ -115,15 +112,9 @@ impl MembershipReconciler {
             return (!observed.learners.is_empty()).then_some(observed);
         }
         let least = status.committed.saturating_sub(MAX_LAG);
-        let checks = observed
-            .wanted
-            .iter()
-            .map(|node| self.check_caught_up(*node, least));
+        let checks = observed.wanted.iter().map(|node| self.check_caught_up(*node, least));
         let caught_up = join_all(checks).await.into_iter().flatten().collect();
-        Some(MembershipObservation {
-            caught_up,
-            ..observed
-        })
+        Some(MembershipObservation { caught_up, ..observed })
     }
 
     /// Returns `node` if its replica has applied the log up to index `least` and it has a complete
@@ -199,10 +190,7 @@ impl MembershipReconciler {
 /// Returns true if a node reports that it has applied the cell's log up to index `least` and that
 /// its archive is complete.
 fn is_caught_up(node_status: &NodeStatusResponse, cell: &str, least: u64) -> bool {
-    let archive = node_status
-        .node
-        .as_ref()
-        .and_then(|node| node.archive.as_ref());
+    let archive = node_status.node.as_ref().and_then(|node| node.archive.as_ref());
     let mut groups = node_status.groups.iter();
     let replica = groups.find(|group| group.group == cell);
     replica.is_some_and(|group| group.applied >= least)

@@ -93,28 +93,18 @@ pub struct ControlShardMap {
 impl ControlShardMap {
     /// Creates a shard map that follows the local control state.
     pub fn new(control: ControlStateWatch) -> Self {
-        Self {
-            control,
-            control_sync: None,
-        }
+        Self { control, control_sync: None }
     }
 
     /// Makes cross-cell listings wait for the control replica to catch up, and report if it has
     /// not.
     pub fn with_control_sync(self, control_sync: ControlSync) -> Self {
         let control_sync = Some(control_sync);
-        Self {
-            control_sync,
-            ..self
-        }
+        Self { control_sync, ..self }
     }
 
     fn first(&self) -> CellId {
-        self.control
-            .latest()
-            .buckets
-            .default_cell
-            .unwrap_or(FIRST_CELL)
+        self.control.latest().buckets.default_cell.unwrap_or(FIRST_CELL)
     }
 }
 
@@ -184,9 +174,7 @@ impl cell_handlers::CellLocator for ControlShardMap {
     }
 
     fn unsynced_source(&self) -> Option<String> {
-        self.control_sync
-            .as_ref()
-            .and_then(ControlSync::pending_group)
+        self.control_sync.as_ref().and_then(ControlSync::pending_group)
     }
 }
 
@@ -211,10 +199,7 @@ impl ControlRegistry {
 impl CellRegistry for ControlRegistry {
     fn machine_version(&self, node: u64) -> Option<MachineVersion> {
         let state = self.control.latest();
-        state
-            .nodes
-            .get(&NodeId(node))
-            .map(|node| state.usable_version(node))
+        state.nodes.get(&NodeId(node)).map(|node| state.usable_version(node))
     }
 
     fn buckets(&self, cell: CellId) -> Option<OwnedBuckets> {
@@ -237,10 +222,7 @@ pub(crate) struct OutageDetector {
 
 impl OutageDetector {
     pub(crate) fn new(connected_edges: &ConnectedEdges, control: &ControlStateWatch) -> Self {
-        Self {
-            connected_edges: connected_edges.clone(),
-            control: control.clone(),
-        }
+        Self { connected_edges: connected_edges.clone(), control: control.clone() }
     }
 }
 
@@ -267,12 +249,7 @@ pub(crate) struct ControlPeerCells {
 impl ControlPeerCells {
     pub(crate) fn new(control: ControlStateWatch, control_sync: ControlSync, cell: CellId) -> Self {
         let started = Instant::now();
-        Self {
-            control,
-            control_sync,
-            started,
-            cell,
-        }
+        Self { control, control_sync, started, cell }
     }
 }
 
@@ -289,12 +266,7 @@ impl router::CellDirectory for ControlPeerCells {
     }
 
     fn abandoned_cells(&self) -> Vec<CellId> {
-        self.control
-            .latest()
-            .abandoned_cells
-            .keys()
-            .copied()
-            .collect()
+        self.control.latest().abandoned_cells.keys().copied().collect()
     }
 
     fn site_of(&self, cell: CellId) -> Option<SiteId> {
@@ -335,9 +307,7 @@ mod tests {
     /// the account's site.
     fn two_cells(account: &str) -> ControlState {
         let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-        let region = config.channel_accounts[&AccountId::new(account).unwrap()]
-            .site
-            .clone();
+        let region = config.channel_accounts[&AccountId::new(account).unwrap()].site.clone();
         let half = usize::from(BUCKETS / 2);
         let cell = |name: &str| CellRecord {
             name: name.to_owned(),
@@ -374,11 +344,8 @@ mod tests {
     }
 
     fn cells_of(shard_map: &ControlShardMap) -> Vec<CellId> {
-        let found = (0..64).map(|n| {
-            shard_map
-                .cell_for_customer(&account(), &format!("c{n}"))
-                .unwrap()
-        });
+        let found =
+            (0..64).map(|n| shard_map.cell_for_customer(&account(), &format!("c{n}")).unwrap());
         let mut found: Vec<_> = found.collect();
         found.sort();
         found.dedup();
@@ -398,16 +365,10 @@ mod tests {
         let region = state.buckets.regions.keys().next().unwrap().clone();
         let mut agents = config.agents.iter();
         let (agent, _) = agents.find(|(_, agent)| agent.site == region).unwrap();
-        state
-            .buckets
-            .regions
-            .insert(region.clone(), vec![FIRST_CELL; usize::from(BUCKETS)]);
+        state.buckets.regions.insert(region.clone(), vec![FIRST_CELL; usize::from(BUCKETS)]);
         let (sender, homes) = shard_map(state.clone());
         assert_eq!(homes.cell_for_agent(agent.as_str()), FIRST_CELL);
-        state
-            .buckets
-            .regions
-            .insert(region, vec![TWO; usize::from(BUCKETS)]);
+        state.buckets.regions.insert(region, vec![TWO; usize::from(BUCKETS)]);
         sender.send_replace(Arc::new(state));
         assert_eq!(homes.cell_for_agent(agent.as_str()), TWO);
     }
@@ -498,10 +459,6 @@ mod tests {
         assert_eq!(registry.machine_version(4), None);
         assert_eq!(registry.buckets(TWO), Some(held));
         sender.send_replace(Arc::default());
-        assert_eq!(
-            registry.buckets(TWO),
-            None,
-            "buckets are unknown until a cell is running"
-        );
+        assert_eq!(registry.buckets(TWO), None, "buckets are unknown until a cell is running");
     }
 }

@@ -33,9 +33,7 @@ impl PeerVoters {
 #[async_trait::async_trait]
 impl VoterClient for PeerVoters {
     async fn hashes_at(&self, node: u64, index: LogIndex) -> ReplicaHashes {
-        let request = self
-            .forwarder
-            .cell_hashes(node, self.cell.0, index.0, REQUEST_TIMEOUT);
+        let request = self.forwarder.cell_hashes(node, self.cell.0, index.0, REQUEST_TIMEOUT);
         request.await.map_or(ReplicaHashes::Unknown, from_response)
     }
 }
@@ -51,9 +49,7 @@ pub fn to_response(seen: ReplicaHashes) -> ReplicaHashesResponse {
         ReplicaHashes::Behind => WireOutcome::Behind(ReplicaBehind {}),
         ReplicaHashes::Unknown => WireOutcome::Expired(ReplicaHashesExpired {}),
     };
-    ReplicaHashesResponse {
-        outcome: Some(encoded),
-    }
+    ReplicaHashesResponse { outcome: Some(encoded) }
 }
 
 fn from_response(response: ReplicaHashesResponse) -> ReplicaHashes {

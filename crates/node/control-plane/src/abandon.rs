@@ -64,9 +64,6 @@ fn find_cell(state: &ControlState, name: &str) -> Result<CellId, Refusal> {
     let found = all.find(|id| state.cell_name(**id) == name);
     found.copied().ok_or_else(|| {
         let names: Vec<&str> = state.cells.values().map(|cell| &*cell.name).collect();
-        field_invalid(
-            "cell",
-            format!("{name} does not exist; known cells: {}", names.join(", ")),
-        )
+        field_invalid("cell", format!("{name} does not exist; known cells: {}", names.join(", ")))
     })
 }

@@ -33,10 +33,7 @@ pub(super) fn profile(name: &str) -> Result<TimingProfile, Refusal> {
 /// to the cluster's.
 pub(super) fn join(request: &JoinRequest, cluster: &ClusterRecord) -> Result<Join, Refusal> {
     if !request.cluster_id.is_empty() && request.cluster_id != cluster.id.to_string() {
-        return Err(errors::wrong_cluster(
-            &cluster.id.to_string(),
-            &request.cluster_id,
-        ));
+        return Err(errors::wrong_cluster(&cluster.id.to_string(), &request.cluster_id));
     }
     let profile = match request.profile.as_str() {
         "" => cluster.profile,
@@ -66,19 +63,13 @@ pub(super) fn join(request: &JoinRequest, cluster: &ClusterRecord) -> Result<Joi
 
 /// Builds the default description (name and time zone) of the site that bootstraps the cluster.
 pub(crate) fn site_profile(site: SiteId) -> SiteDescriptor {
-    SiteDescriptor {
-        site,
-        time_zone: DEFAULT_TIME_ZONE.to_owned(),
-    }
+    SiteDescriptor { site, time_zone: DEFAULT_TIME_ZONE.to_owned() }
 }
 
 pub(super) fn announce(request: AnnounceRequest, profile: TimingProfile) -> AnnounceNode {
     AnnounceNode {
         node: NodeId(request.node_id),
-        addresses: NodeAddresses {
-            peer: request.peer_address,
-            api: request.api_address,
-        },
+        addresses: NodeAddresses { peer: request.peer_address, api: request.api_address },
         profile,
         software_version: request.version,
         machine_version: MachineVersion(request.machine_version),
@@ -218,10 +209,9 @@ fn control_refusal(refused: &ControlRefusal) -> Refusal {
 fn refusal_metadata(refused: &ControlRefusal) -> Vec<(&'static str, String)> {
     use ControlRefusal as C;
     match refused {
-        C::ConfigVersionMismatch { expected, current } => vec![
-            ("expected", expected.to_string()),
-            ("version", current.to_string()),
-        ],
+        C::ConfigVersionMismatch { expected, current } => {
+            vec![("expected", expected.to_string()), ("version", current.to_string())]
+        }
         C::LayoutVersionMismatch { staged, .. } => vec![("version", staged.to_string())],
         C::InvalidVoterSiteCount { .. }
         | C::NoNodeAt { .. }
@@ -252,10 +242,9 @@ fn refusal_metadata(refused: &ControlRefusal) -> Vec<(&'static str, String)> {
         }
         C::ConfigViolatesResidency { .. } => vec![("field", "residency".to_owned())],
         C::NoEligibleLeader { group } => vec![("group", group.clone())],
-        C::InvalidSuccessor { successor, .. } => vec![
-            ("field", "successor".to_owned()),
-            ("successor", successor.to_string()),
-        ],
+        C::InvalidSuccessor { successor, .. } => {
+            vec![("field", "successor".to_owned()), ("successor", successor.to_string())]
+        }
         C::TooManyNodes { limit } | C::TooManyCells { limit } => {
             vec![("limit", limit.to_string())]
         }

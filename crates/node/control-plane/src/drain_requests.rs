@@ -78,9 +78,6 @@ pub(super) fn site(state: &ControlState, name: &str) -> Result<SiteId, Refusal> 
     let known = state.sites.keys().find(|site| site.as_str() == name);
     known.cloned().ok_or_else(|| {
         let sites: Vec<&str> = state.sites.keys().map(SiteId::as_str).collect();
-        field_invalid(
-            "site",
-            format!("{name} does not exist; known sites: {}", sites.join(", ")),
-        )
+        field_invalid("site", format!("{name} does not exist; known sites: {}", sites.join(", ")))
     })
 }

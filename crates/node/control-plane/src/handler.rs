@@ -46,9 +46,7 @@ pub struct ControlHandler {
 pub fn validate_routing_config(text: &str) -> Result<(), Vec<String>> {
     let (bytes, limit) = (text.len(), limits::ROUTING_CONFIG_BYTES_MAX);
     if bytes > limit {
-        return Err(vec![format!(
-            "the text has {bytes} bytes; the limit is {limit}"
-        )]);
+        return Err(vec![format!("the text has {bytes} bytes; the limit is {limit}")]);
     }
     match encoding::parse_routing_config(text) {
         Ok(_) => Ok(()),
@@ -180,9 +178,7 @@ impl LeaderClient for ControlHandler {
     }
 
     async fn open(&self, _first: ForwardStreamRequest) -> Result<OpenedStream, Refusal> {
-        Err(errors::internal(
-            "the control group does not support streams",
-        ))
+        Err(errors::internal("the control group does not support streams"))
     }
 }
 
@@ -191,11 +187,10 @@ impl ControlHandler {
         match self.proposer.group().linearize().await {
             Ok(_) => Ok(()),
             Err(ReadError::NotLeader { leader }) => Err(errors::not_leader(leader)),
-            Err(ReadError::QuorumLost) => Err(refusal(
-                ErrorReason::QuorumLost,
-                "the control group cannot reach a quorum",
-            )
-            .retry(1_000)),
+            Err(ReadError::QuorumLost) => {
+                Err(refusal(ErrorReason::QuorumLost, "the control group cannot reach a quorum")
+                    .retry(1_000))
+            }
             Err(ReadError::Stopped { .. }) => Err(errors::not_leader(None)),
         }
     }
@@ -208,10 +203,7 @@ impl ControlHandler {
         let state = self.proposer.state().latest();
         let found = match request.version {
             0 => state.routing_configs.last(),
-            version => state
-                .routing_configs
-                .iter()
-                .find(|stored| stored.version.0 == version),
+            version => state.routing_configs.iter().find(|stored| stored.version.0 == version),
         };
         match found {
             Some(stored) => Ok(GetRoutingConfigResponse {
@@ -219,10 +211,7 @@ impl ControlHandler {
                 toml: encoding::routing_config_text(stored),
             }),
             None if request.version == 0 => Ok(GetRoutingConfigResponse::default()),
-            None => Err(errors::field_invalid(
-                "version",
-                "is not in the retained version history",
-            )),
+            None => Err(errors::field_invalid("version", "is not in the retained version history")),
         }
     }
 
@@ -233,16 +222,11 @@ impl ControlHandler {
         let cluster = cluster.ok_or_else(|| errors::forming("the cluster"))?;
         // The node that forwarded the request may not know of a removal yet.
         if request.token_id == 0 && !state.has_member_key(&request.site, &request.public_key) {
-            return Err(errors::unauthenticated(
-                "this node was removed, so it needs a join token",
-            ));
+            return Err(errors::unauthenticated("this node was removed, so it needs a join token"));
         }
         let command = ControlCommand::Join(convert::join(request, &cluster)?);
-        let done = self
-            .proposer
-            .propose(command)
-            .await
-            .map_err(|error| convert::control_error(&error))?;
+        let done =
+            self.proposer.propose(command).await.map_err(|error| convert::control_error(&error))?;
         let ControlOutcome::Joined { node } = done else {
             return Err(errors::internal("unexpected reply to a join command"));
         };
@@ -252,10 +236,7 @@ impl ControlHandler {
             cluster: cluster.name,
             node_id: node.0,
             profile: cluster.profile.to_string(),
-            nodes: state
-                .member_nodes()
-                .map(|(id, node)| convert::node_view(id, node))
-                .collect(),
+            nodes: state.member_nodes().map(|(id, node)| convert::node_view(id, node)).collect(),
             member_keys: state
                 .member_nodes()
                 .map(|(id, node)| MemberKey {
@@ -274,24 +255,16 @@ impl ControlHandler {
     ) -> Result<SetTimingProfileResponse, Refusal> {
         let profile = convert::profile(&request.profile)?;
         self.submit(ControlCommand::SetProfile(profile)).await?;
-        Ok(SetTimingProfileResponse {
-            profile: profile.to_string(),
-        })
+        Ok(SetTimingProfileResponse { profile: profile.to_string() })
     }
 
     async fn announce(&self, request: AnnounceRequest) -> Result<AnnounceResponse, Refusal> {
-        let profile = self
-            .proposer
-            .state()
-            .latest()
-            .cluster
-            .as_ref()
-            .map(|cluster| cluster.profile);
+        let profile =
+            self.proposer.state().latest().cluster.as_ref().map(|cluster| cluster.profile);
         let profile = profile.ok_or_else(|| errors::forming("the cluster"))?;
         let command = ControlCommand::NodeAddress(convert::announce(request, profile));
         let done = self.proposer.propose(command).await;
-        done.map(|_| AnnounceResponse {})
-            .map_err(|error| convert::control_error(&error))
+        done.map(|_| AnnounceResponse {}).map_err(|error| convert::control_error(&error))
     }
 
     pub(super) async fn apply_routing_config(
@@ -330,15 +303,10 @@ impl ControlHandler {
             config: Arc::new(config),
             source: request.toml.into(),
         });
-        let done = self
-            .proposer
-            .propose(command)
-            .await
-            .map_err(|error| convert::control_error(&error))?;
+        let done =
+            self.proposer.propose(command).await.map_err(|error| convert::control_error(&error))?;
         let ControlOutcome::RoutingConfigApplied { version, .. } = done else {
-            return Err(errors::internal(
-                "unexpected reply to a routing configuration command",
-            ));
+            return Err(errors::internal("unexpected reply to a routing configuration command"));
         };
         let latest = deadline.checked_sub(ADOPTION_MARGIN).unwrap_or(deadline);
         let until = latest.min(Instant::now() + ADOPTION_TIMEOUT);

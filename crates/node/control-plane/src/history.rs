@@ -80,9 +80,7 @@ fn previous_result(state: &ControlState, request: &RevertRoutingConfigRequest) -
     let rows = &state.requests.get(&RequestScope::RoutingConfig)?.records;
     let by = author_or_default(&request.requested_by);
     let id = RequestId::new(&request.request_id).ok()?;
-    let row = rows
-        .iter()
-        .find(|row| row.request_id == id && row.principal == by)?;
+    let row = rows.iter().find(|row| row.request_id == id && row.principal == by)?;
     match row.outcome {
         ControlOutcome::RoutingConfigApplied { version, .. } => Some(version.0),
         _ => None,
@@ -102,27 +100,23 @@ pub(super) fn changes(
 
 fn versions(state: &ControlState) -> Vec<RoutingConfigVersion> {
     let before = std::iter::once(None).chain(state.routing_configs.iter().map(Some));
-    let listed = state
-        .routing_configs
-        .iter()
-        .zip(before)
-        .map(|(stored, before)| {
-            let mut changes = match before {
-                Some(before) => changes(Some(before), &stored.config, &stored.source),
-                None => Vec::new(),
-            };
-            let omitted = changes.len().saturating_sub(MAX_CHANGES_LISTED);
-            changes.truncate(MAX_CHANGES_LISTED);
-            RoutingConfigVersion {
-                version: stored.version.0,
-                applied_wall_ms: stored.wall_ms,
-                applied_by: stored.by.to_string(),
-                queues: count(stored.config.queues.len()),
-                agents: count(stored.config.agents.len()),
-                changes,
-                changes_omitted: count(omitted),
-            }
-        });
+    let listed = state.routing_configs.iter().zip(before).map(|(stored, before)| {
+        let mut changes = match before {
+            Some(before) => changes(Some(before), &stored.config, &stored.source),
+            None => Vec::new(),
+        };
+        let omitted = changes.len().saturating_sub(MAX_CHANGES_LISTED);
+        changes.truncate(MAX_CHANGES_LISTED);
+        RoutingConfigVersion {
+            version: stored.version.0,
+            applied_wall_ms: stored.wall_ms,
+            applied_by: stored.by.to_string(),
+            queues: count(stored.config.queues.len()),
+            agents: count(stored.config.agents.len()),
+            changes,
+            changes_omitted: count(omitted),
+        }
+    });
     let mut listed: Vec<RoutingConfigVersion> = listed.collect();
     listed.reverse();
     listed
@@ -158,10 +152,7 @@ mod tests {
     #[test]
     fn versions_are_listed_newest_first_with_their_changes() {
         let mut later = sample();
-        later
-            .agents
-            .values_mut()
-            .for_each(|agent| agent.capacity += 1);
+        later.agents.values_mut().for_each(|agent| agent.capacity += 1);
         let state = ControlState {
             routing_configs: vec![stored(7, sample()), stored(8, later), stored(9, sample())],
             ..ControlState::default()
@@ -169,25 +160,12 @@ mod tests {
         let listed = versions(&state);
         let numbers: Vec<u64> = listed.iter().map(|version| version.version).collect();
         assert_eq!(numbers, [9, 8, 7]);
-        assert_eq!(
-            (listed[0].applied_by.as_str(), listed[0].applied_wall_ms),
-            ("lin", 9_000)
-        );
+        assert_eq!((listed[0].applied_by.as_str(), listed[0].applied_wall_ms), ("lin", 9_000));
         let agents = sample().agents.len();
         assert_eq!(listed[1].changes.len(), MAX_CHANGES_LISTED);
-        assert_eq!(
-            listed[1].changes_omitted as usize,
-            agents - MAX_CHANGES_LISTED
-        );
-        assert!(
-            listed[1].changes[0].contains(": capacity "),
-            "{:?}",
-            listed[1].changes
-        );
-        assert!(
-            listed[2].changes.is_empty(),
-            "the preceding version is no longer retained"
-        );
+        assert_eq!(listed[1].changes_omitted as usize, agents - MAX_CHANGES_LISTED);
+        assert!(listed[1].changes[0].contains(": capacity "), "{:?}", listed[1].changes);
+        assert!(listed[2].changes.is_empty(), "the preceding version is no longer retained");
     }
 
     #[test]

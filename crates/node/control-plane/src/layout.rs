@@ -33,9 +33,9 @@ impl ControlHandler {
             home: cell.home.to_string(),
             sites: site_names(cell.members.keys()),
             target_sites: site_names(desired_members(&state, *id).keys()),
-            staged_sites: after.as_ref().map_or_else(Vec::new, |after| {
-                site_names(desired_members(after, *id).keys())
-            }),
+            staged_sites: after
+                .as_ref()
+                .map_or_else(Vec::new, |after| site_names(desired_members(after, *id).keys())),
         });
         let history = layouts.applied.iter().rev();
         Ok(GetLayoutResponse {
@@ -115,16 +115,11 @@ fn cell(state: &ControlState, name: &str) -> Result<CellId, Refusal> {
     let found = cells.find(|(_, cell)| cell.name == name);
     found.map(|(id, _)| *id).ok_or_else(|| {
         let names: Vec<&str> = state.cells.values().map(|cell| &*cell.name).collect();
-        field_invalid(
-            "cell",
-            format!("{name} does not exist; known cells: {}", names.join(", ")),
-        )
+        field_invalid("cell", format!("{name} does not exist; known cells: {}", names.join(", ")))
     })
 }
 
 fn sites(names: &[String]) -> Result<BTreeSet<SiteId>, Refusal> {
     let sites = names.iter().map(|name| SiteId::new(name));
-    sites
-        .collect::<Result<_, _>>()
-        .map_err(convert::invalid_field("sites"))
+    sites.collect::<Result<_, _>>().map_err(convert::invalid_field("sites"))
 }

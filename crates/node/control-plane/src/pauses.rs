@@ -43,9 +43,7 @@ impl Reconciler {
                 return Ok(());
             }
             // Run concurrently, because each action costs a round trip and a commit.
-            let pending = actions
-                .into_iter()
-                .map(|action| self.apply_pause_action(new, action));
+            let pending = actions.into_iter().map(|action| self.apply_pause_action(new, action));
             for outcome in join_all(pending).await {
                 outcome?;
             }
@@ -131,9 +129,8 @@ impl Reconciler {
         };
         let queues = listed.queues.into_iter();
         let paused = queues.filter_map(|view| {
-            let queue_override = view
-                .supervisor_override
-                .filter(|queue_override| queue_override.paused)?;
+            let queue_override =
+                view.supervisor_override.filter(|queue_override| queue_override.paused)?;
             Some((view.queue, queue_override))
         });
         Some(paused.collect())
@@ -161,11 +158,7 @@ fn pause_actions(
     let missing = missing.filter(|(queue, _)| !here.contains_key(*queue));
     ours.extend(missing.clone().map(|(queue, _)| queue.clone()));
     let is_stale = |queue: &&String| here.contains_key(*queue) && !elsewhere.contains_key(*queue);
-    let stale = ours
-        .iter()
-        .filter(is_stale)
-        .cloned()
-        .map(PauseAction::Resume);
+    let stale = ours.iter().filter(is_stale).cloned().map(PauseAction::Resume);
     let pauses = missing
         .map(|(queue, queue_override)| PauseAction::Pause(queue.clone(), queue_override.clone()));
     pauses.chain(stale).collect()

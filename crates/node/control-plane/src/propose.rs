@@ -45,20 +45,12 @@ pub enum ControlError {
 impl Proposer {
     /// Creates a proposer for `group`, whose applied state is published through `state`.
     pub fn new(group: Arc<dyn Group<ControlReply>>, state: ControlStateWatch, env: Env) -> Self {
-        Self {
-            group,
-            state,
-            env,
-            attachment: Attachment::default(),
-        }
+        Self { group, state, env, attachment: Attachment::default() }
     }
 
     /// Returns a proposer whose first command carries the attached transaction.
     pub(crate) fn with_attachment(&self, attachment: Attachment) -> Self {
-        Self {
-            attachment,
-            ..self.clone()
-        }
+        Self { attachment, ..self.clone() }
     }
 
     pub(crate) fn group(&self) -> &Arc<dyn Group<ControlReply>> {
@@ -84,10 +76,7 @@ impl Proposer {
     pub async fn propose(&self, command: ControlCommand) -> Result<ControlOutcome, ControlError> {
         let leadership = *self.group.leadership().borrow();
         if !leadership.is_self {
-            return Err(ProposeError::NotLeader {
-                leader: leadership.leader,
-            }
-            .into());
+            return Err(ProposeError::NotLeader { leader: leadership.leader }.into());
         }
         let command = match self.attachment.take() {
             None => command,
@@ -99,10 +88,7 @@ impl Proposer {
             wall_ms: self.env.clock.now_ms(),
             command,
         };
-        let committed = self
-            .group
-            .propose(leadership.term, encoding::encode_entry(&entry))
-            .await?;
+        let committed = self.group.propose(leadership.term, encoding::encode_entry(&entry)).await?;
         Ok(committed.reply?)
     }
 }

@@ -134,26 +134,14 @@ impl Reconciler {
         let mut leadership = self.group.leadership();
         let mut state = self.proposer.state().clone();
         loop {
-            if leadership
-                .wait_for(|leadership| leadership.is_self)
-                .await
-                .is_err()
-            {
+            if leadership.wait_for(|leadership| leadership.is_self).await.is_err() {
                 return;
             }
             if self.run_next_action().await {
                 continue;
             }
-            let forming = state
-                .latest_and_mark_seen()
-                .cells
-                .values()
-                .all(|cell| !cell.running);
-            let pause = if forming {
-                FORMING_POLL_INTERVAL
-            } else {
-                POLL_INTERVAL
-            };
+            let forming = state.latest_and_mark_seen().cells.values().all(|cell| !cell.running);
+            let pause = if forming { FORMING_POLL_INTERVAL } else { POLL_INTERVAL };
             tokio::select! {
                 biased;
                 changed = state.changed() => if changed.is_err() { return },
@@ -199,15 +187,9 @@ impl Reconciler {
     }
 
     fn record_failure(&mut self, node: Option<u64>, action: &str, reason: &str) -> bool {
-        tracing::warn!(
-            action,
-            reason,
-            "a reconciliation action failed and will be retried"
-        );
+        tracing::warn!(action, reason, "a reconciliation action failed and will be retried");
         if let Some(node) = node {
-            self.memo
-                .backoff_until
-                .insert(node, Instant::now() + RETRY_BACKOFF);
+            self.memo.backoff_until.insert(node, Instant::now() + RETRY_BACKOFF);
         }
         false
     }
@@ -250,11 +232,7 @@ impl Reconciler {
     /// Asks the cells to release idle agents that belong in another cell, and returns the released
     /// agents.
     async fn release_agents(&mut self) -> Vec<(AgentId, LogIndex)> {
-        if self
-            .memo
-            .last_agent_release
-            .is_some_and(|at| at.elapsed() < AGENT_RELEASE_INTERVAL)
-        {
+        if self.memo.last_agent_release.is_some_and(|at| at.elapsed() < AGENT_RELEASE_INTERVAL) {
             return Vec::new();
         }
         self.memo.last_agent_release = Some(Instant::now());
@@ -280,9 +258,7 @@ impl Reconciler {
         };
         let released: BTreeSet<String> = response.agents.into_iter().collect();
         let of_cell = target.agents.into_iter();
-        of_cell
-            .filter(|(agent, _)| released.contains(agent.as_str()))
-            .collect()
+        of_cell.filter(|(agent, _)| released.contains(agent.as_str())).collect()
     }
 
     /// Moves a region (the customers of one site's channel accounts) from cell `from` to cell `to`.
@@ -354,23 +330,16 @@ impl Reconciler {
                 self.propose(self.initial_routing_config_command()?).await
             }
             ReconcileAction::AddLearner(node) => {
-                let member = self
-                    .member(node)
-                    .ok_or("the node is not in the control state")?;
-                self.group
-                    .add_learner(node.0, member)
-                    .await
-                    .map_err(|error| error.to_string())
+                let member = self.member(node).ok_or("the node is not in the control state")?;
+                self.group.add_learner(node.0, member).await.map_err(|error| error.to_string())
             }
             ReconcileAction::RemoveLearner(node) => {
                 let removed = self.group.remove_learners(BTreeSet::from([node.0])).await;
                 removed.map_err(|error| error.to_string())
             }
-            ReconcileAction::SetVoters(voters) => self
-                .group
-                .set_voters(voters)
-                .await
-                .map_err(|error| error.to_string()),
+            ReconcileAction::SetVoters(voters) => {
+                self.group.set_voters(voters).await.map_err(|error| error.to_string())
+            }
             ReconcileAction::CreateCell(cell) => {
                 let id = self.proposer.state().latest().next_cell;
                 self.propose(create_cell(id, cell)?).await
@@ -393,11 +362,7 @@ impl Reconciler {
     }
 
     async fn propose(&self, command: ControlCommand) -> Result<(), String> {
-        self.proposer
-            .propose(command)
-            .await
-            .map(drop)
-            .map_err(|error| error.to_string())
+        self.proposer.propose(command).await.map(drop).map_err(|error| error.to_string())
     }
 
     fn member(&self, node: NodeId) -> Option<Member> {
@@ -410,10 +375,7 @@ impl Reconciler {
     }
 
     fn bootstrap_command(&self) -> Result<ControlCommand, String> {
-        let bootstrap = self
-            .bootstrap
-            .as_ref()
-            .ok_or("this node did not bootstrap the cluster")?;
+        let bootstrap = self.bootstrap.as_ref().ok_or("this node did not bootstrap the cluster")?;
         let site = SiteId::new(&self.identity.site).map_err(|error| error.to_string())?;
         Ok(ControlCommand::Bootstrap(BootstrapCluster {
             cluster: ClusterId::new(&self.identity.cluster_id)
@@ -421,10 +383,7 @@ impl Reconciler {
             cluster_name: bootstrap.cluster_name.clone(),
             profile: TimingProfile::from_name(&self.identity.profile).unwrap_or(TimingProfile::Lan),
             one_cell: bootstrap.one_cell,
-            credential: NodeCredential {
-                public_key: bootstrap.public_key,
-                token_id: 0,
-            },
+            credential: NodeCredential { public_key: bootstrap.public_key, token_id: 0 },
             node: NodeName::new(&self.identity.node_name).map_err(|error| error.to_string())?,
             site: convert::site_profile(site),
             addresses: NodeAddresses {
@@ -437,10 +396,7 @@ impl Reconciler {
     }
 
     fn initial_routing_config_command(&self) -> Result<ControlCommand, String> {
-        let bootstrap = self
-            .bootstrap
-            .as_ref()
-            .ok_or("this node did not bootstrap the cluster")?;
+        let bootstrap = self.bootstrap.as_ref().ok_or("this node did not bootstrap the cluster")?;
         let config = encoding::parse_routing_config(&bootstrap.routing_config)
             .map_err(|_| "the initial routing configuration is invalid")?;
         Ok(ControlCommand::ApplyRoutingConfig(ApplyRoutingConfig {

@@ -15,9 +15,7 @@ use super::handler::ControlHandler;
 pub(super) fn declare(handlers: &mut Handlers<ControlHandler>) {
     handlers.add::<QueryRecordsRequest>(|control, request, _| {
         let revisions = control.proposer.state().record_revisions();
-        Box::pin(answer_query(request, revisions, move || {
-            control.read_records()
-        }))
+        Box::pin(answer_query(request, revisions, move || control.read_records()))
     });
     handlers.add::<CommitTxnRequest>(|control, request, _| Box::pin(control.commit_txn(request)));
 }

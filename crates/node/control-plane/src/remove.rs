@@ -41,9 +41,7 @@ impl ControlHandler {
         });
         self.submit(command).await?;
         let after = self.proposer.state().latest();
-        Ok(RemoveNodeResponse {
-            replacements: voter_replacements(&before, &after),
-        })
+        Ok(RemoveNodeResponse { replacements: voter_replacements(&before, &after) })
     }
 }
 
@@ -55,9 +53,7 @@ pub(super) fn find_node(state: &ControlState, name: &str) -> Result<NodeId, Refu
         nodes.filter(|(_, node)| node.name.as_str() == name)
     };
     let member = with_name().find(|(_, node)| node.removed_wall_ms.is_none());
-    let found = member
-        .or_else(|| with_name().next_back())
-        .map(|(id, _)| *id);
+    let found = member.or_else(|| with_name().next_back()).map(|(id, _)| *id);
     found.ok_or_else(|| {
         let message =
             format!("node {name} does not exist; run `antiphon status` to list the nodes");
@@ -81,10 +77,8 @@ pub(super) fn voter_replacements(
     }
     let to_replacements = |(group, nodes): (&str, Vec<NodeId>)| {
         let nodes = nodes.into_iter().filter_map(|id| after.nodes.get(&id));
-        let passed = nodes.map(|node| VoterReplacement {
-            group: group.to_owned(),
-            node: node.name.to_string(),
-        });
+        let passed = nodes
+            .map(|node| VoterReplacement { group: group.to_owned(), node: node.name.to_string() });
         passed.collect::<Vec<_>>()
     };
     votes.into_iter().flat_map(to_replacements).collect()

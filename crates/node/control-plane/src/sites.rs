@@ -102,10 +102,7 @@ impl SiteMonitor {
     }
 
     async fn record_rtts(&self, (site, rtts_ms): (SiteId, SiteRtts)) {
-        let measured = ControlCommand::RecordSiteRtts {
-            site,
-            rtt_ms: rtts_ms,
-        };
+        let measured = ControlCommand::RecordSiteRtts { site, rtt_ms: rtts_ms };
         if let Err(error) = self.proposer.propose(measured).await {
             tracing::debug!(%error, "failed to record a site's round-trip times");
         }
@@ -116,9 +113,7 @@ impl SiteMonitor {
     }
 
     fn is_all_healthy(&self, state: &ControlState) -> bool {
-        let all_up = state
-            .member_sites()
-            .all(|(_, site)| site.state == SiteState::Up);
+        let all_up = state.member_sites().all(|(_, site)| site.state == SiteState::Up);
         all_up && state.member_nodes().all(|(id, _)| self.can_reach(id))
     }
 
@@ -135,12 +130,7 @@ impl SiteMonitor {
         let answers = reporters.into_iter().map(|(site, node)| async move {
             let hears = match node == self.node {
                 true => self.forwarder.connected(),
-                false => {
-                    self.forwarder
-                        .node_status(node.0, REPORT_TIMEOUT)
-                        .await?
-                        .connected_nodes
-                }
+                false => self.forwarder.node_status(node.0, REPORT_TIMEOUT).await?.connected_nodes,
             };
             let nodes = hears.into_iter().map(NodeId).chain([node]).collect();
             Some((site.clone(), nodes))
@@ -159,11 +149,8 @@ impl SiteMonitor {
         let (Ok(request_id), Ok(by)) = (request_id, system_author()) else {
             return;
         };
-        let resume = ControlCommand::Resume(Resume {
-            request_id,
-            by,
-            target: DrainTarget::Site(site),
-        });
+        let resume =
+            ControlCommand::Resume(Resume { request_id, by, target: DrainTarget::Site(site) });
         match self.proposer.propose(resume).await {
             Ok(_) => tracing::warn!(site = name, "failed back to a recovered site"),
             Err(error) => {
@@ -187,11 +174,9 @@ impl SiteMonitor {
         let (name, state_name) = (site.to_string(), format!("{state:?}"));
         let declared = ControlCommand::SetSiteState { site, state };
         match self.proposer.propose(declared).await {
-            Ok(_) => tracing::warn!(
-                site = name,
-                state = state_name,
-                "recorded a change in site health"
-            ),
+            Ok(_) => {
+                tracing::warn!(site = name, state = state_name, "recorded a change in site health")
+            }
             Err(error) => {
                 tracing::warn!(site = name, state = state_name, %error, "failed to record a change in site health")
             }
@@ -206,13 +191,7 @@ pub fn add_site_health(control: &ControlState, isolated: Option<&str>, views: &m
         let at = views.binary_search_by(|view| view.site.as_str().cmp(id.as_str()));
         let at = at.unwrap_or_else(|at| {
             let site = id.to_string();
-            views.insert(
-                at,
-                SiteView {
-                    site,
-                    ..SiteView::default()
-                },
-            );
+            views.insert(at, SiteView { site, ..SiteView::default() });
             at
         });
         let (state, since_wall_ms) = match isolated == Some(id.as_str()) {

@@ -165,10 +165,8 @@ fn cell(state: &ControlState, observed: &ControlObservation) -> Option<Reconcile
             })
         });
     }
-    let mut sites: Vec<(NodeId, SiteId)> = candidate_members(state)
-        .into_iter()
-        .map(|(site, node)| (node, site))
-        .collect();
+    let mut sites: Vec<(NodeId, SiteId)> =
+        candidate_members(state).into_iter().map(|(site, node)| (node, site)).collect();
     sites.sort_by_key(|(node, site)| (!voters.contains_key(site), *node));
     let has_cell = |site: &SiteId| state.cells.values().any(|cell| cell.home == *site);
     let mut without = sites.into_iter().filter(|(_, site)| !has_cell(site));
@@ -176,11 +174,7 @@ fn cell(state: &ControlState, observed: &ControlObservation) -> Option<Reconcile
         let members = new_cell_members(state, &home)?;
         Some((home, members))
     })?;
-    Some(ReconcileAction::CreateCell(NewCell {
-        name: state.next_cell.name(),
-        members,
-        home,
-    }))
+    Some(ReconcileAction::CreateCell(NewCell { name: state.next_cell.name(), members, home }))
 }
 
 /// Creates the cell of a single-node cluster. Its one voter becomes three once there are three
@@ -203,10 +197,8 @@ fn mark_cell_running(
     state: &ControlState,
     observed: &ControlObservation,
 ) -> Option<ReconcileAction> {
-    let found = state
-        .cells
-        .iter()
-        .find(|(id, cell)| !cell.running && observed.ready_cells.contains(id));
+    let found =
+        state.cells.iter().find(|(id, cell)| !cell.running && observed.ready_cells.contains(id));
     found.map(|(id, _)| ReconcileAction::CellRunning(*id))
 }
 
@@ -229,9 +221,7 @@ fn record_placement(
         let voters: BTreeSet<u64> = wanted.voters().map(|node| node.0).collect();
         observed.cell_voters.get(&wanted.cell) == Some(&voters)
     };
-    pending_placements(state)
-        .find(votes)
-        .map(ReconcileAction::PlaceCell)
+    pending_placements(state).find(votes).map(ReconcileAction::PlaceCell)
 }
 
 fn move_agents(observed: &ControlObservation) -> Option<ReconcileAction> {
@@ -242,9 +232,7 @@ fn move_agents(observed: &ControlObservation) -> Option<ReconcileAction> {
 /// Moves a site's customers to that site's own cell, when the site joined later and its customers
 /// are still routed to another cell.
 fn region(state: &ControlState, observed: &ControlObservation) -> Option<ReconcileAction> {
-    let (region, from, to) = state
-        .region_to_move()
-        .filter(|_| !observed.region_move_backoff)?;
+    let (region, from, to) = state.region_to_move().filter(|_| !observed.region_move_backoff)?;
     Some(ReconcileAction::MoveRegion { region, from, to })
 }
 

@@ -27,40 +27,23 @@ fn observation(voters: &[u64], learners: &[u64]) -> ControlObservation {
 #[test]
 fn only_the_bootstrap_node_bootstraps_and_applies_the_initial_config() {
     let empty = ControlStateMachine::new();
-    let bootstrap_node = ControlObservation {
-        bootstrapping: true,
-        ..observation(&[1], &[])
-    };
-    assert_eq!(
-        next(empty.state(), &bootstrap_node),
-        Some(ReconcileAction::Bootstrap)
-    );
+    let bootstrap_node = ControlObservation { bootstrapping: true, ..observation(&[1], &[]) };
+    assert_eq!(next(empty.state(), &bootstrap_node), Some(ReconcileAction::Bootstrap));
     assert_eq!(next(empty.state(), &observation(&[1], &[])), None);
     assert_eq!(
         TestCluster::bootstrapped_at("sha").next(&bootstrap_node),
         Some(ReconcileAction::ApplyInitialRoutingConfig)
     );
-    assert_eq!(
-        TestCluster::bootstrapped_at("sha").next(&observation(&[1], &[])),
-        None
-    );
+    assert_eq!(TestCluster::bootstrapped_at("sha").next(&observation(&[1], &[])), None);
 }
 
 #[test]
 fn joined_node_becomes_a_learner_unless_in_backoff() {
     let cluster = TestCluster::with_three_sites();
-    assert_eq!(
-        cluster.next(&observation(&[1], &[])),
-        Some(ReconcileAction::AddLearner(NodeId(2)))
-    );
-    let in_backoff = ControlObservation {
-        in_backoff: BTreeSet::from([2]),
-        ..observation(&[1], &[])
-    };
-    assert_eq!(
-        cluster.next(&in_backoff),
-        Some(ReconcileAction::AddLearner(NodeId(3)))
-    );
+    assert_eq!(cluster.next(&observation(&[1], &[])), Some(ReconcileAction::AddLearner(NodeId(2))));
+    let in_backoff =
+        ControlObservation { in_backoff: BTreeSet::from([2]), ..observation(&[1], &[]) };
+    assert_eq!(cluster.next(&in_backoff), Some(ReconcileAction::AddLearner(NodeId(3))));
 }
 
 #[test]
@@ -86,9 +69,8 @@ fn three_sites_get_one_voter_each_before_the_cell_is_created() {
 
 #[test]
 fn every_site_gets_its_own_cell() {
-    let mut cluster = TestCluster::bootstrapped("sha", false)
-        .joined("fra", "fra-n1")
-        .joined("iad", "iad-n1");
+    let mut cluster =
+        TestCluster::bootstrapped("sha", false).joined("fra", "fra-n1").joined("iad", "iad-n1");
     for (home, name) in [("sha", "c1"), ("fra", "c2"), ("iad", "c3")] {
         let action = cluster.next(&observation(&[1, 2, 3], &[]));
         let Some(ReconcileAction::CreateCell(cell)) = action else {
@@ -110,15 +92,10 @@ fn every_site_gets_its_own_cell() {
 #[test]
 fn unresponsive_node_is_not_promoted_to_voter() {
     let cluster = TestCluster::with_three_sites();
-    let in_backoff = ControlObservation {
-        in_backoff: BTreeSet::from([3]),
-        ..observation(&[1], &[2, 3])
-    };
+    let in_backoff =
+        ControlObservation { in_backoff: BTreeSet::from([3]), ..observation(&[1], &[2, 3]) };
     assert_eq!(cluster.next(&in_backoff), None);
-    let silent = ControlObservation {
-        lagging: BTreeSet::from([3]),
-        ..observation(&[1], &[2, 3])
-    };
+    let silent = ControlObservation { lagging: BTreeSet::from([3]), ..observation(&[1], &[2, 3]) };
     assert_eq!(cluster.next(&silent), None);
 }
 
@@ -130,17 +107,12 @@ fn cell_is_marked_running_once_every_member_replicates() {
         ready_cells: BTreeSet::from([CellId(1)]),
         ..observation(&[1, 2, 3], &[])
     };
-    assert_eq!(
-        cluster.next(&complete),
-        Some(ReconcileAction::CellRunning(CellId(1)))
-    );
+    assert_eq!(cluster.next(&complete), Some(ReconcileAction::CellRunning(CellId(1))));
 }
 
 #[test]
 fn a_second_node_of_a_site_stays_a_learner() {
-    let cluster = TestCluster::with_three_sites()
-        .with_main_cell()
-        .joined("fra", "fra-n2");
+    let cluster = TestCluster::with_three_sites().with_main_cell().joined("fra", "fra-n2");
     assert_eq!(
         cluster.next(&observation(&[1, 2, 3], &[])),
         Some(ReconcileAction::AddLearner(NodeId(4)))
@@ -170,9 +142,7 @@ fn additional_cell_voters_are_recorded_after_promotion() {
 
 #[test]
 fn leaving_node_is_removed_only_after_it_has_handed_over_its_files() {
-    let mut cluster = TestCluster::with_three_sites()
-        .with_main_cell()
-        .joined("fra", "fra-n2");
+    let mut cluster = TestCluster::with_three_sites().with_main_cell().joined("fra", "fra-n2");
     cluster.apply(ControlCommand::RetireNode(DecommissionNode {
         request_id: RequestId::new("r").unwrap(),
         by: StaffId::new("test").unwrap(),
@@ -180,10 +150,7 @@ fn leaving_node_is_removed_only_after_it_has_handed_over_its_files() {
         successor: None,
     }));
     let done = observation(&[1, 2, 3], &[4]);
-    let busy = ControlObservation {
-        handing_over: BTreeSet::from([NodeId(4)]),
-        ..done.clone()
-    };
+    let busy = ControlObservation { handing_over: BTreeSet::from([NodeId(4)]), ..done.clone() };
     assert_eq!(cluster.next(&busy), None);
     let removal = ReconcileAction::RemoveNode(NodeId(4));
     assert_eq!(cluster.next(&done), Some(removal));
@@ -191,22 +158,14 @@ fn leaving_node_is_removed_only_after_it_has_handed_over_its_files() {
 
 #[test]
 fn removed_node_leaves_the_group_even_if_unresponsive() {
-    let mut cluster = TestCluster::with_three_sites()
-        .with_main_cell()
-        .joined("fra", "fra-n2");
+    let mut cluster = TestCluster::with_three_sites().with_main_cell().joined("fra", "fra-n2");
     cluster.apply(ControlCommand::RemoveNode(RemoveNode {
         request_id: RequestId::new("r").unwrap(),
         by: StaffId::new("test").unwrap(),
         node: NodeId(4),
     }));
-    let dead = ControlObservation {
-        lagging: BTreeSet::from([4]),
-        ..observation(&[1, 2, 3], &[4])
-    };
-    assert_eq!(
-        cluster.next(&dead),
-        Some(ReconcileAction::RemoveLearner(NodeId(4)))
-    );
+    let dead = ControlObservation { lagging: BTreeSet::from([4]), ..observation(&[1, 2, 3], &[4]) };
+    assert_eq!(cluster.next(&dead), Some(ReconcileAction::RemoveLearner(NodeId(4))));
 }
 
 #[test]
@@ -216,10 +175,7 @@ fn late_site_gets_a_cell_only_when_three_sites_are_up() {
     let mut control = cluster.control.state().clone();
     control.cluster.as_mut().unwrap().one_cell = false;
     cluster.control = ControlStateMachine::from_state(control);
-    let declare = |state| ControlCommand::SetSiteState {
-        site: site("iad"),
-        state,
-    };
+    let declare = |state| ControlCommand::SetSiteState { site: site("iad"), state };
     cluster.apply(declare(SiteState::Down));
     assert_eq!(cluster.next(&observation(&[1, 2, 3], &[])), None);
     cluster.apply(declare(SiteState::Up));

@@ -25,17 +25,11 @@ pub(super) fn site(name: &str) -> SiteId {
 }
 
 pub(super) fn profile_of(name: &str) -> SiteDescriptor {
-    SiteDescriptor {
-        site: site(name),
-        time_zone: "UTC".to_owned(),
-    }
+    SiteDescriptor { site: site(name), time_zone: "UTC".to_owned() }
 }
 
 pub(super) fn addresses() -> NodeAddresses {
-    NodeAddresses {
-        peer: "127.0.0.1:1".to_owned(),
-        api: "127.0.0.1:2".to_owned(),
-    }
+    NodeAddresses { peer: "127.0.0.1:1".to_owned(), api: "127.0.0.1:2".to_owned() }
 }
 
 impl TestCluster {
@@ -45,10 +39,7 @@ impl TestCluster {
     }
 
     pub(super) fn bootstrapped(name: &str, one_cell: bool) -> Self {
-        let mut cluster = Self {
-            control: ControlStateMachine::new(),
-            index: 0,
-        };
+        let mut cluster = Self { control: ControlStateMachine::new(), index: 0 };
         cluster.apply(ControlCommand::Bootstrap(BootstrapCluster {
             credential: topology::command::NodeCredential::default(),
             cluster: ClusterId::new("c").unwrap(),
@@ -81,9 +72,7 @@ impl TestCluster {
 
     /// Creates a cluster with one node at each of `sha`, `fra` and `iad`.
     pub fn with_three_sites() -> Self {
-        Self::bootstrapped_at("sha")
-            .joined("fra", "fra-n1")
-            .joined("iad", "iad-n1")
+        Self::bootstrapped_at("sha").joined("fra", "fra-n1").joined("iad", "iad-n1")
     }
 
     /// Adds the cell `main`, with its home at `sha` and a member at each of the three sites.
@@ -101,15 +90,8 @@ impl TestCluster {
     /// Applies `command` as the next log entry.
     pub fn apply(&mut self, command: ControlCommand) {
         self.index += 1;
-        let entry = ControlEntry {
-            at: CellTime(self.index),
-            wall_ms: 0,
-            command,
-        };
-        self.control
-            .apply(LogIndex(self.index), &entry)
-            .reply
-            .unwrap();
+        let entry = ControlEntry { at: CellTime(self.index), wall_ms: 0, command };
+        self.control.apply(LogIndex(self.index), &entry).reply.unwrap();
     }
 }
 

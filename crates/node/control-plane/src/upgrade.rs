@@ -76,7 +76,5 @@ async fn finalize(control: &ControlHandler) -> Result<FinalizeUpgradeResponse, R
         let command = ControlCommand::FinalizeUpgrade(version);
         control.submit(command).await?;
     }
-    Ok(FinalizeUpgradeResponse {
-        machine_version: version.0,
-    })
+    Ok(FinalizeUpgradeResponse { machine_version: version.0 })
 }

@@ -27,10 +27,7 @@ struct ControlClockState {
 
 impl Default for ControlClock {
     fn default() -> Self {
-        Self {
-            started: Instant::now(),
-            state: Mutex::default(),
-        }
+        Self { started: Instant::now(), state: Mutex::default() }
     }
 }
 
@@ -75,10 +72,6 @@ mod tests {
         assert_eq!(second.stamp(2, written), CellTime(550_000));
         advance(Duration::from_secs(60)).await;
         assert_eq!(second.stamp(2, written), CellTime(610_000));
-        assert_eq!(
-            first.stamp(3, written),
-            CellTime(610_000),
-            "the first replica is leader again"
-        );
+        assert_eq!(first.stamp(3, written), CellTime(610_000), "the first replica is leader again");
     }
 }

@@ -144,10 +144,7 @@ mod tests {
         let states = ControlStateWatch::from(states);
         let before = states.latest();
 
-        let after = ControlState {
-            wall_ms: 1,
-            ..Default::default()
-        };
+        let after = ControlState { wall_ms: 1, ..Default::default() };
         newest.send_replace(Arc::new(after));
 
         assert_eq!(before.wall_ms, 0);
@@ -156,12 +153,7 @@ mod tests {
 
     #[test]
     fn derived_value_is_recomputed_only_when_the_state_changes() {
-        let at = |wall_ms| {
-            Arc::new(ControlState {
-                wall_ms,
-                ..Default::default()
-            })
-        };
+        let at = |wall_ms| Arc::new(ControlState { wall_ms, ..Default::default() });
         let (mut derived, mut times) = (DerivedCache::default(), 0);
         let wall_ms = |state: &Arc<ControlState>| {
             let found = derived.get_or_compute(state, |state| {

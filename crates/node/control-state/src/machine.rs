@@ -69,8 +69,7 @@ impl ControlMachine {
 
     fn publish(&self) {
         self.publish_records();
-        self.state
-            .send_replace(Arc::new(self.control.state().clone()));
+        self.state.send_replace(Arc::new(self.control.state().clone()));
         let newest = self.control.routing_config();
         self.routing_config.send_if_modified(|current| {
             let changed = current.as_ref().map(|current| current.version)
@@ -120,9 +119,8 @@ impl StateMachine for ControlMachine {
     }
 
     fn restore(&mut self, chunks: Vec<Bytes>) -> Result<(), RestoreError> {
-        self.control = codec::snapshot::decode_control(&chunks).map_err(|error| RestoreError {
-            reason: error.to_string(),
-        })?;
+        self.control = codec::snapshot::decode_control(&chunks)
+            .map_err(|error| RestoreError { reason: error.to_string() })?;
         self.publish();
         Ok(())
     }
@@ -160,11 +158,7 @@ mod tests {
             command: ControlCommand::Txn(Arc::new(txn)),
         });
         let before = states.latest();
-        assert!(
-            machine
-                .apply(LogPosition { index: 1, term: 1 }, &entry)
-                .is_ok()
-        );
+        assert!(machine.apply(LogPosition { index: 1, term: 1 }, &entry).is_ok());
         machine.flush();
         assert!(states.records().get(&key).is_some());
         assert!(Arc::ptr_eq(&before, &states.latest()));

@@ -69,11 +69,7 @@ impl TwoNodes {
         let handler: Arc<dyn LeaderClient> =
             Arc::new(CapturingHandler(sender, fixture.env.edge.clone()));
         fixture.node_with(2, "c", Some((true, handler))).await;
-        Self {
-            fixture,
-            edge,
-            ends,
-        }
+        Self { fixture, edge, ends }
     }
 
     /// Opens a forwarded stream and reads its first response. Returns the client's end and the
@@ -82,11 +78,8 @@ impl TwoNodes {
         let request = Some(forward_stream_request::Request::Conversation(
             StreamConversationRequest::default(),
         ));
-        let first = ForwardStreamRequest {
-            group: MAIN,
-            request,
-            ..ForwardStreamRequest::default()
-        };
+        let first =
+            ForwardStreamRequest { group: MAIN, request, ..ForwardStreamRequest::default() };
         let deadline = Instant::now() + UNTIL_IDLE * 1_000;
         let opening = self.edge.open_at(2, &first, deadline);
         let opened = opening.await.unwrap();
@@ -97,10 +90,7 @@ impl TwoNodes {
 }
 
 fn item(sequence: u64) -> StreamResponse {
-    let item = CustomerTranscriptItem {
-        sequence,
-        ..CustomerTranscriptItem::default()
-    };
+    let item = CustomerTranscriptItem { sequence, ..CustomerTranscriptItem::default() };
     let response = Some(stream_conversation_response::Response::Item(item));
     StreamResponse::Message(Box::new(forward_stream_response::Response::Conversation(
         StreamConversationResponse { response },
@@ -120,10 +110,7 @@ fn number_of(message: Option<StreamResponse>) -> Option<u64> {
 }
 
 fn send(number: usize) -> StreamRequest {
-    let send = SendRequest {
-        request_id: number.to_string(),
-        ..SendRequest::default()
-    };
+    let send = SendRequest { request_id: number.to_string(), ..SendRequest::default() };
     let request = Some(stream_conversation_request::Request::Send(send));
     StreamRequest::Message(Box::new(forward_stream_request::Request::Conversation(
         StreamConversationRequest { request },
@@ -202,17 +189,10 @@ async fn stalled_client_buffers_one_window_and_gets_the_slow_consumer_error_last
 #[tokio::test(start_paused = true)]
 async fn unread_large_messages_are_bounded_by_the_byte_window() {
     fn large(sequence: u64) -> StreamResponse {
-        let mut item = CustomerTranscriptItem {
-            sequence,
-            ..CustomerTranscriptItem::default()
-        };
-        let message = proto_api::v1::CustomerMessage {
-            text: "x".repeat(60_000),
-            ..Default::default()
-        };
-        item.content = Some(proto_api::v1::customer_transcript_item::Content::Message(
-            message,
-        ));
+        let mut item = CustomerTranscriptItem { sequence, ..CustomerTranscriptItem::default() };
+        let message =
+            proto_api::v1::CustomerMessage { text: "x".repeat(60_000), ..Default::default() };
+        item.content = Some(proto_api::v1::customer_transcript_item::Content::Message(message));
         let response = Some(stream_conversation_response::Response::Item(item));
         StreamResponse::Message(Box::new(forward_stream_response::Response::Conversation(
             StreamConversationResponse { response },
@@ -240,10 +220,7 @@ async fn slow_leader_blocks_the_client_and_receives_everything_in_order() {
     // One full window, plus one message buffered by the client's connection.
     let capacity = usize::try_from(WINDOW.messages).unwrap() + 1;
     for number in 0..capacity {
-        timeout(UNTIL_IDLE, stream.up.send(send(number)))
-            .await
-            .unwrap()
-            .unwrap();
+        timeout(UNTIL_IDLE, stream.up.send(send(number))).await.unwrap().unwrap();
     }
     let one_more = timeout(UNTIL_IDLE, stream.up.send(send(capacity))).await;
     assert!(one_more.is_err(), "the client should be blocked");
@@ -260,17 +237,10 @@ async fn slow_leader_blocks_the_client_and_receives_everything_in_order() {
             assert_eq!(sent(ends.ups.recv().await), Some(number));
         }
     };
-    timeout(UNTIL_IDLE, async { tokio::join!(sending, reading) })
-        .await
-        .unwrap();
+    timeout(UNTIL_IDLE, async { tokio::join!(sending, reading) }).await.unwrap();
     drop(stream);
     let stop = timeout(UNTIL_IDLE, ends.ups.recv()).await.unwrap();
-    assert!(matches!(
-        stop,
-        Some(StreamRequest::Stop {
-            server_caused: false
-        })
-    ));
+    assert!(matches!(stop, Some(StreamRequest::Stop { server_caused: false })));
 }
 
 #[tokio::test(start_paused = true)]
@@ -283,12 +253,7 @@ async fn dropping_a_full_stream_frees_it_at_the_leader() {
     let taken = ends.down.try_send(item(0));
     assert!(taken.is_ok(), "messages without a reader should be dropped");
     let stop = timeout(UNTIL_IDLE, ends.ups.recv()).await.unwrap();
-    assert!(matches!(
-        stop,
-        Some(StreamRequest::Stop {
-            server_caused: false
-        })
-    ));
+    assert!(matches!(stop, Some(StreamRequest::Stop { server_caused: false })));
 }
 
 #[tokio::test(start_paused = true)]
@@ -306,12 +271,7 @@ async fn abandoned_open_ends_at_the_leader_as_a_server_fault() {
     let mut ends = nodes.ends.recv().await.unwrap();
     drop(opened);
     let stop = timeout(UNTIL_IDLE, ends.ups.recv()).await.unwrap();
-    assert!(matches!(
-        stop,
-        Some(StreamRequest::Stop {
-            server_caused: true
-        })
-    ));
+    assert!(matches!(stop, Some(StreamRequest::Stop { server_caused: true })));
 }
 
 #[tokio::test(start_paused = true)]
@@ -323,21 +283,13 @@ async fn messages_sent_before_a_disconnect_reach_a_slow_leader() {
     }
     sleep(UNTIL_IDLE).await;
     nodes.fixture.servers[1].abort();
-    assert!(
-        stream.down.recv().await.is_none(),
-        "the stream should end when the connection breaks"
-    );
+    assert!(stream.down.recv().await.is_none(), "the stream should end when the connection breaks");
     for number in 0..2 * LEADER_QUEUE_CAPACITY {
         let received = timeout(UNTIL_IDLE, ends.ups.recv()).await.unwrap();
         assert_eq!(sent(received), Some(number));
     }
     let stop = timeout(UNTIL_IDLE, ends.ups.recv()).await.unwrap();
-    assert!(matches!(
-        stop,
-        Some(StreamRequest::Stop {
-            server_caused: true
-        })
-    ));
+    assert!(matches!(stop, Some(StreamRequest::Stop { server_caused: true })));
 }
 
 #[tokio::test(start_paused = true)]

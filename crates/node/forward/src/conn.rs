@@ -110,18 +110,9 @@ impl ForwardConn {
         request: ForwardCall,
     ) -> Result<CallResult, CallFailure> {
         let (answer, answered) = oneshot::channel();
-        let call = self
-            .register(PendingCall::Call(answer))
-            .map_err(CallFailure::NotSent)?;
-        let _guard = CallGuard {
-            conn: self,
-            call,
-            armed: true,
-        };
-        let frame = ForwardRequest {
-            call,
-            frame: Some(forward_request::Frame::Unary(request)),
-        };
+        let call = self.register(PendingCall::Call(answer)).map_err(CallFailure::NotSent)?;
+        let _guard = CallGuard { conn: self, call, armed: true };
+        let frame = ForwardRequest { call, frame: Some(forward_request::Frame::Unary(request)) };
         if self.out.send(frame).await.is_err() {
             return Err(CallFailure::NotSent(errors::not_leader(None)));
         }
@@ -141,23 +132,15 @@ impl ForwardConn {
             opened: Some(opened),
             up_credit: credit.clone(),
         }))?;
-        let guard = CallGuard {
-            conn: self,
-            call,
-            armed: true,
-        };
-        let frame = ForwardRequest {
-            call,
-            frame: Some(forward_request::Frame::StreamRequest(first)),
-        };
+        let guard = CallGuard { conn: self, call, armed: true };
+        let frame =
+            ForwardRequest { call, frame: Some(forward_request::Frame::StreamRequest(first)) };
         if self.out.send(frame).await.is_err() {
             return Err(errors::not_leader(None));
         }
         // If the connection broke before the first response, the client has seen nothing, so the
         // open can be retried.
-        opening
-            .await
-            .unwrap_or_else(|_| Err(errors::not_leader(None)))?;
+        opening.await.unwrap_or_else(|_| Err(errors::not_leader(None)))?;
         guard.disarm();
         Ok(ForwardedStream {
             conn: self.clone(),
@@ -216,9 +199,7 @@ impl ForwardConn {
         if let Some(PendingCall::Stream(reader)) = ended {
             let refusal = errors::internal("the leader exceeded the stream's flow-control window");
             // If the reader is gone, it does not need the error.
-            let _ = reader
-                .sender
-                .try_send(StreamResponse::Failed(Box::new(refusal)));
+            let _ = reader.sender.try_send(StreamResponse::Failed(Box::new(refusal)));
         }
         self.queue_end_event(call, Some(true));
     }
@@ -254,9 +235,7 @@ impl ForwardConn {
                 // An empty refusal is a normal end of stream. For an error, the queue has a
                 // reserved slot.
                 None if refusal != Refusal::default() => {
-                    let _ = reader
-                        .sender
-                        .try_send(StreamResponse::Failed(Box::new(refusal)));
+                    let _ = reader.sender.try_send(StreamResponse::Failed(Box::new(refusal)));
                 }
                 None => {}
             },
@@ -301,18 +280,13 @@ impl Drop for CallGuard<'_> {
 fn frames(call: u64, pending: StreamEvents) -> Vec<ForwardRequest> {
     use forward_request::Frame;
     let granted = match pending {
-        StreamEvents {
-            reader_closed: true,
-            ..
-        } => Some(Frame::Discard(ForwardDiscard {})),
+        StreamEvents { reader_closed: true, .. } => Some(Frame::Discard(ForwardDiscard {})),
         StreamEvents { granted: 0, .. } => None,
-        StreamEvents { granted, .. } => Some(Frame::WindowUpdate(ForwardWindowUpdate {
-            messages: granted,
-        })),
+        StreamEvents { granted, .. } => {
+            Some(Frame::WindowUpdate(ForwardWindowUpdate { messages: granted }))
+        }
     };
-    let stop = pending
-        .stop
-        .map(|server_fault| Frame::Stop(ForwardStop { server_fault }));
+    let stop = pending.stop.map(|server_fault| Frame::Stop(ForwardStop { server_fault }));
     let frames = granted.into_iter().chain(stop).map(Some);
     frames.map(|frame| ForwardRequest { call, frame }).collect()
 }

@@ -49,11 +49,7 @@ struct EdgeState {
 
 impl EdgeState {
     fn never_connected() -> Self {
-        Self {
-            site: None,
-            open_connections: 0,
-            last_seen: Instant::now(),
-        }
+        Self { site: None, open_connections: 0, last_seen: Instant::now() }
     }
 
     fn is_lost(&self) -> bool {
@@ -64,27 +60,16 @@ impl EdgeState {
 impl ConnectedEdges {
     /// Creates a registry that contains only this node's own edge, `local`.
     pub fn new(local: EdgeLocation) -> Self {
-        Self {
-            inner: Arc::new(Inner {
-                local,
-                edges: Mutex::default(),
-                unseen: Mutex::default(),
-            }),
-        }
+        Self { inner: Arc::new(Inner { local, edges: Mutex::default(), unseen: Mutex::default() }) }
     }
 
     /// Registers a connection from an edge until the returned guard is dropped.
     pub fn connected(&self, edge: &EdgeLocation) -> EdgeConnectionGuard {
         let mut edges = self.inner.edges.lock();
-        let state = edges
-            .entry(edge.node)
-            .or_insert_with(EdgeState::never_connected);
+        let state = edges.entry(edge.node).or_insert_with(EdgeState::never_connected);
         state.site = Some(edge.site.clone());
         state.open_connections += 1;
-        EdgeConnectionGuard {
-            tracker: self.clone(),
-            node: edge.node,
-        }
+        EdgeConnectionGuard { tracker: self.clone(), node: edge.node }
     }
 
     /// Returns true if a client's silence should be attributed to a server outage, because this
@@ -100,10 +85,7 @@ impl ConnectedEdges {
     fn is_lost(&self, node: NodeId) -> bool {
         let mut edges = self.inner.edges.lock();
         node != self.inner.local.node
-            && edges
-                .entry(node)
-                .or_insert_with(EdgeState::never_connected)
-                .is_lost()
+            && edges.entry(node).or_insert_with(EdgeState::never_connected).is_lost()
     }
 
     fn is_site_lost(&self, site: &SiteId) -> bool {
@@ -111,10 +93,7 @@ impl ConnectedEdges {
             return false;
         }
         let edges = self.inner.edges.lock();
-        let mut known = edges
-            .values()
-            .filter(|state| state.site.as_ref() == Some(site))
-            .peekable();
+        let mut known = edges.values().filter(|state| state.site.as_ref() == Some(site)).peekable();
         if known.peek().is_some() {
             return known.all(EdgeState::is_lost);
         }
@@ -147,10 +126,7 @@ mod tests {
     use super::*;
 
     fn location(node: u64, site: &str) -> EdgeLocation {
-        EdgeLocation {
-            node: NodeId(node),
-            site: SiteId::new(site).unwrap(),
-        }
+        EdgeLocation { node: NodeId(node), site: SiteId::new(site).unwrap() }
     }
 
     fn tracker() -> ConnectedEdges {

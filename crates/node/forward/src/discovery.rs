@@ -91,20 +91,14 @@ impl Discovery {
         let local = self.forwarder.local_node_id();
         let own = state.nodes.get(&local);
         own.is_some_and(|own| own.addresses.peer == self.peer_address)
-            && state
-                .member_nodes()
-                .all(|(id, _)| id == local || self.forwarder.is_connected(id.0))
+            && state.member_nodes().all(|(id, _)| id == local || self.forwarder.is_connected(id.0))
     }
 
     /// Calls every known address, and then the further addresses that the responses name.
     async fn search(&self, mut known: BTreeSet<String>) -> Responses {
         known.extend(self.resolve_seeds().await);
         let state = self.control.latest();
-        known.extend(
-            state
-                .member_nodes()
-                .map(|(_, node)| node.addresses.peer.clone()),
-        );
+        known.extend(state.member_nodes().map(|(_, node)| node.addresses.peer.clone()));
         known.extend(self.forwarder.shared.directory.addresses());
         known.remove(&self.peer_address);
         let mut responses = self.probe_all(&known).await;
@@ -139,9 +133,7 @@ impl Discovery {
     async fn probe_all(&self, addresses: &BTreeSet<String>) -> Responses {
         let responses = join_all(addresses.iter().map(|address| self.probe(address))).await;
         let pairs = addresses.iter().cloned().zip(responses);
-        pairs
-            .filter_map(|(address, response)| Some((address, response?)))
-            .collect()
+        pairs.filter_map(|(address, response)| Some((address, response?))).collect()
     }
 
     /// Calls `Discover` at `address`. Returns `None` unless a node of this cluster responds in time.

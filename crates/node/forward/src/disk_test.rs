@@ -25,9 +25,6 @@ async fn calls_blocked_on_a_hung_disk_are_bounded_and_do_not_block_other_calls()
     }
     let start = Instant::now();
     assert_eq!(copy().await, None);
-    assert!(
-        start.elapsed() < within,
-        "a call over the limit should be refused immediately"
-    );
+    assert!(start.elapsed() < within, "a call over the limit should be refused immediately");
     forwarder.call(indicator_call()).await.unwrap();
 }

@@ -37,19 +37,11 @@ async fn with_unresponsive_leader() -> (ForwardFixture, Forwarder) {
     let mut fixture = ForwardFixture::new();
     let forwarder = fixture.node(1, "c", None).await;
     let second = fixture.node(2, "c", None).await;
-    let leads = |term, leader, us| Leadership {
-        term,
-        leader: Some(leader),
-        is_self: leader == us,
-    };
+    let leads = |term, leader, us| Leadership { term, leader: Some(leader), is_self: leader == us };
     let (next, follower) = (fixture.handler(true, None), fixture.handler(false, None));
     fixture.node(3, "c", Some(next)).await;
     let silent = watch::Sender::new(leads(1, 2, 2));
-    second.register_group(
-        MAIN,
-        std::sync::Arc::new(UnresponsiveHandler),
-        silent.subscribe(),
-    );
+    second.register_group(MAIN, std::sync::Arc::new(UnresponsiveHandler), silent.subscribe());
     let known = watch::Sender::new(leads(1, 2, 1));
     forwarder.register_group(MAIN, follower, known.subscribe());
     let electing = async move {
@@ -66,11 +58,7 @@ async fn pending_read_is_retried_on_the_new_leader() {
     let (_fixture, forwarder) = with_unresponsive_leader().await;
     let started = Instant::now();
     assert!(forwarder.call(indicator_call()).await.is_ok());
-    assert!(
-        started.elapsed() < ELECTION + FAILOVER_TIME_MAX,
-        "{:?}",
-        started.elapsed()
-    );
+    assert!(started.elapsed() < ELECTION + FAILOVER_TIME_MAX, "{:?}", started.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
@@ -78,16 +66,9 @@ async fn pending_write_fails_with_unknown_outcome_once_a_new_leader_is_known() {
     let (_fixture, forwarder) = with_unresponsive_leader().await;
     let started = Instant::now();
     let send = call(SendRequest::default());
-    let refused = forwarder
-        .call(send)
-        .await
-        .expect_err("the call should get no response");
+    let refused = forwarder.call(send).await.expect_err("the call should get no response");
     assert_eq!(refused.reason(), ErrorReason::OutcomeUnknown);
-    assert!(
-        started.elapsed() < ELECTION + FAILOVER_TIME_MAX,
-        "{:?}",
-        started.elapsed()
-    );
+    assert!(started.elapsed() < ELECTION + FAILOVER_TIME_MAX, "{:?}", started.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
@@ -102,9 +83,5 @@ async fn pending_stream_is_opened_on_the_new_leader() {
         ..ForwardStreamRequest::default()
     };
     assert!(forwarder.open(first).await.is_ok());
-    assert!(
-        started.elapsed() < ELECTION + FAILOVER_TIME_MAX,
-        "{:?}",
-        started.elapsed()
-    );
+    assert!(started.elapsed() < ELECTION + FAILOVER_TIME_MAX, "{:?}", started.elapsed());
 }

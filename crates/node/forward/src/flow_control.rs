@@ -17,10 +17,7 @@ use proto_internal::raft::v1::ForwardWindow;
 /// time of 250 ms. The 256 KiB fit four 64 KiB texts, or 256 messages of 1 KiB including envelopes,
 /// and allow 1 MiB per second at that round-trip time. If all 20,000 streams stall together, they
 /// buffer 5 GB.
-pub(super) const WINDOW: ForwardWindow = ForwardWindow {
-    messages: 256,
-    bytes: 256 * 1024,
-};
+pub(super) const WINDOW: ForwardWindow = ForwardWindow { messages: 256, bytes: 256 * 1024 };
 
 /// Whether a stream has credit to send another message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,11 +69,7 @@ impl SendCredit {
         }
         let fits = state.unread.len() < self.messages_max
             && (state.unread.is_empty() || state.bytes < self.bytes_max);
-        if fits {
-            CreditStatus::Available
-        } else {
-            CreditStatus::Exhausted
-        }
+        if fits { CreditStatus::Available } else { CreditStatus::Exhausted }
     }
 
     /// Records that a message of `weight` bytes was sent.
@@ -175,11 +168,7 @@ mod tests {
         credit.spend(90);
         assert_eq!(credit.status(), CreditStatus::Exhausted, "100 bytes");
         credit.grant(9);
-        assert_eq!(
-            credit.status(),
-            CreditStatus::Available,
-            "excess credit is ignored"
-        );
+        assert_eq!(credit.status(), CreditStatus::Available, "excess credit is ignored");
         credit.spend(1_000);
         assert_eq!(credit.status(), CreditStatus::Exhausted);
         credit.grant(1);

@@ -102,9 +102,7 @@ impl ForwardedStream {
 
     fn stop(&mut self, server_fault: bool) {
         self.client = ClientSide::Ended;
-        self.conn
-            .events
-            .record(self.call, |pending| pending.stop = Some(server_fault));
+        self.conn.events.record(self.call, |pending| pending.stop = Some(server_fault));
     }
 }
 
@@ -121,9 +119,9 @@ impl Stream for ForwardedStream {
                 return Poll::Ready(message);
             }
             match ready!(this.poll_up(context)) {
-                Some(StreamRequest::Stop {
-                    server_caused: server_fault,
-                }) => this.stop(server_fault),
+                Some(StreamRequest::Stop { server_caused: server_fault }) => {
+                    this.stop(server_fault)
+                }
                 Some(message) => this.send(message),
                 None => this.stop(false),
             }

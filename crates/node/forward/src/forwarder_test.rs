@@ -86,10 +86,7 @@ impl NodeStatusSource for StubNode {
 
     fn local_status(&self) -> NodeStatusResponse {
         NodeStatusResponse {
-            node: Some(NodeView {
-                node_id: self.0,
-                ..NodeView::default()
-            }),
+            node: Some(NodeView { node_id: self.0, ..NodeView::default() }),
             wall_ms: 7,
             ..NodeStatusResponse::default()
         }
@@ -251,10 +248,7 @@ impl ForwardFixture {
                 credential: topology::command::NodeCredential::default(),
                 name: NodeName::new(&format!("{name}-n1")).unwrap(),
                 site: site(at),
-                addresses: NodeAddresses {
-                    peer: String::new(),
-                    api: String::new(),
-                },
+                addresses: NodeAddresses { peer: String::new(), api: String::new() },
                 software_version: "1".to_owned(),
                 machine_version: MachineVersion(1),
                 request_id: None,
@@ -267,9 +261,7 @@ impl ForwardFixture {
             };
             state.nodes.insert(NodeId(at as u64 + 1), node);
         }
-        let members = (0..SITES.len())
-            .map(|at| (site(at), NodeId(at as u64 + 1)))
-            .collect();
+        let members = (0..SITES.len()).map(|at| (site(at), NodeId(at as u64 + 1))).collect();
         let cell = CellRecord {
             name: "main".to_owned(),
             home: site(0),
@@ -320,21 +312,14 @@ impl ForwardFixture {
     ) -> Forwarder {
         let forwarder = Forwarder::new(ForwarderDeps {
             env: self.env.clone(),
-            identity: LinkIdentity {
-                cluster_id: cluster.to_owned(),
-                node_id: id,
-            },
+            identity: LinkIdentity { cluster_id: cluster.to_owned(), node_id: id },
             directory: self.directory.clone(),
             control: self.control.subscribe().into(),
             is_current: Box::new(|| true),
             stop: self.stop.token().clone(),
         });
         if let Some((is_leader, handler)) = handler {
-            let known = Leadership {
-                term: 1,
-                leader: is_leader.then_some(id),
-                is_self: is_leader,
-            };
+            let known = Leadership { term: 1, leader: is_leader.then_some(id), is_self: is_leader };
             let (sender, leadership) = watch::channel(known);
             std::mem::forget(sender);
             forwarder.register_group(MAIN, handler, leadership);
@@ -355,8 +340,7 @@ impl ForwardFixture {
         };
         let listening = self.env.network.listen("127.0.0.1:0".parse().unwrap());
         let listener = listening.await.unwrap();
-        self.directory
-            .set(id, listener.local_addr().unwrap().to_string());
+        self.directory.set(id, listener.local_addr().unwrap().to_string());
         let callers = ListenerRole::Nodes {
             consensus: ServiceSet {
                 metrics: None,
@@ -380,17 +364,12 @@ pub(super) fn indicator_call() -> ForwardCall {
 }
 
 pub(super) fn call(request: impl Rpc) -> ForwardCall {
-    ForwardCall {
-        group: MAIN,
-        deadline_ms: 2_000,
-        ..ForwardCall::new(&request)
-    }
+    ForwardCall { group: MAIN, deadline_ms: 2_000, ..ForwardCall::new(&request) }
 }
 
 pub(super) fn attach_request() -> ForwardStreamRequest {
-    let request = Some(forward_stream_request::Request::Conversation(
-        StreamConversationRequest::default(),
-    ));
+    let request =
+        Some(forward_stream_request::Request::Conversation(StreamConversationRequest::default()));
     ForwardStreamRequest {
         group: MAIN,
         site: "sha".to_owned(),
@@ -406,16 +385,10 @@ async fn call_follows_the_leader_hint() {
     let forwarder = fixture.node(1, "c", None).await;
     fixture.node(2, "c", Some(follower.clone())).await;
     fixture.node(3, "c", Some(leader.clone())).await;
-    assert_eq!(
-        forwarder.call(indicator_call()).await,
-        Ok(encode(&SendIndicatorResponse {}))
-    );
+    assert_eq!(forwarder.call(indicator_call()).await, Ok(encode(&SendIndicatorResponse {})));
     assert_eq!(leader.call_count.load(Ordering::Relaxed), 1);
     assert!(forwarder.call(indicator_call()).await.is_ok());
-    assert!(
-        follower.call_count.load(Ordering::Relaxed) <= 1,
-        "the hint should be cached"
-    );
+    assert!(follower.call_count.load(Ordering::Relaxed) <= 1, "the hint should be cached");
 }
 
 #[tokio::test(start_paused = true)]
@@ -439,10 +412,7 @@ async fn forwarded_call_is_not_forwarded_again() {
     let leader = fixture.handler(true, None);
     fixture.node(3, "c", Some(leader.clone())).await;
     let second = fixture.node(2, "c", None).await;
-    let refused = second
-        .call_local(NodeId(1), indicator_call())
-        .await
-        .unwrap_err();
+    let refused = second.call_local(NodeId(1), indicator_call()).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::NotLeader);
     assert_eq!(leader.call_count.load(Ordering::Relaxed), 0);
 }
@@ -455,30 +425,14 @@ async fn forwarded_stream_is_bidirectional_and_ends_with_the_leader_side() {
     fixture.node(2, "c", Some(leader)).await;
     let opened = forwarder.open(attach_request()).await.unwrap();
     let mut stream = TestClient::new(opened, &fixture.env.edge);
-    assert!(matches!(
-        stream.down.recv().await,
-        Some(StreamResponse::Message(_))
-    ));
+    assert!(matches!(stream.down.recv().await, Some(StreamResponse::Message(_))));
     for _ in 0..3 {
         let message =
             forward_stream_request::Request::Conversation(StreamConversationRequest::default());
-        stream
-            .up
-            .send(StreamRequest::Message(Box::new(message)))
-            .await
-            .unwrap();
-        assert!(matches!(
-            stream.down.recv().await,
-            Some(StreamResponse::Message(_))
-        ));
+        stream.up.send(StreamRequest::Message(Box::new(message))).await.unwrap();
+        assert!(matches!(stream.down.recv().await, Some(StreamResponse::Message(_))));
     }
-    stream
-        .up
-        .send(StreamRequest::Stop {
-            server_caused: false,
-        })
-        .await
-        .unwrap();
+    stream.up.send(StreamRequest::Stop { server_caused: false }).await.unwrap();
     assert!(
         stream.down.recv().await.is_none(),
         "the leader should end the stream without an error"
@@ -493,10 +447,7 @@ async fn stream_ends_when_its_connection_breaks() {
     fixture.node(2, "c", Some(leader)).await;
     let opened = forwarder.open(attach_request()).await.unwrap();
     let mut stream = TestClient::new(opened, &fixture.env.edge);
-    assert!(matches!(
-        stream.down.recv().await,
-        Some(StreamResponse::Message(_))
-    ));
+    assert!(matches!(stream.down.recv().await, Some(StreamResponse::Message(_))));
     fixture.servers[1].abort();
     assert!(stream.down.recv().await.is_none());
 }
@@ -506,16 +457,9 @@ async fn unanswered_mutating_call_has_an_unknown_outcome() {
     let mut fixture = ForwardFixture::new();
     let forwarder = fixture.node(1, "c", None).await;
     let second = fixture.node(2, "c", None).await;
-    let leadership = watch::Sender::new(Leadership {
-        term: 1,
-        leader: Some(2),
-        is_self: true,
-    });
+    let leadership = watch::Sender::new(Leadership { term: 1, leader: Some(2), is_self: true });
     second.register_group(MAIN, Arc::new(UnresponsiveHandler), leadership.subscribe());
-    let refused = forwarder
-        .call(call(SendRequest::default()))
-        .await
-        .unwrap_err();
+    let refused = forwarder.call(call(SendRequest::default())).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::OutcomeUnknown);
 }
 
@@ -538,16 +482,8 @@ async fn connection_answered_by_the_wrong_node_is_refused() {
     fixture.node(2, "c", None).await;
     let second = fixture.directory.address(2).unwrap();
     fixture.directory.set(3, second);
-    assert!(
-        forwarder
-            .node_status(3, Duration::from_millis(500))
-            .await
-            .is_none()
-    );
-    let status = forwarder
-        .node_status(2, Duration::from_millis(500))
-        .await
-        .unwrap();
+    assert!(forwarder.node_status(3, Duration::from_millis(500)).await.is_none());
+    let status = forwarder.node_status(2, Duration::from_millis(500)).await.unwrap();
     assert_eq!(status.wall_ms, 7);
 }
 
@@ -557,19 +493,9 @@ async fn edge_id_comes_from_the_connection_and_cannot_be_forged() {
     let far = fixture.node(1, "c", None).await;
     let leader = fixture.handler(true, None);
     let near = fixture.node(2, "c", Some(leader.clone())).await;
-    let forged = ForwardCall {
-        edge: 9,
-        ..indicator_call()
-    };
+    let forged = ForwardCall { edge: 9, ..indicator_call() };
     assert!(far.call(forged.clone()).await.is_ok());
-    assert!(
-        far.open(ForwardStreamRequest {
-            edge: 9,
-            ..attach_request()
-        })
-        .await
-        .is_ok()
-    );
+    assert!(far.open(ForwardStreamRequest { edge: 9, ..attach_request() }).await.is_ok());
     assert!(near.call(forged).await.is_ok());
     assert_eq!(*leader.edges.lock(), [1, 1, 2]);
 }
@@ -580,21 +506,13 @@ async fn unknown_cell_is_refused_quickly_and_leaves_no_routing_state() {
     let forwarder = fixture.node(1, "c", None).await;
     let start = Instant::now();
     for unknown_cell in 100..110 {
-        let call = ForwardCall {
-            group: unknown_cell,
-            ..indicator_call()
-        };
+        let call = ForwardCall { group: unknown_cell, ..indicator_call() };
         let refused = forwarder.call(call).await.unwrap_err();
         assert_eq!(refused.reason(), ErrorReason::ConversationNotFound);
         assert_eq!(refused.retry_after_ms, 0);
     }
     assert!(start.elapsed() < Duration::from_secs(11));
-    let opened = forwarder
-        .open(ForwardStreamRequest {
-            group: 99,
-            ..attach_request()
-        })
-        .await;
+    let opened = forwarder.open(ForwardStreamRequest { group: 99, ..attach_request() }).await;
     let refused = opened.expect_err("the cell does not exist");
     assert_eq!(refused.reason(), ErrorReason::ConversationNotFound);
     assert_eq!(forwarder.shared.routes.hint_count(), 0);
@@ -603,10 +521,7 @@ async fn unknown_cell_is_refused_quickly_and_leaves_no_routing_state() {
 #[tokio::test(start_paused = true)]
 async fn circular_leader_hints_are_retried_with_delays_until_the_deadline() {
     let mut fixture = ForwardFixture::new();
-    let (second, third) = (
-        fixture.handler(false, Some(3)),
-        fixture.handler(false, Some(2)),
-    );
+    let (second, third) = (fixture.handler(false, Some(3)), fixture.handler(false, Some(2)));
     let forwarder = fixture.node(1, "c", None).await;
     fixture.node(2, "c", Some(second.clone())).await;
     fixture.node(3, "c", Some(third.clone())).await;
@@ -630,10 +545,7 @@ async fn link_task_ends_when_its_peer_is_dropped() {
     forwarder.set_peers(&[2]);
     assert!(forwarder.node_status(2, within).await.is_some());
     tokio::time::sleep(Duration::from_secs(10)).await;
-    assert!(
-        !fixture.connected_edges[1].is_server_fault(&edge),
-        "the link should stay connected"
-    );
+    assert!(!fixture.connected_edges[1].is_server_fault(&edge), "the link should stay connected");
     forwarder.set_peers(&[]);
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert!(!forwarder.is_connected(2));
@@ -657,10 +569,7 @@ async fn removed_node_is_disconnected_and_refused() {
         let nodes = &mut Arc::make_mut(state).nodes;
         nodes.get_mut(&NodeId(1)).unwrap().removed_wall_ms = Some(1);
     });
-    assert!(
-        stream.down.recv().await.is_none(),
-        "the removed node's streams should end"
-    );
+    assert!(stream.down.recv().await.is_none(), "the removed node's streams should end");
     let refused = forwarder.call(indicator_call()).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::NotLeader);
     assert_eq!(leader.call_count.load(Ordering::Relaxed), 1);

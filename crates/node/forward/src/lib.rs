@@ -133,9 +133,7 @@ impl Forwarder {
             links: Mutex::default(),
             unknown_callers: Mutex::default(),
         };
-        Self {
-            shared: Arc::new(shared),
-        }
+        Self { shared: Arc::new(shared) }
     }
 
     /// Registers the local handler of a group, which serves requests whenever this node is the
@@ -175,9 +173,7 @@ impl Forwarder {
 
     fn link(&self, peer: u64) -> Arc<PeerLink> {
         let mut links = self.shared.links.lock();
-        let link = links
-            .entry(peer)
-            .or_insert_with(|| Arc::new(self.start_link(peer)));
+        let link = links.entry(peer).or_insert_with(|| Arc::new(self.start_link(peer)));
         Arc::clone(link)
     }
 
@@ -335,10 +331,8 @@ impl Forwarder {
         deadline: Instant,
     ) -> Result<OpenedStream, Refusal> {
         let path = self.path_to((first.group, peer), deadline).await?;
-        let opening = path.conn.open(ForwardStreamRequest {
-            relay_to: path.onward_to,
-            ..first.clone()
-        });
+        let opening =
+            path.conn.open(ForwardStreamRequest { relay_to: path.onward_to, ..first.clone() });
         let opened = tokio::select! {
             biased;
             opened = timeout_at(deadline, opening) => {
@@ -399,19 +393,14 @@ impl LeaderClient for Forwarder {
             self.shared.routes.check_not_abandoned(call.group)?;
             let mut route = self.shared.routes.find(call.group);
             if mutant_answers_locally(&call) {
-                route = self
-                    .local_handler(call.group)
-                    .map_or(route, |_| Route::Local);
+                route = self.local_handler(call.group).map_or(route, |_| Route::Local);
             }
             match self.try_call(route, &call, deadline).await {
                 Err(refusal) if self.is_unknown_cell(call.group, &refusal, &retry) => {
                     return Err(errors::no_such_cell(call.group));
                 }
                 Err(refusal) if is_retryable(&refusal) => {
-                    if !self
-                        .prepare_retry((call.group, route), &refusal, &mut retry)
-                        .await
-                    {
+                    if !self.prepare_retry((call.group, route), &refusal, &mut retry).await {
                         return Err(self.shared.routes.with_leader_name(refusal));
                     }
                 }
@@ -432,9 +421,7 @@ impl LeaderClient for Forwarder {
                 }
                 Err(refusal) if is_retryable(&refusal) => {
                     if self.is_partitioned_from(first.group, &retry)
-                        || !self
-                            .prepare_retry((first.group, route), &refusal, &mut retry)
-                            .await
+                        || !self.prepare_retry((first.group, route), &refusal, &mut retry).await
                     {
                         return Err(self.shared.routes.with_leader_name(refusal));
                     }
@@ -457,11 +444,7 @@ struct RetryState {
 
 impl RetryState {
     fn until(deadline: Instant) -> Self {
-        Self {
-            began: Instant::now(),
-            deadline,
-            hint_followed: false,
-        }
+        Self { began: Instant::now(), deadline, hint_followed: false }
     }
 }
 
@@ -483,10 +466,7 @@ fn mutant_answers_locally(call: &ForwardCall) -> bool {
 
 /// Returns true if the call was definitely not executed, so that it can be retried on another node.
 fn is_retryable(refusal: &Refusal) -> bool {
-    matches!(
-        refusal.reason(),
-        ErrorReason::NotLeader | ErrorReason::ClusterForming
-    )
+    matches!(refusal.reason(), ErrorReason::NotLeader | ErrorReason::ClusterForming)
 }
 
 /// Maps the outcome of a call on a connection to the result that the caller sees.
@@ -518,9 +498,7 @@ async fn with_deadline<T>(
     work: impl Future<Output = Result<T, Refusal>>,
     timeout_refusal: Refusal,
 ) -> Result<T, Refusal> {
-    timeout_at(deadline, work)
-        .await
-        .unwrap_or(Err(timeout_refusal))
+    timeout_at(deadline, work).await.unwrap_or(Err(timeout_refusal))
 }
 
 /// Converts a duration to whole milliseconds, saturating at `u64::MAX`.

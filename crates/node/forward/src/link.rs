@@ -144,10 +144,7 @@ impl LinkTask {
     }
 
     async fn open(&self) -> Result<EstablishedConn, String> {
-        let address = self
-            .directory
-            .address(self.peer)
-            .ok_or("the peer's address is unknown")?;
+        let address = self.directory.address(self.peer).ok_or("the peer's address is unknown")?;
         let dialing =
             ConnPurpose::Forwarding.dial_with_retry(&*self.env.network, &address, DIAL_TIMEOUT);
         let conn = dialing.await.map_err(|error| error.to_string())?;
@@ -161,34 +158,23 @@ impl LinkTask {
         let conn = platform::secure_dialed(&*self.env.network, conn, Some(self.peer))
             .await
             .map_err(|error| error.to_string())?;
-        let channel = raft::http2_over(&endpoint(), conn)
-            .await
-            .map_err(|error| root_cause(&error))?;
+        let channel =
+            raft::http2_over(&endpoint(), conn).await.map_err(|error| root_cause(&error))?;
         let mut client = ForwardServiceClient::new(channel)
             .max_decoding_message_size(FRAME_BYTES_MAX)
             .max_encoding_message_size(FRAME_BYTES_MAX);
         let (out, frames) = mpsc::channel(OUT_FRAMES_MAX);
-        out.try_send(self.hello())
-            .map_err(|error| error.to_string())?;
+        out.try_send(self.hello()).map_err(|error| error.to_string())?;
         let answered = client.forward(ReceiverStream::new(frames)).await;
-        let mut incoming = answered
-            .map_err(|status| status.message().to_owned())?
-            .into_inner();
-        let first = incoming
-            .message()
-            .await
-            .map_err(|status| status.message().to_owned())?;
+        let mut incoming = answered.map_err(|status| status.message().to_owned())?.into_inner();
+        let first = incoming.message().await.map_err(|status| status.message().to_owned())?;
         match first.and_then(|response| response.frame) {
             Some(forward_response::Frame::Hello(hello))
                 if hello.from_node == self.peer && hello.cluster_id == self.identity.cluster_id =>
             {
                 let window = hello.window;
                 let window = window.ok_or("the peer's handshake has no flow-control window")?;
-                Ok(EstablishedConn {
-                    out,
-                    incoming,
-                    window,
-                })
+                Ok(EstablishedConn { out, incoming, window })
             }
             Some(forward_response::Frame::Hello(hello)) => Err(format!(
                 "the peer identified itself as node {} of cluster {}",
@@ -205,10 +191,7 @@ impl LinkTask {
             to_node: self.peer,
             window: Some(WINDOW),
         };
-        ForwardRequest {
-            call: 0,
-            frame: Some(forward_request::Frame::Hello(hello)),
-        }
+        ForwardRequest { call: 0, frame: Some(forward_request::Frame::Hello(hello)) }
     }
 
     /// Publishes the connection and dispatches its responses until it closes.

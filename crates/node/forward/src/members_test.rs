@@ -27,22 +27,14 @@ async fn stream_waits_for_a_leader_only_if_a_majority_is_reachable() {
     let follower = fixture.handler(false, None);
     let forwarder = fixture.node(1, "c", Some(follower.clone())).await;
     let started = Instant::now();
-    let refused = forwarder
-        .open(attach_request())
-        .await
-        .map(drop)
-        .unwrap_err();
+    let refused = forwarder.open(attach_request()).await.map(drop).unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::NotLeader);
     let alone = started.elapsed();
     assert!(alone < Duration::from_millis(1_200), "{alone:?}");
 
     fixture.node(2, "c", Some(follower)).await;
     let started = Instant::now();
-    let refused = forwarder
-        .open(attach_request())
-        .await
-        .map(drop)
-        .unwrap_err();
+    let refused = forwarder.open(attach_request()).await.map(drop).unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::NotLeader);
     let waited = started.elapsed();
     assert!(waited > Duration::from_secs(9), "{waited:?}");

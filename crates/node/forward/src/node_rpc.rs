@@ -34,9 +34,7 @@ impl Forwarder {
         (cell, detail): (u32, StatsDetail),
         within: Duration,
     ) -> Option<RealtimeStats> {
-        let request = RealtimeStatsRequest {
-            include_agents: detail == StatsDetail::Agents,
-        };
+        let request = RealtimeStatsRequest { include_agents: detail == StatsDetail::Agents };
         self.call_node(node, cell, request, within).await
     }
 
@@ -62,9 +60,7 @@ impl Forwarder {
         within: Duration,
     ) -> Option<CallResult> {
         let deadline = Instant::now() + within;
-        let conn = self
-            .wait_for_conn(node, Instant::now() + NODE_CONN_WAIT)
-            .await?;
+        let conn = self.wait_for_conn(node, Instant::now() + NODE_CONN_WAIT).await?;
         let call = ForwardCall {
             deadline_ms: millis(deadline.saturating_duration_since(Instant::now())),
             ..call
@@ -86,9 +82,7 @@ impl Forwarder {
         marker: SkipMarkerRequest,
         within: Duration,
     ) -> Result<SkipMarkerResponse, Refusal> {
-        let result = self
-            .try_call_node(node, cell, ForwardCall::new(&marker), within)
-            .await;
+        let result = self.try_call_node(node, cell, ForwardCall::new(&marker), within).await;
         decode_response(result.ok_or_else(errors::outcome_unknown)?)
     }
 

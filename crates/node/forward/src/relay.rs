@@ -109,11 +109,7 @@ impl Forwarder {
             self.shared.routes.mark_failed(group, peer);
             return Err(errors::not_leader(None));
         };
-        Ok(PeerPath {
-            conn,
-            onward_to,
-            link,
-        })
+        Ok(PeerPath { conn, onward_to, link })
     }
 
     /// Returns true if the leader of `group` is currently reached through a relay.

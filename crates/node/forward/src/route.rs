@@ -55,13 +55,7 @@ struct LeaderHint {
 
 impl LeaderRoutes {
     pub(super) fn new(local_id: u64, control: ControlStateWatch, is_current: IsCurrent) -> Self {
-        Self {
-            local_id,
-            control,
-            is_current,
-            local: RwLock::default(),
-            hints: Mutex::default(),
-        }
+        Self { local_id, control, is_current, local: RwLock::default(), hints: Mutex::default() }
     }
 
     /// Returns this node's latest copy of the control state.
@@ -98,20 +92,14 @@ impl LeaderRoutes {
     /// Returns the leader according to the local replica, unless that leader has since pointed to a
     /// successor.
     fn current_leader(&self, group: u32, known: Leadership) -> Option<u64> {
-        let over = self
-            .hints
-            .lock()
-            .get(&group)
-            .and_then(|hint| hint.stale_term);
+        let over = self.hints.lock().get(&group).and_then(|hint| hint.stale_term);
         known.leader.filter(|_| over != Some(known.term))
     }
 
     /// Records that `peer` pointed to another leader. If the local replica still considers `peer`
     /// the leader, its term is marked as stale.
     pub(super) fn mark_superseded(&self, group: u32, peer: u64) {
-        if let Some(known) = self
-            .local_leadership(group)
-            .filter(|known| known.leader == Some(peer))
+        if let Some(known) = self.local_leadership(group).filter(|known| known.leader == Some(peer))
         {
             self.hints.lock().entry(group).or_default().stale_term = Some(known.term);
         }
@@ -161,9 +149,7 @@ impl LeaderRoutes {
                 .get(&CellId(cell))
                 .map_or_else(Vec::new, |cell| cell.voters().map(|id| id.0).collect()),
         };
-        all.into_iter()
-            .filter(|node| *node != self.local_id)
-            .collect()
+        all.into_iter().filter(|node| *node != self.local_id).collect()
     }
 
     /// Returns the number of groups that have a cached hint.
@@ -281,9 +267,6 @@ mod tests {
         };
         assert!(routes(true).is_unknown_cell(2));
         assert!(!routes(true).is_unknown_cell(1));
-        assert!(
-            !routes(false).is_unknown_cell(2),
-            "the cell may have just been created"
-        );
+        assert!(!routes(false).is_unknown_cell(2), "the cell may have just been created");
     }
 }

@@ -160,9 +160,7 @@ impl ForwardHandler {
     ) -> Result<(EdgeLocation, ForwardWindow), Status> {
         let Some(forward_request::Frame::Hello(hello)) = first.and_then(|request| request.frame)
         else {
-            return Err(Status::failed_precondition(
-                "the first frame must be a hello frame",
-            ));
+            return Err(Status::failed_precondition("the first frame must be a hello frame"));
         };
         let identity = &self.forwarder.shared.identity;
         if hello.cluster_id != identity.cluster_id {
@@ -173,20 +171,14 @@ impl ForwardHandler {
             return Err(Status::failed_precondition(message));
         }
         if hello.to_node != identity.node_id {
-            let message = format!(
-                "this is node {}, not node {}",
-                identity.node_id, hello.to_node
-            );
+            let message = format!("this is node {}, not node {}", identity.node_id, hello.to_node);
             return Err(Status::failed_precondition(message));
         }
         let state = self.control.latest();
         let node_id = NodeId(hello.from_node);
         match state.nodes.get(&node_id) {
             Some(node) if node.removed_wall_ms.is_none() => {
-                let location = EdgeLocation {
-                    node: node_id,
-                    site: node.site.clone(),
-                };
+                let location = EdgeLocation { node: node_id, site: node.site.clone() };
                 let window = hello.window.ok_or_else(|| {
                     Status::failed_precondition("the hello frame has no flow-control window")
                 })?;
@@ -210,10 +202,7 @@ impl ForwardHandler {
             to_node: 0,
             window: Some(WINDOW),
         };
-        ForwardResponse {
-            call: 0,
-            frame: Some(forward_response::Frame::Hello(hello)),
-        }
+        ForwardResponse { call: 0, frame: Some(forward_response::Frame::Hello(hello)) }
     }
 }
 
@@ -275,10 +264,7 @@ impl ForwardService for ForwardHandler {
                 errors::unauthenticated("the caller has not proven that it holds its key");
             return Err(errors::status(refusal));
         };
-        self.keys
-            .authorize(&mut request)
-            .await
-            .map_err(errors::status)?;
+        self.keys.authorize(&mut request).await.map_err(errors::status)?;
         let call = ForwardCall {
             group: 0,
             deadline_ms: millis(JOIN_DEADLINE),
@@ -301,9 +287,7 @@ impl ForwardService for ForwardHandler {
             let refusal = errors::wrong_cluster(local, &caller.cluster_id);
             return Err(errors::status(refusal));
         }
-        let response = self
-            .forwarder
-            .respond_to_discovery(&self.peer_address, caller.peer_address);
+        let response = self.forwarder.respond_to_discovery(&self.peer_address, caller.peer_address);
         Ok(Response::new(response))
     }
 

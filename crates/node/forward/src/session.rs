@@ -114,9 +114,7 @@ impl StreamState {
     }
 
     fn record_delivered(&mut self, weight: usize) -> UpstreamDelivery {
-        self.grants
-            .record_read(weight)
-            .map_or(UpstreamDelivery::Done, UpstreamDelivery::Grant)
+        self.grants.record_read(weight).map_or(UpstreamDelivery::Done, UpstreamDelivery::Grant)
     }
 
     /// Requests a task that moves waiting messages into the handler's mailbox, if there are any and
@@ -193,9 +191,7 @@ impl ForwardSession {
     pub(super) async fn receive_frames(&self, mut incoming: Streaming<ForwardRequest>) {
         while let Ok(Some(request)) = incoming.message().await {
             let call = request.call;
-            if let Some(answer) = request
-                .frame
-                .and_then(|frame| self.handle_frame(call, frame))
+            if let Some(answer) = request.frame.and_then(|frame| self.handle_frame(call, frame))
                 && self.out.send(answer).await.is_err()
             {
                 return;
@@ -212,12 +208,7 @@ impl ForwardSession {
             Frame::Unary(unary) => self.unary(call, unary),
             Frame::Stop(stop) => {
                 let our_fault = stop.server_fault;
-                self.deliver(
-                    call,
-                    StreamRequest::Stop {
-                        server_caused: our_fault,
-                    },
-                )
+                self.deliver(call, StreamRequest::Stop { server_caused: our_fault })
             }
             Frame::WindowUpdate(grant) => {
                 self.down_credit(call)?.grant(grant.messages);
@@ -238,11 +229,7 @@ impl ForwardSession {
 
     fn unary(&self, call: u64, unary: ForwardCall) -> Option<ForwardResponse> {
         let (permits, what, max) = match waits_for_disk(&unary) {
-            true => (
-                &self.disk_calls,
-                "forwarded calls waiting for the disk",
-                DISK_CALLS_MAX,
-            ),
+            true => (&self.disk_calls, "forwarded calls waiting for the disk", DISK_CALLS_MAX),
             false => (&self.calls, "forwarded calls", CALLS_MAX),
         };
         let Ok(permit) = permits.clone().try_acquire_owned() else {
@@ -274,16 +261,12 @@ impl ForwardSession {
         match stream.deliver(message) {
             UpstreamDelivery::Done => None,
             UpstreamDelivery::Grant(messages) => {
-                self.events
-                    .record(call, |pending| pending.granted += messages);
+                self.events.record(call, |pending| pending.granted += messages);
                 None
             }
             UpstreamDelivery::StartDrain(up) => {
                 let (streams, events) = (self.streams.clone(), self.events.clone());
-                self.spawn(
-                    "forwarded stream up",
-                    drain_backlog(call, up, streams, events),
-                );
+                self.spawn("forwarded stream up", drain_backlog(call, up, streams, events));
                 None
             }
             UpstreamDelivery::WindowExceeded => {
@@ -324,9 +307,7 @@ impl ForwardSession {
             };
             responder.streams.lock().remove(&responder.call);
             // If the edge has disconnected, the final frame is not needed.
-            responder
-                .send_frame(final_frame(responder.call, last))
-                .await;
+            responder.send_frame(final_frame(responder.call, last)).await;
         };
         self.spawn("forwarded stream", serving);
         None
@@ -351,9 +332,7 @@ impl ForwardSession {
             return;
         };
         let mut rest = stream.backlog;
-        rest.push_back(StreamRequest::Stop {
-            server_caused: true,
-        });
+        rest.push_back(StreamRequest::Stop { server_caused: true });
         while let Some(message) = rest.pop_front() {
             let Err(mailbox::SendError::Full(message)) = up.try_send(message) else {
                 continue;
@@ -478,9 +457,7 @@ impl StreamResponder {
         if let UpstreamDelivery::StartDrain(up) = delivery {
             let drain_task =
                 drain_backlog(self.call, up, self.streams.clone(), self.events.clone());
-            self.executor
-                .spawn("forwarded stream up", drain_task)
-                .detach();
+            self.executor.spawn("forwarded stream up", drain_task).detach();
         }
         true
     }
@@ -516,18 +493,12 @@ impl StreamResponder {
 }
 
 fn response(call: u64, frame: forward_response::Frame) -> ForwardResponse {
-    ForwardResponse {
-        call,
-        frame: Some(frame),
-    }
+    ForwardResponse { call, frame: Some(frame) }
 }
 
 /// Builds a frame that grants credit for `messages` messages.
 fn grant_frame(call: u64, messages: u32) -> ForwardResponse {
-    response(
-        call,
-        forward_response::Frame::WindowUpdate(ForwardWindowUpdate { messages }),
-    )
+    response(call, forward_response::Frame::WindowUpdate(ForwardWindowUpdate { messages }))
 }
 
 /// Builds the final frame of a call or stream. An empty refusal ends a stream normally.
@@ -548,14 +519,8 @@ mod tests {
         for call in 0..STREAMS_MAX as u64 {
             assert_eq!(register_stream(&mut streams, call, &down), Some(Ok(())));
         }
-        assert_eq!(
-            register_stream(&mut streams, 0, &down),
-            None,
-            "the call ID is already in use"
-        );
-        let refused = register_stream(&mut streams, u64::MAX, &down)
-            .unwrap()
-            .unwrap_err();
+        assert_eq!(register_stream(&mut streams, 0, &down), None, "the call ID is already in use");
+        let refused = register_stream(&mut streams, u64::MAX, &down).unwrap().unwrap_err();
         assert_eq!(refused.reason(), ErrorReason::ResourceExhausted);
         assert!(refused.retry_after_ms > 0);
         streams.pop_first();
@@ -567,11 +532,7 @@ mod tests {
         let mut stream = StreamState::new(Arc::new(SendCredit::new(WINDOW)));
         let (up, _ups) = mailbox::bounded("test.up", 1);
         stream.up = Some(up);
-        let mut delivery = || {
-            stream.deliver(StreamRequest::Stop {
-                server_caused: false,
-            })
-        };
+        let mut delivery = || stream.deliver(StreamRequest::Stop { server_caused: false });
         assert!(matches!(delivery(), UpstreamDelivery::Done));
         assert!(matches!(delivery(), UpstreamDelivery::StartDrain(_)));
         for _ in 1..BACKLOG_MAX {

@@ -47,9 +47,7 @@ impl StreamEventQueue {
             // Send the whole current batch before newer events, so that a busy stream cannot starve
             // the others.
             let pending = std::mem::take(&mut *self.pending.lock());
-            let frames = pending
-                .into_iter()
-                .flat_map(|(call, events)| frames(call, events));
+            let frames = pending.into_iter().flat_map(|(call, events)| frames(call, events));
             for frame in frames {
                 if out.send(frame).await.is_err() {
                     return;

@@ -142,9 +142,7 @@ impl AsyncWrite for TlsConn {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.poll_open(context, |stream, context| {
-            stream.poll_write_vectored(context, slices)
-        })
+        self.poll_open(context, |stream, context| stream.poll_write_vectored(context, slices))
     }
 
     fn is_write_vectored(&self) -> bool {

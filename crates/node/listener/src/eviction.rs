@@ -51,10 +51,7 @@ pub(crate) struct Evictor {
 
 impl Evictor {
     pub(crate) fn new(policy: EvictionPolicy) -> Self {
-        Self {
-            policy,
-            candidates: Arc::default(),
-        }
+        Self { policy, candidates: Arc::default() }
     }
 
     /// Registers a new connection, which must close as soon as `abort` is canceled.
@@ -67,10 +64,7 @@ impl Evictor {
         });
         Slot {
             abort,
-            activity: Activity {
-                evictor: self.clone(),
-                key: Arc::new(Mutex::new(Some(key))),
-            },
+            activity: Activity { evictor: self.clone(), key: Arc::new(Mutex::new(Some(key))) },
             _permit: permit,
             _closed: closed.drop_guard(),
         }

@@ -32,13 +32,8 @@ pub struct Health {
 impl Health {
     /// Creates a health status that is live but not ready.
     pub async fn new() -> Self {
-        let health = Self {
-            reporter: HealthReporter::new(),
-        };
-        health
-            .reporter
-            .set_service_status(LIVENESS, ServingStatus::Serving)
-            .await;
+        let health = Self { reporter: HealthReporter::new() };
+        health.reporter.set_service_status(LIVENESS, ServingStatus::Serving).await;
         health.set_ready(false).await;
         health
     }
@@ -57,11 +52,7 @@ impl Health {
     /// Sets whether the node accepts calls. Set it to true when the node starts serving and to
     /// false when it drains.
     pub async fn set_ready(&self, ready: bool) {
-        let status = if ready {
-            ServingStatus::Serving
-        } else {
-            ServingStatus::NotServing
-        };
+        let status = if ready { ServingStatus::Serving } else { ServingStatus::NotServing };
         for name in READY_NAMES {
             self.reporter.set_service_status(name, status).await;
         }

@@ -169,19 +169,13 @@ impl ListenerLimits {
     /// Makes connections from other nodes complete a handshake with `peer_security` first.
     #[must_use]
     pub fn with_peer_security(self, peer_security: Option<Arc<dyn PeerSecurity>>) -> Self {
-        Self {
-            peer_security,
-            ..self
-        }
+        Self { peer_security, ..self }
     }
 
     /// Also limits the connections to `port`'s share of the open file limit that `usage` reports.
     #[must_use]
     pub fn within_open_file_limit(self, port: Port, usage: Arc<dyn ResourceUsage>) -> Self {
-        Self {
-            descriptors: Some(DescriptorShare { port, usage }),
-            ..self
-        }
+        Self { descriptors: Some(DescriptorShare { port, usage }), ..self }
     }
 }
 
@@ -282,20 +276,9 @@ impl Server {
             refusal_log_throttle: Throttle::default(),
         });
         let executor = shared.callers.accepting().clone();
-        let accept = accept(
-            listener,
-            shared,
-            connections.clone(),
-            accepting.token().clone(),
-        );
+        let accept = accept(listener, shared, connections.clone(), accepting.token().clone());
         executor.spawn("accept", accept).detach();
-        Self {
-            connections,
-            runtime_limits,
-            accepting,
-            draining,
-            aborting,
-        }
+        Self { connections, runtime_limits, accepting, draining, aborting }
     }
 
     /// Updates the limits of the running listener.
@@ -318,10 +301,7 @@ impl Server {
         self.stop_accepting();
         self.draining.token().cancel();
         let all = u32::try_from(CONNECTIONS_MAX).unwrap_or(u32::MAX);
-        if timeout_at(until, self.connections.acquire_many(all))
-            .await
-            .is_err()
-        {
+        if timeout_at(until, self.connections.acquire_many(all)).await.is_err() {
             tracing::warn!(
                 connections = self.open_connections(),
                 "drain deadline reached; closing the remaining connections"
@@ -368,10 +348,7 @@ async fn accept(
         let limit = shared.connection_limit();
         if CONNECTIONS_MAX - open.available_permits() >= limit {
             if full_log.is_due(REFUSAL_LOG_INTERVAL) {
-                tracing::warn!(
-                    limit,
-                    "connection limit reached; closing idle or new connections"
-                );
+                tracing::warn!(limit, "connection limit reached; closing idle or new connections");
             }
             if !evictor.evict().await {
                 continue;
@@ -415,11 +392,7 @@ impl AcceptedConn {
     /// Reads the preamble of a node-to-node connection and serves it on the executor for its
     /// purpose.
     async fn dispatch_by_purpose(mut self) {
-        let ListenerRole::Nodes {
-            consensus,
-            forwarding,
-        } = &self.shared.callers
-        else {
+        let ListenerRole::Nodes { consensus, forwarding } = &self.shared.callers else {
             return;
         };
         let (consensus, forwarding) = (consensus.clone(), forwarding.clone());
@@ -433,9 +406,7 @@ impl AcceptedConn {
             Ok(Ok(ConnPurpose::Consensus)) => self.serve_peer(consensus).await,
             Ok(Ok(ConnPurpose::Forwarding)) => {
                 let executor = forwarding.executor.clone();
-                executor
-                    .spawn("forward connection", self.move_and_serve(forwarding))
-                    .detach();
+                executor.spawn("forward connection", self.move_and_serve(forwarding)).detach();
             }
             Ok(Err(PreambleError::Ended(error))) => {
                 tracing::debug!(%error, "connection closed before sending a preamble");
@@ -482,13 +453,7 @@ impl AcceptedConn {
     }
 
     async fn serve(self, services: ServiceSet) {
-        let Self {
-            connection,
-            from,
-            deadline,
-            shared,
-            slot,
-        } = self;
+        let Self { connection, from, deadline, shared, slot } = self;
         let protocol = timeout_at(deadline, preface::read(connection));
         tokio::select! {
             biased;
@@ -514,9 +479,7 @@ impl ListenerShared {
         let configured = self.runtime_limits.borrow().connections;
         let share = self.limits.descriptors.as_ref();
         let share = share.and_then(DescriptorShare::connections_max);
-        configured
-            .min(share.unwrap_or(usize::MAX))
-            .min(CONNECTIONS_MAX)
+        configured.min(share.unwrap_or(usize::MAX)).min(CONNECTIONS_MAX)
     }
 
     /// Logs why a connection to the peer port was refused. Warnings are throttled.
@@ -554,9 +517,7 @@ fn close_signals<'a>(
     let cut = slot.abort.cancelled().map(|()| CloseSignal::Abort);
     let leave = shared.draining.cancelled().map(|()| CloseSignal::Graceful);
     let old = age(shared).map(|()| CloseSignal::Graceful);
-    [cut.boxed(), leave.boxed(), old.boxed()]
-        .into_iter()
-        .collect()
+    [cut.boxed(), leave.boxed(), old.boxed()].into_iter().collect()
 }
 
 /// Drives a connection to completion. Starts a graceful shutdown when the node drains or the
@@ -588,9 +549,7 @@ async fn serve_http2(
     services: ServiceSet,
 ) {
     let limits = &shared.limits;
-    let mut builder = http2::Builder::new(HyperExecutor {
-        executor: services.executor,
-    });
+    let mut builder = http2::Builder::new(HyperExecutor { executor: services.executor });
     builder
         .timer(TokioTimer::new())
         .max_concurrent_streams(limits.streams)
@@ -603,11 +562,7 @@ async fn serve_http2(
         .max_send_buf_size(SEND_BUFFER_BYTES);
     let answering = CallHandler::new(services.routes, services.metrics, limits, slot, from);
     let service = service_fn(move |request| answering.clone().handle_boxed(request));
-    drive!(
-        builder.serve_connection(TokioIo::new(connection), service),
-        shared,
-        slot
-    );
+    drive!(builder.serve_connection(TokioIo::new(connection), service), shared, slot);
 }
 
 async fn serve_http1(
@@ -624,11 +579,7 @@ async fn serve_http1(
         .max_buf_size(64 * 1024);
     let answering = CallHandler::new(services.routes, services.metrics, limits, slot, from);
     let service = service_fn(move |request| answering.clone().handle_boxed(request));
-    drive!(
-        builder.serve_connection(TokioIo::new(connection), service),
-        shared,
-        slot
-    );
+    drive!(builder.serve_connection(TokioIo::new(connection), service), shared, slot);
 }
 
 async fn age(shared: &ListenerShared) {

@@ -31,33 +31,19 @@ async fn server_of(
     bounds: ListenerLimits,
     (routes, metrics): (Routes, Option<Arc<RpcMetrics>>),
 ) -> (Server, SocketAddr) {
-    let listener = env
-        .network
-        .listen("127.0.0.1:0".parse().unwrap())
-        .await
-        .unwrap();
+    let listener = env.network.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let address = listener.local_addr().unwrap();
-    let callers = ListenerRole::Clients(ServiceSet {
-        routes,
-        metrics,
-        executor: env.edge.clone(),
-    });
+    let callers = ListenerRole::Clients(ServiceSet { routes, metrics, executor: env.edge.clone() });
     let server = Server::start(listener, callers, bounds, &env.random);
     (server, address)
 }
 
 fn runtime_limits(connections: usize) -> RuntimeLimits {
-    RuntimeLimits {
-        connections,
-        max_age: Some(Duration::from_secs(60)),
-    }
+    RuntimeLimits { connections, max_age: Some(Duration::from_secs(60)) }
 }
 
 fn bounds() -> ListenerLimits {
-    ListenerLimits {
-        connections: 2,
-        ..ListenerLimits::api(2, Duration::from_secs(60))
-    }
+    ListenerLimits { connections: 2, ..ListenerLimits::api(2, Duration::from_secs(60)) }
 }
 
 async fn is_closed(connection: &mut BoxConn) -> bool {
@@ -134,10 +120,7 @@ async fn incomplete_request_times_out() {
 #[tokio::test(start_paused = true)]
 async fn call_over_the_connection_limit_is_refused_with_a_reason_and_retry_hint() {
     let env = memory::env(1);
-    let bounds = ListenerLimits {
-        calls: 1,
-        ..bounds()
-    };
+    let bounds = ListenerLimits { calls: 1, ..bounds() };
     let (_server, address) = server(&env, bounds).await;
     let channel = link::connect(env.network.clone(), address.to_string(), None).await;
     let channel = channel.unwrap();
@@ -156,9 +139,7 @@ async fn call_over_the_connection_limit_is_refused_with_a_reason_and_retry_hint(
         refused = check => refused.unwrap_err(),
     };
     let details = refused.get_error_details();
-    let info = details
-        .error_info()
-        .expect("the refusal should have a reason");
+    let info = details.error_info().expect("the refusal should have a reason");
     assert_eq!(info.reason, "RESOURCE_EXHAUSTED");
     assert_eq!(info.metadata["limit"], "1");
     assert!(details.retry_info().is_some());
@@ -169,14 +150,8 @@ async fn drain_ends_at_its_deadline_despite_an_open_connection() {
     let env = memory::env(1);
     let (server, address) = server(&env, bounds()).await;
     let mut lasting = env.network.dial(&address.to_string()).await.unwrap();
-    lasting
-        .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
-        .await
-        .unwrap();
-    lasting
-        .write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0])
-        .await
-        .unwrap();
+    lasting.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
+    lasting.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
     let mut settings = [0_u8; 9];
     lasting.read_exact(&mut settings).await.unwrap();
     let start = Instant::now();
@@ -193,17 +168,10 @@ async fn http_1_is_distinguished_from_http_2() {
     let env = memory::env(1);
     let (_server, address) = server(&env, bounds()).await;
     let mut plain = env.network.dial(&address.to_string()).await.unwrap();
-    plain
-        .write_all(b"GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")
-        .await
-        .unwrap();
+    plain.write_all(b"GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await.unwrap();
     let mut answer = Vec::new();
     plain.read_to_end(&mut answer).await.unwrap();
-    assert!(
-        answer.starts_with(b"HTTP/1.1 "),
-        "{}",
-        String::from_utf8_lossy(&answer)
-    );
+    assert!(answer.starts_with(b"HTTP/1.1 "), "{}", String::from_utf8_lossy(&answer));
 }
 
 /// Returns a service that never responds, and its RPC metrics.
@@ -255,10 +223,7 @@ async fn timed_out_call_is_counted_with_the_status_sent_to_the_client() {
 async fn call_over_the_connection_limit_is_counted_as_refused() {
     let env = memory::env(1);
     let (routes, metrics) = silent();
-    let none = ListenerLimits {
-        calls: 0,
-        ..bounds()
-    };
+    let none = ListenerLimits { calls: 0, ..bounds() };
     let served = (routes, Some(metrics.clone()));
     let (_server, address) = server_of(&env, none, served).await;
     let mut caller = env.network.dial(&address.to_string()).await.unwrap();
@@ -327,10 +292,7 @@ async fn idle_connections_do_not_lock_out_a_peer() {
         metrics: None,
         executor: env.edge.clone(),
     };
-    let callers = ListenerRole::Nodes {
-        consensus: services.clone(),
-        forwarding: services,
-    };
+    let callers = ListenerRole::Nodes { consensus: services.clone(), forwarding: services };
     let _server = Server::start(listener, callers, ListenerLimits::peers(), &env.random);
     let _idle = idle_connections(&env, address, 600).await;
     let purpose = Some(ConnPurpose::Forwarding);

@@ -40,18 +40,8 @@ pub(super) async fn read(mut connection: BoxConn) -> io::Result<(HttpProtocol, P
             break;
         }
     }
-    let protocol = if head == *HTTP2_PREFACE {
-        HttpProtocol::Http2
-    } else {
-        HttpProtocol::Http1
-    };
-    Ok((
-        protocol,
-        PrefacedConn {
-            head: Bytes::copy_from_slice(&head[..len]),
-            rest: connection,
-        },
-    ))
+    let protocol = if head == *HTTP2_PREFACE { HttpProtocol::Http2 } else { HttpProtocol::Http1 };
+    Ok((protocol, PrefacedConn { head: Bytes::copy_from_slice(&head[..len]), rest: connection }))
 }
 
 impl AsyncRead for PrefacedConn {

@@ -71,9 +71,7 @@ impl ClusterClock {
 
     /// Records that a peer's machine shows `wall_ms` at this moment.
     pub fn read_peer(&self, wall_ms: u64) -> PeerClock {
-        PeerClock {
-            origin_ms: signed(wall_ms) - self.read().running_ms,
-        }
+        PeerClock { origin_ms: signed(wall_ms) - self.read().running_ms }
     }
 
     /// Corrects the time. `peers` are the peers that responded, and `members` counts all nodes,
@@ -105,12 +103,7 @@ impl ClusterClock {
             if let Some(saved) = saved {
                 // Apart from the passing of time, this changes only with a step, a hold or a join.
                 let origin_minutes = (saved.now_ms - self.read().running_ms) / 60_000;
-                let state = (
-                    origin_minutes,
-                    saved.is_alone,
-                    saved.is_waiting,
-                    saved.jump_ms,
-                );
+                let state = (origin_minutes, saved.is_alone, saved.is_waiting, saved.jump_ms);
                 let is_current =
                     |(at, known): (Instant, _)| known == state && at.elapsed() < SAVE_INTERVAL;
                 if !last_save.is_some_and(is_current) {
@@ -172,10 +165,7 @@ pub async fn save_stop_time(env: &Env, dir: &Path, wall_ms: u64) -> std::io::Res
 }
 
 fn read(machine: &dyn WallClock, started: Instant) -> Reading {
-    Reading {
-        running_ms: signed(machine.steady_ms(started)),
-        machine_ms: signed(machine.now_ms()),
-    }
+    Reading { running_ms: signed(machine.steady_ms(started)), machine_ms: signed(machine.now_ms()) }
 }
 
 fn signed(ms: u64) -> i64 {
@@ -183,13 +173,7 @@ fn signed(ms: u64) -> i64 {
 }
 
 fn render(saved: Saved) -> String {
-    let Saved {
-        now_ms,
-        is_alone,
-        is_waiting,
-        jump_ms,
-        hold_ms,
-    } = saved;
+    let Saved { now_ms, is_alone, is_waiting, jump_ms, hold_ms } = saved;
     format!("{now_ms} {is_alone} {is_waiting} {jump_ms} {hold_ms}\n")
 }
 

@@ -13,10 +13,7 @@ pub(super) fn level(node: &str, logs: &LogHandles) -> api::LogLevelView {
         node: node.to_owned(),
         filter: level.filter,
         configured: level.configured,
-        reverts_in_ms: level
-            .remaining
-            .map(|left| millis(left).max(1))
-            .unwrap_or_default(),
+        reverts_in_ms: level.remaining.map(|left| millis(left).max(1)).unwrap_or_default(),
     }
 }
 

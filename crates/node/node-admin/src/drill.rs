@@ -80,9 +80,7 @@ impl DrillRegistry {
     pub fn cooldown_reason(&self, site: &str) -> Option<String> {
         let by = self.ended_by(site, Duration::ZERO)?;
         let seconds = MAX_START_DELAY.as_secs();
-        Some(format!(
-            "{by} ended a drill of {site} less than {seconds} s ago"
-        ))
+        Some(format!("{by} ended a drill of {site} less than {seconds} s ago"))
     }
 
     /// Returns the most recent drill that isolated this node.
@@ -186,21 +184,11 @@ mod tests {
         assert_eq!(drills.ended_by("fra", second * 5).as_deref(), Some("mia"));
         assert_eq!(drills.ended_by("sha", second * 5), None);
         let late = drills.ended_by("fra", second / 2);
-        assert_eq!(
-            late.as_deref(),
-            Some("mia"),
-            "the start request was still in flight"
-        );
-        let why = drills
-            .cooldown_reason("fra")
-            .expect("the next drill must wait");
+        assert_eq!(late.as_deref(), Some("mia"), "the start request was still in flight");
+        let why = drills.cooldown_reason("fra").expect("the next drill must wait");
         assert_eq!(why, "mia ended a drill of fra less than 10 s ago");
         tokio::time::advance(MAX_START_DELAY).await;
         assert_eq!(drills.cooldown_reason("fra"), None);
-        assert_eq!(
-            drills.ended_by("fra", second / 2),
-            None,
-            "a later drill is not affected"
-        );
+        assert_eq!(drills.ended_by("fra", second / 2), None, "a later drill is not affected");
     }
 }

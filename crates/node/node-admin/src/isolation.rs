@@ -29,10 +29,7 @@ pub struct NetworkIsolation {
 impl NetworkIsolation {
     /// Creates a switch for the network of `env`. The node is initially not isolated.
     pub fn new(env: &Env) -> Self {
-        Self {
-            is_isolated: Arc::default(),
-            bypass: Arc::clone(&env.network),
-        }
+        Self { is_isolated: Arc::default(), bypass: Arc::clone(&env.network) }
     }
 
     /// Returns the underlying network, which is not affected by the isolation.
@@ -51,10 +48,7 @@ impl NetworkIsolation {
             inner: Arc::clone(&env.network),
             is_isolated: self.is_isolated.subscribe(),
         };
-        Env {
-            network: Arc::new(network),
-            ..env
-        }
+        Env { network: Arc::new(network), ..env }
     }
 
     /// Wraps a listener so that its connections fail while the node is isolated, instead of blocking.
@@ -136,12 +130,7 @@ struct IsolatableConn {
 
 impl IsolatableConn {
     fn wrap(inner: BoxConn, is_isolated: &watch::Receiver<bool>) -> BoxConn {
-        Box::new(Self {
-            inner,
-            is_isolated: is_isolated.clone(),
-            reads: None,
-            writes: None,
-        })
+        Box::new(Self { inner, is_isolated: is_isolated.clone(), reads: None, writes: None })
     }
 }
 
@@ -161,10 +150,7 @@ fn poll_not_isolated(
 
 impl Conn for IsolatableConn {
     fn move_to_current_runtime(self: Box<Self>) -> io::Result<BoxConn> {
-        Ok(Self::wrap(
-            self.inner.move_to_current_runtime()?,
-            &self.is_isolated,
-        ))
+        Ok(Self::wrap(self.inner.move_to_current_runtime()?, &self.is_isolated))
     }
 }
 
@@ -175,11 +161,7 @@ impl AsyncRead for IsolatableConn {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let conn = &mut *self;
-        ready!(poll_not_isolated(
-            &conn.is_isolated,
-            &mut conn.reads,
-            context
-        ));
+        ready!(poll_not_isolated(&conn.is_isolated, &mut conn.reads, context));
         Pin::new(&mut conn.inner).poll_read(context, buffer)
     }
 }
@@ -191,11 +173,7 @@ impl AsyncWrite for IsolatableConn {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let conn = &mut *self;
-        ready!(poll_not_isolated(
-            &conn.is_isolated,
-            &mut conn.writes,
-            context
-        ));
+        ready!(poll_not_isolated(&conn.is_isolated, &mut conn.writes, context));
         Pin::new(&mut conn.inner).poll_write(context, bytes)
     }
 
@@ -205,11 +183,7 @@ impl AsyncWrite for IsolatableConn {
         pieces: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let conn = &mut *self;
-        ready!(poll_not_isolated(
-            &conn.is_isolated,
-            &mut conn.writes,
-            context
-        ));
+        ready!(poll_not_isolated(&conn.is_isolated, &mut conn.writes, context));
         Pin::new(&mut conn.inner).poll_write_vectored(context, pieces)
     }
 
@@ -219,11 +193,7 @@ impl AsyncWrite for IsolatableConn {
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let conn = &mut *self;
-        ready!(poll_not_isolated(
-            &conn.is_isolated,
-            &mut conn.writes,
-            context
-        ));
+        ready!(poll_not_isolated(&conn.is_isolated, &mut conn.writes, context));
         Pin::new(&mut conn.inner).poll_flush(context)
     }
 
@@ -249,11 +219,7 @@ mod tests {
         let env = memory::env(1);
         let isolation = NetworkIsolation::new(&env);
         let near = isolation.wrap_env(env.clone());
-        let mut port = env
-            .network
-            .listen("127.0.0.1:0".parse().unwrap())
-            .await
-            .unwrap();
+        let mut port = env.network.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let address = port.local_addr().unwrap().to_string();
         let mut conn = near.network.dial(&address).await.unwrap();
         let (mut far, _) = port.accept().await.unwrap();
@@ -263,11 +229,7 @@ mod tests {
         assert!(timeout(quiet, conn.write_all(b"two")).await.is_err());
         far.write_all(b"yes?").await.unwrap();
         let mut received = [0; 4];
-        assert!(
-            timeout(quiet, conn.read_exact(&mut received))
-                .await
-                .is_err()
-        );
+        assert!(timeout(quiet, conn.read_exact(&mut received)).await.is_err());
         assert!(timeout(quiet, near.network.dial(&address)).await.is_err());
         isolation.set(false);
         conn.read_exact(&mut received).await.unwrap();

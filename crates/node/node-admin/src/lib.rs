@@ -156,12 +156,7 @@ fn declare(handlers: &mut Handlers<LocalNodeAdmin>) {
             Target::node(&request.node)
         },
         |admin, request, _| {
-            Box::pin(
-                admin
-                    .0
-                    .spool
-                    .drop_message(&admin.0.identity.node_name, request),
-            )
+            Box::pin(admin.0.spool.drop_message(&admin.0.identity.node_name, request))
         },
     );
     handlers.add::<IsolateNodeRequest>(|admin, request, _| {
@@ -180,19 +175,13 @@ impl ports::NodeAdmin for LocalNodeAdmin {
             return HANDLERS.call(self, &call).await;
         }
         let control = self.0.control.latest();
-        let found = control
-            .member_nodes()
-            .find(|(_, known)| known.name.as_str() == node);
+        let found = control.member_nodes().find(|(_, known)| known.name.as_str() == node);
         let Some((id, _)) = found else {
             let message =
                 format!("node {node} does not exist; run `antiphon status` to list the nodes");
             return Err(errors::refusal(ErrorReason::NodeNotFound, message).with("node", node));
         };
-        let response = self
-            .0
-            .forwarder
-            .node_admin_call(id.0, call, PEER_TIMEOUT)
-            .await;
+        let response = self.0.forwarder.node_admin_call(id.0, call, PEER_TIMEOUT).await;
         response.unwrap_or_else(|| {
             let message = format!("node {node} is unreachable");
             Err(errors::refusal(ErrorReason::NodeUnreachable, message).with("node", node))
@@ -216,11 +205,7 @@ impl NodeAdminDeps {
             () = tokio::time::sleep(duration) => String::new(),
             reason = watchdog.wait_for_early_end(started) => reason,
         };
-        DrillView {
-            started_wall_ms,
-            duration_ms: millis(started.elapsed()),
-            early_end_reason,
-        }
+        DrillView { started_wall_ms, duration_ms: millis(started.elapsed()), early_end_reason }
     }
 }
 
@@ -293,14 +278,8 @@ impl LocalNodeAdmin {
         let (node, operator) = (&self.0.identity.node_name, &request.requested_by);
         if request.filter.is_empty() {
             logs.levels.clear_override(None).map_err(invalid_filter)?;
-            tracing::info!(
-                at_node = node,
-                operator,
-                "restored the configured log filter"
-            );
-            return Ok(SetLogLevelResponse {
-                level: Some(convert::level(node, logs)),
-            });
+            tracing::info!(at_node = node, operator, "restored the configured log filter");
+            return Ok(SetLogLevelResponse { level: Some(convert::level(node, logs)) });
         }
         let lasts = duration(request.duration_ms)?;
         // Validate the filter before logging it, because invalid input can contain anything and be
@@ -320,9 +299,7 @@ impl LocalNodeAdmin {
         let expiry = self.clone().expire_override_at(change, until);
         let expiry = self.0.env.edge.spawn("log filter expiry", expiry);
         logs.levels.set_expiry_task(expiry.abort_on_drop());
-        Ok(SetLogLevelResponse {
-            level: Some(convert::level(node, logs)),
-        })
+        Ok(SetLogLevelResponse { level: Some(convert::level(node, logs)) })
     }
 
     /// Removes a log filter override when it expires or the node stops.
@@ -356,11 +333,7 @@ impl LocalNodeAdmin {
             Ok(reloaded) => ReloadConfigResponse {
                 node,
                 applied: reloaded.applied.iter().map(convert::change).collect(),
-                restart_required: reloaded
-                    .requires_restart
-                    .iter()
-                    .map(convert::change)
-                    .collect(),
+                restart_required: reloaded.requires_restart.iter().map(convert::change).collect(),
                 ..ReloadConfigResponse::default()
             },
             Err(faults) => ReloadConfigResponse {
@@ -381,14 +354,7 @@ impl LocalNodeAdmin {
         })?;
         for change in &reloaded.applied {
             let (key, old, new) = (&change.key, &change.old, &change.new);
-            tracing::info!(
-                at_node = node,
-                key,
-                old,
-                new,
-                by,
-                "applied a configuration change"
-            );
+            tracing::info!(at_node = node, key, old, new, by, "applied a configuration change");
         }
         for change in &reloaded.requires_restart {
             let (key, old, new) = (&change.key, &change.old, &change.new);
@@ -402,19 +368,10 @@ impl LocalNodeAdmin {
             );
         }
         if reloaded == ReloadResult::default() {
-            tracing::info!(
-                at_node = node,
-                by,
-                "reloaded the configuration; nothing changed"
-            );
+            tracing::info!(at_node = node, by, "reloaded the configuration; nothing changed");
         }
         let level = &self.0.live.layered().config.log.level;
-        if let Some(Err(error)) = self
-            .0
-            .logs
-            .as_ref()
-            .map(|logs| logs.levels.configure(level))
-        {
+        if let Some(Err(error)) = self.0.logs.as_ref().map(|logs| logs.levels.configure(level)) {
             tracing::warn!(at_node = node, %error, "failed to apply the configured log filter");
         }
         Ok(reloaded)

@@ -30,9 +30,7 @@ pub(super) async fn metrics(network: &dyn Network, address: &str) -> Result<Vec<
             body(&response).ok_or_else(|| "the admin port did not return a metrics page".to_owned())
         }
         Ok(Err(error)) => Err(format!("failed to read from admin port {address}: {error}")),
-        Err(_) => Err(format!(
-            "admin port {address} did not respond within {SCRAPE_TIMEOUT:?}"
-        )),
+        Err(_) => Err(format!("admin port {address} did not respond within {SCRAPE_TIMEOUT:?}")),
     }
 }
 
@@ -44,10 +42,7 @@ async fn read(network: &dyn Network, address: &str) -> std::io::Result<Vec<u8>> 
     // The connection buffers small writes until it is flushed.
     connection.flush().await?;
     let mut response = Vec::new();
-    connection
-        .take(PAGE_BYTES_MAX + 1)
-        .read_to_end(&mut response)
-        .await?;
+    connection.take(PAGE_BYTES_MAX + 1).read_to_end(&mut response).await?;
     Ok(response)
 }
 
@@ -55,9 +50,7 @@ async fn read(network: &dyn Network, address: &str) -> std::io::Result<Vec<u8>> 
 fn body(response: &[u8]) -> Option<Vec<u8>> {
     const END: &[u8] = b"\r\n\r\n";
     let status = response.split(|byte| *byte == b' ').nth(1)?;
-    let at = response
-        .windows(END.len())
-        .position(|window| window == END)?;
+    let at = response.windows(END.len()).position(|window| window == END)?;
     (status == b"200").then(|| response[at + END.len()..].to_vec())
 }
 
@@ -79,11 +72,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn unresponsive_or_closed_port_returns_an_error() {
         let env = memory::env(1);
-        let listener = env
-            .network
-            .listen("127.0.0.1:0".parse().unwrap())
-            .await
-            .unwrap();
+        let listener = env.network.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let silent = metrics(&*env.network, &address).await.unwrap_err();
         assert!(silent.contains("did not respond within 2s"), "{silent}");
@@ -94,11 +83,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn metrics_page_is_requested_and_read_in_full() {
         let env = memory::env(1);
-        let mut listener = env
-            .network
-            .listen("127.0.0.1:0".parse().unwrap())
-            .await
-            .unwrap();
+        let mut listener = env.network.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let serving = async {
             let (mut connection, _) = listener.accept().await.unwrap();
@@ -116,11 +101,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn oversized_page_is_rejected() {
         let env = memory::env(1);
-        let mut listener = env
-            .network
-            .listen("127.0.0.1:0".parse().unwrap())
-            .await
-            .unwrap();
+        let mut listener = env.network.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let head = b"HTTP/1.0 200 OK\r\n\r\n";
         for (more, is_page) in [(0, true), (1, false)] {

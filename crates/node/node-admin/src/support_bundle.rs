@@ -22,30 +22,18 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Collects this node's files for a support bundle and lists those that could not be collected.
 pub(super) async fn collect(deps: &NodeAdminDeps) -> GetSupportBundleResponse {
-    let mut files = vec![
-        json_file("node.json", &node(deps)),
-        json_file("config.json", &config(deps)),
-    ];
+    let mut files =
+        vec![json_file("node.json", &node(deps)), json_file("config.json", &config(deps))];
     let mut missing = Vec::new();
     let mut take = |name: &str, content: Result<Vec<u8>, String>| match content {
-        Ok(content) => files.push(BundleFile {
-            name: name.to_owned(),
-            content: content.into(),
-        }),
-        Err(reason) => missing.push(MissingBundleFile {
-            name: name.to_owned(),
-            reason,
-        }),
+        Ok(content) => files.push(BundleFile { name: name.to_owned(), content: content.into() }),
+        Err(reason) => missing.push(MissingBundleFile { name: name.to_owned(), reason }),
     };
     let (disk, metrics) = tokio::join!(disk(deps), metrics(deps));
     take("disk.json", disk);
     take("log.txt", log(deps));
     take("metrics.txt", metrics);
-    GetSupportBundleResponse {
-        node: deps.identity.node_name.clone(),
-        files,
-        missing,
-    }
+    GetSupportBundleResponse { node: deps.identity.node_name.clone(), files, missing }
 }
 
 fn log(deps: &NodeAdminDeps) -> Result<Vec<u8>, String> {
@@ -67,10 +55,7 @@ fn pretty_json(content: &Value) -> Vec<u8> {
 }
 
 fn json_file(name: &str, content: &Value) -> BundleFile {
-    BundleFile {
-        name: name.to_owned(),
-        content: pretty_json(content).into(),
-    }
+    BundleFile { name: name.to_owned(), content: pretty_json(content).into() }
 }
 
 fn node(deps: &NodeAdminDeps) -> Value {
@@ -135,13 +120,7 @@ mod tests {
         assert_eq!(started.elapsed(), DISK_TIMEOUT);
         let why = stuck.unwrap_err();
         assert!(why.contains("did not respond within 2s"), "{why}");
-        let answered = disk_report("/data", std::future::ready(Ok(7)))
-            .await
-            .unwrap();
-        assert!(
-            String::from_utf8(answered)
-                .unwrap()
-                .contains("\"freeBytes\": 7")
-        );
+        let answered = disk_report("/data", std::future::ready(Ok(7))).await.unwrap();
+        assert!(String::from_utf8(answered).unwrap().contains("\"freeBytes\": 7"));
     }
 }

@@ -34,23 +34,12 @@ impl ClusterRecords {
         (group, state): (Arc<dyn Group<ControlReply>>, ControlStateWatch),
         cells: CellHost,
     ) -> Self {
-        let control = Arc::new(ControlReplica {
-            group,
-            state,
-            inherited: Mutex::default(),
-        });
-        Self {
-            leaders,
-            control,
-            cells,
-        }
+        let control = Arc::new(ControlReplica { group, state, inherited: Mutex::default() });
+        Self { leaders, control, cells }
     }
 
     async fn call<R: Rpc>(&self, group: u32, request: R) -> Result<R::Response, Refusal> {
-        let call = ForwardCall {
-            group,
-            ..ForwardCall::new(&request)
-        };
+        let call = ForwardCall { group, ..ForwardCall::new(&request) };
         decode_response(self.leaders.call(call).await)
     }
 }

@@ -71,10 +71,7 @@ pub fn summarize(before: Option<&RoutingConfig>, after: &RoutingConfig) -> Vec<S
             after.agents.len()
         )];
     }
-    let mut lines: Vec<String> = differences(before, after)
-        .iter()
-        .map(summary_line)
-        .collect();
+    let mut lines: Vec<String> = differences(before, after).iter().map(summary_line).collect();
     if lines.len() > limits::CHANGES_MAX {
         let more = lines.len() - limits::CHANGES_MAX;
         lines.truncate(limits::CHANGES_MAX);
@@ -95,10 +92,7 @@ pub fn warnings(before: Option<&RoutingConfig>, after: &RoutingConfig) -> Vec<St
              are dropped and match no intake rule"
         ))
     });
-    entry
-        .chain(unused_outsourcer_limits(after))
-        .take(WARNINGS_MAX)
-        .collect()
+    entry.chain(unused_outsourcer_limits(after)).take(WARNINGS_MAX).collect()
 }
 
 /// Returns a warning for each site that caps the concurrent conversations of outsourced agents but
@@ -129,10 +123,7 @@ fn attribute_restriction(
     after: &RoutingConfig,
 ) -> Option<String> {
     let is_read_only = |value: &&String| {
-        let sample = CustomerAttribute {
-            name: name.clone(),
-            value: value.as_str().into(),
-        };
+        let sample = CustomerAttribute { name: name.clone(), value: value.as_str().into() };
         after.check_attribute(&sample).is_err()
     };
     match (before, after.attributes.get(name)) {
@@ -222,12 +213,9 @@ fn summary_line(entry: &SectionDifference) -> String {
 
 fn keys(keys: &[KeyDifference]) -> String {
     let key = |key: &KeyDifference| match (&key.old, &key.new) {
-        (Some(old), Some(new)) => format!(
-            "{} {} -> {}",
-            key.key,
-            truncate_value(old),
-            truncate_value(new)
-        ),
+        (Some(old), Some(new)) => {
+            format!("{} {} -> {}", key.key, truncate_value(old), truncate_value(new))
+        }
         (None, Some(new)) => format!("{} {} added", key.key, truncate_value(new)),
         _ => format!("{} removed", key.key),
     };
@@ -297,11 +285,7 @@ mod tests {
         let lines = summarize(Some(&before), &after);
         assert_eq!(
             lines,
-            [
-                "agent ana: capacity 100 -> 80",
-                "agent bo: removed",
-                "agent cy: added"
-            ]
+            ["agent ana: capacity 100 -> 80", "agent bo: removed", "agent cy: added"]
         );
     }
 
@@ -316,10 +300,7 @@ mod tests {
             boost_ms: account_ms,
             residency: types::routing_config::Residency::default(),
         };
-        let rule = IntakeRule {
-            boost_ms: rule_ms,
-            ..IntakeRule::catch_all(queue)
-        };
+        let rule = IntakeRule { boost_ms: rule_ms, ..IntakeRule::catch_all(queue) };
         RoutingConfig {
             channel_accounts: BTreeMap::from([(
                 AccountId::new("web").expect("valid name"),
@@ -334,10 +315,7 @@ mod tests {
     fn changed_boost_shows_old_and_new_values() {
         assert_eq!(
             summarize(Some(&boosted(0, 90_000)), &boosted(30_000, 120_000)),
-            [
-                "channel_account web: boost \"0s\" -> \"30s\"",
-                "intake 1: boost \"90s\" -> \"2m\""
-            ]
+            ["channel_account web: boost \"0s\" -> \"30s\"", "intake 1: boost \"90s\" -> \"2m\""]
         );
     }
 
@@ -345,10 +323,7 @@ mod tests {
     fn removed_intake_rule_is_identified_by_position() {
         let mut after = boosted(0, 0);
         after.intake.clear();
-        assert_eq!(
-            summarize(Some(&boosted(0, 0)), &after),
-            ["intake 1: removed"]
-        );
+        assert_eq!(summarize(Some(&boosted(0, 0)), &after), ["intake 1: removed"]);
     }
 
     #[test]
@@ -362,10 +337,7 @@ mod tests {
         let with = |attributes: &[(&str, AttributeConfig)]| {
             let named = attributes.iter().cloned();
             let named = named.map(|(name, config)| (name.parse().expect("valid name"), config));
-            RoutingConfig {
-                attributes: named.collect(),
-                ..config_with(&[])
-            }
+            RoutingConfig { attributes: named.collect(), ..config_with(&[]) }
         };
         let listed = |values: &[&str]| {
             let values = values.iter().map(|value| (*value).to_owned());
@@ -382,10 +354,7 @@ mod tests {
         };
         assert_eq!(
             entry(&[("level", listed(&["diamond", "gold"]))]),
-            [
-                "attribute level no longer allows silver",
-                "attribute orders is no longer declared"
-            ]
+            ["attribute level no longer allows silver", "attribute orders is no longer declared"]
         );
         let any = || AttributeConfig::Any(AttributeType::Text);
         assert_eq!(entry(&[("level", any()), ("orders", any())]), [""; 0]);
@@ -400,14 +369,9 @@ mod tests {
             outsourced_per_hour: None,
         };
         let mut config = config_with(&[("ana", 100)]);
-        config
-            .sites
-            .insert(SiteId::new("fra").expect("valid name"), site);
+        config.sites.insert(SiteId::new("fra").expect("valid name"), site);
         let entry = warnings(Some(&config), &config);
-        assert!(
-            entry[0].starts_with("site fra: outsourced_max"),
-            "{entry:?}"
-        );
+        assert!(entry[0].starts_with("site fra: outsourced_max"), "{entry:?}");
         for agent in config.agents.values_mut() {
             agent.pool = Pool::Outsourcer;
         }

@@ -35,9 +35,7 @@ impl<'a> CustomerAccess<'a> {
             Role::Integration if principal.scopes.iter().any(|scope| scope == SCOPE) => {
                 Ok(Self::Any)
             }
-            _ => Err(permission_denied(
-                "this credential cannot act for a customer",
-            )),
+            _ => Err(permission_denied("this credential cannot act for a customer")),
         }
     }
 
@@ -75,9 +73,7 @@ impl<'a> CustomerAccess<'a> {
             return Ok(request);
         };
         if !own.conversation_id.is_empty() {
-            return Err(permission_denied(
-                "a token from a resume link cannot open a conversation",
-            ));
+            return Err(permission_denied("a token from a resume link cannot open a conversation"));
         }
         let mut token = OpenRequest {
             account: own.account.clone(),
@@ -124,10 +120,7 @@ mod tests {
     use super::*;
 
     fn gold() -> Vec<CustomerAttribute> {
-        vec![CustomerAttribute {
-            name: "level".into(),
-            value: "gold".into(),
-        }]
+        vec![CustomerAttribute { name: "level".into(), value: "gold".into() }]
     }
 
     fn visitor(verified: bool) -> Principal {
@@ -144,10 +137,7 @@ mod tests {
 
     #[test]
     fn token_from_a_resume_link_reaches_only_its_conversation() {
-        let own = Principal {
-            conversation_id: "c1-1".into(),
-            ..visitor(false)
-        };
+        let own = Principal { conversation_id: "c1-1".into(), ..visitor(false) };
         let access = CustomerAccess::Only(&own);
         assert!(access.reaches("c1-1") && !access.reaches("c1-2"));
         let refused = access.bind_open(OpenRequest::default()).unwrap_err();
@@ -156,10 +146,7 @@ mod tests {
 
     #[test]
     fn only_a_verified_token_supplies_attributes_and_the_display_name() {
-        let request = OpenRequest {
-            display_name: "The boss".into(),
-            ..OpenRequest::default()
-        };
+        let request = OpenRequest { display_name: "The boss".into(), ..OpenRequest::default() };
         for (verified, name, attributes) in [(true, "Ann", gold()), (false, "The boss", vec![])] {
             let own = visitor(verified);
             let access = CustomerAccess::Only(&own);
@@ -196,10 +183,7 @@ mod tests {
     #[test]
     fn staff_and_keys_without_the_scope_act_for_no_customer() {
         for role in [Role::Agent, Role::Supervisor, Role::Integration] {
-            let mut principal = Principal {
-                role: role.into(),
-                ..Principal::default()
-            };
+            let mut principal = Principal { role: role.into(), ..Principal::default() };
             assert!(CustomerAccess::of(Some(&principal)).is_err());
             principal.scopes.push(SCOPE.into());
             let is_allowed = CustomerAccess::of(Some(&principal)).is_ok();

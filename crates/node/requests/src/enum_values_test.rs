@@ -7,13 +7,8 @@ use std::path::Path;
 use prost_reflect::DescriptorPool;
 
 /// The directories, relative to `crates/`, whose code reads requests and builds responses.
-const SERVER_CODE: [&str; 5] = [
-    "node",
-    "services",
-    "apps/api",
-    "apps/server",
-    "protocol/proto-api",
-];
+const SERVER_CODE: [&str; 5] =
+    ["node", "services", "apps/api", "apps/server", "protocol/proto-api"];
 
 /// Appends the Rust source under `path`, except for tests and the table of gRPC codes, which lists
 /// every error reason.

@@ -37,11 +37,7 @@ const LEADER_KEY: &str = "leader";
 
 /// Creates a refusal with no metadata and no retry hint.
 pub fn refusal(reason: ErrorReason, message: impl Into<String>) -> Refusal {
-    Refusal {
-        reason: reason.into(),
-        message: message.into(),
-        ..Refusal::default()
-    }
+    Refusal { reason: reason.into(), message: message.into(), ..Refusal::default() }
 }
 
 /// Returns the name of a reason without the `ERROR_REASON_` prefix, as it appears in `ErrorInfo`.
@@ -54,15 +50,9 @@ pub fn reason_text(reason: ErrorReason) -> &'static str {
 pub fn status(refusal: Refusal) -> Status {
     let reason = refusal.reason();
     let mut headers = MetadataMap::new();
-    headers.insert(
-        REASON_HEADER,
-        MetadataValue::from_static(reason_text(reason)),
-    );
+    headers.insert(REASON_HEADER, MetadataValue::from_static(reason_text(reason)));
     if let Some(text) = refusal.metadata.get(CUSTOMER_TEXT_KEY) {
-        headers.insert_bin(
-            CUSTOMER_TEXT_HEADER,
-            MetadataValue::from_bytes(text.as_bytes()),
-        );
+        headers.insert_bin(CUSTOMER_TEXT_HEADER, MetadataValue::from_bytes(text.as_bytes()));
     }
     let mut details = ErrorDetails::new();
     details.set_error_info(reason_text(reason), ERROR_DOMAIN, refusal.metadata);
@@ -121,12 +111,9 @@ pub fn not_found(kind: &str, id: &str) -> Refusal {
 
 /// Returns `ALREADY_EXISTS` for the resource of type `kind`, such as `user`, with this ID.
 pub fn already_exists(kind: &str, id: &str) -> Refusal {
-    refusal(
-        ErrorReason::AlreadyExists,
-        format!("{kind} {id} already exists"),
-    )
-    .with("kind", kind)
-    .with("id", id)
+    refusal(ErrorReason::AlreadyExists, format!("{kind} {id} already exists"))
+        .with("kind", kind)
+        .with("id", id)
 }
 
 /// Returns `REQUEST_TIMEOUT` for a request whose body did not arrive in time.
@@ -138,10 +125,7 @@ pub fn request_timeout() -> Refusal {
 
 /// Returns `MESSAGE_EMPTY` for a message without visible text.
 pub fn message_empty() -> Refusal {
-    refusal(
-        ErrorReason::MessageEmpty,
-        "the message text must not be empty or blank",
-    )
+    refusal(ErrorReason::MessageEmpty, "the message text must not be empty or blank")
 }
 
 /// Returns `MESSAGE_TOO_LARGE` for a message of `bytes` bytes that exceeds `limit`.
@@ -350,11 +334,8 @@ pub fn cell_abandoned(name: &str) -> Refusal {
 /// Builds the refusal for a Raft group that does not exist yet. The request was definitely not
 /// executed.
 pub fn forming(group: &str) -> Refusal {
-    refusal(
-        ErrorReason::ClusterForming,
-        format!("{group} is still forming; retry shortly"),
-    )
-    .retry(limits::RETRY_FORMING_MS)
+    refusal(ErrorReason::ClusterForming, format!("{group} is still forming; retry shortly"))
+        .retry(limits::RETRY_FORMING_MS)
 }
 
 #[cfg(test)]

@@ -115,11 +115,7 @@ impl<C: Send + Sync + 'static> Handlers<C> {
                 Ok(encode(&handler(context, &request, call).await?))
             })
         });
-        let entry = Entry {
-            read_only: R::READ_ONLY,
-            route,
-            handler,
-        };
+        let entry = Entry { read_only: R::READ_ONLY, route, handler };
         let previous = self.0.insert(R::PATH, entry);
         assert!(previous.is_none(), "{} is declared twice", R::PATH);
     }
@@ -227,14 +223,7 @@ impl MethodTable {
     }
 
     fn insert(&mut self, path: &'static str, read_only: bool, dispatch: Dispatch) {
-        let previous = self.methods.insert(
-            path,
-            Method {
-                path,
-                read_only,
-                dispatch,
-            },
-        );
+        let previous = self.methods.insert(path, Method { path, read_only, dispatch });
         assert!(previous.is_none(), "{path} is declared twice");
     }
 

@@ -107,14 +107,8 @@ impl MethodMetrics {
     /// Returns the number of completed calls per status code name, omitting codes with a count of
     /// zero.
     pub fn completed(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
-        let counts = self
-            .completed
-            .iter()
-            .map(|count| count.get().map_or(0, IntCounter::get));
-        CODES
-            .into_iter()
-            .zip(counts)
-            .filter(|(_, count)| *count > 0)
+        let counts = self.completed.iter().map(|count| count.get().map_or(0, IntCounter::get));
+        CODES.into_iter().zip(counts).filter(|(_, count)| *count > 0)
     }
 }
 
@@ -178,9 +172,7 @@ impl RpcMetrics {
 
     /// Returns the index in `methods` for a request path.
     fn find(&self, path: &str) -> Option<usize> {
-        self.methods
-            .binary_search_by(|method| method.path.as_str().cmp(path))
-            .ok()
+        self.methods.binary_search_by(|method| method.path.as_str().cmp(path)).ok()
     }
 
     fn at(&self, found: Option<usize>) -> &MethodMetrics {
@@ -221,10 +213,7 @@ impl<S> Layer<S> for MetricsLayer {
     type Service = MetricsService<S>;
 
     fn layer(&self, inner: S) -> MetricsService<S> {
-        MetricsService {
-            inner,
-            layer: self.clone(),
-        }
+        MetricsService { inner, layer: self.clone() }
     }
 }
 
@@ -391,9 +380,7 @@ impl<B: http_body::Body + Unpin> http_body::Body for MetricsBody<B> {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<http_body::Frame<B::Data>, B::Error>>> {
         let frame = std::task::ready!(Pin::new(&mut self.body).poll_frame(context));
-        if let Some(trailers) = frame
-            .as_ref()
-            .and_then(|frame| frame.as_ref().ok()?.trailers_ref())
+        if let Some(trailers) = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.trailers_ref())
         {
             self.call.observe_headers(trailers);
         }

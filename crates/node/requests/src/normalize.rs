@@ -34,9 +34,8 @@ pub fn open(mut request: OpenRequest) -> OpenRequest {
     if request.topics.len() <= limits::TOPICS_MAX {
         let mut seen = BTreeSet::new();
         let topics = request.topics.iter().map(|topic| tag(topic));
-        request.topics = topics
-            .filter(|topic| !topic.is_empty() && seen.insert(topic.clone()))
-            .collect();
+        request.topics =
+            topics.filter(|topic| !topic.is_empty() && seen.insert(topic.clone())).collect();
     }
     for attribute in &mut request.attributes {
         attribute.name = metadata(&attribute.name);
@@ -61,9 +60,7 @@ pub fn customer(id: &str) -> String {
     }
     // Copied addresses and numbers often contain direction marks or full-width characters.
     let plain: String = id.chars().filter(|c| !is_ignorable(*c)).nfkc().collect();
-    email_address(&plain)
-        .or_else(|| phone_number(&plain))
-        .unwrap_or(id)
+    email_address(&plain).or_else(|| phone_number(&plain)).unwrap_or(id)
 }
 
 /// Returns the normal form of a tag, such as a topic. It is empty if the tag is blank.
@@ -122,12 +119,7 @@ fn email_address(text: &str) -> Option<String> {
 fn phone_number(text: &str) -> Option<String> {
     let number = text.strip_prefix("tel:").unwrap_or(text);
     let number = number.trim_start_matches('(').strip_prefix('+')?;
-    let is_separator = |c| {
-        matches!(
-            c,
-            ' ' | '-' | '.' | '/' | '(' | ')' | '\u{2010}'..='\u{2015}'
-        )
-    };
+    let is_separator = |c| matches!(c, ' ' | '-' | '.' | '/' | '(' | ')' | '\u{2010}'..='\u{2015}');
     // In `+49 (0)30`, the zero is dialed only within the country.
     let digits = number.replacen("(0)", "", 1).replace(is_separator, "");
     let is_number = digits.bytes().all(|byte| byte.is_ascii_digit());
@@ -152,10 +144,7 @@ mod tests {
             ("οδος@x.gr", "οδοσ@x.gr"),
             ("+1 (555) 010-0199", "+15550100199"),
             ("tel:+1-555-010-0199", "+15550100199"),
-            (
-                "\u{202a}+49 (0)30\u{a0}123\u{2011}456\u{202c}",
-                "+4930123456",
-            ),
+            ("\u{202a}+49 (0)30\u{a0}123\u{2011}456\u{202c}", "+4930123456"),
             ("(＋８６) 138 0013 8000", "+8613800138000"),
             (" Jose\u{301} ", "José"),
         ] {
@@ -196,17 +185,13 @@ mod tests {
 
     #[test]
     fn blank_or_multiline_metadata_does_not_refuse_the_contact() {
-        let attribute = |name: &str, value: &str| CustomerAttribute {
-            name: name.into(),
-            value: value.into(),
-        };
+        let attribute =
+            |name: &str, value: &str| CustomerAttribute { name: name.into(), value: value.into() };
         let request = open(OpenRequest {
             request_id: "r1".into(),
             account: "web".into(),
             customer: "jo".into(),
-            topics: ["vip", " ", "", "\u{640}", "lost\0bag"]
-                .map(String::from)
-                .into(),
+            topics: ["vip", " ", "", "\u{640}", "lost\0bag"].map(String::from).into(),
             attributes: vec![
                 attribute("note", ""),
                 attribute("\u{200b}", "gold"),
@@ -218,9 +203,6 @@ mod tests {
         });
         assert_eq!(crate::validate::open(&request), Ok(()));
         assert_eq!(request.topics, ["vip", "lost bag"]);
-        assert_eq!(
-            request.attributes,
-            [attribute("home address", "1 Main St Springfield")]
-        );
+        assert_eq!(request.attributes, [attribute("home address", "1 Main St Springfield")]);
     }
 }

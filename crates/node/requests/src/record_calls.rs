@@ -33,10 +33,7 @@ impl Attachment {
         let txn =
             codec::records::decode_txn(&call.attached_txn).map_err(|_| message_malformed())?;
         txn.validate().map_err(|error| txn_refusal(&error))?;
-        Ok(Self(Some(Arc::new((
-            Arc::new(txn),
-            AtomicBool::new(false),
-        )))))
+        Ok(Self(Some(Arc::new((Arc::new(txn), AtomicBool::new(false))))))
     }
 
     /// Returns the transaction, unless there is none or it was already taken.
@@ -71,10 +68,7 @@ pub fn txn_refusal(error: &TxnError) -> Refusal {
 /// # Errors
 /// Returns `MESSAGE_MALFORMED` if the request has no well-formed transaction.
 pub fn requested_txn(request: &CommitTxnRequest) -> Result<Arc<Txn>, Refusal> {
-    let txn = request
-        .txn
-        .as_ref()
-        .and_then(|txn| codec::records::txn(txn).ok());
+    let txn = request.txn.as_ref().and_then(|txn| codec::records::txn(txn).ok());
     txn.map(Arc::new).ok_or_else(message_malformed)
 }
 
@@ -90,17 +84,9 @@ pub async fn answer_query<F: Future<Output = Result<Records, Refusal>>>(
     let query = codec::records::query(request).map_err(|_| message_malformed())?;
     // Reading first lets a node that is not the leader refuse at once.
     let mut records = read().await?;
-    if let Some(known) = request
-        .newer_than
-        .filter(|known| records.revision() <= *known)
-    {
+    if let Some(known) = request.newer_than.filter(|known| records.revision() <= *known) {
         drop(records);
-        let newer = async {
-            revisions
-                .wait_for(|revision| *revision > known)
-                .await
-                .is_ok()
-        };
+        let newer = async { revisions.wait_for(|revision| *revision > known).await.is_ok() };
         let _ = tokio::time::timeout(WATCH_WAIT, newer).await;
         records = read().await?;
     }

@@ -51,9 +51,8 @@ pub fn parse_request_id(text: &str) -> Result<RequestId, Refusal> {
 /// An ID in the control group is refused as not found. The control group has no conversations, and
 /// the request would otherwise be routed there, where no cell could report the ID as unknown.
 pub fn conversation(text: &str) -> Result<ConversationId, Refusal> {
-    let id: ConversationId = text
-        .parse()
-        .map_err(|error: IdError| field_invalid("conversation_id", error))?;
+    let id: ConversationId =
+        text.parse().map_err(|error: IdError| field_invalid("conversation_id", error))?;
     if id.cell.0 == CONTROL_GROUP {
         let refused = Domain::ConversationNotFound { conversation: id };
         return Err(refused_by_domain(&refused));
@@ -64,9 +63,7 @@ pub fn conversation(text: &str) -> Result<ConversationId, Refusal> {
 /// Parses an offer ID, which includes the number of its cell. An ID that names the control group
 /// instead is refused as not found.
 pub fn offer(text: &str) -> Result<OfferId, Refusal> {
-    let id: OfferId = text
-        .parse()
-        .map_err(|error: IdError| field_invalid("offer_id", error))?;
+    let id: OfferId = text.parse().map_err(|error: IdError| field_invalid("offer_id", error))?;
     if id.cell.0 == CONTROL_GROUP {
         return Err(refused_by_domain(&Domain::OfferNotFound { offer: id }));
     }
@@ -116,9 +113,7 @@ fn max_entries(field: &'static str, entries: usize, limit: usize) -> Result<(), 
         return Ok(());
     }
     let problem = format!("must have at most {limit} entries");
-    Err(field_invalid(field, problem)
-        .with("limit", limit)
-        .with("entries", entries))
+    Err(field_invalid(field, problem).with("limit", limit).with("entries", entries))
 }
 
 /// Validates the grouping and name filter of a report request. A topic, or an attribute with its
@@ -126,10 +121,7 @@ fn max_entries(field: &'static str, entries: usize, limit: usize) -> Result<(), 
 pub fn report(request: &GetReportRequest) -> Result<(), Refusal> {
     let by = ReportDimension::try_from(request.group_by);
     let by = by.map_err(|_| {
-        field_invalid(
-            "group_by",
-            "is not a report grouping that this node supports",
-        )
+        field_invalid("group_by", "is not a report grouping that this node supports")
     })?;
     match by {
         ReportDimension::Topic | ReportDimension::Attribute => {
@@ -174,15 +166,11 @@ pub fn message(content: &str, attachments: &[Attachment]) -> Result<(), Refusal>
 fn attachment(file: &Attachment) -> Result<(), Refusal> {
     let is_hex = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     if file.id.len() != 64 || !file.id.bytes().all(is_hex) {
-        return Err(field_invalid(
-            "attachments.id",
-            "must be 64 lowercase hexadecimal digits",
-        ));
+        return Err(field_invalid("attachments.id", "must be 64 lowercase hexadecimal digits"));
     }
-    for (field, label) in [
-        ("attachments.name", &file.name),
-        ("attachments.content_type", &file.content_type),
-    ] {
+    for (field, label) in
+        [("attachments.name", &file.name), ("attachments.content_type", &file.content_type)]
+    {
         max_bytes(field, label, FILE_LABEL_BYTES_MAX)?;
         if label.chars().any(char::is_control) {
             return Err(field_invalid(field, IdError::BadCharacter));

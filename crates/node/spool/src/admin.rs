@@ -28,9 +28,7 @@ impl Spool {
         let messages = spooled.iter().take(LISTED_MAX);
         ListSpooledMessagesResponse {
             node: node.to_owned(),
-            messages: messages
-                .map(|(spooled, reason)| summarize(spooled, *reason))
-                .collect(),
+            messages: messages.map(|(spooled, reason)| summarize(spooled, *reason)).collect(),
             total,
         }
     }
@@ -50,22 +48,12 @@ impl Spool {
         for number in &found {
             let removed = self.0.store.remove(*number).await;
             removed.map_err(|error| {
-                errors::internal(format!(
-                    "failed to delete the spooled message from disk: {error}"
-                ))
+                errors::internal(format!("failed to delete the spooled message from disk: {error}"))
             })?;
             let (id, operator) = (&request.message_id, &request.requested_by);
-            tracing::warn!(
-                at_node = node,
-                id,
-                operator,
-                "an operator dropped a spooled message"
-            );
+            tracing::warn!(at_node = node, id, operator, "an operator dropped a spooled message");
         }
-        Ok(DropSpooledMessageResponse {
-            node: node.to_owned(),
-            dropped: !found.is_empty(),
-        })
+        Ok(DropSpooledMessageResponse { node: node.to_owned(), dropped: !found.is_empty() })
     }
 }
 

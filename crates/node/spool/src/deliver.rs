@@ -60,18 +60,13 @@ impl Spool {
             let mut customers = self.0.store.by_customer();
             customers.retain(|messages| !is_backing_off(messages) && self.can_send(messages));
             let sending = stream::iter(customers).map(|messages| self.deliver_in_order(messages));
-            let ended: Vec<Option<RefusedDelivery>> = sending
-                .buffer_unordered(DELIVERY_CONCURRENCY)
-                .collect()
-                .await;
+            let ended: Vec<Option<RefusedDelivery>> =
+                sending.buffer_unordered(DELIVERY_CONCURRENCY).collect().await;
             let now = Instant::now();
             let rest = ended.into_iter().flatten();
-            refused.extend(rest.map(
-                |RefusedDelivery {
-                     number,
-                     retry_after,
-                 }| (number, now + retry_after),
-            ));
+            refused.extend(
+                rest.map(|RefusedDelivery { number, retry_after }| (number, now + retry_after)),
+            );
             sleep(DELIVERY_INTERVAL).await;
         }
     }
@@ -112,11 +107,7 @@ impl Spool {
                 // An operator dropped this message while earlier ones were being delivered.
                 continue;
             }
-            let SpoolRecord {
-                message,
-                open,
-                principal,
-            } = (*spooled).clone();
+            let SpoolRecord { message, open, principal } = (*spooled).clone();
             let sender = principal.as_ref();
             let opening = open.unwrap_or_default();
             let sent = match message {
@@ -133,10 +124,7 @@ impl Spool {
                     tracing::debug!(reason, "delivery of a spooled message is delayed");
                     let retry_after = Duration::from_millis(refusal.retry_after_ms);
                     let is_full = refusal.reason() == ErrorReason::QueueFull;
-                    return is_full.then_some(RefusedDelivery {
-                        number,
-                        retry_after,
-                    });
+                    return is_full.then_some(RefusedDelivery { number, retry_after });
                 }
                 Err(refusal) => {
                     let reason = requests::errors::reason_text(refusal.reason());
@@ -146,10 +134,7 @@ impl Spool {
                     );
                     self.0.store.mark_refused(number, reason);
                     let retry_after = REFUSED_RETRY_DELAY;
-                    return Some(RefusedDelivery {
-                        number,
-                        retry_after,
-                    });
+                    return Some(RefusedDelivery { number, retry_after });
                 }
             }
             if let Err(error) = self.0.store.remove(number).await {

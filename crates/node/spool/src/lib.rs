@@ -100,10 +100,7 @@ impl LeaderClient for Spool {
             return Err(response);
         }
         let left = until.saturating_duration_since(Instant::now());
-        let call = ForwardCall {
-            deadline_ms: millis(left).max(1),
-            ..call
-        };
+        let call = ForwardCall { deadline_ms: millis(left).max(1), ..call };
         self.forward_or_spool(call).await
     }
 
@@ -159,10 +156,7 @@ impl Spool {
         }
         // Leave half of the timeout for spooling.
         let wait = LEADER_ATTEMPT_TIMEOUT.min(call_timeout(&call) / 2);
-        let attempt = ForwardCall {
-            deadline_ms: millis(wait).max(1),
-            ..call.clone()
-        };
+        let attempt = ForwardCall { deadline_ms: millis(wait).max(1), ..call.clone() };
         match forwarder.call(attempt).await {
             Err(refusal) if is_leader_unavailable(&refusal) => {
                 // A message that may already have been accepted must not be refused because the
@@ -224,13 +218,9 @@ impl Spool {
     fn closed_queue_refusal(&self, call: &ForwardCall) -> Option<Refusal> {
         let opening = &call.request::<OpenRequest>()?;
         let mut open = cell_handlers::convert::open(opening.clone(), &self.0.site).ok()?;
-        let is_existing_customer = self
-            .open_conversation_queue(CellId(call.group), &open)
-            .is_some()
-            || self
-                .0
-                .store
-                .has_customer(&opening.account, &opening.customer);
+        let is_existing_customer =
+            self.open_conversation_queue(CellId(call.group), &open).is_some()
+                || self.0.store.has_customer(&opening.account, &opening.customer);
         if is_existing_customer || opening.asynchronous {
             return None;
         }
@@ -346,13 +336,8 @@ impl Spool {
     ) -> Option<OpenRequest> {
         let id = requests::validate::conversation(&message.conversation_id).ok()?;
         let cell = self.0.cells.voting_replica(id.cell)?;
-        let found = cell
-            .view
-            .with(|cell, _| spoolable_conversation(cell, id).map(opening))?;
-        Some(OpenRequest {
-            request_id: message.request_id.clone(),
-            ..on_behalf_of(sender, found)?
-        })
+        let found = cell.view.with(|cell, _| spoolable_conversation(cell, id).map(opening))?;
+        Some(OpenRequest { request_id: message.request_id.clone(), ..on_behalf_of(sender, found)? })
     }
 
     /// Copies a spooled message to another node in the site, if one responds. Both nodes deliver
@@ -460,11 +445,7 @@ fn opening(conversation: &Conversation) -> OpenRequest {
         customer: conversation.customer.to_string(),
         display_name: conversation.display_name.to_string(),
         language: language.map(ToString::to_string).unwrap_or_default(),
-        topics: conversation
-            .topics
-            .iter()
-            .map(ToString::to_string)
-            .collect(),
+        topics: conversation.topics.iter().map(ToString::to_string).collect(),
         attributes: attributes.collect(),
         synthetic: conversation.synthetic,
         asynchronous: conversation.asynchronous,
@@ -501,9 +482,7 @@ fn spooled_refusal(site: &str) -> Refusal {
         "site {site} cannot reach a quorum: the message was spooled and will be delivered when \
          the site reconnects"
     );
-    errors::refusal(ErrorReason::Spooled, message)
-        .retry(RETRY_AFTER_MS)
-        .with("site", site)
+    errors::refusal(ErrorReason::Spooled, message).retry(RETRY_AFTER_MS).with("site", site)
 }
 
 fn id_reused(request_id: &str) -> Refusal {
@@ -530,21 +509,13 @@ mod tests {
         let ann = OpenRequest {
             account: "web".into(),
             customer: "ann".into(),
-            attributes: vec![CustomerAttribute {
-                name: "level".into(),
-                value: "gold".into(),
-            }],
+            attributes: vec![CustomerAttribute { name: "level".into(), value: "gold".into() }],
             ..OpenRequest::default()
         };
         let fallback = |role, name| on_behalf_of(&sender(role, name), ann.clone());
         assert_eq!(fallback(Role::Customer, "eve"), None);
         assert_eq!(fallback(Role::Unspecified, "ann"), None);
         assert_eq!(fallback(Role::Admin, "root"), Some(ann.clone()));
-        assert!(
-            fallback(Role::Customer, "ann")
-                .unwrap()
-                .attributes
-                .is_empty()
-        );
+        assert!(fallback(Role::Customer, "ann").unwrap().attributes.is_empty());
     }
 }

@@ -90,9 +90,7 @@ impl SpoolStore {
                 continue;
             };
             index.last = index.last.max(number);
-            let content = files::read(env, &dir.join(&name))
-                .await?
-                .unwrap_or_default();
+            let content = files::read(env, &dir.join(&name)).await?.unwrap_or_default();
             match decode_file(&content) {
                 Some(message) => index.put(number, message),
                 None => {
@@ -129,13 +127,7 @@ impl SpoolStore {
             Some(number) => number,
             None => return Ok(()),
         };
-        files::write(
-            &self.env,
-            &self.dir,
-            &file_name(number),
-            encode_file(&message),
-        )
-        .await?;
+        files::write(&self.env, &self.dir, &file_name(number), encode_file(&message)).await?;
         self.index.lock().put(number, message);
         self.publish_count();
         Ok(())
@@ -150,8 +142,7 @@ impl SpoolStore {
     }
 
     fn publish_count(&self) {
-        self.pending_count
-            .send_replace(self.index.lock().messages.len());
+        self.pending_count.send_replace(self.index.lock().messages.len());
     }
 
     /// Returns the number of spooled messages.
@@ -248,9 +239,7 @@ impl SpoolIndex {
         let key = |number| (account.to_owned(), customer.to_owned(), number);
         let numbers = self.by_customer.range(key(0)..=key(u64::MAX));
         let found = numbers.filter_map(|(_, _, number)| self.messages.get_key_value(number));
-        found
-            .map(|(number, message)| (*number, Arc::clone(message)))
-            .collect()
+        found.map(|(number, message)| (*number, Arc::clone(message))).collect()
     }
 
     /// Checks the limits and returns the file number for a new message, or `None` if it is already

@@ -73,10 +73,9 @@ impl ClusterAdmin for StatusAggregator {
             if id.0 == local.node_id {
                 return local.clone();
             }
-            reports.get(&id.0).map_or_else(
-                || control_plane::node_view(id, node),
-                |report| report.view(),
-            )
+            reports
+                .get(&id.0)
+                .map_or_else(|| control_plane::node_view(id, node), |report| report.view())
         };
         let mut nodes: Vec<NodeView> = control.member_nodes().map(view).collect();
         nodes.sort_by(|a, b| (&a.site, &a.node).cmp(&(&b.site, &b.node)));
@@ -105,11 +104,7 @@ impl ClusterAdmin for StatusAggregator {
             stats,
             answered_by: local.node,
             wall_ms: self.node_status.env.clock.now_ms(),
-            abandoned_cells: control
-                .abandoned_cells
-                .values()
-                .map(abandoned_cell_view)
-                .collect(),
+            abandoned_cells: control.abandoned_cells.values().map(abandoned_cell_view).collect(),
             problems,
             ..GetStatusResponse::default()
         };
@@ -134,14 +129,9 @@ impl ClusterAdmin for StatusAggregator {
         let control = self.node_status.control.latest();
         let mut sites = control.member_sites().map(|(site, _)| site);
         let Some(site) = sites.find(|site| site.as_str() == request.site) else {
-            return Err(field_invalid(
-                "site",
-                "does not name a site in this cluster",
-            ));
+            return Err(field_invalid("site", "does not name a site in this cluster"));
         };
-        self.node_status
-            .drills
-            .end(site.clone(), &request.requested_by);
+        self.node_status.drills.end(site.clone(), &request.requested_by);
         Ok(EndDrillResponse {})
     }
 
@@ -154,11 +144,7 @@ fn abandoned_cell_view(gone: &topology::abandon::AbandonedCell) -> AbandonedCell
     AbandonedCell {
         cell: gone.name.clone(),
         wall_ms: gone.wall_ms,
-        abandoned_by: gone
-            .by
-            .as_ref()
-            .map(ToString::to_string)
-            .unwrap_or_default(),
+        abandoned_by: gone.by.as_ref().map(ToString::to_string).unwrap_or_default(),
     }
 }
 
@@ -206,15 +192,10 @@ impl StatusAggregator {
         let local = self.node_status.node;
         let peers: Vec<u64> = {
             let control = self.node_status.control.latest();
-            control
-                .member_nodes()
-                .map(|(id, _)| id.0)
-                .filter(|id| *id != local)
-                .collect()
+            control.member_nodes().map(|(id, _)| id.0).filter(|id| *id != local).collect()
         };
-        let requests = peers
-            .into_iter()
-            .map(|peer| async move { (peer, self.query_peer(peer).await) });
+        let requests =
+            peers.into_iter().map(|peer| async move { (peer, self.query_peer(peer).await) });
         join_all(requests)
             .await
             .into_iter()
@@ -224,11 +205,7 @@ impl StatusAggregator {
 
     async fn query_peer(&self, peer: u64) -> Option<PeerReport> {
         let start = Instant::now();
-        let node_status = self
-            .node_status
-            .forwarder
-            .node_status(peer, STATUS_TIMEOUT)
-            .await?;
+        let node_status = self.node_status.forwarder.node_status(peer, STATUS_TIMEOUT).await?;
         let round_trip = start.elapsed();
         let then = node_status.wall_ms.saturating_add(millis(round_trip / 2));
         let clock_offset_ms = difference(then, self.node_status.clock.machine_ms());
@@ -264,13 +241,7 @@ impl StatusAggregator {
             // The only voter keeps serving without its peers.
             true => 1,
             // The local replica may not know every member yet.
-            false => node
-                .control
-                .latest()
-                .member_nodes()
-                .count()
-                .max(voters.len())
-                .max(2),
+            false => node.control.latest().member_nodes().count().max(voters.len()).max(2),
         };
         let peers = Vec::from_iter(reports.values().map(|report| report.clock));
         node.clock.compare(&peers, members);
@@ -296,10 +267,8 @@ impl StatusAggregator {
                 () = self.wait_for_probe(pause) => {}
             }
             let reports = self.query_peers().await;
-            let mut offsets: Vec<i64> = reports
-                .values()
-                .map(|report| report.clock_offset_ms)
-                .collect();
+            let mut offsets: Vec<i64> =
+                reports.values().map(|report| report.clock_offset_ms).collect();
             offsets.sort_unstable();
             self.compare_clocks(&reports);
             let profile = self.node_status.group.profile();
@@ -307,12 +276,7 @@ impl StatusAggregator {
             if let ClockSkew::NewlySkewed(problem) = &skew {
                 tracing::warn!(problem, "clock skew detected");
             }
-            rtts.record(
-                reports
-                    .values()
-                    .filter_map(PeerReport::rtt_sample)
-                    .collect(),
-            );
+            rtts.record(reports.values().filter_map(PeerReport::rtt_sample).collect());
             pause = match rtts.needs_fast_sampling(profile) {
                 true => FAST_PROBE_INTERVAL,
                 false => PROBE_INTERVAL,
@@ -327,10 +291,7 @@ impl StatusAggregator {
                 warnings: problems.collect(),
                 clock_ahead_ms: local_clock_offset(&offsets),
                 site_rtts_ms: rtts.site_rtts_ms(),
-                remote_site_rtts: reports
-                    .values()
-                    .filter_map(PeerReport::site_rtts_ms)
-                    .collect(),
+                remote_site_rtts: reports.values().filter_map(PeerReport::site_rtts_ms).collect(),
                 control_applied: reports
                     .values()
                     .map(PeerReport::control_applied)
@@ -349,11 +310,7 @@ impl StatusAggregator {
 fn local_clock_offset(offsets_ms: &[i64]) -> Option<i64> {
     let upper = *offsets_ms.get(offsets_ms.len() / 2)?;
     let lower = *offsets_ms.get((offsets_ms.len() - 1) / 2)?;
-    let nearer = if lower.abs() < upper.abs() {
-        lower
-    } else {
-        upper
-    };
+    let nearer = if lower.abs() < upper.abs() { lower } else { upper };
     Some(nearer.saturating_neg())
 }
 
@@ -409,11 +366,7 @@ fn groups(own: &NodeStatusResponse, reports: &BTreeMap<u64, PeerReport>) -> Vec<
     let node_statuses =
         std::iter::once(own).chain(reports.values().map(|report| &report.node_status));
     for node_status in node_statuses {
-        let name = node_status
-            .node
-            .as_ref()
-            .map(|node| node.node.as_str())
-            .unwrap_or_default();
+        let name = node_status.node.as_ref().map(|node| node.node.as_str()).unwrap_or_default();
         for group in &node_status.groups {
             let leads = !name.is_empty() && group.leader == name;
             let better = best.get(&group.group).is_none_or(|(known_leads, known)| {
@@ -443,11 +396,7 @@ fn groups(own: &NodeStatusResponse, reports: &BTreeMap<u64, PeerReport>) -> Vec<
 /// unreachable.
 fn add_unreported_cells(mut groups: Vec<GroupView>, control: &ControlState) -> Vec<GroupView> {
     let member = |id: NodeId| MemberView {
-        node: control
-            .nodes
-            .get(&id)
-            .map(|node| node.name.to_string())
-            .unwrap_or_default(),
+        node: control.nodes.get(&id).map(|node| node.name.to_string()).unwrap_or_default(),
         voter: true,
         ..MemberView::default()
     };
@@ -473,10 +422,7 @@ fn merge_halts(groups: &mut [GroupView], node_status: &NodeStatusResponse) {
         let known = groups.iter_mut().find(|known| known.group == theirs.group);
         let members = known.map(|known| &mut known.members);
         for member in members.into_iter().flatten() {
-            let reported = theirs
-                .members
-                .iter()
-                .find(|reported| reported.node == member.node);
+            let reported = theirs.members.iter().find(|reported| reported.node == member.node);
             if let Some(halted) = reported.and_then(|reported| reported.halted.clone()) {
                 member.halted = Some(halted);
             }
@@ -513,26 +459,11 @@ mod tests {
         assert_eq!(detector.check(&[500, -500]), ClockSkew::InSync);
         let first = detector.check(&[501, 620]);
         assert!(raises_warning(&first), "{first:?}");
-        assert!(
-            first
-                .problem()
-                .unwrap()
-                .contains("differs from its peers by -501 ms")
-        );
+        assert!(first.problem().unwrap().contains("differs from its peers by -501 ms"));
         let later = detector.check(&[540, 655]);
         assert!(!raises_warning(&later), "{later:?}");
-        assert!(
-            later.problem().is_some(),
-            "the status keeps reporting the skew"
-        );
-        assert_eq!(
-            detector.check(&[3, 655]),
-            ClockSkew::InSync,
-            "only one peer is skewed"
-        );
-        assert!(
-            raises_warning(&detector.check(&[-900, -900])),
-            "a new skew warns again"
-        );
+        assert!(later.problem().is_some(), "the status keeps reporting the skew");
+        assert_eq!(detector.check(&[3, 655]), ClockSkew::InSync, "only one peer is skewed");
+        assert!(raises_warning(&detector.check(&[-900, -900])), "a new skew warns again");
     }
 }

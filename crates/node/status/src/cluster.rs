@@ -87,9 +87,7 @@ impl ClusterView {
 impl ClusterInfo for ClusterView {
     fn endpoints(&self) -> Vec<Endpoint> {
         let control = self.control.latest();
-        let others = control
-            .member_nodes()
-            .filter(|(id, _)| id.0 != self.identity.node_id);
+        let others = control.member_nodes().filter(|(id, _)| id.0 != self.identity.node_id);
         let mut endpoints: Vec<_> = others
             .map(|(id, node)| {
                 let endpoint = Endpoint {
@@ -99,17 +97,11 @@ impl ClusterInfo for ClusterView {
                 };
                 let same_site = endpoint.site == self.identity.site;
                 let reachable = self.forwarder.is_connected(id.0);
-                (
-                    (!control.is_in_service(id), !reachable, same_site, id),
-                    endpoint,
-                )
+                ((!control.is_in_service(id), !reachable, same_site, id), endpoint)
             })
             .collect();
         endpoints.sort_by_key(|(rank, _)| *rank);
-        endpoints
-            .into_iter()
-            .map(|(_, endpoint)| endpoint)
-            .collect()
+        endpoints.into_iter().map(|(_, endpoint)| endpoint).collect()
     }
 
     fn site(&self) -> String {
@@ -190,9 +182,7 @@ impl NodeRealtimeStats {
         members: Vec<u64>,
     ) -> Option<RealtimeStats> {
         for member in members {
-            let request = self
-                .forwarder
-                .realtime_stats(member, (cell, detail), MEMBER_TIMEOUT);
+            let request = self.forwarder.realtime_stats(member, (cell, detail), MEMBER_TIMEOUT);
             if let Some(stats) = request.await {
                 self.last_responder.store(member, Ordering::Relaxed);
                 return Some(stats);
@@ -214,23 +204,20 @@ impl NodeRealtimeStats {
 impl cell_handlers::StatsSource for NodeRealtimeStats {
     async fn realtime_stats(&self, detail: StatsDetail) -> Option<RealtimeStats> {
         let local = self.local();
-        let counting = self
-            .cells_with_voters()
-            .into_iter()
-            .map(|(id, name, members)| {
-                let here = local.iter().find(|cell| cell.id == id);
-                let here = here.map(|cell| cell.realtime_stats.cell_stats(detail));
-                async move {
-                    let view = match here {
-                        Some(view) => Some(view),
-                        None => {
-                            let request = self.fetch_remote((id.0, detail), members);
-                            timeout(ALL_MEMBERS_TIMEOUT, request).await.ok().flatten()
-                        }
-                    };
-                    view.ok_or(name)
-                }
-            });
+        let counting = self.cells_with_voters().into_iter().map(|(id, name, members)| {
+            let here = local.iter().find(|cell| cell.id == id);
+            let here = here.map(|cell| cell.realtime_stats.cell_stats(detail));
+            async move {
+                let view = match here {
+                    Some(view) => Some(view),
+                    None => {
+                        let request = self.fetch_remote((id.0, detail), members);
+                        timeout(ALL_MEMBERS_TIMEOUT, request).await.ok().flatten()
+                    }
+                };
+                view.ok_or(name)
+            }
+        });
         let (mut counted, mut missing) = (Vec::new(), Vec::new());
         for view in join_all(counting).await {
             match view {
@@ -253,10 +240,7 @@ impl cell_handlers::StatsSource for NodeRealtimeStats {
     }
 
     fn routing_config(&self) -> Option<types::routing_config::VersionedRoutingConfig> {
-        let adopted = self
-            .local()
-            .first()
-            .and_then(|cell| cell.realtime_stats.routing_config());
+        let adopted = self.local().first().and_then(|cell| cell.realtime_stats.routing_config());
         // Fall back to the control group's routing configuration. Every node replicates it, and the
         // cells adopt it shortly.
         adopted.or_else(|| self.routing_config.borrow().clone())

@@ -55,10 +55,8 @@ mod tests {
         assert!(problems(state, |_| true).is_empty());
         assert_eq!(
             problems(state, |node| node != NodeId(4)),
-            [
-                "decommissioning of node fra-n1 is blocked: its successor, node fra-n2, is \
-                 unreachable; start that node, or join another node at site fra"
-            ]
+            ["decommissioning of node fra-n1 is blocked: its successor, node fra-n2, is \
+                 unreachable; start that node, or join another node at site fra"]
         );
     }
 }

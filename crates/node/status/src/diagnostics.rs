@@ -28,11 +28,8 @@ const BACKLOG_WARNING_PERCENT: u64 = 80;
 /// Completes a status with each group's fault tolerance, the list of problems, the overall health
 /// and suggested commands.
 pub(super) fn diagnose(status: &mut GetStatusResponse) {
-    let survived: Vec<FaultTolerance> = status
-        .groups
-        .iter()
-        .map(|group| tolerance(group, &status.nodes))
-        .collect();
+    let survived: Vec<FaultTolerance> =
+        status.groups.iter().map(|group| tolerance(group, &status.nodes)).collect();
     for (group, survived) in status.groups.iter_mut().zip(&survived) {
         group.tolerated_node_failures = survived.nodes;
         group.tolerated_site_failures = survived.sites;
@@ -64,10 +61,7 @@ pub(super) fn diagnose(status: &mut GetStatusResponse) {
     }
     let down = !formed
         || survived.iter().any(|group| !group.has_quorum)
-        || status
-            .groups
-            .iter()
-            .any(|group| majority_halt(group).is_some())
+        || status.groups.iter().any(|group| majority_halt(group).is_some())
         || status.groups.iter().any(|g| g.leader.is_empty());
     let health = match (down, problems.is_empty()) {
         (true, _) => Health::Down,
@@ -88,9 +82,7 @@ pub(super) fn diagnose(status: &mut GetStatusResponse) {
     // Abandoning a cell requires a working control group and another cell to take over its
     // customers and agents.
     if control && serving.len() > 1 {
-        let lost = lost
-            .into_iter()
-            .map(|(group, _)| abandon_command(&group.group));
+        let lost = lost.into_iter().map(|(group, _)| abandon_command(&group.group));
         status.next_steps.extend(lost.collect::<Vec<_>>());
     }
     status.problems = problems;
@@ -117,10 +109,7 @@ fn voters(
         let node = nodes.iter().find(|node| node.node == member.node);
         let site = node.map(|node| node.site.clone()).unwrap_or_default();
         let is_up = |node: &NodeView| node.reachable && !has_refused_data(node);
-        Voter {
-            site,
-            alive: node.map_or(member.reachable, is_up) && !member.unavailable,
-        }
+        Voter { site, alive: node.map_or(member.reachable, is_up) && !member.unavailable }
     };
     let members = group.members.iter().filter(|member| votes(member));
     members.map(voter).collect()
@@ -131,24 +120,16 @@ fn node_problems(node: &NodeView) -> Vec<String> {
         return Vec::new();
     }
     if !node.reachable {
-        return vec![format!(
-            "node {} at site {} is unreachable",
-            node.node, node.site
-        )];
+        return vec![format!("node {} at site {} is unreachable", node.node, node.site)];
     }
-    let mut problems: Vec<String> = node
-        .problems
-        .iter()
-        .map(|problem| format!("node {}: {problem}", node.node))
-        .collect();
+    let mut problems: Vec<String> =
+        node.problems.iter().map(|problem| format!("node {}: {problem}", node.node)).collect();
     problems.extend(node.drained.as_ref().map(|drained| {
         let (operator, reason) = (&drained.requested_by, &drained.reason);
         format!("node {} was drained by {operator}: {reason}", node.node)
     }));
     problems.extend(
-        node.archive
-            .as_ref()
-            .and_then(|archive| archive_size_problem(&node.node, archive)),
+        node.archive.as_ref().and_then(|archive| archive_size_problem(&node.node, archive)),
     );
     if node.clock_offset_ms.abs() > CLOCK_OFFSET_MS_MAX {
         let offset = node.clock_offset_ms;
@@ -178,10 +159,7 @@ fn site_health_problem(view: &SiteView, nodes: &[NodeView]) -> Option<String> {
         )),
         SiteState::Draining => {
             let drained = view.drained.clone().unwrap_or_default();
-            Some(format!(
-                "site {site} was drained by {}: {}",
-                drained.requested_by, drained.reason
-            ))
+            Some(format!("site {site} was drained by {}: {}", drained.requested_by, drained.reason))
         }
         SiteState::Unspecified | SiteState::Up | SiteState::Degraded | SiteState::Down => None,
     }
@@ -226,17 +204,13 @@ fn group_problem(
         ));
     }
     if !tolerance.has_quorum {
-        return Some(format!(
-            "group {name} has lost its quorum and cannot commit writes"
-        ));
+        return Some(format!("group {name} has lost its quorum and cannot commit writes"));
     }
     if group.leader.is_empty() {
         return Some(format!("group {name} currently has no leader"));
     }
     if expects_redundancy && tolerance.sites == 0 {
-        return Some(format!(
-            "group {name} would lose its quorum if one more site failed"
-        ));
+        return Some(format!("group {name} would lose its quorum if one more site failed"));
     }
     None
 }
@@ -246,9 +220,8 @@ fn group_problem(
 fn lost(nodes: &[NodeView]) -> Option<String> {
     let archives = nodes.iter().filter_map(|node| node.archive.as_ref());
     let count = archives.clone().map(|archive| archive.lost_count).max()?;
-    let named: BTreeSet<&str> = archives
-        .flat_map(|archive| archive.lost.iter().map(String::as_str))
-        .collect();
+    let named: BTreeSet<&str> =
+        archives.flat_map(|archive| archive.lost.iter().map(String::as_str)).collect();
     let mut named: Vec<&str> = named.into_iter().collect();
     named.truncate(MAX_LOST_LISTED);
     let names = named.join(", ");
@@ -285,10 +258,7 @@ fn unreachable_holders(nodes: &[NodeView]) -> BTreeSet<String> {
     };
     let archives = nodes.iter().filter_map(|node| node.archive.as_ref());
     let unreachable_holders = archives.flat_map(|archive| &archive.awaited_nodes);
-    unreachable_holders
-        .filter(is_unresponsive)
-        .cloned()
-        .collect()
+    unreachable_holders.filter(is_unresponsive).cloned().collect()
 }
 
 /// Returns a message if the newest day of data alone exceeds a node's archive size limit.
@@ -353,11 +323,7 @@ fn next(status: &GetStatusResponse, formed: bool) -> Vec<String> {
             "antiphon join {seed} --site NAME --token TOKEN    run at a new site; see antiphon token join"
         ));
     }
-    if status
-        .nodes
-        .iter()
-        .any(|node| !node.reachable && !has_refused_data(node))
-    {
+    if status.nodes.iter().any(|node| !node.reachable && !has_refused_data(node)) {
         next.push(
             "antiphon status --watch    wait for the unreachable node to return, or start it \
              with: antiphon serve"

@@ -44,11 +44,7 @@ pub(super) fn fault_tolerance(voters: &[Voter]) -> FaultTolerance {
     }
     let alive: usize = by_site.values().sum();
     if alive < majority || voters.is_empty() {
-        return FaultTolerance {
-            nodes: 0,
-            sites: 0,
-            has_quorum: false,
-        };
+        return FaultTolerance { nodes: 0, sites: 0, has_quorum: false };
     }
     let mut largest_first: Vec<usize> = by_site.into_values().collect();
     largest_first.sort_unstable_by(|a, b| b.cmp(a));
@@ -62,9 +58,5 @@ pub(super) fn fault_tolerance(voters: &[Voter]) -> FaultTolerance {
         sites += 1;
     }
     let nodes = u32::try_from(alive - majority).unwrap_or(u32::MAX);
-    FaultTolerance {
-        nodes,
-        sites,
-        has_quorum: true,
-    }
+    FaultTolerance { nodes, sites, has_quorum: true }
 }

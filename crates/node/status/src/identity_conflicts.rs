@@ -15,10 +15,7 @@ pub(crate) fn to_wire(guard: &RollbackGuard) -> Vec<PeerIdentityConflict> {
             raft::IdentityConflict::DuplicateProcess => IdentityConflict::DuplicateProcess,
             raft::IdentityConflict::Diverged => IdentityConflict::Diverged,
         };
-        PeerIdentityConflict {
-            node,
-            conflict: conflict.into(),
-        }
+        PeerIdentityConflict { node, conflict: conflict.into() }
     };
     guard.peer_conflicts().into_iter().map(convert).collect()
 }

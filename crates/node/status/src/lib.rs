@@ -105,9 +105,8 @@ impl NodeStatusSource for NodeStatus {
     fn local_status(&self) -> NodeStatusResponse {
         let control = self.control.latest();
         let known = control.nodes.get(&NodeId(self.node));
-        let base = known
-            .map(|node| control_plane::node_view(NodeId(self.node), node))
-            .unwrap_or_default();
+        let base =
+            known.map(|node| control_plane::node_view(NodeId(self.node), node)).unwrap_or_default();
         let node = NodeView {
             node_id: self.node,
             reachable: true,
@@ -117,10 +116,7 @@ impl NodeStatusSource for NodeStatus {
             resident_mib: resident_mib(&*self.env.usage),
             problems: self.problems(),
             archive: self.cells.archive_view(),
-            journal: self
-                .wal
-                .journal()
-                .map(|journal| journal::view(journal, &control)),
+            journal: self.wal.journal().map(|journal| journal::view(journal, &control)),
             drill: self.drills.last(),
             unconfirmed_wall_ms: self.clock.unconfirmed_ms().unwrap_or(0),
             ..base
@@ -144,12 +140,7 @@ impl NodeStatusSource for NodeStatus {
     }
 
     fn realtime_stats(&self, cell: u32, detail: StatsDetail) -> Option<RealtimeStats> {
-        Some(
-            self.cells
-                .get(CellId(cell))?
-                .realtime_stats
-                .cell_stats(detail),
-        )
+        Some(self.cells.get(CellId(cell))?.realtime_stats.cell_stats(detail))
     }
 
     async fn archive_request(&self, call: &ForwardCall) -> CallResult {
@@ -162,9 +153,7 @@ impl NodeStatusSource for NodeStatus {
     fn cell_state_hash(&self, cell: u32, index: u64) -> Option<ReplicaHashesResponse> {
         let cell = self.cells.get(CellId(cell))?;
         let log = cell.group.chain(index);
-        Some(cells::voters::to_response(
-            cell.view.hashes_at(LogIndex(index), log),
-        ))
+        Some(cells::voters::to_response(cell.view.hashes_at(LogIndex(index), log)))
     }
 
     fn verify_replica(
@@ -203,10 +192,7 @@ impl NodeStatusSource for NodeStatus {
 impl NodeStatus {
     /// Returns the names of the groups whose local replica is stalled on disk I/O.
     fn stalled(&self) -> Vec<String> {
-        let control = self
-            .group
-            .is_blocked_on_disk()
-            .then(|| CONTROL_NAME.to_owned());
+        let control = self.group.is_blocked_on_disk().then(|| CONTROL_NAME.to_owned());
         let mut cells = self.cells.all();
         cells.retain(|cell| cell.group.is_blocked_on_disk());
         let cells = cells.iter().map(|cell| cell.name.clone());
@@ -218,9 +204,8 @@ impl NodeStatus {
         problems.extend(self.problems.list());
         match &*self.wal.health().borrow() {
             WalHealth::Healthy => {}
-            WalHealth::NoSpace { reason } => problems.push(format!(
-                "the disk is full ({reason}); free up space or enlarge the disk"
-            )),
+            WalHealth::NoSpace { reason } => problems
+                .push(format!("the disk is full ({reason}); free up space or enlarge the disk")),
             WalHealth::Failed { reason } => problems.push(format!(
                 "the write-ahead log has failed, so this node cannot acknowledge writes: {reason}"
             )),
@@ -245,10 +230,7 @@ impl NodeStatus {
         };
         problems.extend(halted(CONTROL_NAME, self.group.halted()));
         problems.extend(
-            self.cells
-                .all()
-                .iter()
-                .filter_map(|cell| halted(&cell.name, cell.group.halted())),
+            self.cells.all().iter().filter_map(|cell| halted(&cell.name, cell.group.halted())),
         );
         let read_error = |name: &str, reason: Option<Arc<str>>| {
             let reason = reason?;
@@ -266,10 +248,7 @@ impl NodeStatus {
         );
         problems.extend(self.cells.all().iter().filter_map(|cell| {
             let alarm = cell.view.checkpoint_alarm()?;
-            Some(format!(
-                "the checkpoint of {} is missing: {alarm}",
-                cell.name
-            ))
+            Some(format!("the checkpoint of {} is missing: {alarm}", cell.name))
         }));
         problems
     }

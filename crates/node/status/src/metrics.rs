@@ -175,19 +175,12 @@ const ARCHIVE_COMPLETE: MetricDesc = MetricDesc {
 };
 
 /// Metrics for the archive.
-const ARCHIVE: [MetricDesc; 4] = [
-    ARCHIVE_BACKLOG,
-    ARCHIVE_BACKLOG_BYTES,
-    ARCHIVE_BYTES,
-    ARCHIVE_COMPLETE,
-];
+const ARCHIVE: [MetricDesc; 4] =
+    [ARCHIVE_BACKLOG, ARCHIVE_BACKLOG_BYTES, ARCHIVE_BYTES, ARCHIVE_COMPLETE];
 
 /// Metrics for calls to external services.
-const OUTBOUND: [MetricDesc; 3] = [
-    traces::SPANS_SENT,
-    traces::SPANS_DROPPED,
-    intake_hook::INTAKE_HOOK_CALLS,
-];
+const OUTBOUND: [MetricDesc; 3] =
+    [traces::SPANS_SENT, traces::SPANS_DROPPED, intake_hook::INTAKE_HOOK_CALLS];
 
 /// Returns every metric, in output order.
 pub fn table() -> Vec<MetricDesc> {
@@ -312,18 +305,11 @@ impl MetricsCollector {
         let NodeLabels { site, node } = &self.labels;
         // Only the first node has the cluster's name in its configuration.
         let control = status.control.latest();
-        let cluster = control
-            .cluster
-            .as_ref()
-            .map_or("", |cluster| cluster.name.as_str());
-        page.metric(&BUILD_INFO)
-            .sample(&[control_state::VERSION, cluster, site, node], 1);
+        let cluster = control.cluster.as_ref().map_or("", |cluster| cluster.name.as_str());
+        page.metric(&BUILD_INFO).sample(&[control_state::VERSION, cluster, site, node], 1);
         page.single(&READY, u8::from(is_ready));
         page.single(&UPTIME_SECONDS, status.started.elapsed().as_secs());
-        let dropped = self
-            .log_output
-            .as_ref()
-            .map(NonBlockingOutput::dropped_lines);
+        let dropped = self.log_output.as_ref().map(NonBlockingOutput::dropped_lines);
         page.single(&LOG_LINES_DROPPED, dropped.unwrap_or(0));
         page.single(&DELETION_HELD, u8::from(!status.env.clock.may_delete()));
         let (stalls, stalled) = status.stalls.totals();
@@ -348,10 +334,7 @@ impl MetricsCollector {
         write_site_states(&mut page, declared, isolated);
         self.write_storage(&mut page);
         self.write_identity_conflicts(&mut page);
-        page.single(
-            &requests::metrics::OPEN_STREAMS,
-            (self.status.open_streams)(),
-        );
+        page.single(&requests::metrics::OPEN_STREAMS, (self.status.open_streams)());
         self.write_raft_groups(&mut page);
         self.write_actors(&mut page);
         self.write_archive(&mut page);
@@ -370,10 +353,7 @@ impl MetricsCollector {
             used.sample(&[quota.name, &quota.scope], quota.used_ratio());
         }
         page.single(&storage::metrics::LOG_SEGMENTS, wal.segments());
-        let journal = wal
-            .journal()
-            .map(storage::Journal::status)
-            .unwrap_or_default();
+        let journal = wal.journal().map(storage::Journal::status).unwrap_or_default();
         page.single(&storage::metrics::JOURNAL_SEGMENTS, journal.segments);
         page.single(&storage::metrics::JOURNAL_BYTES, journal.bytes);
     }
@@ -396,11 +376,7 @@ impl MetricsCollector {
     fn write_raft_groups(&self, page: &mut MetricsPage) {
         let mut groups = vec![ReplicaMetrics::capture(CONTROL_NAME, &self.status.group)];
         let cells = self.status.cells.all();
-        groups.extend(
-            cells
-                .iter()
-                .map(|cell| ReplicaMetrics::capture(&cell.name, &cell.group)),
-        );
+        groups.extend(cells.iter().map(|cell| ReplicaMetrics::capture(&cell.name, &cell.group)));
         let each = |page: &mut MetricsPage,
                     series: &MetricDesc,
                     number: fn(&ReplicaMetrics) -> Option<u64>| {
@@ -412,21 +388,13 @@ impl MetricsCollector {
             }
         };
         each(page, &raft::metrics::TERM, |group| Some(group.status.term));
-        each(page, &raft::metrics::HAS_LEADER, |group| {
-            Some(group.status.leader.is_some().into())
-        });
-        each(page, &raft::metrics::IS_LEADER, |group| {
-            Some(group.is_leader.into())
-        });
+        each(page, &raft::metrics::HAS_LEADER, |group| Some(group.status.leader.is_some().into()));
+        each(page, &raft::metrics::IS_LEADER, |group| Some(group.is_leader.into()));
         each(page, &raft::metrics::HAS_QUORUM, |group| {
             Some((group.is_leader && group.status.quorum_ok).into())
         });
-        each(page, &raft::metrics::COMMIT_INDEX, |group| {
-            Some(group.status.committed)
-        });
-        each(page, &raft::metrics::APPLIED_INDEX, |group| {
-            Some(group.status.applied)
-        });
+        each(page, &raft::metrics::COMMIT_INDEX, |group| Some(group.status.committed));
+        each(page, &raft::metrics::APPLIED_INDEX, |group| Some(group.status.applied));
         each(page, &raft::metrics::VOTERS, |group| {
             group.is_leader.then_some(group.status.voters.len() as u64)
         });
@@ -438,14 +406,9 @@ impl MetricsCollector {
         for group in &groups {
             append.histogram(&[&group.name], &group.append);
         }
-        each(page, &raft::metrics::ELECTIONS, |group| {
-            Some(group.elections)
-        });
+        each(page, &raft::metrics::ELECTIONS, |group| Some(group.elections));
         let mut failover = page.metric(&raft::metrics::FAILOVER_SECONDS);
-        for group in groups
-            .iter()
-            .filter(|group| group.failover.get_sample_count() > 0)
-        {
+        for group in groups.iter().filter(|group| group.failover.get_sample_count() > 0) {
             failover.histogram(&[&group.name], &group.failover);
         }
         each(page, &REPLICA_HALTED, |group| Some(group.halted.into()));
@@ -532,9 +495,7 @@ impl MetricsCollector {
     /// Returns the contact center metrics of the cells that this node leads.
     fn cell_metrics(&self) -> Vec<CellMetrics> {
         let cells = self.status.cells.all();
-        let led = cells
-            .iter()
-            .filter(|cell| cell.group.leadership().borrow().is_self);
+        let led = cells.iter().filter(|cell| cell.group.leadership().borrow().is_self);
         let control = self.status.control.latest();
         led.map(|cell| CellMetrics::read(&cell.name, &cell.view, |id| control.cell_name(id)))
             .collect()

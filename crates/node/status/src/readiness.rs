@@ -136,11 +136,7 @@ impl ReadinessMonitor {
                 self.publish(&check).await;
                 // Problems are normal for a moment while the node starts or a cell is created.
                 let has_failed = !check.is_ready && published.is_some_and(|last| last.is_ready);
-                let delay = if has_failed {
-                    Duration::ZERO
-                } else {
-                    FORMING_WARNING_DELAY
-                };
+                let delay = if has_failed { Duration::ZERO } else { FORMING_WARNING_DELAY };
                 warn_at = (!check.problems.is_empty()).then(|| Instant::now() + delay);
                 published = Some(check.clone());
             }
@@ -149,9 +145,7 @@ impl ReadinessMonitor {
             }
             sleep(POLL_INTERVAL).await;
         }
-        self.readiness_state
-            .problems
-            .send_replace(vec![SHUTTING_DOWN.to_owned()]);
+        self.readiness_state.problems.send_replace(vec![SHUTTING_DOWN.to_owned()]);
     }
 
     /// Reports what a starting node is waiting for, such as more sites. Logs each distinct reason
@@ -178,9 +172,7 @@ impl ReadinessMonitor {
     /// node is shutting down.
     async fn publish(&self, check: &ReadinessCheck) {
         let is_ready = check.is_ready;
-        self.readiness_state
-            .problems
-            .send_replace(check.problems.clone());
+        self.readiness_state.problems.send_replace(check.problems.clone());
         // Shutdown sets its flag before it clears readiness, so checking the flag under this lock
         // cannot undo that.
         let mut shutting_down = false;
@@ -236,10 +228,7 @@ impl ReadinessMonitor {
     /// Determines whether the node can serve clients, and lists its problems.
     fn check(&self) -> ReadinessCheck {
         if let Some(node_problem) = self.node_problem() {
-            return ReadinessCheck {
-                is_ready: false,
-                problems: vec![node_problem],
-            };
+            return ReadinessCheck { is_ready: false, problems: vec![node_problem] };
         }
         let quorum_timeout = self.quorum_probe.quorum_timeout();
         let control = group_problem(&self.group, CONTROL_NAME, quorum_timeout);
@@ -261,10 +250,7 @@ impl ReadinessMonitor {
             return Some(format!("the write-ahead log has failed: {reason}"));
         }
         let halted = self.group.halted();
-        if is_stale(
-            halted.borrow().as_deref(),
-            self.observations.control_applied(),
-        ) {
+        if is_stale(halted.borrow().as_deref(), self.observations.control_applied()) {
             return Some(CONTROL_STALE.to_owned());
         }
         if self.control_sync.pending_group().is_some() {
@@ -302,10 +288,7 @@ impl ReadinessCheck {
     ) -> Self {
         Self {
             is_ready: reaches_remote_cell || cells.iter().any(Option::is_none),
-            problems: control
-                .into_iter()
-                .chain(cells.into_iter().flatten())
-                .collect(),
+            problems: control.into_iter().chain(cells.into_iter().flatten()).collect(),
         }
     }
 }
@@ -377,10 +360,7 @@ async fn wait_until_caught_up(control: &ControlSync, cells: &CellHost) {
     }
     if !late.is_empty() {
         let groups = late.join(", ");
-        tracing::warn!(
-            groups,
-            "timed out waiting for replicas to catch up with their logs"
-        );
+        tracing::warn!(groups, "timed out waiting for replicas to catch up with their logs");
     }
 }
 
@@ -395,18 +375,11 @@ mod tests {
     fn too_few_sites_is_reported_until_a_third_site_joins() {
         let two = TestCluster::bootstrapped_at("sha").joined("fra", "fra-n1");
         let published = too_few_sites(two.control.state()).expect("a third site is missing");
-        assert!(
-            published.starts_with("the cluster has nodes only at fra, sha and"),
-            "{published}"
-        );
+        assert!(published.starts_with("the cluster has nodes only at fra, sha and"), "{published}");
         let three = two.joined("iad", "iad-n1");
         assert_eq!(too_few_sites(three.control.state()), None);
         let unheard = ControlState::default();
-        assert_eq!(
-            too_few_sites(&unheard),
-            None,
-            "a joining node does not know any sites yet"
-        );
+        assert_eq!(too_few_sites(&unheard), None, "a joining node does not know any sites yet");
     }
 
     #[test]
@@ -434,11 +407,8 @@ mod tests {
 
     #[test]
     fn halted_control_replica_is_stale_once_a_peer_applies_the_entry() {
-        let halt = Halt {
-            index: 40,
-            reason: "the machine panicked".into(),
-            remedy: HaltRemedy::Skip,
-        };
+        let halt =
+            Halt { index: 40, reason: "the machine panicked".into(), remedy: HaltRemedy::Skip };
         assert!(is_stale(Some(&halt), 40));
         assert!(!is_stale(Some(&halt), 39), "the entry halted every replica");
         assert!(!is_stale(None, 40));

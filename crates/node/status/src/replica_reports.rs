@@ -31,11 +31,7 @@ pub(crate) fn merge(groups: &mut [GroupView], report: &NodeStatusResponse) {
 /// Returns one message for each voter whose node responds but that cannot help to commit writes.
 /// A rolled-back node is reported separately.
 pub(crate) fn problems(group: &GroupView, nodes: &[NodeView]) -> impl Iterator<Item = String> {
-    let is_reported = |name: &str| {
-        nodes
-            .iter()
-            .any(|it| it.node == name && has_refused_data(it))
-    };
+    let is_reported = |name: &str| nodes.iter().any(|it| it.node == name && has_refused_data(it));
     let unavailable = group.members.iter().filter(|it| it.voter && it.unavailable);
     let unavailable = unavailable.filter(move |member| !is_reported(&member.node));
     unavailable.map(|member| {
@@ -68,10 +64,7 @@ mod tests {
             ..GroupView::default()
         };
         let report = NodeStatusResponse {
-            node: Some(NodeView {
-                node: "fra-n1".to_owned(),
-                ..NodeView::default()
-            }),
+            node: Some(NodeView { node: "fra-n1".to_owned(), ..NodeView::default() }),
             groups: last_log.map(|last| view(last, last)).into_iter().collect(),
             log_failed,
             ..NodeStatusResponse::default()

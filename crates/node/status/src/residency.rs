@@ -21,10 +21,7 @@ pub(super) fn problems(control: &ControlState) -> Vec<String> {
     let running = control.cells.iter().filter(|(_, cell)| cell.running);
     let stuck = running.flat_map(|(id, cell)| {
         let residency = control.residency_of(*id);
-        let lost = cell
-            .members
-            .keys()
-            .filter(|site| !control.is_voting_site(site));
+        let lost = cell.members.keys().filter(|site| !control.is_voting_site(site));
         let lost: Vec<_> = match residency.is_anywhere() {
             true => Vec::new(),
             false => lost.collect(),
@@ -33,9 +30,7 @@ pub(super) fn problems(control: &ControlState) -> Vec<String> {
             true => BTreeMap::new(),
             false => desired_members(control, *id),
         };
-        let kept = lost
-            .into_iter()
-            .filter(move |site| wanted.contains_key(*site));
+        let kept = lost.into_iter().filter(move |site| wanted.contains_key(*site));
         kept.map(move |site| {
             format!(
                 "cell {} cannot move its voter away from site {site}, which is down or drained: \
@@ -91,11 +86,7 @@ mod tests {
             state: SiteState::Up,
             since_wall_ms: 0,
             since: CellTime(0),
-            failover: if name == names[2] {
-                SiteFailover::Votes
-            } else {
-                SiteFailover::Inactive
-            },
+            failover: if name == names[2] { SiteFailover::Votes } else { SiteFailover::Inactive },
             drained: None,
             rtt_ms: BTreeMap::new(),
         };
@@ -113,19 +104,15 @@ mod tests {
     fn accounts_without_a_compliant_cell_and_unmovable_voters_are_reported() {
         assert_eq!(
             problems(&voting(["fra", "iad", "sha"])),
-            [
-                "customers of account web-de cannot start conversations: data residency limits \
+            ["customers of account web-de cannot start conversations: data residency limits \
                  their data to dub, fra, muc, but their cell has voters outside those sites; run \
-                 nodes at three of the allowed sites"
-            ]
+                 nodes at three of the allowed sites"]
         );
         assert_eq!(
             problems(&voting(["fra", "dub", "muc"])),
-            [
-                "cell main cannot move its voter away from site muc, which is down or drained: \
+            ["cell main cannot move its voter away from site muc, which is down or drained: \
                  data residency limits the cell to dub, fra, muc, and no other allowed site can \
-                 take over"
-            ]
+                 take over"]
         );
     }
 }

@@ -70,10 +70,7 @@ impl PeerRtts {
     /// The caller then samples faster, so that the operator who started the node sees the warning
     /// promptly.
     pub(super) fn needs_fast_sampling(&self, profile: Profile) -> bool {
-        let mut new = self
-            .by_peer
-            .values()
-            .filter(|samples| samples.len() < SAMPLE_WINDOW);
+        let mut new = self.by_peer.values().filter(|samples| samples.len() < SAMPLE_WINDOW);
         new.any(|samples| samples.iter().all(|took| *took > profile.round_trip_max()))
     }
 
@@ -116,25 +113,15 @@ mod tests {
     fn site_rtt_is_the_minimum_over_its_nodes_and_samples() {
         let site_rtts = |samples| after(samples).site_rtts_ms();
         let expected = [("fra", 1), ("iad", 88)].map(|(site, ms)| (SiteId::new(site).unwrap(), ms));
-        assert_eq!(
-            site_rtts(&[90, 95, 88, 90, 93, 99]),
-            SiteRtts::from(expected)
-        );
-        assert_eq!(
-            site_rtts(&[90; 5]),
-            SiteRtts::new(),
-            "the sample window is not full yet"
-        );
+        assert_eq!(site_rtts(&[90, 95, 88, 90, 93, 99]), SiteRtts::from(expected));
+        assert_eq!(site_rtts(&[90; 5]), SiteRtts::new(), "the sample window is not full yet");
     }
 
     #[test]
     fn peer_that_always_exceeds_the_profile_is_reported() {
         let far = after(&[90, 95, 91, 90, 93, 99]);
         let warning = far.problem(Profile::Lan).unwrap();
-        assert!(
-            warning.starts_with("round-trip time to iad-n2 is 94 ms"),
-            "{warning}"
-        );
+        assert!(warning.starts_with("round-trip time to iad-n2 is 94 ms"), "{warning}");
         assert_eq!(far.problem(Profile::Global), None);
     }
 
@@ -143,10 +130,7 @@ mod tests {
         let needs_fast = |samples: &[u64]| after(samples).needs_fast_sampling(Profile::Lan);
         assert!(needs_fast(&[90]));
         assert!(needs_fast(&[90; 5]));
-        assert!(
-            !needs_fast(&[90; 6]),
-            "the window is full, so the warning is raised"
-        );
+        assert!(!needs_fast(&[90; 6]), "the window is full, so the warning is raised");
         assert!(!needs_fast(&[90, 2]), "the slow sample was transient");
         assert!(!after(&[90]).needs_fast_sampling(Profile::Global));
     }
@@ -157,10 +141,6 @@ mod tests {
         assert_eq!(after(&[90, 90, 2, 90, 90, 90]).problem(Profile::Lan), None);
         let mut gone = after(&[90; 6]);
         gone.record(Vec::new());
-        assert_eq!(
-            gone.problem(Profile::Lan),
-            None,
-            "an unresponsive peer has no samples"
-        );
+        assert_eq!(gone.problem(Profile::Lan), None, "an unresponsive peer has no samples");
     }
 }

@@ -53,12 +53,7 @@ pub async fn write_marker(
             )));
         }
     }
-    let reported = SkipMarker {
-        index,
-        by: marker.by,
-        reason: marker.reason,
-        wall_ms,
-    };
+    let reported = SkipMarker { index, by: marker.by, reason: marker.reason, wall_ms };
     match cell.group.skip(reported).await {
         Ok(marker_index) => Ok(SkipMarkerResponse { marker_index }),
         Err(ProposeError::NotLeader { leader }) => Err(errors::not_leader(leader)),
@@ -87,11 +82,7 @@ fn replica_reports<'a>(cell: &str, all: &'a [NodeStatusResponse]) -> Vec<Replica
         let node = reported.node.as_ref()?.node.as_str();
         let view = reported.groups.iter().find(|view| view.group == cell)?;
         let own = view.members.iter().find(|member| member.node == node)?;
-        Some(ReplicaReport {
-            node,
-            view,
-            halted: own.halted.as_ref(),
-        })
+        Some(ReplicaReport { node, view, halted: own.halted.as_ref() })
     };
     all.iter().filter_map(to_report).collect()
 }
@@ -192,11 +183,7 @@ pub async fn skip(
     };
     let (resumed, pending_nodes) =
         wait_for_resume(aggregator, &request.cell, &cell, marker_index).await;
-    Ok(SkipEntryResponse {
-        marker_index,
-        resumed_nodes: resumed,
-        pending_nodes,
-    })
+    Ok(SkipEntryResponse { marker_index, resumed_nodes: resumed, pending_nodes })
 }
 
 fn find_cell(aggregator: &StatusAggregator, name: &str) -> Result<(CellId, CellRecord), Refusal> {
@@ -254,9 +241,7 @@ async fn write_at(
         return Ok(written.marker_index);
     }
     let forwarder = &aggregator.node_status.forwarder;
-    let written = forwarder
-        .append_skip_marker(node, cell.0, marker, REQUEST_TIMEOUT)
-        .await?;
+    let written = forwarder.append_skip_marker(node, cell.0, marker, REQUEST_TIMEOUT).await?;
     Ok(written.marker_index)
 }
 
@@ -272,18 +257,13 @@ async fn wait_for_resume(
     loop {
         let all = aggregator.node_statuses().await;
         let on = replica_reports(name, &all);
-        let on = on
-            .iter()
-            .filter(|one| one.halted.is_none() && one.view.applied >= logged);
+        let on = on.iter().filter(|one| one.halted.is_none() && one.view.applied >= logged);
         let resumed: Vec<String> = on.map(|one| one.node.to_owned()).collect();
         if resumed.len() == cell.voters().count() || Instant::now() >= until {
             let control = aggregator.node_status.control.latest();
             let names = cell.voters().map(|member| {
                 let node = control.nodes.get(&member);
-                node.map_or_else(
-                    || format!("node {}", member.0),
-                    |node| node.name.to_string(),
-                )
+                node.map_or_else(|| format!("node {}", member.0), |node| node.name.to_string())
             });
             let behind = names.filter(|name| !resumed.contains(name)).collect();
             return (resumed, behind);
@@ -317,11 +297,8 @@ mod tests {
     }
 
     fn decision(index: u64, views: &[GroupView]) -> Result<SkipDecision, String> {
-        let to_report = |view| ReplicaReport {
-            node: "sha-n1",
-            view,
-            halted: view.members[0].halted.as_ref(),
-        };
+        let to_report =
+            |view| ReplicaReport { node: "sha-n1", view, halted: view.members[0].halted.as_ref() };
         let reported: Vec<_> = views.iter().map(to_report).collect();
         validate_skip(index, 3, &reported)
     }
@@ -329,10 +306,7 @@ mod tests {
     #[test]
     fn entry_is_skippable_when_a_majority_halted_and_none_applied_it() {
         let at_40 = || replica(39, Some((40, true)));
-        assert_eq!(
-            decision(40, &[at_40(), at_40(), at_40()]),
-            Ok(SkipDecision::Write)
-        );
+        assert_eq!(decision(40, &[at_40(), at_40(), at_40()]), Ok(SkipDecision::Write));
         assert_eq!(
             decision(40, &[at_40(), at_40()]),
             Ok(SkipDecision::Write),
@@ -344,10 +318,7 @@ mod tests {
             "one replica is lagging"
         );
         let differs = replica(30, Some((31, false)));
-        assert_eq!(
-            decision(40, &[at_40(), at_40(), differs]),
-            Ok(SkipDecision::Write)
-        );
+        assert_eq!(decision(40, &[at_40(), at_40(), differs]), Ok(SkipDecision::Write));
     }
 
     #[test]
@@ -371,15 +342,9 @@ mod tests {
             assert!(reported.contains(text), "{reported}");
         };
         let healthy = || replica(100, None);
-        assert_refused(
-            decision(40, &[healthy(), healthy(), healthy()]),
-            "has applied entry 40",
-        );
+        assert_refused(decision(40, &[healthy(), healthy(), healthy()]), "has applied entry 40");
         assert_refused(decision(101, &[at_40(), at_40()]), "committed up to 100");
-        assert_refused(
-            decision(41, &[at_40(), at_40()]),
-            "halted at entry 40, not at 41",
-        );
+        assert_refused(decision(41, &[at_40(), at_40()]), "halted at entry 40, not at 41");
         assert_refused(
             decision(40, &[at_40(), at_40(), healthy()]),
             "replace the halted replicas instead",
@@ -390,9 +355,6 @@ mod tests {
         assert_refused(decision(40, &[newer]), "cannot fix");
         let mut snapped = healthy();
         snapped.snapshot = 60;
-        assert_refused(
-            decision(40, &[at_40(), at_40(), snapped]),
-            "its snapshot includes",
-        );
+        assert_refused(decision(40, &[at_40(), at_40(), snapped]), "its snapshot includes");
     }
 }

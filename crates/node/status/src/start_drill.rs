@@ -30,10 +30,7 @@ impl StatusAggregator {
         request: &StartDrillRequest,
     ) -> Result<StartDrillResponse, Refusal> {
         if !DURATION_RANGE_MS.contains(&request.duration_ms) {
-            return Err(field_invalid(
-                "duration_ms",
-                "must be between 10 s and 8 min",
-            ));
+            return Err(field_invalid("duration_ms", "must be between 10 s and 8 min"));
         }
         let status = self.status().await;
         let nodes = site_nodes(&status, &request.site)?;
@@ -117,9 +114,7 @@ fn site_nodes(status: &GetStatusResponse, site: &str) -> Result<Vec<(u64, String
         );
         return Err(field_invalid("site", problem));
     }
-    Ok(at_site()
-        .map(|node| (node.node_id, node.node.clone()))
-        .collect())
+    Ok(at_site().map(|node| (node.node_id, node.node.clone())).collect())
 }
 
 #[cfg(test)]
@@ -143,9 +138,7 @@ mod tests {
 
         let why = "node fra-n2 is unreachable".to_owned();
         let refused = combine_responses(&drills, &request, vec![Ok("fra-n1".to_owned()), Err(why)]);
-        let message = refused
-            .expect_err("one node fails to start the drill")
-            .message;
+        let message = refused.expect_err("one node fails to start the drill").message;
         assert!(message.contains("node fra-n2 is unreachable"), "{message}");
         assert!(message.ends_with("any isolated nodes at fra will reconnect within seconds"));
         assert_eq!(drills.ended_by("fra", ran).as_deref(), Some("mia"));

@@ -9,20 +9,11 @@ use super::diagnostics::diagnose;
 use super::fault_tolerance::{FaultTolerance, Voter, fault_tolerance};
 
 fn voters(of: &[(&str, bool)]) -> Vec<Voter> {
-    of.iter()
-        .map(|(site, alive)| Voter {
-            site: (*site).to_owned(),
-            alive: *alive,
-        })
-        .collect()
+    of.iter().map(|(site, alive)| Voter { site: (*site).to_owned(), alive: *alive }).collect()
 }
 
 fn outcome(nodes: u32, sites: u32, has_quorum: bool) -> FaultTolerance {
-    FaultTolerance {
-        nodes,
-        sites,
-        has_quorum,
-    }
+    FaultTolerance { nodes, sites, has_quorum }
 }
 
 #[test]
@@ -37,34 +28,18 @@ fn three_voters_at_three_sites_survive_one_node_and_one_site() {
 
 #[test]
 fn five_voters_at_three_sites_survive_two_nodes_but_one_site() {
-    let all = [
-        ("sha", true),
-        ("sha", true),
-        ("fra", true),
-        ("fra", true),
-        ("iad", true),
-    ];
+    let all = [("sha", true), ("sha", true), ("fra", true), ("fra", true), ("iad", true)];
     assert_eq!(fault_tolerance(&voters(&all)), outcome(2, 1, true));
-    let far_lost = [
-        ("sha", true),
-        ("sha", true),
-        ("fra", true),
-        ("fra", true),
-        ("iad", false),
-    ];
+    let far_lost = [("sha", true), ("sha", true), ("fra", true), ("fra", true), ("iad", false)];
     assert_eq!(fault_tolerance(&voters(&far_lost)), outcome(1, 0, true));
 }
 
 #[test]
 fn joint_consensus_tolerates_the_minimum_of_both_voter_sets() {
     let all = ["sha-n1", "fra-n1", "iad-n1", "sha-n2", "fra-n2"];
-    let set = |names: &[&str]| VoterSet {
-        nodes: names.iter().map(ToString::to_string).collect(),
-    };
+    let set = |names: &[&str]| VoterSet { nodes: names.iter().map(ToString::to_string).collect() };
     let mut status = three_node_status([true; 3]);
-    status
-        .nodes
-        .extend([node("sha-n2", true), node("fra-n2", true)]);
+    status.nodes.extend([node("sha-n2", true), node("fra-n2", true)]);
     status.groups[1] = group("main", "sha-n1", &all);
     let mut tolerance = |changing| {
         status.groups[1].joint_voters = changing;
@@ -78,35 +53,20 @@ fn joint_consensus_tolerates_the_minimum_of_both_voter_sets() {
 
 #[test]
 fn five_sites_survive_two() {
-    let all = [
-        ("a", true),
-        ("b", true),
-        ("c", true),
-        ("d", true),
-        ("e", true),
-    ];
+    let all = [("a", true), ("b", true), ("c", true), ("d", true), ("e", true)];
     assert_eq!(fault_tolerance(&voters(&all)), outcome(2, 2, true));
 }
 
 #[test]
 fn one_or_zero_voters_tolerate_no_failures() {
-    assert_eq!(
-        fault_tolerance(&voters(&[("sha", true)])),
-        outcome(0, 0, true)
-    );
+    assert_eq!(fault_tolerance(&voters(&[("sha", true)])), outcome(0, 0, true));
     assert_eq!(fault_tolerance(&[]), outcome(0, 0, false));
 }
 
 fn node(name: &str, reachable: bool) -> NodeView {
     let site = name.split('-').next().unwrap_or_default().to_owned();
     let peer_address = "127.0.0.1:7401".to_owned();
-    NodeView {
-        node: name.to_owned(),
-        site,
-        reachable,
-        peer_address,
-        ..NodeView::default()
-    }
+    NodeView { node: name.to_owned(), site, reachable, peer_address, ..NodeView::default() }
 }
 
 fn group(name: &str, leader: &str, members: &[&str]) -> GroupView {
@@ -129,21 +89,10 @@ fn group(name: &str, leader: &str, members: &[&str]) -> GroupView {
 const THREE: [&str; 3] = ["sha-n1", "fra-n1", "iad-n1"];
 
 fn three_node_status(reachable: [bool; 3]) -> GetStatusResponse {
-    let nodes = THREE
-        .iter()
-        .zip(reachable)
-        .map(|(name, reachable)| node(name, reachable))
-        .collect();
-    let groups = vec![
-        group("control", "sha-n1", &THREE),
-        group("main", "sha-n1", &THREE),
-    ];
-    GetStatusResponse {
-        nodes,
-        groups,
-        routing_config_version: 1,
-        ..GetStatusResponse::default()
-    }
+    let nodes =
+        THREE.iter().zip(reachable).map(|(name, reachable)| node(name, reachable)).collect();
+    let groups = vec![group("control", "sha-n1", &THREE), group("main", "sha-n1", &THREE)];
+    GetStatusResponse { nodes, groups, routing_config_version: 1, ..GetStatusResponse::default() }
 }
 
 #[test]
@@ -154,10 +103,7 @@ fn healthy_cluster_has_no_problems_or_suggestions() {
     assert_eq!(status.problems, Vec::<String>::new());
     assert_eq!(status.next_steps, Vec::<String>::new());
     assert_eq!(
-        (
-            status.groups[1].tolerated_node_failures,
-            status.groups[1].tolerated_site_failures
-        ),
+        (status.groups[1].tolerated_node_failures, status.groups[1].tolerated_site_failures),
         (1, 1)
     );
 }
@@ -175,10 +121,7 @@ fn one_lost_node_degrades_the_cluster_and_two_take_it_down() {
     diagnose(&mut status);
     assert_eq!(status.health(), Health::Degraded);
     assert_eq!(status.problems[0], "node fra-n1 at site fra is unreachable");
-    assert_eq!(
-        status.problems[2],
-        "group main would lose its quorum if one more site failed"
-    );
+    assert_eq!(status.problems[2], "group main would lose its quorum if one more site failed");
     let mut status = three_node_status([true, false, false]);
     diagnose(&mut status);
     assert_eq!(status.health(), Health::Down);
@@ -237,10 +180,8 @@ fn clock_skew_over_500_ms_is_reported() {
     diagnose(&mut status);
     assert_eq!(
         status.problems,
-        [
-            "the wall clock of node iad-n1 differs from the reporting node's by -501 ms; check time \
-         synchronization (NTP)"
-        ]
+        ["the wall clock of node iad-n1 differs from the reporting node's by -501 ms; check time \
+         synchronization (NTP)"]
     );
 }
 
@@ -261,10 +202,8 @@ fn archive_backlog_is_reported_before_new_conversations_are_refused() {
     let many = problems_with(|status| status.groups[1].archive_backlog = 8_000);
     assert_eq!(
         many,
-        [
-            "archive backlog: 8000 ended conversations in cell main (0 MiB) are waiting to be \
-             archived; new conversations are refused at 10000 conversations or 64 MiB"
-        ]
+        ["archive backlog: 8000 ended conversations in cell main (0 MiB) are waiting to be \
+             archived; new conversations are refused at 10000 conversations or 64 MiB"]
     );
     let large = problems_with(|status| status.groups[1].archive_backlog_bytes = 53_687_092);
     assert!(large[0].contains("(51 MiB) are waiting"), "{large:?}");
@@ -297,11 +236,8 @@ fn conversations_lost_from_every_archive_are_reported_once() {
 #[test]
 fn archive_over_its_size_limit_is_reported_for_that_node() {
     let over = problems_with(|status| {
-        status.nodes[1].archive = Some(ArchiveView {
-            max_gib: 2,
-            over_limit_bytes: 3 << 29,
-            ..ArchiveView::default()
-        });
+        status.nodes[1].archive =
+            Some(ArchiveView { max_gib: 2, over_limit_bytes: 3 << 29, ..ArchiveView::default() });
     });
     assert_eq!(over.len(), 1);
     let expected =
@@ -313,15 +249,9 @@ fn archive_over_its_size_limit_is_reported_for_that_node() {
 fn site_replacement_is_suggested_only_while_the_site_is_unreachable() {
     let expected = |is_back| {
         let mut status = three_node_status([true, is_back, true]);
-        let mut fra = SiteView {
-            site: "fra".to_owned(),
-            ..SiteView::default()
-        };
+        let mut fra = SiteView { site: "fra".to_owned(), ..SiteView::default() };
         fra.set_state(SiteState::Down);
-        status.stats = Some(RealtimeStats {
-            sites: vec![fra],
-            ..RealtimeStats::default()
-        });
+        status.stats = Some(RealtimeStats { sites: vec![fra], ..RealtimeStats::default() });
         diagnose(&mut status);
         let mut next = status.next_steps.into_iter();
         next.any(|line| line.starts_with("antiphon site replace fra "))
@@ -346,10 +276,7 @@ fn abandoning_a_cell_without_quorum_is_suggested_while_other_groups_work() {
     };
     diagnose(&mut status);
     let wanted = "antiphon cell abandon gru-c1 --accept-data-loss ";
-    let named = status
-        .next_steps
-        .iter()
-        .filter(|line| line.starts_with(wanted));
+    let named = status.next_steps.iter().filter(|line| line.starts_with(wanted));
     assert_eq!(named.count(), 1, "{:?}", status.next_steps);
 }
 

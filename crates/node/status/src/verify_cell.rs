@@ -31,10 +31,7 @@ pub(crate) async fn verify(
         0 => common_index(gatherer, &request.cell).await,
         index => index,
     };
-    let replica_request = VerifyReplicaRequest {
-        verification_id: request.verification_id,
-        index,
-    };
+    let replica_request = VerifyReplicaRequest { verification_id: request.verification_id, index };
     let calls = members
         .into_iter()
         .map(|(node, name)| verify_on_node(gatherer, (node, name), id, replica_request.clone()));
@@ -54,10 +51,7 @@ fn members(
     })?;
     let members = cell.voters().map(|member| {
         let node = control.nodes.get(&member);
-        let name = node.map_or_else(
-            || format!("node {}", member.0),
-            |node| node.name.to_string(),
-        );
+        let name = node.map_or_else(|| format!("node {}", member.0), |node| node.name.to_string());
         (member.0, name)
     });
     Ok((*id, members.collect()))
@@ -66,9 +60,7 @@ fn members(
 async fn common_index(gatherer: &StatusAggregator, cell: &str) -> u64 {
     let statuses = gatherer.node_statuses().await;
     let views = statuses.iter().flat_map(|status| &status.groups);
-    let applied = views
-        .filter(|view| view.group == cell)
-        .map(|view| view.last_command_index);
+    let applied = views.filter(|view| view.group == cell).map(|view| view.last_command_index);
     verify::live::comparison_index(applied).0
 }
 
@@ -82,16 +74,11 @@ async fn verify_on_node(
         gatherer.node_status.verify_replica(cell.0, replica_request)
     } else {
         let forwarder = &gatherer.node_status.forwarder;
-        forwarder
-            .call_node(node, cell.0, replica_request, NODE_CALL_TIMEOUT)
-            .await
+        forwarder.call_node(node, cell.0, replica_request, NODE_CALL_TIMEOUT).await
     };
     let unreachable = || ReplicaVerification {
         state: replica_verification::State::Unreachable.into(),
         ..ReplicaVerification::default()
     };
-    ReplicaVerification {
-        node: name,
-        ..answer.unwrap_or_else(unreachable)
-    }
+    ReplicaVerification { node: name, ..answer.unwrap_or_else(unreachable) }
 }

@@ -116,12 +116,8 @@ pub async fn verify_directory(
     dir: &Path,
 ) -> Result<DirectoryReport, VerifyError> {
     let mut directory = DataDirectory::read(disk.clone(), dir, ScanScope::Log).await?;
-    let ReplayResult {
-        groups,
-        control,
-        cells,
-        ..
-    } = directory.apply(None, &mut |_, _, _| {}).await?;
+    let ReplayResult { groups, control, cells, .. } =
+        directory.apply(None, &mut |_, _, _| {}).await?;
     Ok(DirectoryReport {
         groups,
         control,
@@ -154,13 +150,7 @@ impl DataDirectory {
         let lock = lock(&*disk, dir).await?;
         let snapshots = SnapshotStore::open_read_only(disk.clone(), &dir.join(SNAPSHOTS));
         let first_pass = survey(&disk, (&dir.join(LOG), scope), &snapshots).await?;
-        Ok(Self {
-            disk,
-            dir: dir.to_owned(),
-            scope,
-            first_pass,
-            _lock: lock,
-        })
+        Ok(Self { disk, dir: dir.to_owned(), scope, first_pass, _lock: lock })
     }
 
     /// Returns the range of log indexes that can be replayed for each cell.
@@ -201,9 +191,7 @@ impl DataDirectory {
         cells: Option<&BTreeSet<CellId>>,
         observer: ReplayObserver<'_>,
     ) -> Result<ReplayResult, VerifyError> {
-        let FirstPass {
-            mut groups, loaded, ..
-        } = std::mem::take(&mut self.first_pass);
+        let FirstPass { mut groups, loaded, .. } = std::mem::take(&mut self.first_pass);
         groups.retain(|group, _| {
             let is_selected = cells.is_none_or(|cells| cells.contains(&CellId(group.0)));
             is_selected || group.0 == CONTROL_GROUP
@@ -223,9 +211,7 @@ impl DataDirectory {
             })
             .await?
         {}
-        let states = replays
-            .values()
-            .filter_map(|replay| replay.verifier.state());
+        let states = replays.values().filter_map(|replay| replay.verifier.state());
         let cells = states.cloned().collect();
         let (reports, control) = finish(replays, groups);
         let identity = read_identity_from(&*self.disk, &self.dir).await?;
@@ -318,11 +304,7 @@ async fn survey(
             first_pass.loaded.insert(group, found);
         }
     }
-    let FirstPass {
-        groups,
-        loaded,
-        newest_wall_ms,
-    } = &mut first_pass;
+    let FirstPass { groups, loaded, newest_wall_ms } = &mut first_pass;
     let mut scan = scope.scan(disk, log).await?;
     loop {
         // Decode only each cell's last command in a segment, because wall-clock times rarely go
@@ -379,9 +361,7 @@ async fn read_snapshot(
             Err(error) => SnapshotState::Unreadable(error.to_string()),
         }
     };
-    let chain = <[u8; 16]>::try_from(header.chain.as_ref())
-        .ok()
-        .map(ChainHash);
+    let chain = <[u8; 16]>::try_from(header.chain.as_ref()).ok().map(ChainHash);
     Ok(Some(LoadedSnapshot {
         index: header.last_log_id.map_or(0, |id| id.index),
         chain,
@@ -411,21 +391,17 @@ impl GroupReplay {
         // If the log is complete, replay all of it and compare the snapshot along the way.
         let from = loaded.filter(|_| survey.is_compacted);
         let violation = loaded.and_then(|loaded| check_snapshot(loaded, survey));
-        let verifier = match (
-            is_control,
-            from.map(|loaded| (&loaded.state, loaded.index, loaded.chain)),
-        ) {
-            (true, Some((SnapshotState::Control(control), index, _))) => {
-                Verifier::control(Some(((**control).clone(), index)), skips)
-            }
-            (true, _) => Verifier::control(None, skips),
-            (false, Some((SnapshotState::Cell(cell), index, chain))) => Verifier::cell(
-                CellId(group.0),
-                Some(((**cell).clone(), index, chain)),
-                skips,
-            ),
-            (false, _) => Verifier::cell(CellId(group.0), None, skips),
-        };
+        let verifier =
+            match (is_control, from.map(|loaded| (&loaded.state, loaded.index, loaded.chain))) {
+                (true, Some((SnapshotState::Control(control), index, _))) => {
+                    Verifier::control(Some(((**control).clone(), index)), skips)
+                }
+                (true, _) => Verifier::control(None, skips),
+                (false, Some((SnapshotState::Cell(cell), index, chain))) => {
+                    Verifier::cell(CellId(group.0), Some(((**cell).clone(), index, chain)), skips)
+                }
+                (false, _) => Verifier::cell(CellId(group.0), None, skips),
+            };
         let compared = loaded.filter(|_| !survey.is_compacted);
         Self {
             verifier,

@@ -77,10 +77,9 @@ impl fmt::Display for JournalViolation {
 pub(super) async fn verify_journal(disk: Arc<dyn Disk>, log: &Path) -> JournalReport {
     match read_journal(disk, log).await {
         Ok(content) => to_report(content),
-        Err(error) => JournalReport {
-            unreadable: Some(error.to_string()),
-            ..JournalReport::default()
-        },
+        Err(error) => {
+            JournalReport { unreadable: Some(error.to_string()), ..JournalReport::default() }
+        }
     }
 }
 

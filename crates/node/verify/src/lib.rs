@@ -65,29 +65,17 @@ impl RuleViolation {
     /// Returns the most recent log entries that affected the violation's subject, oldest first.
     #[must_use]
     pub fn recent_entries(&self) -> &[String] {
-        self.subject
-            .as_ref()
-            .map_or(&[], |subject| &subject.recent_entries)
+        self.subject.as_ref().map_or(&[], |subject| &subject.recent_entries)
     }
 
     pub(crate) fn new(index: u64, rule: impl Into<String>, detail: impl Into<String>) -> Self {
-        Self {
-            index,
-            rule: rule.into(),
-            detail: detail.into(),
-            location: None,
-            subject: None,
-        }
+        Self { index, rule: rule.into(), detail: detail.into(), location: None, subject: None }
     }
 }
 
 impl fmt::Display for RuleViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "at entry {}: {} - {}",
-            self.index, self.rule, self.detail
-        )?;
+        write!(f, "at entry {}: {} - {}", self.index, self.rule, self.detail)?;
         match &self.location {
             Some(location) => write!(f, " ({location})"),
             None => Ok(()),

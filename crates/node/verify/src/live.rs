@@ -95,11 +95,7 @@ impl VerifyJobs {
         };
         let running = sources.env.edge.spawn("verification", task.run());
         let first = progress.lock().clone();
-        *job = Some(VerifyJob {
-            id: id.to_owned(),
-            progress,
-            _running: running.abort_on_drop(),
-        });
+        *job = Some(VerifyJob { id: id.to_owned(), progress, _running: running.abort_on_drop() });
         first
     }
 }
@@ -176,19 +172,13 @@ impl VerifyTask {
         });
         let hash = self.hash_of(&mut cursor).await?;
         self.update_progress(&mut cursor, |progress, cursor| {
-            let state = cursor
-                .verifier
-                .state()
-                .map(|cell| cell.state().meta().chain);
+            let state = cursor.verifier.state().map(|cell| cell.state().meta().chain);
             progress.machine_chain = state.map(|chain| chain.to_string()).unwrap_or_default();
             progress.state_hash = hex(&hash);
         });
         // Then check that the live state of this replica matches the replayed log.
         self.advance(&mut cursor, live).await?;
-        let replayed_chain = cursor
-            .verifier
-            .state()
-            .map(|cell| cell.state().meta().chain);
+        let replayed_chain = cursor.verifier.state().map(|cell| cell.state().meta().chain);
         let (ours, theirs) = (self.hash_of(&mut cursor).await?, self.hash(frozen).await);
         if replayed_chain != Some(live_chain) || ours != theirs {
             let detail = format!(
@@ -198,9 +188,7 @@ impl VerifyTask {
             );
             return Err(RuleViolation::new(live, rules::LIVE_STATE, detail).into());
         }
-        let result = self
-            .on_pool(cursor, |cursor| cursor.verifier.finish())
-            .await;
+        let result = self.on_pool(cursor, |cursor| cursor.verifier.finish()).await;
         result.map(drop)
     }
 
@@ -259,9 +247,7 @@ impl VerifyTask {
             chunks.push(chunk);
         }
         let compute = &self.sources.env.compute;
-        let decoded = compute
-            .run(move || codec::snapshot::decode_cell(&chunks))
-            .await;
+        let decoded = compute.run(move || codec::snapshot::decode_cell(&chunks)).await;
         let cell = decoded.map_err(|error| failed(&error))?;
         let index = header.last_log_id.map_or(0, |id| id.index);
         if index > self.index {
@@ -270,9 +256,7 @@ impl VerifyTask {
                     .to_owned(),
             ));
         }
-        let chain = <[u8; 16]>::try_from(header.chain.as_ref())
-            .ok()
-            .map(ChainHash);
+        let chain = <[u8; 16]>::try_from(header.chain.as_ref()).ok().map(ChainHash);
         Ok(ReplayCursor {
             verifier: Box::new(Verifier::cell(id, Some((cell, index, chain)), skips)),
             chain: chain.unwrap_or_default(),
@@ -290,11 +274,7 @@ impl VerifyTask {
             let records = self.read(next, end).await?;
             let Some(last) = records.last() else { break };
             next = last.index + 1;
-            skips.extend(
-                records
-                    .iter()
-                    .filter_map(|record| parse_skip_marker(&record.payload)),
-            );
+            skips.extend(records.iter().filter_map(|record| parse_skip_marker(&record.payload)));
         }
         Ok(skips)
     }
@@ -321,15 +301,11 @@ impl VerifyTask {
                         .to_owned(),
                 ));
             }
-            let stored_chain: Vec<Option<ChainHash>> = records
-                .iter()
-                .map(|record| self.log.chain(record.index))
-                .collect();
+            let stored_chain: Vec<Option<ChainHash>> =
+                records.iter().map(|record| self.log.chain(record.index)).collect();
             let taken = std::mem::replace(cursor, ReplayCursor::placeholder());
             *cursor = self
-                .on_pool(taken, move |cursor| {
-                    replay_slice(cursor, &records, &stored_chain)
-                })
+                .on_pool(taken, move |cursor| replay_slice(cursor, &records, &stored_chain))
                 .await?;
             self.update_progress(cursor, |progress, cursor| {
                 let stats = &cursor.verifier.stats;
@@ -407,9 +383,7 @@ fn replay_slice(
     stored_chain: &[Option<ChainHash>],
 ) -> Result<(), RuleViolation> {
     for (record, stored_chain) in records.iter().zip(stored_chain) {
-        let chain = cursor
-            .chain
-            .next(record.term, record.index, &record.payload);
+        let chain = cursor.chain.next(record.term, record.index, &record.payload);
         if stored_chain.is_some_and(|stored_chain| stored_chain != chain) {
             let detail = format!(
                 "the chain hash computed from the entry is {chain}, which differs from the stored one"

@@ -77,9 +77,7 @@ impl LogSurvey {
                 }
             }
             ScannedRecord::Committed(mark) => self.record_commit(&mark),
-            ScannedRecord::Summary {
-                last, committed, ..
-            } => {
+            ScannedRecord::Summary { last, committed, .. } => {
                 if !self.has_records {
                     self.is_compacted = last.is_some();
                     if let Some((id, chain)) = last {
@@ -147,11 +145,7 @@ impl LogSurvey {
         let keep = kept.map(|(index, _)| index);
         self.truncations.push((self.records_read, keep));
         self.skip_markers.retain(|index, _| Some(*index) <= keep);
-        while self
-            .chains
-            .back()
-            .is_some_and(|(index, _)| Some(*index) > keep)
-        {
+        while self.chains.back().is_some_and(|(index, _)| Some(*index) > keep) {
             self.chains.pop_back();
         }
         // The kept index may precede everything read so far, because a log that was copied into a
@@ -166,16 +160,10 @@ impl LogSurvey {
     /// Finishes the first pass and returns a filter that selects the committed entries.
     pub(crate) fn finish(&mut self) -> CommittedFilter {
         let committed = self.committed.min(self.last);
-        let found = self
-            .chains
-            .iter()
-            .rev()
-            .find(|(index, _)| Some(*index) == committed);
+        let found = self.chains.iter().rev().find(|(index, _)| Some(*index) == committed);
         self.at_committed = found.map(|(_, chain)| *chain);
-        let skip_markers = self
-            .skip_markers
-            .iter()
-            .filter(|(marker_index, _)| Some(**marker_index) <= committed);
+        let skip_markers =
+            self.skip_markers.iter().filter(|(marker_index, _)| Some(**marker_index) <= committed);
         let skips: BTreeSet<u64> = skip_markers.map(|(_, entry)| *entry).collect();
         // Working backward, compute the lowest index that any later truncation keeps.
         let mut least = None;
@@ -186,13 +174,7 @@ impl LogSurvey {
             truncations.push((*at, lowest));
         }
         truncations.reverse();
-        CommittedFilter {
-            committed,
-            last: self.last,
-            skips,
-            truncations,
-            records_read: 0,
-        }
+        CommittedFilter { committed, last: self.last, skips, truncations, records_read: 0 }
     }
 }
 
@@ -214,13 +196,8 @@ impl CommittedFilter {
     pub(crate) fn accept_next(&mut self, index: Option<u64>) -> bool {
         self.records_read += 1;
         let Some(index) = index else { return false };
-        let next = self
-            .truncations
-            .partition_point(|(at, _)| *at <= self.records_read);
-        let truncate = self
-            .truncations
-            .get(next)
-            .is_some_and(|(_, keep)| Some(index) > *keep);
+        let next = self.truncations.partition_point(|(at, _)| *at <= self.records_read);
+        let truncate = self.truncations.get(next).is_some_and(|(_, keep)| Some(index) > *keep);
         !truncate && Some(index) <= self.committed
     }
 }
@@ -253,12 +230,8 @@ mod tests {
             let before = self.chains.last().copied().unwrap_or_default();
             let chain = before.next(term, index, payload);
             self.chains.push(chain);
-            let record = LogRecord {
-                term,
-                leader_node: 1,
-                index,
-                payload: Bytes::from_static(payload),
-            };
+            let record =
+                LogRecord { term, leader_node: 1, index, payload: Bytes::from_static(payload) };
             self.found.push(ScannedRecord::Entry { record, chain });
         }
 
@@ -269,21 +242,13 @@ mod tests {
         }
 
         fn committed(&mut self, index: u64) {
-            let mark = LogId {
-                term: 1,
-                leader_node: 1,
-                index,
-            };
-            self.found
-                .push(ScannedRecord::Committed(mark.encode_to_vec().into()));
+            let mark = LogId { term: 1, leader_node: 1, index };
+            self.found.push(ScannedRecord::Committed(mark.encode_to_vec().into()));
         }
 
         fn surveyed(&self) -> LogSurvey {
             let mut survey = LogSurvey::default();
-            let location = || FoundAt {
-                file: "segment".into(),
-                offset: 8,
-            };
+            let location = || FoundAt { file: "segment".into(), offset: 8 };
             for found in &self.found {
                 survey.process(found.clone(), None, &location);
             }
@@ -294,9 +259,9 @@ mod tests {
         fn committed_payloads(&self) -> Vec<Bytes> {
             let mut standing = self.surveyed().finish();
             let stand = self.found.iter().filter_map(|found| match found {
-                ScannedRecord::Entry { record, .. } => standing
-                    .accept_next(Some(record.index))
-                    .then(|| record.payload.clone()),
+                ScannedRecord::Entry { record, .. } => {
+                    standing.accept_next(Some(record.index)).then(|| record.payload.clone())
+                }
                 _ => {
                     standing.accept_next(None);
                     None
@@ -327,22 +292,12 @@ mod tests {
             builder.entry(1, b"carried");
         }
         let last = builder.chains[2];
-        let id = storage::EntryId {
-            term: 1,
-            leader_node: 1,
-            index: 3,
-        };
+        let id = storage::EntryId { term: 1, leader_node: 1, index: 3 };
         let again = builder.found.split_off(1);
         builder.chains.truncate(3);
         builder.found = vec![
-            ScannedRecord::Summary {
-                last: Some((id, last)),
-                purged: Some(1),
-                committed: None,
-            },
-            ScannedRecord::Truncated {
-                keep: Some((1, builder.chains[0])),
-            },
+            ScannedRecord::Summary { last: Some((id, last)), purged: Some(1), committed: None },
+            ScannedRecord::Truncated { keep: Some((1, builder.chains[0])) },
         ];
         builder.found.extend(again);
         builder.committed(3);
@@ -359,14 +314,9 @@ mod tests {
         if let ScannedRecord::Entry { record, .. } = &mut builder.found[1] {
             record.payload = Bytes::from_static(b"as it is");
         }
-        let violation = builder
-            .surveyed()
-            .violation
-            .expect("the altered record should be detected");
-        assert_eq!(
-            (violation.index, violation.rule.as_str()),
-            (2, rules::LOG_CHAIN)
-        );
+        let violation =
+            builder.surveyed().violation.expect("the altered record should be detected");
+        assert_eq!((violation.index, violation.rule.as_str()), (2, rules::LOG_CHAIN));
         assert_eq!(violation.location.as_deref(), Some("file segment, byte 8"));
     }
 

@@ -211,11 +211,7 @@ fn replay_control(
     let applied = catch_unwind(AssertUnwindSafe(|| control.apply(LogIndex(index), &entry)));
     match applied {
         Ok(_) => Ok(()),
-        Err(_) => Err(RuleViolation::new(
-            index,
-            rules::NO_PANIC,
-            "the state machine panicked",
-        )),
+        Err(_) => Err(RuleViolation::new(index, rules::NO_PANIC, "the state machine panicked")),
     }
 }
 
@@ -295,9 +291,8 @@ impl CellVerifier {
     ) -> Result<(), RuleViolation> {
         self.is_fully_checked = false;
         let (applier, cell) = (&mut self.applier, &mut self.cell);
-        let applied = catch_unwind(AssertUnwindSafe(|| {
-            applier.apply(cell, LogIndex(index), entry)
-        }));
+        let applied =
+            catch_unwind(AssertUnwindSafe(|| applier.apply(cell, LogIndex(index), entry)));
         let applied = applied.map_err(|_| {
             RuleViolation::new(
                 index,
@@ -329,13 +324,8 @@ impl CellVerifier {
     /// Compares a checkpoint, which holds the hashes that a majority reported, with this replay.
     /// Returns false if the replay has no hashes for that index.
     fn compare(&self, at: u64, remote: &ChainHashes) -> Result<bool, RuleViolation> {
-        let found = self
-            .recent_hashes
-            .binary_search_by_key(&remote.index, |mark| mark.index);
-        let Some(ours) = found
-            .ok()
-            .and_then(|position| self.recent_hashes.get(position))
-        else {
+        let found = self.recent_hashes.binary_search_by_key(&remote.index, |mark| mark.index);
+        let Some(ours) = found.ok().and_then(|position| self.recent_hashes.get(position)) else {
             return Ok(false);
         };
         if ours.log != remote.log {

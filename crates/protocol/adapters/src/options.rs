@@ -20,12 +20,7 @@ pub struct OptionSpec {
 impl OptionSpec {
     /// Describes an option that must have a value.
     pub const fn required(name: &'static str, description: &'static str) -> Self {
-        Self {
-            name,
-            description,
-            default: None,
-            secret: false,
-        }
+        Self { name, description, default: None, secret: false }
     }
 
     /// Describes an option with a default, which may be empty.
@@ -34,19 +29,13 @@ impl OptionSpec {
         default: &'static str,
         description: &'static str,
     ) -> Self {
-        Self {
-            default: Some(default),
-            ..Self::required(name, description)
-        }
+        Self { default: Some(default), ..Self::required(name, description) }
     }
 
     /// Marks the option as secret.
     #[must_use]
     pub const fn secret(self) -> Self {
-        Self {
-            secret: true,
-            ..self
-        }
+        Self { secret: true, ..self }
     }
 }
 
@@ -63,10 +52,7 @@ pub struct OptionError {
 impl OptionError {
     /// Creates an error from an option's name and the rest of the sentence.
     pub fn new(name: &str, problem: impl Into<String>) -> Self {
-        Self {
-            name: name.to_owned(),
-            problem: problem.into(),
-        }
+        Self { name: name.to_owned(), problem: problem.into() }
     }
 }
 
@@ -98,9 +84,7 @@ impl Options {
             let problem = format!("is unknown; the adapter has: {names}");
             return Err(OptionError::new(unknown, problem));
         }
-        missing.map_or(Ok(Self(values)), |name| {
-            Err(OptionError::new(name, "is required"))
-        })
+        missing.map_or(Ok(Self(values)), |name| Err(OptionError::new(name, "is required")))
     }
 
     /// Returns an option's value, which is empty if it has none.

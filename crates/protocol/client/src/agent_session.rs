@@ -157,10 +157,7 @@ impl AgentSession {
         let state = state::AgentSessionState::new(&core, login);
         let work = stream_driver::run_stream(core.clone(), state, command_rx, events);
         spawn.spawn("desk", Box::pin(work));
-        Self {
-            handle: AgentSessionHandle { core, commands },
-            events: event_rx,
-        }
+        Self { handle: AgentSessionHandle { core, commands }, events: event_rx }
     }
 
     /// Waits for the next event. Returns `None` after [`AgentSessionEvent::Ended`].
@@ -191,8 +188,7 @@ impl AgentSessionHandle {
             owner_epoch: offer.owner_epoch,
             ..Default::default()
         };
-        self.perform(agent_session_request::Request::Accept(accept))
-            .await
+        self.perform(agent_session_request::Request::Accept(accept)).await
     }
 
     /// Declines an offer.
@@ -206,8 +202,7 @@ impl AgentSessionHandle {
             reason: reason.to_owned(),
             ..Default::default()
         };
-        self.perform(agent_session_request::Request::Decline(decline))
-            .await
+        self.perform(agent_session_request::Request::Decline(decline)).await
     }
 
     /// Sends a reply to the customer.
@@ -223,8 +218,7 @@ impl AgentSessionHandle {
             text: text.to_owned(),
             ..Default::default()
         };
-        self.perform(agent_session_request::Request::Reply(reply))
-            .await
+        self.perform(agent_session_request::Request::Reply(reply)).await
     }
 
     /// Adds an internal note, which customers never see.
@@ -240,8 +234,7 @@ impl AgentSessionHandle {
             text: text.to_owned(),
             ..Default::default()
         };
-        self.perform(agent_session_request::Request::Note(note))
-            .await
+        self.perform(agent_session_request::Request::Note(note)).await
     }
 
     /// Puts the conversation on hold.
@@ -255,8 +248,7 @@ impl AgentSessionHandle {
             owner_epoch,
             ..Default::default()
         };
-        self.perform(agent_session_request::Request::Hold(hold))
-            .await
+        self.perform(agent_session_request::Request::Hold(hold)).await
     }
 
     /// Resumes a conversation that is on hold. The response carries the owner epoch, a fencing
@@ -271,8 +263,7 @@ impl AgentSessionHandle {
             owner_epoch,
             ..Default::default()
         };
-        self.perform(agent_session_request::Request::Resume(resume))
-            .await
+        self.perform(agent_session_request::Request::Resume(resume)).await
     }
 
     /// Transfers a conversation, with a note for the receiving agent. The note may be empty.
@@ -298,8 +289,7 @@ impl AgentSessionHandle {
             note: note.to_owned(),
             ..Default::default()
         };
-        self.perform(agent_session_request::Request::Transfer(transfer))
-            .await
+        self.perform(agent_session_request::Request::Transfer(transfer)).await
     }
 
     /// Closes a conversation. Whether wrap-up follows depends on the queue's configuration.
@@ -310,8 +300,7 @@ impl AgentSessionHandle {
         reason: &str,
     ) -> Result<api::ActionDone, ActionError> {
         let close = close_request(conversation_id, owner_epoch, reason);
-        self.perform(agent_session_request::Request::Close(close))
-            .await
+        self.perform(agent_session_request::Request::Close(close)).await
     }
 
     /// Closes a conversation and requests wrap-up, for queues where wrap-up is optional.
@@ -325,8 +314,7 @@ impl AgentSessionHandle {
             wrap_up: true,
             ..close_request(conversation_id, owner_epoch, reason)
         };
-        self.perform(agent_session_request::Request::Close(close))
-            .await
+        self.perform(agent_session_request::Request::Close(close)).await
     }
 
     /// Ends wrap-up (after-contact work).
@@ -340,8 +328,7 @@ impl AgentSessionHandle {
             owner_epoch,
             ..Default::default()
         };
-        self.perform(agent_session_request::Request::FinishWrapUp(finish))
-            .await
+        self.perform(agent_session_request::Request::FinishWrapUp(finish)).await
     }
 
     /// Sets the agent's status to ready, or to not ready with a reason.
@@ -349,12 +336,8 @@ impl AgentSessionHandle {
         &self,
         status: api::AgentStatus,
     ) -> Result<api::ActionDone, ActionError> {
-        let set = api::SetStatusRequest {
-            status: Some(status),
-            ..Default::default()
-        };
-        self.perform(agent_session_request::Request::SetStatus(set))
-            .await
+        let set = api::SetStatusRequest { status: Some(status), ..Default::default() };
+        self.perform(agent_session_request::Request::SetStatus(set)).await
     }
 
     /// Sets the status that takes effect when the agent's current work ends. `None` cancels a
@@ -363,20 +346,13 @@ impl AgentSessionHandle {
         &self,
         status: Option<api::AgentStatus>,
     ) -> Result<api::ActionDone, ActionError> {
-        let set = api::SetNextStatusRequest {
-            status,
-            ..Default::default()
-        };
-        self.perform(agent_session_request::Request::SetNextStatus(set))
-            .await
+        let set = api::SetNextStatusRequest { status, ..Default::default() };
+        self.perform(agent_session_request::Request::SetNextStatus(set)).await
     }
 
     /// Ends the session on all devices.
     pub async fn log_out(&self) -> Result<api::ActionDone, ActionError> {
-        self.perform(agent_session_request::Request::LogOut(
-            api::LogOutRequest::default(),
-        ))
-        .await
+        self.perform(agent_session_request::Request::LogOut(api::LogOutRequest::default())).await
     }
 
     /// Performs an action and waits until it succeeds, it is refused, or the time allowed for
@@ -396,11 +372,7 @@ impl AgentSessionHandle {
         };
         let (answer, result_rx) = oneshot::channel();
         let deadline = Instant::now() + self.core.options.call_budget;
-        let command = SessionCommand::Perform {
-            request,
-            answer,
-            deadline,
-        };
+        let command = SessionCommand::Perform { request, answer, deadline };
         match tokio::time::timeout_at(deadline, self.commands.send(command)).await {
             Ok(Ok(())) => {}
             Ok(Err(_)) | Err(_) => return Err(stream_ended_error(CallErrorKind::Unreachable)),
@@ -414,10 +386,7 @@ impl AgentSessionHandle {
     /// Acknowledges that an offer is displayed on the agent's screen. Dropped if the stream is
     /// down.
     pub fn ack_offer(&self, offer_id: &str) {
-        let shown = api::AckOfferRequest {
-            offer_id: offer_id.to_owned(),
-            ..Default::default()
-        };
+        let shown = api::AckOfferRequest { offer_id: offer_id.to_owned(), ..Default::default() };
         self.send_best_effort(agent_session_request::Request::AckOffer(shown));
     }
 
@@ -434,11 +403,7 @@ impl AgentSessionHandle {
     }
 
     fn send_best_effort(&self, request: agent_session_request::Request) {
-        if self
-            .commands
-            .try_send(SessionCommand::SendBestEffort(request))
-            .is_err()
-        {
+        if self.commands.try_send(SessionCommand::SendBestEffort(request)).is_err() {
             tracing::debug!("dropped an indicator: the agent session is busy or has ended");
         }
     }

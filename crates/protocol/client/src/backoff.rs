@@ -23,18 +23,12 @@ pub struct Backoff {
 
 impl Backoff {
     pub(crate) fn new(options: &Options) -> Self {
-        Self {
-            base: options.backoff_base,
-            cap: options.backoff_cap,
-            retries: 0,
-        }
+        Self { base: options.backoff_base, cap: options.backoff_cap, retries: 0 }
     }
 
     /// Returns the upper bound of the next delay, excluding any retry hint from the server.
     pub fn max_delay(&self) -> Duration {
-        let doubled = self
-            .base
-            .saturating_mul(1 << self.retries.min(DOUBLINGS_MAX));
+        let doubled = self.base.saturating_mul(1 << self.retries.min(DOUBLINGS_MAX));
         doubled.min(self.cap)
     }
 
@@ -78,9 +72,7 @@ mod tests {
     fn delays_cover_whole_range() {
         let deps = ClientDeps::default();
         let draws: Vec<Duration> = (0..1_000).map(|_| backoff().next(&deps, None)).collect();
-        let early = draws
-            .iter()
-            .filter(|draw| **draw < Duration::from_millis(25));
+        let early = draws.iter().filter(|draw| **draw < Duration::from_millis(25));
         assert!((400..600).contains(&early.count()));
     }
 

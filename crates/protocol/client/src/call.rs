@@ -119,10 +119,7 @@ impl ClientCore {
     pub(crate) fn traced(&self, traceparent: &str) -> Result<Self, CallError> {
         let wrong =
             |_| CallError::local(CallErrorKind::Internal, "the traceparent is not ASCII text");
-        Ok(Self {
-            trace: Some(traceparent.parse().map_err(wrong)?),
-            ..self.clone()
-        })
+        Ok(Self { trace: Some(traceparent.parse().map_err(wrong)?), ..self.clone() })
     }
 
     /// Returns a copy that shares the connections and attaches `token` to every request.
@@ -130,19 +127,13 @@ impl ClientCore {
         let invalid = |_| CallError::local(CallErrorKind::Internal, "the token is not ASCII text");
         let mut value: MetadataValue<Ascii> = format!("Bearer {token}").parse().map_err(invalid)?;
         value.set_sensitive(true);
-        Ok(Self {
-            authorization: Some(value),
-            ..self.clone()
-        })
+        Ok(Self { authorization: Some(value), ..self.clone() })
     }
 
     /// Returns a copy that shares the connections and tries `address` first, unless that endpoint
     /// has failed.
     pub(crate) fn with_preferred_endpoint(&self, address: String) -> Self {
-        Self {
-            preferred_endpoint: Some(address),
-            ..self.clone()
-        }
+        Self { preferred_endpoint: Some(address), ..self.clone() }
     }
 
     /// Wraps a message or message stream in a request, with the token and the trace header.
@@ -152,9 +143,7 @@ impl ClientCore {
             request.metadata_mut().insert(TRACEPARENT, trace.clone());
         }
         if let Some(value) = &self.authorization {
-            request
-                .metadata_mut()
-                .insert("authorization", value.clone());
+            request.metadata_mut().insert("authorization", value.clone());
         }
         request
     }
@@ -196,13 +185,11 @@ impl ClientCore {
             CallAttempt::new(lease, time_limit, answer)
         };
         loop {
-            let (error, address) = match self
-                .hedged_attempt(&mut retry_state, &mut start_attempt)
-                .await
-            {
-                Ok(answer) => return Ok(answer),
-                Err(failed) => failed,
-            };
+            let (error, address) =
+                match self.hedged_attempt(&mut retry_state, &mut start_attempt).await {
+                    Ok(answer) => return Ok(answer),
+                    Err(failed) => failed,
+                };
             if !error.is_retryable() {
                 return Err(retry_state.final_error(error));
             }
@@ -229,10 +216,8 @@ impl ClientCore {
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        let mut first = start_attempt(
-            self.pool.pick(&retry_state.preference),
-            retry_state.begin_attempt(),
-        );
+        let mut first =
+            start_attempt(self.pool.pick(&retry_state.preference), retry_state.begin_attempt());
         let mut second: Option<CallAttempt<F>> = None;
         let mut check_at = retry_state.is_hedged().then(|| first.first_check_at());
         loop {
@@ -268,9 +253,7 @@ impl ClientCore {
             // Either the hedged attempt or the only attempt has completed. If there were two,
             // `first` is still in flight.
             let hedge_attempt = second.take();
-            let lease = hedge_attempt
-                .as_ref()
-                .map_or(&first.lease, |outcome| &outcome.lease);
+            let lease = hedge_attempt.as_ref().map_or(&first.lease, |outcome| &outcome.lease);
             let error = match answer {
                 Ok(answer) => {
                     self.pool.mark_healthy(lease);
@@ -372,17 +355,13 @@ impl RetryState {
         self.outcome_unknown |= error.kind == CallErrorKind::OutcomeUnknown;
         if error.reason == ErrorReason::Spooled {
             let endpoint = address.clone();
-            error
-                .metadata
-                .insert(ENDPOINT_METADATA_KEY.to_owned(), endpoint);
+            error.metadata.insert(ENDPOINT_METADATA_KEY.to_owned(), endpoint);
         }
         self.preference.record_failure(&error, address);
         if error.reason == ErrorReason::Spooled {
             // Another site may accept the message immediately. If none is reachable, do not make
             // the caller wait for the whole budget.
-            self.deadline = self
-                .deadline
-                .min(Instant::now() + self.policy.attempt_timeout);
+            self.deadline = self.deadline.min(Instant::now() + self.policy.attempt_timeout);
             // Ignore the retry hint, which applies only to the same site.
             self.spooled_error = Some(error);
             return self.backoff.next(&core.deps, None);
@@ -439,10 +418,9 @@ impl RetryState {
                 ),
                 ..last
             },
-            (true, CallEffect::Reads) if last.kind == CallErrorKind::OutcomeUnknown => CallError {
-                kind: CallErrorKind::TimedOut,
-                ..last
-            },
+            (true, CallEffect::Reads) if last.kind == CallErrorKind::OutcomeUnknown => {
+                CallError { kind: CallErrorKind::TimedOut, ..last }
+            }
             _ => last,
         }
     }

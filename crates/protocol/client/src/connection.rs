@@ -82,9 +82,7 @@ impl ConnectionActivity {
 
     /// Records that data was just received from the peer.
     fn record_received(&self) {
-        self.0
-            .last_received_us
-            .store(self.now_us(), Ordering::Relaxed);
+        self.0.last_received_us.store(self.now_us(), Ordering::Relaxed);
         self.set_phase(ConnectionPhase::Responsive);
     }
 
@@ -99,9 +97,7 @@ impl ConnectionActivity {
         let is_new = last_probed_us <= self.0.last_received_us.load(Ordering::Relaxed);
         let should_probe = is_new && self.phase() != ConnectionPhase::Connecting;
         if should_probe {
-            self.0
-                .last_probed_us
-                .store(self.now_us(), Ordering::Relaxed);
+            self.0.last_probed_us.store(self.now_us(), Ordering::Relaxed);
         }
         should_probe
     }
@@ -186,17 +182,10 @@ mod tests {
         assert_eq!(activity.phase(), ConnectionPhase::Accepted);
         far.write_all(b"hello").await.expect("room");
         let mut received = [0; 5];
-        tracked_io
-            .read_exact(&mut received)
-            .await
-            .expect("five bytes");
+        tracked_io.read_exact(&mut received).await.expect("five bytes");
         assert_eq!(activity.phase(), ConnectionPhase::Responsive);
         activity.record_connecting();
-        assert_eq!(
-            activity.phase(),
-            ConnectionPhase::Connecting,
-            "reconnecting resets the state"
-        );
+        assert_eq!(activity.phase(), ConnectionPhase::Connecting, "reconnecting resets the state");
     }
 
     #[tokio::test(start_paused = true)]
@@ -207,17 +196,10 @@ mod tests {
         let mut tracked_io = activity.clone().record_accepted(Box::new(near));
         tokio::time::advance(Duration::from_secs(2)).await;
         tracked_io.write_all(b"hello").await.expect("room");
-        assert_eq!(
-            activity.last_received(),
-            made,
-            "outgoing data does not count"
-        );
+        assert_eq!(activity.last_received(), made, "outgoing data does not count");
         far.write_all(b"hello").await.expect("room");
         let mut received = [0; 5];
-        tracked_io
-            .read_exact(&mut received)
-            .await
-            .expect("five bytes");
+        tracked_io.read_exact(&mut received).await.expect("five bytes");
         assert_eq!(activity.last_received(), made + Duration::from_secs(2));
     }
 
@@ -225,16 +207,10 @@ mod tests {
     async fn peer_is_probed_once_per_silent_period() {
         let activity = ConnectionActivity::default();
         tokio::time::advance(Duration::from_secs(1)).await;
-        assert!(
-            !activity.try_start_probe(),
-            "the connection has not been accepted"
-        );
+        assert!(!activity.try_start_probe(), "the connection has not been accepted");
         let (near, _far) = duplex(64);
         let _accepted = activity.clone().record_accepted(Box::new(near));
-        assert_eq!(
-            [activity.try_start_probe(), activity.try_start_probe()],
-            [true, false]
-        );
+        assert_eq!([activity.try_start_probe(), activity.try_start_probe()], [true, false]);
         tokio::time::advance(Duration::from_secs(1)).await;
         activity.record_received();
         assert!(activity.try_start_probe());

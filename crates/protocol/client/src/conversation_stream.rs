@@ -148,11 +148,7 @@ impl Conversation {
         let state = state::ConversationStreamState::new(&core, begin, Instant::now());
         let follow = stream_driver::run_stream(core.clone(), state, command_rx, events);
         spawn.spawn("conversation", Box::pin(follow));
-        Self {
-            conversation_id,
-            writer: ConversationWriter { core, commands },
-            events: event_rx,
-        }
+        Self { conversation_id, writer: ConversationWriter { core, commands }, events: event_rx }
     }
 
     /// Returns the conversation ID that the stream was opened with.
@@ -228,16 +224,9 @@ impl ConversationWriter {
     /// Sends the customer's typing indicator and read receipt. A `read_sequence` of 0 means no read
     /// receipt. The indicator is dropped if the stream is down.
     pub fn send_indicator(&self, typing: bool, read_sequence: u64) {
-        let mark = api::SendIndicatorRequest {
-            conversation_id: String::new(),
-            typing,
-            read_sequence,
-        };
-        if self
-            .commands
-            .try_send(ConversationCommand::SendIndicator(mark))
-            .is_err()
-        {
+        let mark =
+            api::SendIndicatorRequest { conversation_id: String::new(), typing, read_sequence };
+        if self.commands.try_send(ConversationCommand::SendIndicator(mark)).is_err() {
             tracing::debug!("dropped an indicator: the stream is busy or has ended");
         }
     }
@@ -256,11 +245,7 @@ impl ConversationWriter {
         answer: Option<SendResponder>,
     ) -> Result<(), UnsentMessage> {
         let deadline = Instant::now() + self.core.options.call_budget;
-        let command = ConversationCommand::Send {
-            request: request.clone(),
-            answer,
-            deadline,
-        };
+        let command = ConversationCommand::Send { request: request.clone(), answer, deadline };
         match tokio::time::timeout_at(deadline, self.commands.send(command)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(stream_ended_error(request, CallErrorKind::Unreachable)),
@@ -269,8 +254,5 @@ impl ConversationWriter {
 }
 
 fn stream_ended_error(draft: api::SendRequest, kind: CallErrorKind) -> UnsentMessage {
-    UnsentMessage {
-        error: CallError::local(kind, "the conversation stream has ended"),
-        draft,
-    }
+    UnsentMessage { error: CallError::local(kind, "the conversation stream has ended"), draft }
 }

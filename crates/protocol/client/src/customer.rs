@@ -90,19 +90,12 @@ impl Customer {
         request: api::OpenRequest,
         budget: Duration,
     ) -> Result<api::OpenResponse, CallError> {
-        let policy = CallPolicy {
-            budget,
-            ..self.core.policy(CallEffect::Changes)
-        };
-        let pending_call = self
-            .core
-            .call(policy, request.clone(), |channel, request| async move {
-                ConversationServiceClient::new(channel).open(request).await
-            });
+        let policy = CallPolicy { budget, ..self.core.policy(CallEffect::Changes) };
+        let pending_call = self.core.call(policy, request.clone(), |channel, request| async move {
+            ConversationServiceClient::new(channel).open(request).await
+        });
         let answer = pending_call.await;
-        self.core
-            .spooled_openings
-            .record_outcome(request, answer.as_ref().err());
+        self.core.spooled_openings.record_outcome(request, answer.as_ref().err());
         answer
     }
 
@@ -131,18 +124,12 @@ impl Customer {
     /// earlier are resent first, each followed by
     /// [`ConversationEvent::Acked`](crate::ConversationEvent::Acked).
     pub fn stream_conversation(&self, conversation_id: &str, cursor: u64) -> Conversation {
-        Conversation::start(
-            self.core.clone(),
-            stream_start(conversation_id, cursor, false),
-        )
+        Conversation::start(self.core.clone(), stream_start(conversation_id, cursor, false))
     }
 
     /// Opens a read-only stream of a conversation, as an observer instead of as its customer.
     pub fn observe(&self, conversation_id: &str, cursor: u64) -> Conversation {
-        Conversation::start(
-            self.core.clone(),
-            stream_start(conversation_id, cursor, true),
-        )
+        Conversation::start(self.core.clone(), stream_start(conversation_id, cursor, true))
     }
 
     /// Reads a whole transcript as the customer sees it, page by page.
@@ -171,9 +158,5 @@ impl Customer {
 }
 
 fn stream_start(conversation_id: &str, cursor: u64, observe: bool) -> StreamStart {
-    StreamStart {
-        conversation_id: conversation_id.to_owned(),
-        cursor,
-        observe,
-    }
+    StreamStart { conversation_id: conversation_id.to_owned(), cursor, observe }
 }

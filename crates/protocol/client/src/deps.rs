@@ -115,20 +115,14 @@ impl ClientDeps {
     }
 }
 
-#[allow(
-    clippy::disallowed_types,
-    reason = "this is the default connector for applications"
-)]
+#[allow(clippy::disallowed_types, reason = "this is the default connector for applications")]
 async fn dial_tcp(address: String) -> io::Result<BoxIo> {
     let stream = tokio::net::TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     Ok(Box::new(stream))
 }
 
-#[allow(
-    clippy::disallowed_methods,
-    reason = "this is the default spawner for applications"
-)]
+#[allow(clippy::disallowed_methods, reason = "this is the default spawner for applications")]
 fn spawn_on_tokio(_name: &'static str, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
     tokio::spawn(task);
 }
@@ -153,9 +147,7 @@ impl Xoshiro256 {
             hasher.write_u64(salt);
             hasher.finish()
         };
-        Self {
-            state: Mutex::new([seed_word(1), seed_word(2), seed_word(3), seed_word(4) | 1]),
-        }
+        Self { state: Mutex::new([seed_word(1), seed_word(2), seed_word(3), seed_word(4) | 1]) }
     }
 }
 
@@ -189,9 +181,6 @@ mod tests {
 
     #[test]
     fn generators_are_seeded_independently() {
-        assert_ne!(
-            Xoshiro256::from_os().next_u64(),
-            Xoshiro256::from_os().next_u64()
-        );
+        assert_ne!(Xoshiro256::from_os().next_u64(), Xoshiro256::from_os().next_u64());
     }
 }

@@ -114,11 +114,8 @@ impl CallError {
         let retry_after = details.retry_info().and_then(|info| info.retry_delay);
         if let Some(info) = details.error_info().filter(|info| info.domain == DOMAIN) {
             let reason = reason_from_name(&info.reason);
-            let metadata = info
-                .metadata
-                .iter()
-                .map(|(key, value)| (key.clone(), value.clone()))
-                .collect();
+            let metadata =
+                info.metadata.iter().map(|(key, value)| (key.clone(), value.clone())).collect();
             return Self {
                 reason,
                 message: status.message().to_owned(),
@@ -129,18 +126,14 @@ impl CallError {
         }
         Self {
             retry_after,
-            ..Self::local(
-                kind_without_reason(status, retry_after),
-                describe_status(status),
-            )
+            ..Self::local(kind_without_reason(status, retry_after), describe_status(status))
         }
     }
 
     /// Converts a refusal received on a stream.
     pub fn from_refusal(refusal: &Refusal) -> Self {
-        let retry_after = Some(refusal.retry_after_ms)
-            .filter(|ms| *ms > 0)
-            .map(Duration::from_millis);
+        let retry_after =
+            Some(refusal.retry_after_ms).filter(|ms| *ms > 0).map(Duration::from_millis);
         Self {
             reason: refusal.reason(),
             message: refusal.message.clone(),
@@ -174,10 +167,7 @@ impl CallError {
     /// Returns true if the refusal is specific to the node that was called, so that another node
     /// may succeed.
     pub(crate) fn is_node_specific(&self) -> bool {
-        matches!(
-            self.reason,
-            ErrorReason::NodeUnreachable | ErrorReason::WrongCluster
-        )
+        matches!(self.reason, ErrorReason::NodeUnreachable | ErrorReason::WrongCluster)
     }
 
     /// Returns true if the conversation is closed, lost or not found.
@@ -192,10 +182,7 @@ impl CallError {
 
     /// Returns true if the queue is paused or closed.
     pub(crate) fn is_queue_unavailable(&self) -> bool {
-        matches!(
-            self.reason,
-            ErrorReason::QueuePaused | ErrorReason::QueueClosed
-        )
+        matches!(self.reason, ErrorReason::QueuePaused | ErrorReason::QueueClosed)
     }
 
     /// Returns true if no node responded, because the endpoint is unresponsive or the connection

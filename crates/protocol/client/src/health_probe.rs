@@ -50,10 +50,7 @@ impl HealthProbe {
     /// Creates the state for an endpoint that is probed after `quiet` of silence while a response
     /// is pending.
     pub(crate) fn new(quiet: Duration) -> Self {
-        Self {
-            quiet,
-            sent_probe: None,
-        }
+        Self { quiet, sent_probe: None }
     }
 
     /// Returns the liveness of an endpoint whose response has been pending since `since`, and sends
@@ -81,10 +78,7 @@ impl HealthProbe {
             return ProbeStatus::Pending(quiet_at);
         }
         lease.send_probe(deps);
-        self.sent_probe = Some(SentProbe {
-            at: now,
-            last_received,
-        });
+        self.sent_probe = Some(SentProbe { at: now, last_received });
         ProbeStatus::Pending(now + PROBE_TIMEOUT)
     }
 

@@ -47,9 +47,7 @@ pub(crate) struct HedgeBudget {
 
 impl Default for HedgeBudget {
     fn default() -> Self {
-        Self {
-            calls: Mutex::new(HEDGE_BURST_MAX * CALLS_PER_HEDGE),
-        }
+        Self { calls: Mutex::new(HEDGE_BURST_MAX * CALLS_PER_HEDGE) }
     }
 }
 
@@ -163,10 +161,7 @@ where
         Ok(Err(status)) => CallError::from_status(&status),
         Err(_) => CallError::local(
             CallErrorKind::OutcomeUnknown,
-            format!(
-                "{} did not respond within {time_limit:?}",
-                attempt.lease.address
-            ),
+            format!("{} did not respond within {time_limit:?}", attempt.lease.address),
         ),
     };
     // The time may run out while connecting, especially in a call's last attempt.

@@ -116,9 +116,7 @@ impl Client {
     {
         let addresses: Vec<String> = endpoints.into_iter().map(Into::into).collect();
         let core = ClientCore::new(addresses, options, deps)?;
-        Ok(Self {
-            core: Arc::new(core),
-        })
+        Ok(Self { core: Arc::new(core) })
     }
 
     /// Returns the handle for customer operations.
@@ -145,18 +143,14 @@ impl Client {
     /// shares connections with this client, and its clones and handles inherit the header.
     pub fn traced(&self, traceparent: &str) -> Result<Self, CallError> {
         let core = self.core.traced(traceparent)?;
-        Ok(Self {
-            core: Arc::new(core),
-        })
+        Ok(Self { core: Arc::new(core) })
     }
 
     /// Returns a client that authenticates with `token`: an API key, a staff token or a visitor
     /// token. It shares connections with this client, and its clones and handles inherit the token.
     pub fn with_token(&self, token: &str) -> Result<Self, CallError> {
         let core = self.core.with_token(token)?;
-        Ok(Self {
-            core: Arc::new(core),
-        })
+        Ok(Self { core: Arc::new(core) })
     }
 
     /// Calls any unary RPC, with the same retries and failover as the typed methods. An empty

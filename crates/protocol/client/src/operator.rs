@@ -120,15 +120,9 @@ impl Operator {
     ) -> Result<api::RevertRoutingConfigResponse, CallError> {
         let id = ensure_request_id(&mut request, &self.core);
         self.core
-            .call(
-                self.apply_policy(),
-                request,
-                |channel, request| async move {
-                    ClusterServiceClient::new(channel)
-                        .revert_routing_config(request)
-                        .await
-                },
-            )
+            .call(self.apply_policy(), request, |channel, request| async move {
+                ClusterServiceClient::new(channel).revert_routing_config(request).await
+            })
             .await
             .map_err(|error| error.with_request_id(id))
     }
@@ -169,16 +163,12 @@ impl Operator {
     ) -> Result<api::ApplyRoutingConfigResponse, CallError> {
         let id = ensure_request_id(&mut request, &self.core);
         self.core
-            .call(
-                self.apply_policy(),
-                request,
-                |channel, request| async move {
-                    ClusterServiceClient::new(channel)
-                        .max_decoding_message_size(CONFIG_RESPONSE_BYTES_MAX)
-                        .apply_routing_config(request)
-                        .await
-                },
-            )
+            .call(self.apply_policy(), request, |channel, request| async move {
+                ClusterServiceClient::new(channel)
+                    .max_decoding_message_size(CONFIG_RESPONSE_BYTES_MAX)
+                    .apply_routing_config(request)
+                    .await
+            })
             .await
             .map_err(|error| error.with_request_id(id))
     }

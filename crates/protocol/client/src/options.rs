@@ -94,12 +94,10 @@ impl Options {
         self.retry_for = self.retry_for.min(RETRY_FOR_MAX);
         self.attempt_timeout = self.attempt_timeout.min(RETRY_FOR_MAX);
         self.attempts = self.attempts.clamp(1, ATTEMPTS_MAX);
-        self.streams_per_connection = self
-            .streams_per_connection
-            .clamp(1, STREAMS_PER_CONNECTION * 2);
-        self.connections_per_endpoint = self
-            .connections_per_endpoint
-            .clamp(1, CONNECTIONS_PER_ENDPOINT);
+        self.streams_per_connection =
+            self.streams_per_connection.clamp(1, STREAMS_PER_CONNECTION * 2);
+        self.connections_per_endpoint =
+            self.connections_per_endpoint.clamp(1, CONNECTIONS_PER_ENDPOINT);
         self
     }
 }

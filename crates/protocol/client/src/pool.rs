@@ -128,11 +128,7 @@ impl EndpointPreference {
         let mut avoid = self.avoid.clone();
         avoid.retain(|failed| failed != silent);
         avoid.push(silent.to_owned());
-        Self {
-            avoid,
-            leader: None,
-            avoid_site_of: Some(silent.to_owned()),
-        }
+        Self { avoid, leader: None, avoid_site_of: Some(silent.to_owned()) }
     }
 }
 
@@ -155,10 +151,7 @@ impl EndpointPool {
                 let message = format!("invalid endpoint address `{address}`: expected host:port");
                 return Err(CallError::local(CallErrorKind::Internal, message));
             }
-            pool.add(Endpoint {
-                address,
-                ..Endpoint::default()
-            });
+            pool.add(Endpoint { address, ..Endpoint::default() });
         }
         if pool.endpoints.lock().is_empty() {
             return Err(CallError::local(
@@ -193,11 +186,7 @@ impl EndpointPool {
     }
 
     fn add(&self, endpoint: Endpoint) {
-        let Endpoint {
-            site,
-            node,
-            address,
-        } = endpoint;
+        let Endpoint { site, node, address } = endpoint;
         let mut known = self.endpoints.lock();
         if let Some(present) = known.iter_mut().find(|known| known.address == address) {
             if !node.is_empty() {
@@ -255,11 +244,7 @@ impl EndpointPool {
 
     fn connection_of(&self, known: &mut EndpointState) -> (Channel, ConnectionActivity, Arc<()>) {
         let in_use = |connection: &Connection| Arc::strong_count(&connection.users) - 1;
-        let least = known
-            .connections
-            .iter()
-            .enumerate()
-            .min_by_key(|(_, c)| in_use(c));
+        let least = known.connections.iter().enumerate().min_by_key(|(_, c)| in_use(c));
         let room = least.filter(|(_, connection)| {
             in_use(connection) < self.options.streams_per_connection
                 || known.connections.len() >= self.options.connections_per_endpoint
@@ -272,11 +257,7 @@ impl EndpointPool {
             }
         };
         let connection = &known.connections[at];
-        let Connection {
-            channel,
-            activity,
-            users,
-        } = connection;
+        let Connection { channel, activity, users } = connection;
         (channel.clone(), activity.clone(), users.clone())
     }
 
@@ -319,20 +300,13 @@ impl EndpointPool {
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .keep_alive_while_idle(false)
             .connect_with_connector_lazy(connector);
-        Connection {
-            channel,
-            activity,
-            users: Arc::new(()),
-        }
+        Connection { channel, activity, users: Arc::new(()) }
     }
 
     /// Marks the endpoint as healthy.
     pub(crate) fn mark_healthy(&self, lease: &ConnectionLease) {
         let mut known = self.endpoints.lock();
-        if let Some(known) = known
-            .iter_mut()
-            .find(|known| known.address == lease.address)
-        {
+        if let Some(known) = known.iter_mut().find(|known| known.address == lease.address) {
             known.failures = 0;
             known.ejected_until = None;
         }
@@ -384,14 +358,7 @@ fn choose(known: &[EndpointState], preference: &EndpointPreference, now: Instant
         let turn = failed.filter(|_| !is_leader);
         let ejected_until = known.ejected_until.filter(|until| *until > now);
         let is_suspect_site = left.is_some_and(|left| known.site.is_empty() || known.site == left);
-        (
-            is_last,
-            ejected_until,
-            turn,
-            !is_leader,
-            is_suspect_site,
-            *at,
-        )
+        (is_last, ejected_until, turn, !is_leader, is_suspect_site, *at)
     };
     (0..known.len()).min_by_key(rank).unwrap_or(0)
 }
@@ -399,9 +366,7 @@ fn choose(known: &[EndpointState], preference: &EndpointPreference, now: Instant
 fn uri_of(address: &str) -> Option<Uri> {
     let uri: Uri = format!("http://{address}").parse().ok()?;
     uri.port_u16()?;
-    uri.host()
-        .is_some_and(|host| !host.is_empty())
-        .then_some(uri)
+    uri.host().is_some_and(|host| !host.is_empty()).then_some(uri)
 }
 
 /// Runs the background tasks of tonic and hyper on the injected spawner.
@@ -458,18 +423,10 @@ mod tests {
             node: format!("{site}-{address}"),
             address: address.to_owned(),
         };
-        pool.learn(&[
-            named("fra", "a:1"),
-            named("fra", "b:1"),
-            named("sha", "c:1"),
-        ]);
+        pool.learn(&[named("fra", "a:1"), named("fra", "b:1"), named("sha", "c:1")]);
         assert_eq!(pool.pick(&same_site).address, "c:1");
         pool.mark_failed(&pool.pick(&same_site));
-        assert_eq!(
-            pool.pick(&same_site).address,
-            "b:1",
-            "falls back to the same site"
-        );
+        assert_eq!(pool.pick(&same_site).address, "b:1", "falls back to the same site");
     }
 
     #[tokio::test]
@@ -489,9 +446,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn streams_on_one_connection_count_as_one_failure() {
         let pool = pool();
-        let leases: Vec<ConnectionLease> = (0..50)
-            .map(|_| pool.pick(&EndpointPreference::default()))
-            .collect();
+        let leases: Vec<ConnectionLease> =
+            (0..50).map(|_| pool.pick(&EndpointPreference::default())).collect();
         leases.iter().for_each(|lease| pool.mark_failed(lease));
         assert_eq!(pool.endpoints.lock()[0].failures, 1);
     }
@@ -502,10 +458,8 @@ mod tests {
         for _ in 0..3 {
             pool.mark_failed(&pool.pick(&EndpointPreference::default()));
         }
-        let preference = EndpointPreference {
-            avoid: vec!["a:1".to_owned()],
-            ..EndpointPreference::default()
-        };
+        let preference =
+            EndpointPreference { avoid: vec!["a:1".to_owned()], ..EndpointPreference::default() };
         assert_ne!(pool.pick(&preference).address, "a:1");
     }
 
@@ -527,16 +481,11 @@ mod tests {
     #[tokio::test]
     async fn connection_carries_up_to_100_streams() {
         let pool = pool();
-        let leases: Vec<ConnectionLease> = (0..250)
-            .map(|_| pool.pick(&EndpointPreference::default()))
-            .collect();
+        let leases: Vec<ConnectionLease> =
+            (0..250).map(|_| pool.pick(&EndpointPreference::default())).collect();
         assert_eq!(pool.endpoints.lock()[0].connections.len(), 3);
         drop(leases);
-        drop(
-            (0..100)
-                .map(|_| pool.pick(&EndpointPreference::default()))
-                .collect::<Vec<_>>(),
-        );
+        drop((0..100).map(|_| pool.pick(&EndpointPreference::default())).collect::<Vec<_>>());
         assert_eq!(pool.endpoints.lock()[0].connections.len(), 3);
     }
 
@@ -558,11 +507,8 @@ mod tests {
     #[test]
     fn rejects_malformed_addresses() {
         for bad in ["", "host", "http://a:1", "a b:1", ":1"] {
-            let made = EndpointPool::new(
-                vec![bad.to_owned()],
-                Options::default(),
-                ClientDeps::default(),
-            );
+            let made =
+                EndpointPool::new(vec![bad.to_owned()], Options::default(), ClientDeps::default());
             assert!(made.is_err(), "{bad}");
         }
     }

@@ -149,17 +149,11 @@ enum OpeningLiveness {
 
 impl OpeningCheck {
     fn first(now: Instant) -> Self {
-        Self {
-            at: now + HEDGE_AFTER,
-            is_last: false,
-        }
+        Self { at: now + HEDGE_AFTER, is_last: false }
     }
 
     fn again(self) -> Self {
-        Self {
-            at: self.at + HEDGE_AFTER,
-            is_last: true,
-        }
+        Self { at: self.at + HEDGE_AFTER, is_last: true }
     }
 
     fn evaluate(self, contact: ConnectionPhase) -> OpeningLiveness {
@@ -230,24 +224,13 @@ where
                     sleep_until(*until).await;
                     self.begin(begin());
                 }
-                StreamPhase::Opening {
-                    first,
-                    second,
-                    check,
-                    deadline,
-                } => {
+                StreamPhase::Opening { first, second, check, deadline } => {
                     let opened = opened(first, second, *check, *deadline).await;
                     if let Some(error) = self.on_opening_event(opened, &begin) {
                         return Err(self.disconnect(error));
                     }
                 }
-                StreamPhase::Open {
-                    lease,
-                    responses,
-                    welcome_deadline,
-                    probe,
-                    ..
-                } => {
+                StreamPhase::Open { lease, responses, welcome_deadline, probe, .. } => {
                     let due_since = due_since.filter(|_| welcome_deadline.is_none());
                     let probe_status =
                         due_since.map(|since| probe.check(lease, since, &self.core.deps));
@@ -313,13 +296,7 @@ where
         opened: OpeningEvent<D>,
         begin: impl Fn() -> U,
     ) -> Option<CallError> {
-        let StreamPhase::Opening {
-            first,
-            second,
-            check,
-            ..
-        } = &mut self.phase
-        else {
+        let StreamPhase::Opening { first, second, check, .. } = &mut self.phase else {
             return None;
         };
         match opened {
@@ -383,10 +360,7 @@ where
             return;
         };
         // This also avoids the endpoint that the stream just left.
-        let other = self
-            .core
-            .pool
-            .pick(&self.preference.for_hedge(&first.address));
+        let other = self.core.pool.pick(&self.preference.for_hedge(&first.address));
         if other.address == first.address {
             return;
         }
@@ -400,9 +374,7 @@ where
     fn opened(&mut self, responses: Streaming<D>) {
         let until = Instant::now();
         match std::mem::replace(&mut self.phase, StreamPhase::Waiting { until }) {
-            StreamPhase::Opening {
-                first, deadline, ..
-            } => {
+            StreamPhase::Opening { first, deadline, .. } => {
                 self.phase = StreamPhase::Open {
                     lease: first.lease,
                     sender: first.sender,
@@ -424,12 +396,7 @@ where
 
     /// Records that the server accepted the stream. From now on, an idle stream does not time out.
     pub(crate) fn welcomed(&mut self) {
-        if let StreamPhase::Open {
-            lease,
-            welcome_deadline,
-            ..
-        } = &mut self.phase
-        {
+        if let StreamPhase::Open { lease, welcome_deadline, .. } = &mut self.phase {
             *welcome_deadline = None;
             self.core.pool.mark_healthy(lease);
             self.backoff.reset();
@@ -445,8 +412,7 @@ where
         let is_blameless = match self.health {
             StreamHealth::Up(since) => {
                 self.health = StreamHealth::Down(now);
-                self.flap_detector
-                    .record_end(&error, now.duration_since(since))
+                self.flap_detector.record_end(&error, now.duration_since(since))
             }
             StreamHealth::Down(_) => false,
         };
@@ -548,11 +514,7 @@ mod tests {
         let mut flap_detector = FlapDetector::default();
         let clear =
             [STABLE_AFTER, soon, soon, soon].map(|lasted| flap_detector.record_end(&moved, lasted));
-        assert_eq!(
-            clear,
-            [true, true, false, true],
-            "the count restarts at the next endpoint"
-        );
+        assert_eq!(clear, [true, true, false, true], "the count restarts at the next endpoint");
         let silence = CallError::local(CallErrorKind::OutcomeUnknown, "silence");
         let against = [ErrorReason::NodeDraining, ErrorReason::QuorumLost].map(error_for);
         for error in against.iter().chain([&silence]) {
@@ -563,14 +525,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn accepted_but_silent_endpoint_fails_second_check() {
         let first = OpeningCheck::first(Instant::now());
-        assert_eq!(
-            first.evaluate(ConnectionPhase::Connecting),
-            OpeningLiveness::Unresponsive
-        );
-        assert_eq!(
-            first.evaluate(ConnectionPhase::Accepted),
-            OpeningLiveness::Accepted
-        );
+        assert_eq!(first.evaluate(ConnectionPhase::Connecting), OpeningLiveness::Unresponsive);
+        assert_eq!(first.evaluate(ConnectionPhase::Accepted), OpeningLiveness::Accepted);
         assert_eq!(
             first.again().evaluate(ConnectionPhase::Accepted),
             OpeningLiveness::Unresponsive

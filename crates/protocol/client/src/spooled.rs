@@ -155,10 +155,8 @@ mod tests {
     #[test]
     fn spooled_message_is_tracked_once_until_delivered() {
         let spooled = SpooledMessages::default();
-        let request = |id: usize| SendRequest {
-            request_id: id.to_string(),
-            ..SendRequest::default()
-        };
+        let request =
+            |id: usize| SendRequest { request_id: id.to_string(), ..SendRequest::default() };
         for id in [1, 2, 1] {
             spooled.insert("c1-7", &request(id));
         }

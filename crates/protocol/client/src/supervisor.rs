@@ -281,10 +281,7 @@ impl StatsWatcher {
         // Allow one attempt timeout on top for network delay.
         let time_limit = self.next_update_within + self.core.options.attempt_timeout;
         let Some((_, stream)) = &mut self.stream else {
-            return Err(CallError::local(
-                CallErrorKind::Internal,
-                "the stream was not opened",
-            ));
+            return Err(CallError::local(CallErrorKind::Internal, "the stream was not opened"));
         };
         let received = timeout(time_limit, stream.message()).await;
         let message = match received {
@@ -326,10 +323,9 @@ impl StatsWatcher {
                 return Ok(());
             }
             Ok(Err(status)) => CallError::from_status(&status),
-            Err(_) => CallError::local(
-                CallErrorKind::OutcomeUnknown,
-                "the endpoint did not respond",
-            ),
+            Err(_) => {
+                CallError::local(CallErrorKind::OutcomeUnknown, "the endpoint did not respond")
+            }
         };
         if error.is_endpoint_failure() {
             self.core.pool.mark_failed(&lease);

@@ -40,8 +40,7 @@ pub(crate) async fn call<R: Rpc>(
         let not_ready = |error| Status::unknown(format!("Service was not ready: {error}"));
         stub.ready().await.map_err(not_ready)?;
         let codec = grpc::codec::SmallBuffers::default();
-        stub.unary(request, PathAndQuery::from_static(R::PATH), codec)
-            .await
+        stub.unary(request, PathAndQuery::from_static(R::PATH), codec).await
     };
     let result = core.call(core.policy(effect), request, invoke).await;
     result.map_err(|error| error.with_request_id(id))

@@ -28,10 +28,7 @@ async fn build(env: &Env, extra: &[(&str, &str)]) -> Result<Arc<dyn Adapter>, Op
 
 async fn start(extra: &[(&str, &str)]) -> (Servers, Arc<dyn Adapter>) {
     let env = platform::memory::env(1);
-    (
-        Servers::start(&env).await,
-        build(&env, extra).await.unwrap(),
-    )
+    (Servers::start(&env).await, build(&env, extra).await.unwrap())
 }
 
 /// Polls once, advances the cursor, and returns the texts and the reasons for rejections.
@@ -76,15 +73,7 @@ async fn mail_is_repeated_and_stays_unseen_until_its_cursor_is_passed() {
     assert_eq!(adapter.poll("").await.unwrap(), first);
     assert!(servers.state().mails.iter().all(|(_, seen)| !seen));
     assert_eq!(adapter.poll(&first.cursor).await.unwrap().events.len(), 5);
-    assert_eq!(
-        servers
-            .state()
-            .mails
-            .iter()
-            .filter(|(_, seen)| *seen)
-            .count(),
-        20
-    );
+    assert_eq!(servers.state().mails.iter().filter(|(_, seen)| *seen).count(), 20);
 }
 
 #[tokio::test(start_paused = true)]
@@ -100,10 +89,7 @@ async fn waiting_poll_wakes_with_and_without_idle() {
             sleep(Duration::from_secs(1)).await;
             servers.deliver("new", false);
         };
-        assert_eq!(
-            tokio::join!(poll(&adapter, &mut cursor), deliver).0,
-            ["new"]
-        );
+        assert_eq!(tokio::join!(poll(&adapter, &mut cursor), deliver).0, ["new"]);
         assert_eq!(started.elapsed().as_secs(), expected_s);
         assert_eq!(servers.state().connections, 1);
     }
@@ -114,11 +100,7 @@ async fn canceled_poll_loses_nothing() {
     let (servers, adapter) = start(&[]).await;
     let mut cursor = String::new();
     poll(&adapter, &mut cursor).await;
-    assert!(
-        timeout(Duration::from_secs(1), adapter.poll(&cursor))
-            .await
-            .is_err()
-    );
+    assert!(timeout(Duration::from_secs(1), adapter.poll(&cursor)).await.is_err());
     servers.deliver("new", false);
     assert_eq!(poll(&adapter, &mut cursor).await, ["new"]);
 }
@@ -215,10 +197,7 @@ async fn reply_is_threaded_and_no_value_can_add_a_header() {
         ..reply()
     };
     let id = adapter.send(&message).await.unwrap();
-    assert_eq!(
-        id,
-        format!("antiphon.{}.c1-7-signed@acme.test", message.idempotency_key)
-    );
+    assert_eq!(id, format!("antiphon.{}.c1-7-signed@acme.test", message.idempotency_key));
     let lines = servers.state().received.clone();
     assert!(!lines.iter().any(|line| line.starts_with("Bcc")));
     for line in [
@@ -238,12 +217,7 @@ async fn reply_is_threaded_and_no_value_can_add_a_header() {
     assert_eq!(sent.files[0].content, FileContent::Inline("a\nb".into()));
 
     let recipient = format!("ann@example.org>{injection}");
-    let refused = adapter
-        .send(&OutboundMessage {
-            recipient,
-            ..reply()
-        })
-        .await;
+    let refused = adapter.send(&OutboundMessage { recipient, ..reply() }).await;
     assert!(matches!(refused, Err(ProviderError::Refused(_))));
 }
 
@@ -262,10 +236,7 @@ async fn smtp_errors_concern_the_mail_or_the_channel() {
     ] {
         servers.state().refusal = Some((command, status));
         let error = format!("{:?}", adapter.send(&reply()).await.unwrap_err());
-        assert!(
-            error.starts_with(expected) && !error.contains("hunter2"),
-            "{error}"
-        );
+        assert!(error.starts_with(expected) && !error.contains("hunter2"), "{error}");
     }
 }
 
@@ -273,16 +244,10 @@ async fn smtp_errors_concern_the_mail_or_the_channel() {
 async fn probe_checks_both_servers() {
     let (servers, adapter) = start(&[]).await;
     adapter.probe().await.unwrap();
-    for (refusal, protocol) in [
-        (("LOGIN", "NO expired"), "IMAP"),
-        (("AUTH", "535 no"), "SMTP"),
-    ] {
+    for (refusal, protocol) in [(("LOGIN", "NO expired"), "IMAP"), (("AUTH", "535 no"), "SMTP")] {
         servers.state().refusal = Some(refusal);
         let error = adapter.probe().await.unwrap_err().to_string();
-        assert_eq!(
-            error,
-            format!("the {protocol} server refused the credentials")
-        );
+        assert_eq!(error, format!("the {protocol} server refused the credentials"));
     }
 }
 
@@ -298,16 +263,10 @@ async fn credentials_are_not_sent_if_starttls_is_refused() {
 
 #[tokio::test]
 async fn access_token_is_cached_until_a_server_refuses_it() {
-    let mut endpoint = platform::real::Tcp
-        .listen(([127, 0, 0, 1], 0).into())
-        .await
-        .unwrap();
+    let mut endpoint = platform::real::Tcp.listen(([127, 0, 0, 1], 0).into()).await.unwrap();
     let url = format!("http://{}/token", endpoint.local_addr().unwrap());
-    let options = [
-        ("oauth_token_url", &*url),
-        ("oauth_client_id", "id"),
-        ("oauth_refresh_token", "r0"),
-    ];
+    let options =
+        [("oauth_token_url", &*url), ("oauth_client_id", "id"), ("oauth_refresh_token", "r0")];
     let (servers, adapter) = start(&options).await;
     let issue = async {
         for number in 1..=2 {
@@ -347,14 +306,8 @@ async fn bad_options_are_named() {
         ("ca_file", "/missing.pem", "ca_file"),
         ("oauth_token_url", "http://example.org/", "oauth_token_url"),
     ] {
-        assert_eq!(
-            build(&env, &[(name, value)]).await.err().unwrap().name,
-            blamed
-        );
+        assert_eq!(build(&env, &[(name, value)]).await.err().unwrap().name, blamed);
     }
-    let explicit = [
-        ("imap_host", "mail.example.org"),
-        ("allow_plaintext", "true"),
-    ];
+    let explicit = [("imap_host", "mail.example.org"), ("allow_plaintext", "true")];
     assert!(build(&env, &explicit).await.is_ok());
 }

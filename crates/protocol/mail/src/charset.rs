@@ -7,14 +7,8 @@ const SAMPLE_BYTES_MAX: usize = 16 * 1024;
 /// The multibyte encodings that can be guessed, each with frequent characters of its language.
 /// Text that is decoded in the wrong encoding contains few of them.
 const CANDIDATES: [(&str, &str); 4] = [
-    (
-        "gb18030",
-        "，。？的一是不了在人有我他这个们中来上到说要就你您好请问谢订单退款没么吗为题件",
-    ),
-    (
-        "big5",
-        "，。？的一是不了在人有我他這個們中來上到說要就你您好請問謝訂單退款沒麼嗎為題件",
-    ),
+    ("gb18030", "，。？的一是不了在人有我他这个们中来上到说要就你您好请问谢订单退款没么吗为题件"),
+    ("big5", "，。？的一是不了在人有我他這個們中來上到說要就你您好請問謝訂單退款沒麼嗎為題件"),
     ("shift_jis", "、。のにはをたがでてとしれさいかすまんこ"),
     ("euc-kr", "이다는의에을를하고가지한로니습요세안"),
 ];
@@ -27,10 +21,7 @@ pub(crate) fn decode(bytes: &[u8], declared: Option<&str>) -> String {
     let decoder = (!is_default).then(|| charset_decoder(declared.as_bytes()));
     match decoder.flatten() {
         Some(decoder) => decoder(bytes),
-        None => decode_as(
-            guess(&bytes[..bytes.len().min(SAMPLE_BYTES_MAX)], bytes),
-            bytes,
-        ),
+        None => decode_as(guess(&bytes[..bytes.len().min(SAMPLE_BYTES_MAX)], bytes), bytes),
     }
 }
 
@@ -47,11 +38,7 @@ fn guess(sample: &[u8], all: &[u8]) -> &'static str {
     }
     let (mut valid_bytes, mut errors) = (0, 0);
     for chunk in all.utf8_chunks() {
-        valid_bytes += chunk
-            .valid()
-            .bytes()
-            .filter(|byte| !byte.is_ascii())
-            .count();
+        valid_bytes += chunk.valid().bytes().filter(|byte| !byte.is_ascii()).count();
         errors += usize::from(!chunk.invalid().is_empty());
     }
     if valid_bytes >= errors * 8 {
@@ -60,9 +47,7 @@ fn guess(sample: &[u8], all: &[u8]) -> &'static str {
     let mut best = (0, "windows-1252");
     for (encoding, frequent) in CANDIDATES {
         let text = decode_as(encoding, sample);
-        let hits = text
-            .matches(|c: char| !c.is_ascii() && frequent.contains(c))
-            .count();
+        let hits = text.matches(|c: char| !c.is_ascii() && frequent.contains(c)).count();
         let score = hits.saturating_sub(text.matches(char::REPLACEMENT_CHARACTER).count());
         if score > best.0 {
             best = (score, encoding);

@@ -65,33 +65,23 @@ pub(crate) fn kind(mail: &Part<'_>, sender: &str) -> Kind {
     let local_part = local_part.replace(['-', '_', '.'], "");
     let has = |name| mail.fields(name).next().is_some();
     let contains = |name, words: &[&str]| {
-        mail.field(name)
-            .is_some_and(|value| words.iter().any(|word| value.contains(word)))
+        mail.field(name).is_some_and(|value| words.iter().any(|word| value.contains(word)))
     };
     let report_type = mail.parameter("report-type").unwrap_or_default();
     if report_type.eq_ignore_ascii_case("feedback-report") {
         return Kind::Complaint;
     }
-    let is_automatic = mail
-        .field("Auto-Submitted")
-        .is_some_and(|value| !value.starts_with("no"))
-        || mail
-            .field("Return-Path")
-            .is_some_and(|path| !path.contains('@'))
+    let is_automatic = mail.field("Auto-Submitted").is_some_and(|value| !value.starts_with("no"))
+        || mail.field("Return-Path").is_some_and(|path| !path.contains('@'))
         || contains("Return-Path", &["mailer-daemon"])
         || contains("Precedence", &["bulk", "junk", "list", "auto_reply"])
         || contains("X-Auto-Response-Suppress", &["all", "oof", "autoreply"])
         || AUTOMATIC_HEADERS.into_iter().any(has)
-        || ["noreply", "donotreply"]
-            .iter()
-            .any(|word| local_part.contains(word))
+        || ["noreply", "donotreply"].iter().any(|word| local_part.contains(word))
         || matches!(&*local_part, "" | "postmaster")
         || AUTOMATIC_SUBJECT.is_match(subject);
-    let has_status = || {
-        mail.leaves()
-            .iter()
-            .any(|part| part.media_type.ends_with("delivery-status"))
-    };
+    let has_status =
+        || mail.leaves().iter().any(|part| part.media_type.ends_with("delivery-status"));
     let has_report_subject = BOUNCE_SUBJECT.is_match(subject) || DELAY_SUBJECT.is_match(subject);
     if mail.media_type == "multipart/report"
         || local_part == "mailerdaemon"
@@ -120,26 +110,18 @@ pub(crate) fn report(mail: &Part<'_>, domain: &str) -> Report {
     for part in mail.leaves() {
         if part.media_type.starts_with("text/") || part.media_type.starts_with("message/") {
             let content = part.content();
-            let length = content
-                .len()
-                .min(REPORT_BYTES_MAX.saturating_sub(text.len()));
+            let length = content.len().min(REPORT_BYTES_MAX.saturating_sub(text.len()));
             text.push_str(&String::from_utf8_lossy(&content[..length]));
             text.push('\n');
         }
     }
     // The returned mail also names earlier mails of its thread, so only these headers count.
-    let returned = MESSAGE_ID
-        .captures_iter(&text)
-        .filter_map(|it| Some(it.get(1)?.as_str()));
+    let returned = MESSAGE_ID.captures_iter(&text).filter_map(|it| Some(it.get(1)?.as_str()));
     let mut candidates = returned.chain(mail.fields("In-Reply-To"));
     let message_id = candidates.find_map(|value| own_ids(value, domain).next());
 
     let subject = mail.headers.subject().unwrap_or_default().trim();
-    let actions = Vec::from_iter(
-        ACTION
-            .captures_iter(&text)
-            .map(|it| it[1].to_ascii_lowercase()),
-    );
+    let actions = Vec::from_iter(ACTION.captures_iter(&text).map(|it| it[1].to_ascii_lowercase()));
     let is_harmless =
         |action: &String| matches!(&**action, "delayed" | "delivered" | "relayed" | "expanded");
     let report_type = mail.parameter("report-type").unwrap_or_default();
@@ -151,18 +133,12 @@ pub(crate) fn report(mail: &Part<'_>, domain: &str) -> Report {
         false => !actions.iter().all(is_harmless),
     };
     let failure = has_failed.then(|| {
-        match DIAGNOSTIC
-            .captures(&text)
-            .or_else(|| SMTP_REPLY.captures(&text))
-        {
+        match DIAGNOSTIC.captures(&text).or_else(|| SMTP_REPLY.captures(&text)) {
             Some(detail) => format!("the mail bounced: {}", one_line(&detail[1], 200)),
             None => "the mail bounced".to_owned(),
         }
     });
-    Report {
-        message_id: message_id.map(|own| own.id.to_owned()),
-        failure,
-    }
+    Report { message_id: message_id.map(|own| own.id.to_owned()), failure }
 }
 
 /// Returns true if the top `Authentication-Results` header (RFC 8601), which the receiving server
@@ -182,7 +158,5 @@ pub(crate) fn fails_dmarc(mail: &Part<'_>) -> bool {
             _ => {}
         }
     }
-    results
-        .split(';')
-        .any(|result| result.starts_with("dmarc=fail"))
+    results.split(';').any(|result| result.starts_with("dmarc=fail"))
 }

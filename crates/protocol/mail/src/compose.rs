@@ -63,11 +63,7 @@ pub(crate) fn compose(
         builder.multipart(parts)
     };
     let mail = mail.map_err(|_| refused("the mail cannot be built"))?;
-    Ok(Composed {
-        message_id,
-        recipient,
-        bytes: mail.formatted(),
-    })
+    Ok(Composed { message_id, recipient, bytes: mail.formatted() })
 }
 
 fn headers(account: &Account, message: &OutboundMessage) -> MessageBuilder {
@@ -89,16 +85,13 @@ fn headers(account: &Account, message: &OutboundMessage) -> MessageBuilder {
         .subject(subject);
     if let Some(parent) = thread.references.last() {
         let references = format!("<{}>", thread.references.join("> <"));
-        builder = builder
-            .in_reply_to(format!("<{parent}>"))
-            .references(references);
+        builder = builder.in_reply_to(format!("<{parent}>")).references(references);
     }
     if message.is_automatic {
         // Exchange obeys only the second header.
-        for (name, value) in [
-            ("Auto-Submitted", "auto-replied"),
-            ("X-Auto-Response-Suppress", "OOF, AutoReply"),
-        ] {
+        for (name, value) in
+            [("Auto-Submitted", "auto-replied"), ("X-Auto-Response-Suppress", "OOF, AutoReply")]
+        {
             let name = HeaderName::new_from_ascii_str(name);
             builder = builder.raw_header(HeaderValue::new(name, value.into()));
         }

@@ -68,16 +68,10 @@ impl OAuth {
         if url.scheme() != "https" && !is_local {
             return Err(OptionError::new("oauth_token_url", "must be an https URL"));
         }
-        let (id, secret) = (
-            options.get("oauth_client_id"),
-            options.get("oauth_client_secret"),
-        );
+        let (id, secret) = (options.get("oauth_client_id"), options.get("oauth_client_secret"));
         let refresh = options.get("oauth_refresh_token").to_owned();
         if id.is_empty() {
-            return Err(OptionError::new(
-                "oauth_client_id",
-                "is required with OAuth2",
-            ));
+            return Err(OptionError::new("oauth_client_id", "is required with OAuth2"));
         }
         if secret.is_empty() && refresh.is_empty() {
             return Err(OptionError::new(
@@ -90,22 +84,14 @@ impl OAuth {
             .ok()
             .and_then(|builder| builder.timeout(REQUEST_TIMEOUT).build().ok())
             .ok_or_else(|| OptionError::new("ca_file", "must be a readable PEM file"))?;
-        let fields = [
-            ("client_id", id),
-            ("client_secret", secret),
-            ("scope", options.get("oauth_scope")),
-        ];
+        let fields =
+            [("client_id", id), ("client_secret", secret), ("scope", options.get("oauth_scope"))];
         let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
         Ok(Self {
             client,
             url,
-            fields: fields
-                .map(|(name, value)| (name, value.to_owned()))
-                .collect(),
-            tokens: Mutex::new(Tokens {
-                refresh,
-                access: None,
-            }),
+            fields: fields.map(|(name, value)| (name, value.to_owned())).collect(),
+            tokens: Mutex::new(Tokens { refresh, access: None }),
         })
     }
 

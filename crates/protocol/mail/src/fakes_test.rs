@@ -32,17 +32,12 @@ impl Servers {
         let servers = Self::default();
         servers.state().validity = 1;
         for port in [143, 587] {
-            let mut listener = env
-                .network
-                .listen(([127, 0, 0, 1], port).into())
-                .await
-                .unwrap();
+            let mut listener = env.network.listen(([127, 0, 0, 1], port).into()).await.unwrap();
             let (servers, edge) = (servers.clone(), env.edge.clone());
             let accept = async move {
                 while let Ok((connection, _)) = listener.accept().await {
                     servers.state().connections += 1;
-                    edge.spawn("session", servers.clone().serve(connection, port))
-                        .detach();
+                    edge.spawn("session", servers.clone().serve(connection, port)).detach();
                 }
             };
             env.edge.spawn("accept", accept).detach();
@@ -74,12 +69,7 @@ impl Servers {
         let validity = self.state().validity;
         // The tag of the unfinished IMAP command, or `DATA` while SMTP receives a mail.
         let mut pending = String::new();
-        let mut reply = if port == 143 {
-            "* OK hello"
-        } else {
-            "220 hello"
-        }
-        .to_owned();
+        let mut reply = if port == 143 { "* OK hello" } else { "220 hello" }.to_owned();
         loop {
             if !reply.is_empty() {
                 writer.write_all(format!("{reply}\r\n").as_bytes()).await?;
@@ -141,11 +131,9 @@ fn imap(state: &mut State, line: &str, pending: &mut String) -> String {
         }
         ["CAPABILITY"] if state.lacks_idle => "* CAPABILITY IMAP4rev1\r\n".into(),
         ["CAPABILITY"] => "* CAPABILITY IMAP4rev1 IDLE\r\n".into(),
-        ["SELECT", _] => format!(
-            "* OK [UIDVALIDITY {}] x\r\n* OK [UIDNEXT {}] x\r\n",
-            state.validity,
-            count + 1
-        ),
+        ["SELECT", _] => {
+            format!("* OK [UIDVALIDITY {}] x\r\n* OK [UIDNEXT {}] x\r\n", state.validity, count + 1)
+        }
         ["UID", "SEARCH", "UID", set, ref criteria @ ..] => {
             let found = range(set).filter(|uid| criteria != ["UNSEEN"] || !state.mails[uid - 1].1);
             let found = Vec::from_iter(found.map(|uid| format!(" {uid}")));
@@ -160,9 +148,7 @@ fn imap(state: &mut State, line: &str, pending: &mut String) -> String {
             let value = match item.strip_prefix("(BODY.PEEK[]<0.") {
                 None => format!("RFC822.SIZE {}", mail.len()),
                 Some(limit) => {
-                    let length = mail
-                        .len()
-                        .min(limit.trim_end_matches(">)").parse().unwrap());
+                    let length = mail.len().min(limit.trim_end_matches(">)").parse().unwrap());
                     format!("BODY[]<0> {{{length}}}\r\n{}", &mail[..length])
                 }
             };

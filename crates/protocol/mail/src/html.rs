@@ -91,13 +91,8 @@ impl Writer {
         let Some((scheme, rest)) = target.split_once(':') else {
             return;
         };
-        let is_safe = matches!(
-            &*scheme.to_ascii_lowercase(),
-            "http" | "https" | "mailto" | "tel"
-        );
-        let label = self.text[start..]
-            .trim_start_matches(['>', ' ', '\n'])
-            .trim_end_matches('/');
+        let is_safe = matches!(&*scheme.to_ascii_lowercase(), "http" | "https" | "mailto" | "tel");
+        let label = self.text[start..].trim_start_matches(['>', ' ', '\n']).trim_end_matches('/');
         if is_safe && label != target.trim_end_matches('/') && label != rest.trim_matches('/') {
             self.write(&format!(" ({target})"));
         }
@@ -114,8 +109,7 @@ impl Writer {
                     if !self.text.is_empty() {
                         self.text.push_str(&"\n\n"[..self.breaks]);
                     }
-                    self.text
-                        .push_str(&"> ".repeat(self.quote_depth.min(QUOTE_DEPTH_MAX)));
+                    self.text.push_str(&"> ".repeat(self.quote_depth.min(QUOTE_DEPTH_MAX)));
                 } else if self.needs_space {
                     self.text.push(' ');
                 }

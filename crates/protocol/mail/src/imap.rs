@@ -90,23 +90,17 @@ impl Session {
             return Err(failure("refused the connection"));
         }
         if account.imap.security == Security::StartTls {
-            session
-                .require("STARTTLS", "does not support STARTTLS")
-                .await?;
+            session.require("STARTTLS", "does not support STARTTLS").await?;
             session.wire = session.wire.start_tls(account, &account.imap).await?;
         }
         let credentials = &account.imap_credentials;
         let user = &credentials.username;
         let reply = match &credentials.secret {
             Secret::Password(password) if user.is_ascii() && password.is_ascii() => {
-                session
-                    .command(&format!("LOGIN {} {}", quoted(user), quoted(password)))
-                    .await?
+                session.command(&format!("LOGIN {} {}", quoted(user), quoted(password))).await?
             }
             Secret::Password(password) => {
-                session
-                    .authenticate("PLAIN", &format!("\0{user}\0{password}"))
-                    .await?
+                session.authenticate("PLAIN", &format!("\0{user}\0{password}")).await?
             }
             Secret::OAuth(oauth) => {
                 let token = oauth.access_token().await?;
@@ -140,9 +134,7 @@ impl Session {
     /// Returns the UIDs that match `criteria`, in ascending order.
     pub async fn search(&mut self, criteria: &str) -> Result<Vec<u32>, ProviderError> {
         self.has_news = false;
-        let reply = self
-            .require(&format!("UID SEARCH {criteria}"), "failed to search")
-            .await?;
+        let reply = self.require(&format!("UID SEARCH {criteria}"), "failed to search").await?;
         let mut uids = Vec::new();
         for raw in reply.iter().filter(|raw| starts_with(raw, "* SEARCH")) {
             let Ok((_, Response::MailboxData(MailboxDatum::Search(found)))) = Response::parse(raw)
@@ -200,8 +192,7 @@ impl Session {
     pub async fn mark_seen_through(&mut self, uid: u32) -> Result<(), ProviderError> {
         let unseen = self.search(&format!("UID 1:{uid} UNSEEN")).await?;
         if let Some(first) = unseen.first().filter(|first| **first <= uid) {
-            self.command(&format!(r"UID STORE {first}:{uid} +FLAGS.SILENT (\Seen)"))
-                .await?;
+            self.command(&format!(r"UID STORE {first}:{uid} +FLAGS.SILENT (\Seen)")).await?;
         }
         Ok(())
     }
@@ -227,9 +218,7 @@ impl Session {
             }
         }
         while !self.has_news
-            && tokio::time::timeout_at(deadline, self.wire.readable())
-                .await
-                .is_ok()
+            && tokio::time::timeout_at(deadline, self.wire.readable()).await.is_ok()
         {
             let response = self.read().await?;
             if self.outcome(&response).is_some() {
@@ -258,9 +247,7 @@ impl Session {
     async fn send(&mut self, command: &str) -> Result<(), ProviderError> {
         self.tag += 1;
         self.bytes_left = self.reply_bytes_max;
-        self.wire
-            .write_line(&format!("A{} {command}", self.tag))
-            .await
+        self.wire.write_line(&format!("A{} {command}", self.tag)).await
     }
 
     /// Reads the rest of the latest command's reply. The first challenge receives `answer`.
@@ -288,9 +275,7 @@ impl Session {
         let mut response = Vec::new();
         loop {
             let start = response.len();
-            self.wire
-                .read_line(&mut response, self.bytes_left - start)
-                .await?;
+            self.wire.read_line(&mut response, self.bytes_left - start).await?;
             let Some(length) = literal_length(&response[start..]) else {
                 break;
             };
@@ -304,10 +289,7 @@ impl Session {
         for byte in response.iter_mut().filter(|byte| **byte == 0) {
             *byte = b' ';
         }
-        let last_word = response
-            .trim_ascii_end()
-            .rsplit(|byte| *byte == b' ')
-            .next();
+        let last_word = response.trim_ascii_end().rsplit(|byte| *byte == b' ').next();
         self.has_news |= last_word.is_some_and(|word| word.eq_ignore_ascii_case(b"EXISTS"));
         Ok(response)
     }

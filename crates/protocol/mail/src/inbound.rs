@@ -60,9 +60,10 @@ pub fn read_mail(raw: &[u8], own_address: &str) -> Option<Event> {
         return rejected("an automatic report says that a recipient marked a mail as spam");
     }
     // With several senders, the one that DMARC checked may not be the one that is used.
-    let senders = mail.headers.from().map_or(0, |from| {
-        from.iter().filter(|it| it.address().is_some()).count()
-    });
+    let senders = mail
+        .headers
+        .from()
+        .map_or(0, |from| from.iter().filter(|it| it.address().is_some()).count());
     if senders > 1 || mail.fields("From").count() > 1 {
         return rejected("the mail has several senders");
     }
@@ -78,9 +79,7 @@ pub fn read_mail(raw: &[u8], own_address: &str) -> Option<Event> {
         return rejected("the sender is forged: the mail failed the DMARC check");
     }
     let is_own = sender.eq_ignore_ascii_case(own_address)
-        || mail
-            .fields("Message-ID")
-            .any(|id| own_ids(id, domain).next().is_some());
+        || mail.fields("Message-ID").any(|id| own_ids(id, domain).next().is_some());
     let message = InboundMessage {
         sender: sender.clone(),
         is_automatic: is_own || kind == Kind::Automatic,
@@ -129,9 +128,7 @@ fn message(mail: &Part<'_>, domain: &str) -> InboundMessage {
     let references: Vec<&str> = references.collect();
     let mut reply_tokens: Vec<String> = Vec::new();
     for own in references.iter().rev().flat_map(|id| own_ids(id, domain)) {
-        let token = own
-            .reply_token
-            .filter(|token| reply_tokens.iter().all(|it| it != token));
+        let token = own.reply_token.filter(|token| reply_tokens.iter().all(|it| it != token));
         if reply_tokens.len() < REPLY_TOKENS_MAX {
             reply_tokens.extend(token.map(str::to_owned));
         }
@@ -150,10 +147,7 @@ fn message(mail: &Part<'_>, domain: &str) -> InboundMessage {
         false => text.to_owned(),
     };
     let name = headers.from().and_then(|from| from.first()?.name());
-    let sent_s = headers
-        .date()
-        .filter(|date| date.is_valid())
-        .map(|date| date.to_timestamp());
+    let sent_s = headers.date().filter(|date| date.is_valid()).map(|date| date.to_timestamp());
     InboundMessage {
         provider_id: fingerprint(mail),
         sender_name: one_line(name.unwrap_or_default(), 100),
@@ -180,12 +174,10 @@ fn fingerprint(mail: &Part<'_>) -> String {
         hash.update(b"\0");
     }
     hash.update(mail.body);
-    hash.finish().as_ref()[..16]
-        .iter()
-        .fold(String::new(), |mut hex, byte| {
-            let _ = write!(hex, "{byte:02x}");
-            hex
-        })
+    hash.finish().as_ref()[..16].iter().fold(String::new(), |mut hex, byte| {
+        let _ = write!(hex, "{byte:02x}");
+        hex
+    })
 }
 
 /// The text and the files of a mail.
@@ -206,10 +198,7 @@ impl Content {
                 if self.text.len() == length {
                     self.add(alternative);
                 } else {
-                    let files = alternative
-                        .leaves()
-                        .into_iter()
-                        .filter(|part| !is_body(part));
+                    let files = alternative.leaves().into_iter().filter(|part| !is_body(part));
                     files.for_each(|file| self.add_file(file));
                 }
             }
@@ -233,9 +222,8 @@ impl Content {
         let text = if part.media_type == "text/html" {
             let start = String::from_utf8_lossy(&shown[..shown.len().min(1024)]);
             // Gateways convert a body to UTF-8 and leave its `meta` element unchanged.
-            let meta = META_CHARSET
-                .captures(&start)
-                .filter(|_| std::str::from_utf8(shown).is_err());
+            let meta =
+                META_CHARSET.captures(&start).filter(|_| std::str::from_utf8(shown).is_err());
             let meta = meta.and_then(|found| Some(found.get(1)?.as_str()));
             html::to_text(&charset::decode(shown, declared.or(meta)))
         } else {
@@ -277,10 +265,7 @@ impl Content {
 }
 
 fn is_body(part: &Part<'_>) -> bool {
-    let is_attached = part
-        .headers
-        .content_disposition()
-        .is_some_and(|it| it.is_attachment());
+    let is_attached = part.headers.content_disposition().is_some_and(|it| it.is_attachment());
     matches!(&*part.media_type, "text/plain" | "text/html")
         && !is_attached
         && part.headers.attachment_name().is_none()

@@ -28,14 +28,8 @@ fn rejection(raw: &str) -> String {
 #[test]
 fn first_mail_includes_its_subject_and_a_reply_carries_tokens() {
     let first = message("Subject: Parcel\nDate: Thu, 1 Jan 2026 01:00:00 +0100\n\nWhere is it?");
-    assert_eq!(
-        (&*first.sender, &*first.sender_name),
-        ("ann@example.org", "Ann")
-    );
-    assert_eq!(
-        (&*first.text, first.sent_ms),
-        ("Parcel\n\nWhere is it?", 1_767_225_600_000)
-    );
+    assert_eq!((&*first.sender, &*first.sender_name), ("ann@example.org", "Ann"));
+    assert_eq!((&*first.text, first.sent_ms), ("Parcel\n\nWhere is it?", 1_767_225_600_000));
     assert!(!first.is_automatic);
     let foreign = SENT.replace("new@acme", "foreign@other");
     let reply = message(format!(
@@ -48,53 +42,33 @@ fn first_mail_includes_its_subject_and_a_reply_carries_tokens() {
 #[test]
 fn thread_is_bounded() {
     let references = Vec::from_iter((0..99).map(|number| format!("<{number:0240}@x>"))).join(" ");
-    let mail = message(format!(
-        "Subject: {}\nReferences: {references}\n\nHi",
-        "𠀀".repeat(5000)
-    ));
+    let mail = message(format!("Subject: {}\nReferences: {references}\n\nHi", "𠀀".repeat(5000)));
     assert!(mail.thread.len() <= 4096);
 }
 
 #[test]
 fn only_a_redelivery_has_the_same_id() {
     let id = |rest: &str| message(rest).provider_id;
-    assert_eq!(
-        id("Message-ID: <a@x>\n\nHi"),
-        id("Received: by x\nMessage-ID: <a@x>\n\nHi")
-    );
-    assert_ne!(
-        id("Message-ID: <a@x>\n\nHi"),
-        id("Message-ID: <a@x>\n\nBye")
-    );
+    assert_eq!(id("Message-ID: <a@x>\n\nHi"), id("Received: by x\nMessage-ID: <a@x>\n\nHi"));
+    assert_ne!(id("Message-ID: <a@x>\n\nHi"), id("Message-ID: <a@x>\n\nBye"));
 }
 
 #[test]
 fn legacy_encodings_are_decoded_with_or_without_a_declaration() {
     let samples: [(&str, &[u8], &str); 6] = [
         ("gb2312", b"\xce\xd2\xb5\xc4\xb6\xa9\xb5\xa5", "我的订单"),
-        (
-            "GBK",
-            b"\xd6\xec\xe9F\xbb\xf9\xb5\xc4\xb6\xa9\xb5\xa5",
-            "朱镕基的订单",
-        ),
+        ("GBK", b"\xd6\xec\xe9F\xbb\xf9\xb5\xc4\xb6\xa9\xb5\xa5", "朱镕基的订单"),
         ("gb18030", b"\x952\x826\xb5\xc4\xb6\xa9\xb5\xa5", "𠀀的订单"),
         ("big5", b"\xa7\xda\xaa\xba\xadq\xb3\xe6", "我的訂單"),
         ("iso-8859-1", b"Gr\xfc\xdfe", "Grüße"),
-        (
-            "shift_jis",
-            b"\x82\xb1\x82\xf1\x82\xc9\x82\xbf\x82\xcd",
-            "こんにちは",
-        ),
+        ("shift_jis", b"\x82\xb1\x82\xf1\x82\xc9\x82\xbf\x82\xcd", "こんにちは"),
     ];
     for (charset, bytes, expected) in samples {
         for declared in [charset, "us-ascii", "unknown"] {
             let head = format!("Content-Type: text/plain; charset={declared}\n\n");
             assert_eq!(message([head.as_bytes(), bytes].concat()).text, expected);
         }
-        assert_eq!(
-            message([b"Subject: ", bytes, b"\n\n"].concat()).text,
-            expected
-        );
+        assert_eq!(message([b"Subject: ", bytes, b"\n\n"].concat()).text, expected);
     }
     assert_eq!(message("Subject: =?GBK?B?tqm1pQ==?=\n\n").text, "订单");
 }
@@ -110,10 +84,7 @@ fn plain_alternative_is_preferred_and_files_keep_their_bytes() {
         "/wAK\n--a--\n"
     ));
     assert_eq!((&*mail.text, &*mail.files[0].name), ("Grüße = hi", "a.txt"));
-    assert_eq!(
-        mail.files[0].content,
-        FileContent::Inline(b"\xff\0\n".as_slice().into())
-    );
+    assert_eq!(mail.files[0].content, FileContent::Inline(b"\xff\0\n".as_slice().into()));
 }
 
 #[test]
@@ -124,10 +95,7 @@ fn html_becomes_text_with_link_targets() {
         "<a href='javascript:x()'>bad</a> <a href=https://b.test/>b.test</a></p>",
         "<blockquote>old<br>mail</blockquote>"
     ));
-    assert_eq!(
-        text,
-        "A & B\nhere (https://a.test/x) bad b.test\n\n> old\n> mail"
-    );
+    assert_eq!(text, "A & B\nhere (https://a.test/x) bad b.test\n\n> old\n> mail");
 }
 
 #[test]
@@ -199,20 +167,10 @@ fn automatic_replies_lists_and_own_mail_are_marked() {
         "Subject: 自动回复：订单",
         &format!("Message-ID: <{SENT}>"),
     ] {
-        assert!(
-            message(format!("{header}\n\nAway")).is_automatic,
-            "{header}"
-        );
+        assert!(message(format!("{header}\n\nAway")).is_automatic, "{header}");
     }
-    for header in [
-        "Auto-Submitted: no",
-        "Subject: Delivery failed again",
-        "Subject: Auto: Panne",
-    ] {
-        assert!(
-            !message(format!("{header}\n\nHelp")).is_automatic,
-            "{header}"
-        );
+    for header in ["Auto-Submitted: no", "Subject: Delivery failed again", "Subject: Auto: Panne"] {
+        assert!(!message(format!("{header}\n\nHelp")).is_automatic, "{header}");
     }
 }
 
@@ -220,16 +178,9 @@ fn automatic_replies_lists_and_own_mail_are_marked() {
 fn forged_senders_are_rejected() {
     let results =
         |dmarc| format!("Authentication-Results: mx; spf=pass (a; dmarc=fail);\n dmarc={dmarc}\n");
-    let forged = format!(
-        "{}{}From: ann@example.org\n\nHi",
-        results("fail"),
-        results("pass")
-    );
+    let forged = format!("{}{}From: ann@example.org\n\nHi", results("fail"), results("pass"));
     assert!(rejection(&forged).contains("forged"));
-    assert_eq!(
-        message(format!("{}{}\nHi", results("pass"), results("fail"))).text,
-        "Hi"
-    );
+    assert_eq!(message(format!("{}{}\nHi", results("pass"), results("fail"))).text, "Hi");
     assert!(rejection("From: a@x.test\nFrom: b@x.test\n\nHi").contains("several senders"));
 }
 
@@ -239,12 +190,7 @@ fn mail_beyond_the_limits_is_rejected() {
     assert!(rejection(&Vec::from_iter((0..1000).map(level)).concat()).contains("too deeply"));
     assert!(rejection(&(level(0) + &"\nx\n--0\n".repeat(1000))).contains("too many parts"));
     assert!(rejection(&"A: b\n".repeat(200_000)).contains("headers are too long"));
-    assert_eq!(
-        message("Content-Type: message/rfc822\n\n".repeat(10_000))
-            .files
-            .len(),
-        1
-    );
+    assert_eq!(message("Content-Type: message/rfc822\n\n".repeat(10_000)).files.len(), 1);
 }
 
 #[test]

@@ -120,9 +120,7 @@ impl Adapter for Email {
 /// Returns the first `chars_max` characters of `text` as one line without control characters.
 fn one_line(text: &str, chars_max: usize) -> String {
     let words = text.split(|c: char| c.is_whitespace() || c.is_control());
-    let spaced = words
-        .filter(|word| !word.is_empty())
-        .flat_map(|word| word.chars().chain([' ']));
+    let spaced = words.filter(|word| !word.is_empty()).flat_map(|word| word.chars().chain([' ']));
     let line: String = spaced.take(chars_max).collect();
     line.trim_end().to_owned()
 }

@@ -53,9 +53,8 @@ impl Cursor {
     /// Returns the search criteria for the backlog. After the server has renumbered the mailbox,
     /// they include recent mail that a person has opened. The caller drops the duplicates.
     fn backlog_criteria(self) -> String {
-        const MONTHS: [&str; 12] = [
-            "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
-        ];
+        const MONTHS: [&str; 12] =
+            ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
         if self.drained_day == 0 {
             return "UNSEEN".into();
         }
@@ -68,12 +67,7 @@ impl Cursor {
 
 impl fmt::Display for Cursor {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            validity,
-            uid,
-            backlog_uid,
-            drained_day,
-        } = self;
+        let Self { validity, uid, backlog_uid, drained_day } = self;
         write!(formatter, "{validity}:{uid}:{backlog_uid}:{drained_day}")
     }
 }
@@ -125,9 +119,7 @@ impl Mailbox {
         let events = loop {
             let uids = unread(&mut session, &mut cursor).await?;
             if !uids.is_empty() {
-                break self
-                    .read_batch(&mut session, account, &uids, &mut cursor)
-                    .await?;
+                break self.read_batch(&mut session, account, &uids, &mut cursor).await?;
             }
             let today = account.env.clock.now_ms() / 1000 / DAY_S.unsigned_abs();
             cursor.drained_day = u32::try_from(today).unwrap_or(0);
@@ -137,10 +129,7 @@ impl Mailbox {
             session.wait(deadline).await?;
         };
         self.session = Some(session);
-        Ok(Polled {
-            events,
-            cursor: cursor.to_string(),
-        })
+        Ok(Polled { events, cursor: cursor.to_string() })
     }
 
     async fn read_batch(
@@ -181,9 +170,7 @@ impl Mailbox {
     /// Fails until the mail has been unreadable for [`UNREADABLE_TIME_MAX`], and then rejects it.
     fn give_up_on(&mut self, uid: u32) -> Result<Event, ProviderError> {
         let known = self.unreadable.filter(|(known, _)| *known == uid);
-        let (_, since) = *self
-            .unreadable
-            .insert(known.unwrap_or((uid, Instant::now())));
+        let (_, since) = *self.unreadable.insert(known.unwrap_or((uid, Instant::now())));
         let error = format!("the IMAP server does not return the mail with UID {uid}");
         if since.elapsed() < UNREADABLE_TIME_MAX {
             return Err(ProviderError::Refused(error));
@@ -245,9 +232,7 @@ async fn unread(session: &mut Session, cursor: &mut Cursor) -> Result<Vec<u32>, 
         }
         cursor.uid = last;
     }
-    let mut uids = session
-        .search(&format!("UID {}:*", cursor.uid.saturating_add(1)))
-        .await?;
+    let mut uids = session.search(&format!("UID {}:*", cursor.uid.saturating_add(1))).await?;
     // The range includes the newest mail even if its UID is lower.
     uids.retain(|uid| *uid > cursor.uid);
     Ok(uids)

@@ -39,10 +39,7 @@ struct Budget {
 impl<'r> Part<'r> {
     /// Parses a mail with all its parts. An error says which limit it exceeds.
     pub fn parse(raw: &'r [u8]) -> Result<Self, &'static str> {
-        let mut budget = Budget {
-            parts: PARTS_MAX,
-            header_bytes: HEADER_BYTES_MAX,
-        };
+        let mut budget = Budget { parts: PARTS_MAX, header_bytes: HEADER_BYTES_MAX };
         Self::parse_nested(raw, 0, &mut budget)
     }
 
@@ -61,18 +58,14 @@ impl<'r> Part<'r> {
             return Err("the mail is nested too deeply");
         }
         let (head, body) = split_head(raw);
-        budget.parts = budget
-            .parts
-            .checked_sub(1)
-            .ok_or("the mail has too many parts")?;
+        budget.parts = budget.parts.checked_sub(1).ok_or("the mail has too many parts")?;
         let header_bytes = budget.header_bytes.checked_sub(head.len());
         budget.header_bytes = header_bytes.ok_or("the mail's headers are too long")?;
         let mut part = Self::new(head, body);
         if part.media_type.starts_with("multipart/") {
             let boundary = part.parameter("boundary").unwrap_or_default();
             for section in sections(body, boundary.as_bytes()) {
-                part.children
-                    .push(Self::parse_nested(section, depth + 1, budget)?);
+                part.children.push(Self::parse_nested(section, depth + 1, budget)?);
             }
             if part.children.is_empty() {
                 part.media_type = "text/plain".into();
@@ -92,13 +85,7 @@ impl<'r> Part<'r> {
         let declared = headers.content_type();
         let declared = declared.and_then(|it| Some(format!("{}/{}", it.ctype(), it.subtype()?)));
         let media_type = declared.map_or("text/plain".into(), |it| it.to_ascii_lowercase());
-        Self {
-            head,
-            headers,
-            media_type,
-            body,
-            children: Vec::new(),
-        }
+        Self { head, headers, media_type, body, children: Vec::new() }
     }
 
     /// Returns the raw values of the headers with this name, from the top.
@@ -161,9 +148,7 @@ fn split_head(raw: &[u8]) -> (&[u8], &[u8]) {
 fn sections<'r>(body: &'r [u8], boundary: &[u8]) -> Vec<&'r [u8]> {
     let (mut sections, mut start, mut offset) = (Vec::new(), None, 0);
     for line in lines(body) {
-        let rest = line
-            .strip_prefix(b"--")
-            .and_then(|rest| rest.strip_prefix(boundary));
+        let rest = line.strip_prefix(b"--").and_then(|rest| rest.strip_prefix(boundary));
         if let Some(rest @ (b"" | b"--")) = rest.map(<[u8]>::trim_ascii_end)
             && !boundary.is_empty()
         {

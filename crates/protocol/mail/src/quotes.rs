@@ -76,9 +76,7 @@ fn is_quoted(line: &str) -> bool {
 /// Returns the number of lines without the empty ones and the rules at the end.
 fn content_end(lines: &[&str]) -> usize {
     let is_rule = |line: &str| line.len() >= 8 && line.trim_matches(['_', '-']).is_empty();
-    let last = lines
-        .iter()
-        .rposition(|line| !line.is_empty() && !is_rule(line));
+    let last = lines.iter().rposition(|line| !line.is_empty() && !is_rule(line));
     last.map_or(0, |last| last + 1)
 }
 
@@ -93,12 +91,7 @@ fn unmarked_quote_start(lines: &[&str]) -> Option<usize> {
             || (is_match(&ATTRIBUTION, line) && is_match(&TIME_OR_ADDRESS, line))
             || starts_headers(&lines[index..]);
         let is_text = |line: &&&str| !line.is_empty() && !is_match(&HEADER, line);
-        introduces
-            && !below
-                .iter()
-                .take(20)
-                .find(is_text)
-                .is_some_and(|line| is_quoted(line))
+        introduces && !below.iter().take(20).find(is_text).is_some_and(|line| is_quoted(line))
     })?;
     Some(content_end(&lines[..start]))
 }
@@ -106,10 +99,7 @@ fn unmarked_quote_start(lines: &[&str]) -> Option<usize> {
 /// Returns true if `lines` start with at least three headers, one of which names the sender. An
 /// itinerary also has `From`, `To` and `Date`, so there must be an address or a fourth header.
 fn starts_headers(lines: &[&str]) -> bool {
-    let headers = lines
-        .iter()
-        .take(6)
-        .take_while(|line| is_match(&HEADER, line));
+    let headers = lines.iter().take(6).take_while(|line| is_match(&HEADER, line));
     let headers: Vec<&str> = headers.copied().collect();
     let is_sender = |line: &&str| HEADER.captures(line).is_some_and(|it| it.get(1).is_some());
     let has_address = headers.iter().any(|line| line.contains('@'));
@@ -118,36 +108,24 @@ fn starts_headers(lines: &[&str]) -> bool {
 
 /// Returns where the final block of `>` lines and its introduction start.
 fn marked_quote_start(lines: &[&str]) -> usize {
-    let last_own = lines
-        .iter()
-        .rposition(|line| !line.is_empty() && !is_quoted(line));
+    let last_own = lines.iter().rposition(|line| !line.is_empty() && !is_quoted(line));
     let end = last_own.map_or(0, |last| last + 1);
     if !lines[end..].iter().any(|line| is_quoted(line)) {
         return lines.len();
     }
     let is_introduction = |line: &&&str| is_match(&HEADER, line) || is_match(&SEPARATOR, line);
-    let headers = lines[..end]
-        .iter()
-        .rev()
-        .take_while(is_introduction)
-        .count();
+    let headers = lines[..end].iter().rev().take_while(is_introduction).count();
     let start = end - headers;
     if headers > 0 && (is_match(&SEPARATOR, lines[start]) || starts_headers(&lines[start..])) {
         return content_end(&lines[..start]);
     }
     // Clients wrap a long attribution. Only the forms with a known first word span lines.
     let starts = (end.saturating_sub(3)..end).rev();
-    let mut wrapped = starts
-        .take_while(|&start| !lines[start].is_empty())
-        .filter(|&start| {
-            ["On ", "Am ", "在"]
-                .iter()
-                .any(|word| lines[start].starts_with(word))
-                && is_match(&ATTRIBUTION, &lines[start..end].join(" "))
-        });
-    let single = end
-        .checked_sub(1)
-        .filter(|&last| is_match(&ATTRIBUTION, lines[last]));
+    let mut wrapped = starts.take_while(|&start| !lines[start].is_empty()).filter(|&start| {
+        ["On ", "Am ", "在"].iter().any(|word| lines[start].starts_with(word))
+            && is_match(&ATTRIBUTION, &lines[start..end].join(" "))
+    });
+    let single = end.checked_sub(1).filter(|&last| is_match(&ATTRIBUTION, lines[last]));
     wrapped.next().or(single).unwrap_or(end)
 }
 
@@ -157,8 +135,6 @@ fn signature_start(lines: &[&str]) -> usize {
     let tail = (end.saturating_sub(SIGNATURE_LINES_MAX)..end).rev();
     let mut own = tail.take_while(|&index| !is_quoted(lines[index]));
     let delimiter = own.find(|&index| lines[index] == "--");
-    let device = end
-        .checked_sub(1)
-        .filter(|&last| is_match(&DEVICE_SIGNATURE, lines[last]));
+    let device = end.checked_sub(1).filter(|&last| is_match(&DEVICE_SIGNATURE, lines[last]));
     delimiter.or(device).unwrap_or(lines.len())
 }

@@ -28,32 +28,16 @@ pub(crate) static SPEC: AdapterSpec = AdapterSpec {
         OptionSpec::optional("username", "", "The user name. Defaults to the address."),
         OptionSpec::optional("password", "", "The password. Required without OAuth2.").secret(),
         OptionSpec::required("imap_host", "The IMAP server's host name."),
-        OptionSpec::optional(
-            "imap_port",
-            "",
-            "Defaults to 993 with `tls`, otherwise to 143.",
-        ),
+        OptionSpec::optional("imap_port", "", "Defaults to 993 with `tls`, otherwise to 143."),
         OptionSpec::optional("imap_security", "tls", "`tls`, `starttls` or `none`."),
         OptionSpec::optional("imap_mailbox", "INBOX", "The folder to read."),
         OptionSpec::required("smtp_host", "The SMTP server's host name."),
-        OptionSpec::optional(
-            "smtp_port",
-            "",
-            "Defaults to 465 with `tls`, otherwise to 587.",
-        ),
+        OptionSpec::optional("smtp_port", "", "Defaults to 465 with `tls`, otherwise to 587."),
         OptionSpec::optional("smtp_security", "starttls", "`tls`, `starttls` or `none`."),
-        OptionSpec::optional(
-            "smtp_auth",
-            "true",
-            "`false` for a relay that needs no sign-in.",
-        ),
+        OptionSpec::optional("smtp_auth", "true", "`false` for a relay that needs no sign-in."),
         OptionSpec::optional("smtp_username", "", "The SMTP user name, if it differs."),
         OptionSpec::optional("smtp_password", "", "The SMTP password, if it differs.").secret(),
-        OptionSpec::optional(
-            "oauth_token_url",
-            "",
-            "The OAuth2 token endpoint. Enables OAuth2.",
-        ),
+        OptionSpec::optional("oauth_token_url", "", "The OAuth2 token endpoint. Enables OAuth2."),
         OptionSpec::optional("oauth_client_id", "", "The OAuth2 client's ID."),
         OptionSpec::optional("oauth_client_secret", "", "The OAuth2 client's secret.").secret(),
         OptionSpec::optional(
@@ -120,20 +104,14 @@ impl Account {
     pub async fn new(options: &Options, env: &Env) -> Result<Self, OptionError> {
         let has_controls = |spec: &&OptionSpec| options.get(spec.name).contains(char::is_control);
         if let Some(spec) = SPEC.options.iter().find(has_controls) {
-            return Err(OptionError::new(
-                spec.name,
-                "must not contain control characters",
-            ));
+            return Err(OptionError::new(spec.name, "must not contain control characters"));
         }
         let address = parse_address(options.get("address"))
             .filter(|address| address.to_string().is_ascii())
             .ok_or_else(|| OptionError::new("address", "must be an email address in ASCII"))?;
         let mailbox = options.get("imap_mailbox");
         if !mailbox.is_ascii() {
-            return Err(OptionError::new(
-                "imap_mailbox",
-                "must be in ASCII or modified UTF-7",
-            ));
+            return Err(OptionError::new("imap_mailbox", "must be in ASCII or modified UTF-7"));
         }
         let size_max_mib: usize = options.parse("size_max_mib", "between 1 and 40")?;
         if !(1..=40).contains(&size_max_mib) {
@@ -193,20 +171,13 @@ fn server(
     let port = match options.get(&option("port")) {
         "" if security == Security::Tls => tls_port,
         "" => plain_port,
-        _ => options
-            .parse::<NonZeroU16>(&option("port"), "a port number")?
-            .get(),
+        _ => options.parse::<NonZeroU16>(&option("port"), "a port number")?.get(),
     };
     let address = match host.contains(':') {
         true => format!("[{host}]:{port}"),
         false => format!("{host}:{port}"),
     };
-    Ok(Server {
-        protocol,
-        address,
-        name,
-        security,
-    })
+    Ok(Server { protocol, address, name, security })
 }
 
 /// Returns true if `host` is this machine.

@@ -49,10 +49,7 @@ async fn submit(
 ) -> Result<(), ProviderError> {
     let mut parameters = Vec::new();
     if !mail.recipient.to_string().is_ascii() {
-        if !connection
-            .server_info()
-            .supports_feature(Extension::SmtpUtfEight)
-        {
+        if !connection.server_info().supports_feature(Extension::SmtpUtfEight) {
             let reason = "the SMTP server supports only addresses in ASCII";
             return Err(ProviderError::Refused(reason.into()));
         }
@@ -67,10 +64,7 @@ async fn submit(
     if !ready.has_code(354) {
         return Err(unavailable("SMTP", "did not ask for the mail"));
     }
-    let accepted = connection
-        .message(&mail.bytes)
-        .await
-        .map_err(mail_failure)?;
+    let accepted = connection.message(&mail.bytes).await.map_err(mail_failure)?;
     match accepted.has_code(250) {
         true => Ok(()),
         false => Err(unavailable("SMTP", "did not confirm the mail")),
@@ -78,10 +72,7 @@ async fn submit(
 }
 
 fn server_failure(error: Error) -> ProviderError {
-    unavailable(
-        "SMTP",
-        format!("failed: {}", one_line(&error.to_string(), 200)),
-    )
+    unavailable("SMTP", format!("failed: {}", one_line(&error.to_string(), 200)))
 }
 
 fn mail_failure(error: Error) -> ProviderError {
@@ -124,15 +115,8 @@ async fn connect(account: &Account) -> Result<AsyncSmtpConnection, ProviderError
         Secret::Password(password) => (&[Mechanism::Plain, Mechanism::Login], password.clone()),
         Secret::OAuth(oauth) => (&[Mechanism::Xoauth2], oauth.access_token().await?),
     };
-    if connection
-        .server_info()
-        .get_auth_mechanism(mechanisms)
-        .is_none()
-    {
-        return Err(unavailable(
-            "SMTP",
-            "offers no sign-in method for these credentials",
-        ));
+    if connection.server_info().get_auth_mechanism(mechanisms).is_none() {
+        return Err(unavailable("SMTP", "offers no sign-in method for these credentials"));
     }
     let login = Credentials::new(credentials.username.clone(), secret);
     if connection.auth(mechanisms, &login).await.is_err() {
@@ -162,12 +146,7 @@ struct Transport(Mutex<Box<dyn Stream>>);
 
 impl Transport {
     fn stream(self: Pin<&mut Self>) -> Pin<&mut Box<dyn Stream>> {
-        Pin::new(
-            self.get_mut()
-                .0
-                .get_mut()
-                .unwrap_or_else(PoisonError::into_inner),
-        )
+        Pin::new(self.get_mut().0.get_mut().unwrap_or_else(PoisonError::into_inner))
     }
 }
 

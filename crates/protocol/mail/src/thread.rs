@@ -64,19 +64,13 @@ impl Thread {
         if references.len() > REFERENCES_MAX {
             references.drain(1..=references.len() - REFERENCES_MAX);
         }
-        Self {
-            subject: one_line(subject, SUBJECT_CHARS_MAX),
-            references,
-        }
+        Self { subject: one_line(subject, SUBJECT_CHARS_MAX), references }
     }
 
     /// Decodes a thread. One of another adapter counts as empty.
     pub fn decode(encoded: &str) -> Self {
         let thread: Self = serde_json::from_str(encoded).unwrap_or_default();
-        Self::new(
-            &thread.subject,
-            thread.references.iter().map(String::as_str),
-        )
+        Self::new(&thread.subject, thread.references.iter().map(String::as_str))
     }
 
     pub fn encode(&self) -> String {

@@ -45,23 +45,15 @@ impl Wire {
         server: &Server,
     ) -> Result<Self, ProviderError> {
         let protocol = self.protocol;
-        let handshake = account
-            .tls
-            .connect(server.name.clone(), self.stream.into_inner());
+        let handshake = account.tls.connect(server.name.clone(), self.stream.into_inner());
         let failed = |error| unavailable(protocol, format!("failed the TLS handshake: {error}"));
         let stream: Box<dyn Stream> = Box::new(handshake.await.map_err(failed)?);
-        Ok(Self {
-            protocol,
-            stream: BufReader::new(stream),
-        })
+        Ok(Self { protocol, stream: BufReader::new(stream) })
     }
 
     /// Sends `line` and a line break.
     pub async fn write_line(&mut self, line: &str) -> Result<(), ProviderError> {
-        let written = self
-            .stream
-            .write_all(format!("{line}\r\n").as_bytes())
-            .await;
+        let written = self.stream.write_all(format!("{line}\r\n").as_bytes()).await;
         written.map_err(|_| self.closed())?;
         self.stream.flush().await.map_err(|_| self.closed())
     }
@@ -86,11 +78,7 @@ impl Wire {
         buffer: &mut Vec<u8>,
         length: usize,
     ) -> Result<(), ProviderError> {
-        match (&mut self.stream)
-            .take(length as u64)
-            .read_to_end(buffer)
-            .await
-        {
+        match (&mut self.stream).take(length as u64).read_to_end(buffer).await {
             Ok(read) if read == length => Ok(()),
             _ => Err(self.closed()),
         }

@@ -48,9 +48,7 @@ pub(crate) fn is_path_segment(text: &str) -> bool {
 pub(crate) fn path_option(options: &Options, name: &str) -> Result<String, OptionError> {
     let value = options.get(name);
     let invalid = || OptionError::new(name, "may contain only letters, digits and `-_:.`");
-    is_path_segment(value)
-        .then(|| value.to_owned())
-        .ok_or_else(invalid)
+    is_path_segment(value).then(|| value.to_owned()).ok_or_else(invalid)
 }
 
 /// Calls one provider's API.
@@ -67,11 +65,7 @@ impl Api {
         let expected = "an HTTP or HTTPS URL without a user, query or fragment";
         let base: Url = options.parse("api_url", expected)?;
         let has_extras = !base.username().is_empty()
-            || base
-                .password()
-                .or(base.query())
-                .or(base.fragment())
-                .is_some();
+            || base.password().or(base.query()).or(base.fragment()).is_some();
         if has_extras || !matches!(base.scheme(), "http" | "https") {
             return Err(OptionError::new("api_url", format!("must be {expected}")));
         }

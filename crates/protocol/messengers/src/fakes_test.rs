@@ -134,9 +134,7 @@ pub(crate) fn webhook(query: &str, headers: &[(&str, &str)], body: &str) -> Webh
             "" => http::Method::GET,
             _ => http::Method::POST,
         },
-        urls: ["a", "b"]
-            .map(|site| format!("https://{site}.example/channels/a"))
-            .into(),
+        urls: ["a", "b"].map(|site| format!("https://{site}.example/channels/a")).into(),
         query: query.to_owned(),
         headers: headers.iter().map(header).collect(),
         body: body.to_owned().into(),

@@ -75,10 +75,7 @@ pub(crate) fn report_event(provider_id: String, status: DeliveryStatus, raw: &[u
     if !is_id(&provider_id) {
         return rejected("", "the delivery report has no valid ID", raw);
     }
-    Event::Report(DeliveryReport {
-        provider_id,
-        status,
-    })
+    Event::Report(DeliveryReport { provider_id, status })
 }
 
 /// Returns true if `text` can be a message's ID or a customer's address.
@@ -109,8 +106,5 @@ pub(crate) fn batch<T>(
         }
         Some(items) => items.into_iter().filter_map(convert).collect(),
     };
-    Webhook {
-        events,
-        ..Webhook::default()
-    }
+    Webhook { events, ..Webhook::default() }
 }

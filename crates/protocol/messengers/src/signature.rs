@@ -63,17 +63,12 @@ pub(crate) fn verify_query(request: &WebhookRequest, secret: &str) -> Result<Fie
         milliseconds => milliseconds,
     };
     if request.now_ms.abs_diff(signed_ms) > TOLERANCE_MS {
-        return Err(Unauthentic(
-            "the timestamp is more than 5 minutes from the node's clock",
-        ));
+        return Err(Unauthentic("the timestamp is more than 5 minutes from the node's clock"));
     }
     Ok(query)
 }
 
 /// Responds to the request with which a provider verifies the webhook's address.
 pub(crate) fn echo(challenge: &str) -> Webhook {
-    Webhook {
-        response: challenge.to_owned(),
-        ..Webhook::default()
-    }
+    Webhook { response: challenge.to_owned(), ..Webhook::default() }
 }

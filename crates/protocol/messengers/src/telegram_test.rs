@@ -65,10 +65,7 @@ async fn refused_photo_is_sent_as_a_document() {
 #[tokio::test]
 async fn errors_are_classified_and_redacted() {
     let (adapter, fake) = connect("telegram").await;
-    fake.respond(
-        403,
-        json!({"ok": false, "description": "42:SECRET was blocked"}),
-    );
+    fake.respond(403, json!({"ok": false, "description": "42:SECRET was blocked"}));
     assert_refused(adapter.send(&text_reply()).await, "TOKEN was blocked");
     fake.respond(429, json!({"ok": false, "parameters": {"retry_after": 9}}));
     let delay = ProviderError::RetryAfter(Duration::from_secs(9));

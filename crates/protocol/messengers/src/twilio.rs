@@ -102,11 +102,7 @@ impl Twilio {
         let pairs = BTreeSet::from_iter(url::form_urlencoded::parse(&request.body));
         let form = String::from_iter(pairs.into_iter().flat_map(<[_; 2]>::from));
         let separator = if request.query.is_empty() { "" } else { "?" };
-        let mut urls = request
-            .urls
-            .iter()
-            .filter_map(|url| port_variants(url))
-            .flatten();
+        let mut urls = request.urls.iter().filter_map(|url| port_variants(url)).flatten();
         urls.any(|url| {
             let content = format!("{url}{separator}{}{form}", request.query);
             hmac::verify(&self.key, content.as_bytes(), &tag).is_ok()

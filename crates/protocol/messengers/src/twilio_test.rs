@@ -40,10 +40,7 @@ async fn only_final_statuses_are_reported() {
     let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, b"auth-SECRET");
     let report = |status: &str| {
         let body = format!("ErrorCode=30007&MessageSid=SM1&MessageStatus={status}");
-        let signed = format!(
-            "https://a.example/channels/a{}",
-            body.replace(['=', '&'], "")
-        );
+        let signed = format!("https://a.example/channels/a{}", body.replace(['=', '&'], ""));
         let tag = base64::prelude::BASE64_STANDARD.encode(hmac::sign(&key, signed.as_bytes()));
         let request = webhook("", &[("x-twilio-signature", &tag)], &body);
         summary(&adapter.receive(&request).unwrap().events).concat()
@@ -56,10 +53,7 @@ async fn only_final_statuses_are_reported() {
 #[tokio::test]
 async fn image_goes_as_mms_and_another_file_as_its_link() {
     let (adapter, fake) = connect("twilio").await;
-    for (content_type, field) in [
-        ("image/png", "MediaUrl="),
-        ("application/zip", "Body=label"),
-    ] {
+    for (content_type, field) in [("image/png", "MediaUrl="), ("application/zip", "Body=label")] {
         let mut reply = file_reply(content_type);
         reply.webhook_url = "https://a.example/channels/a".into();
         fake.respond(201, json!({"sid": "SM1"}));
@@ -75,8 +69,7 @@ async fn image_goes_as_mms_and_another_file_as_its_link() {
 #[tokio::test]
 async fn download_sends_credentials_only_to_the_accounts_media() {
     let (adapter, fake) = connect("twilio").await;
-    fake.respond("307\r\nlocation: /cdn", "")
-        .respond(200, "GIF");
+    fake.respond("307\r\nlocation: /cdn", "").respond(200, "GIF");
     assert_eq!(adapter.download(MEDIA_URL, 9).await.unwrap(), "GIF");
     let [first, second] = fake.take();
     assert!(first.line.ends_with("/Accounts/AC1/Messages/MM1/Media/ME1"));

@@ -309,10 +309,7 @@ fn parse_message(document: &[u8]) -> Option<Event> {
         }
         "voice" => describe("Voice message", &[field("Recognition")]),
         "video" | "shortvideo" => describe("Video", &[]),
-        "location" => describe(
-            "Location",
-            &["Location_X", "Location_Y", "Label"].map(field),
-        ),
+        "location" => describe("Location", &["Location_X", "Location_Y", "Label"].map(field)),
         "link" => describe("Link", &["Title", "Url"].map(field)),
         _ => describe("Unsupported message", &[]),
     };

@@ -46,11 +46,7 @@ async fn safe_mode_accepts_only_a_signed_ciphertext() {
 #[tokio::test]
 async fn message_that_cannot_be_decrypted_is_kept() {
     let other_key = "z".repeat(43);
-    for options in [
-        &[("aes_key", other_key.as_str())][..],
-        &[AES_KEY, ("app_id", "wx2")],
-        &[],
-    ] {
+    for options in [&[("aes_key", other_key.as_str())][..], &[AES_KEY, ("app_id", "wx2")], &[]] {
         let adapter = build("wechat", options).await.unwrap();
         let received = adapter.receive(&webhook(QUERY, &[], ENCRYPTED)).unwrap();
         assert!(summary(&received.events)[0].contains("`aes_key`"));
@@ -123,11 +119,7 @@ async fn images_are_uploaded_and_downloaded() {
     adapter.send(&file_reply("image/jpeg")).await.unwrap();
     adapter.send(&file_reply("application/pdf")).await.unwrap();
     let [_, upload, image, link] = fake.take();
-    assert!(
-        upload
-            .body
-            .contains(r#"name="media"; filename="image.jpg""#)
-    );
+    assert!(upload.body.contains(r#"name="media"; filename="image.jpg""#));
     assert_eq!(image.json()["image"]["media_id"], "m1");
     assert_eq!(link.json()["text"]["content"], "label: https://a.example/f");
 

@@ -80,10 +80,7 @@ impl Adapter for Weibo {
         if request.method == http::Method::GET {
             return Ok(signature::echo(query.get("echostr")));
         }
-        Ok(Webhook {
-            events: Vec::from_iter(parse_message(&request.body)),
-            ..Webhook::default()
-        })
+        Ok(Webhook { events: Vec::from_iter(parse_message(&request.body)), ..Webhook::default() })
     }
 
     async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {
@@ -130,11 +127,7 @@ fn parse_message(body: &[u8]) -> Option<Event> {
     let data = |name: &str| text(&json["data"][name]);
     let content = match json["type"].as_str() {
         None => {
-            return Some(inbound::rejected(
-                "",
-                "the body is not a JSON message",
-                body,
-            ));
+            return Some(inbound::rejected("", "the body is not a JSON message", body));
         }
         Some("event" | "mention") => return None,
         Some("text") => text(&json["text"]),

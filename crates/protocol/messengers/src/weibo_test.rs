@@ -10,10 +10,7 @@ use crate::signature::Fields;
 fn signed(body: &str) -> WebhookRequest {
     let query = "signature=90e4c22c90a58f26526c2dd5b6c56c8822edeaa1\
                  &timestamp=1397022061823&nonce=57155157&echostr=e1";
-    WebhookRequest {
-        now_ms: 1_397_022_061_823,
-        ..webhook(query, &[], body)
-    }
+    WebhookRequest { now_ms: 1_397_022_061_823, ..webhook(query, &[], body) }
 }
 
 #[tokio::test]

@@ -275,10 +275,7 @@ fn parse_message(item: &Value, contacts: &Value) -> Option<Event> {
         }
         "contacts" => {
             let name = text(&content[0]["name"]["formatted_name"]);
-            describe(
-                "Contact",
-                &[&name, &text(&content[0]["phones"][0]["phone"])],
-            )
+            describe("Contact", &[&name, &text(&content[0]["phones"][0]["phone"])])
         }
         "sticker" => describe("Sticker", &[]),
         _ => describe("Unsupported message", &[]),

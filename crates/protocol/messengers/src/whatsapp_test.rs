@@ -70,14 +70,9 @@ async fn templates_documents_and_links_are_sent() {
         language: "en_US".into(),
         parameters: vec!["Ann".into()],
     });
-    fake.respond(200, &accepted)
-        .respond(200, json!({"id": "m1"}));
+    fake.respond(200, &accepted).respond(200, json!({"id": "m1"}));
     fake.respond(200, &accepted).respond(200, &accepted);
-    for reply in [
-        reply,
-        file_reply("application/pdf"),
-        file_reply("image/gif"),
-    ] {
+    for reply in [reply, file_reply("application/pdf"), file_reply("image/gif")] {
         assert_eq!(adapter.send(&reply).await.unwrap(), "wamid.1");
     }
     let [template, upload, document, link] = fake.take();

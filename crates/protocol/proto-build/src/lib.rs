@@ -28,14 +28,8 @@ const NO_SIDE_EFFECTS: i32 = 1;
 /// # Errors
 /// Fails if a schema is invalid, or if an RPC of `package` has no valid `access` option.
 pub fn public_package(package: &str, others: &[&str]) -> Result<PathBuf> {
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "Cargo passes paths in the environment"
-    )]
-    let (out, manifest) = (
-        std::env::var("OUT_DIR")?,
-        std::env::var("CARGO_MANIFEST_DIR")?,
-    );
+    #[allow(clippy::disallowed_methods, reason = "Cargo passes paths in the environment")]
+    let (out, manifest) = (std::env::var("OUT_DIR")?, std::env::var("CARGO_MANIFEST_DIR")?);
     let (out, root) = (Path::new(&out), Path::new(&manifest).join("../../../proto"));
     let mut compiler = protox::Compiler::new([&root])?;
     compiler.include_source_info(true).include_imports(true);
@@ -52,9 +46,7 @@ pub fn public_package(package: &str, others: &[&str]) -> Result<PathBuf> {
     let mut descriptors = compiler.file_descriptor_set();
     let all = out.join("all-descriptors.bin");
     std::fs::write(&all, descriptors.encode_to_vec())?;
-    descriptors
-        .file
-        .retain(|file| file.package() != "google.protobuf");
+    descriptors.file.retain(|file| file.package() != "google.protobuf");
     let mut config = prost_build::Config::new();
     if package != API_PACKAGE {
         config.extern_path(format!(".{API_PACKAGE}"), "::proto_api::v1");
@@ -63,10 +55,7 @@ pub fn public_package(package: &str, others: &[&str]) -> Result<PathBuf> {
 
     let generated = out.join(format!("{package}.rs"));
     let messages = std::fs::read_to_string(&generated)?;
-    std::fs::write(
-        generated,
-        messages + &rpcs(&compiler.descriptor_pool(), package)?,
-    )?;
+    std::fs::write(generated, messages + &rpcs(&compiler.descriptor_pool(), package)?)?;
     Ok(all)
 }
 
@@ -85,10 +74,7 @@ fn files(root: &Path, package: &str) -> Result<Vec<PathBuf>> {
 /// Returns the implementations of `Rpc` and the `SCHEMA` constant for a package.
 fn rpcs(pool: &DescriptorPool, package: &str) -> Result<String> {
     let (mut code, mut table) = (String::new(), String::new());
-    for service in pool
-        .services()
-        .filter(|service| service.package_name() == package)
-    {
+    for service in pool.services().filter(|service| service.package_name() == package) {
         for method in service.methods() {
             let path = format!("/{}/{}", service.full_name(), method.name());
             let streaming = method.is_client_streaming() || method.is_server_streaming();
@@ -148,10 +134,7 @@ fn access(pool: &DescriptorPool, method: &MethodDescriptor) -> Option<String> {
         let values = pool.get_enum_by_name(&format!("{API_PACKAGE}.{name}"))?;
         let value = values.get_value(value.as_enum_number()?)?;
         let (initial, rest) = value.name().rsplit('_').next()?.split_at(1);
-        Some(format!(
-            "::proto_api::v1::{name}::{initial}{}",
-            rest.to_lowercase()
-        ))
+        Some(format!("::proto_api::v1::{name}::{initial}{}", rest.to_lowercase()))
     };
     let public = field(option, "public")?.as_bool()?;
     let roles = field(option, "roles")?;

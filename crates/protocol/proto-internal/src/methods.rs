@@ -27,8 +27,7 @@ impl ForwardCall {
 
     /// Decodes the request. Returns `None` if the call is to another method or is malformed.
     pub fn request<R: Rpc>(&self) -> Option<R> {
-        self.is::<R>()
-            .then(|| R::decode(self.payload.clone()).ok())?
+        self.is::<R>().then(|| R::decode(self.payload.clone()).ok())?
     }
 
     /// Creates a call to `group` on behalf of the client's call `self`. It inherits the caller, the
@@ -63,12 +62,7 @@ macro_rules! opaque_debug {
     )*};
 }
 
-opaque_debug!(
-    JoinRequest,
-    JoinResponse,
-    StoreKeyRequest,
-    FetchKeysResponse
-);
+opaque_debug!(JoinRequest, JoinResponse, StoreKeyRequest, FetchKeysResponse);
 
 /// Implements [`Rpc`] for each `Method(Request) -> Response;` entry.
 macro_rules! methods {

@@ -39,11 +39,9 @@ impl Future for CellActionFuture {
                 .poll_unpin(context)
                 .map(|answer| answer.unwrap_or(Err(CellActionError::OutcomeUnknown))),
             ActionState::SlowPath(future) => future.poll_unpin(context),
-            ActionState::Ready(answer) => Poll::Ready(
-                answer
-                    .take()
-                    .unwrap_or(Err(CellActionError::OutcomeUnknown)),
-            ),
+            ActionState::Ready(answer) => {
+                Poll::Ready(answer.take().unwrap_or(Err(CellActionError::OutcomeUnknown)))
+            }
         }
     }
 }

@@ -62,11 +62,7 @@ pub(crate) enum ActorMessage {
     /// Reports that a stream was closed.
     Detach { key: u64, our_fault: bool },
     /// Relays a typing or read indicator.
-    Indicator {
-        from: IndicatorSender,
-        typing: bool,
-        read: Sequence,
-    },
+    Indicator { from: IndicatorSender, typing: bool, read: Sequence },
     /// Delivers a committed event of this conversation.
     Applied(Arc<Event>),
     /// Wakes the actor after an event was dropped from its full mailbox, or after this node's

@@ -34,10 +34,7 @@ pub(crate) struct Alarms {
 
 impl Default for Alarms {
     fn default() -> Self {
-        Self {
-            term: AtomicU64::new(0),
-            counts: KINDS.map(|_| crate::metrics::ALARMS.counter()),
-        }
+        Self { term: AtomicU64::new(0), counts: KINDS.map(|_| crate::metrics::ALARMS.counter()) }
     }
 }
 
@@ -75,9 +72,7 @@ impl Alarms {
 
     /// Returns the alarm counts by kind since startup.
     pub(crate) fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        KINDS
-            .into_iter()
-            .zip(self.counts.iter().map(IntCounter::get))
+        KINDS.into_iter().zip(self.counts.iter().map(IntCounter::get))
     }
 }
 
@@ -92,11 +87,7 @@ fn alarm_message(event: &Event) -> Option<AlarmMessage> {
             "run `antiphon status` and look for a node with a stalling disk, CPU or network"
                 .to_owned(),
         ),
-        Event::Alarm(Alarm::OfferExpirySpike {
-            queue,
-            expired,
-            ended,
-        }) => (
+        Event::Alarm(Alarm::OfferExpirySpike { queue, expired, ended }) => (
             1,
             format!(
                 "{expired} of the last {ended} offers in queue {queue} were not answered; missed \
@@ -120,10 +111,7 @@ fn alarm_message(event: &Event) -> Option<AlarmMessage> {
             ),
             "run `antiphon support-bundle` and send the result to the maintainers".to_owned(),
         ),
-        Event::Quarantined {
-            conversation,
-            index,
-        } => (
+        Event::Quarantined { conversation, index } => (
             4,
             format!(
                 "conversation {conversation} triggered a bug at log index {index} and was \
@@ -131,19 +119,14 @@ fn alarm_message(event: &Event) -> Option<AlarmMessage> {
             ),
             format!("antiphon conversation unquarantine {conversation} --reason TEXT"),
         ),
-        Event::RoutingDecided {
-            conversation,
-            decision,
-        } if decision.method == RoutingMethod::UnknownDetailsDropped => {
+        Event::RoutingDecided { conversation, decision }
+            if decision.method == RoutingMethod::UnknownDetailsDropped =>
+        {
             return Some(unknown_attribute_message(*conversation));
         }
         _ => return None,
     };
-    Some(AlarmMessage {
-        kind,
-        description,
-        next_step,
-    })
+    Some(AlarmMessage { kind, description, next_step })
 }
 
 /// Builds the alarm for a customer attribute that the routing configuration does not declare. It
@@ -214,10 +197,7 @@ mod tests {
             selection: None,
         };
         let receipt = std::sync::Arc::new(receipt);
-        let conversation = |index| ConversationId {
-            cell: CellId(1),
-            index: LogIndex(index),
-        };
+        let conversation = |index| ConversationId { cell: CellId(1), index: LogIndex(index) };
         let decided = |index| Event::RoutingDecided {
             conversation: conversation(index),
             decision: receipt.clone(),
@@ -235,10 +215,7 @@ mod tests {
     }
 
     fn counted(view: &ReplicaView) -> Vec<(&'static str, u64)> {
-        view.alarm_counts()
-            .into_iter()
-            .filter(|(_, count)| *count > 0)
-            .collect()
+        view.alarm_counts().into_iter().filter(|(_, count)| *count > 0).collect()
     }
 
     #[test]

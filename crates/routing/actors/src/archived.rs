@@ -77,10 +77,7 @@ pub struct EvictableRange {
 impl Archives {
     /// Returns a configuration without archives, in which nothing is ever evicted from the state.
     pub fn none() -> Self {
-        Self {
-            store: Arc::new(NoArchive),
-            evictable: watch::channel(None).1,
-        }
+        Self { store: Arc::new(NoArchive), evictable: watch::channel(None).1 }
     }
 }
 
@@ -114,10 +111,7 @@ pub fn archive_key(account: &AccountId, customer: &CustomerKey) -> Bytes {
 
 /// Returns the sort position of an ended conversation, in the order that the archive uses.
 pub fn archive_position(ended: &Conversation) -> ArchiveCursor {
-    ArchiveCursor {
-        closed_ms: ended.last_wall_ms(),
-        conversation: ended.id.index.0,
-    }
+    ArchiveCursor { closed_ms: ended.last_wall_ms(), conversation: ended.id.index.0 }
 }
 
 /// Returns true if an ended conversation that is still in the state matches the query.
@@ -127,10 +121,9 @@ fn matches_query(ended: &Conversation, query: &ArchiveQuery) -> bool {
     let follows = query.after.is_none_or(|after| at < after);
     let matches_query = || match &query.by {
         ArchiveFilter::Customer(key) => archive_key(&ended.account, &ended.customer) == *key,
-        ArchiveFilter::Agent(name) => ended
-            .participants()
-            .iter()
-            .any(|agent| agent.as_str() == name),
+        ArchiveFilter::Agent(name) => {
+            ended.participants().iter().any(|agent| agent.as_str() == name)
+        }
         ArchiveFilter::Time => true,
     };
     within && follows && matches_query()
@@ -149,12 +142,8 @@ fn merge_page(
         |found: &Arc<Conversation>| next.is_none_or(|next| archive_position(found) >= next);
     let in_state = in_state.into_iter().filter(reached);
     let mut by_sequence: BTreeMap<ArchiveCursor, Arc<Conversation>> = BTreeMap::new();
-    by_sequence.extend(
-        archived
-            .into_iter()
-            .chain(in_state)
-            .map(|one| (archive_position(&one), one)),
-    );
+    by_sequence
+        .extend(archived.into_iter().chain(in_state).map(|one| (archive_position(&one), one)));
     let more = by_sequence.len() > size;
     let page: Vec<_> = by_sequence.into_values().rev().take(size).collect();
     let next = match more {
@@ -331,12 +320,9 @@ impl CellHandle {
             let is_filtered = archived.len() < read;
             ended.conversations.extend(archived);
             ended.damaged += page.damaged;
-            ended
-                .lost
-                .extend(page.lost.iter().map(|index| ConversationId {
-                    cell,
-                    index: LogIndex(*index),
-                }));
+            ended.lost.extend(
+                page.lost.iter().map(|index| ConversationId { cell, index: LogIndex(*index) }),
+            );
             ended.next = page.next;
             if !is_filtered || page.next.is_none() || ended.conversations.len() >= size {
                 break;
@@ -365,9 +351,7 @@ impl CellHandle {
     /// conversations.
     async fn archive_read_barrier(&self) -> Result<(), ports::ArchiveError> {
         let current = self.core.group.linearize().await;
-        current.map_err(|error| ports::ArchiveError::Unreachable {
-            reason: error.to_string(),
-        })?;
+        current.map_err(|error| ports::ArchiveError::Unreachable { reason: error.to_string() })?;
         Ok(())
     }
 
@@ -399,11 +383,7 @@ impl CellHandle {
             Err(error) => {
                 tracing::warn!(conversation = %id, %error, "failed to read an archived conversation");
                 let retry_after_ms = ARCHIVE_RETRY_MS;
-                Err(Refusal::JustArchived {
-                    conversation: id,
-                    retry_after_ms,
-                }
-                .into())
+                Err(Refusal::JustArchived { conversation: id, retry_after_ms }.into())
             }
         }
     }
@@ -424,9 +404,8 @@ impl CellHandle {
             return Ok(None);
         }
         let archived_record = self.load_archived_with_permit(id).await?;
-        let reply = self
-            .view()
-            .with(|cell, _| cell.state().reply_for_archived(&archived_record, command));
+        let reply =
+            self.view().with(|cell, _| cell.state().reply_for_archived(&archived_record, command));
         Ok(Some(reply?))
     }
 
@@ -449,10 +428,7 @@ impl CellHandle {
         }
         let cell = self.view().with(|cell, _| cell.state().meta().cell);
         let customer = (&open.account, &open.customer);
-        let earlier = match self
-            .recent_archived(cell, customer, 0, HISTORY_TIMEOUT)
-            .await
-        {
+        let earlier = match self.recent_archived(cell, customer, 0, HISTORY_TIMEOUT).await {
             Ok(earlier) => earlier,
             Err(HistoryError::Exhausted(error)) => return Err(error),
             Err(HistoryError::Unavailable(error)) => {
@@ -480,9 +456,7 @@ impl CellHandle {
         from_ms: u64,
         within: Duration,
     ) -> Result<Vec<Arc<Conversation>>, HistoryError> {
-        let _permit = self
-            .acquire_history_permit()
-            .map_err(HistoryError::Exhausted)?;
+        let _permit = self.acquire_history_permit().map_err(HistoryError::Exhausted)?;
         let deadline = Instant::now() + within;
         let (mut found, mut after) = (Vec::new(), None);
         // A page ends early at a large conversation, which must not hide the older ones.
@@ -531,17 +505,13 @@ impl CellHandle {
     /// Acquires a permit to look up a customer's earlier conversations.
     fn acquire_history_permit(&self) -> Result<SemaphorePermit<'_>, CellActionError> {
         let permit = self.core.history_permits.try_acquire();
-        permit.map_err(|_| CellActionError::Exhausted {
-            retry_after_ms: ARCHIVE_RETRY_MS,
-        })
+        permit.map_err(|_| CellActionError::Exhausted { retry_after_ms: ARCHIVE_RETRY_MS })
     }
 
     /// Acquires a permit to query the archive.
     fn acquire_archive_permit(&self) -> Result<SemaphorePermit<'_>, CellActionError> {
         let permit = self.core.archive_permits.try_acquire();
-        permit.map_err(|_| CellActionError::Exhausted {
-            retry_after_ms: ARCHIVE_RETRY_MS,
-        })
+        permit.map_err(|_| CellActionError::Exhausted { retry_after_ms: ARCHIVE_RETRY_MS })
     }
 }
 
@@ -560,7 +530,6 @@ fn decode_all(records: &[Bytes]) -> Result<Vec<Arc<Conversation>>, ports::Archiv
 }
 
 fn decode(bytes: &[u8]) -> Result<Conversation, ports::ArchiveError> {
-    codec::archive::decode(bytes).map_err(|error| ports::ArchiveError::Unreachable {
-        reason: error.to_string(),
-    })
+    codec::archive::decode(bytes)
+        .map_err(|error| ports::ArchiveError::Unreachable { reason: error.to_string() })
 }

@@ -32,9 +32,7 @@ impl Backlog {
     /// Adds a command with a body of `bytes`. Returns false, and adds nothing, if the backlog is full.
     pub(crate) fn try_add(&self, bytes: usize) -> bool {
         let add = |total| Some(total + weight(bytes)).filter(|total| *total <= BACKLOG_MAX);
-        let added = self
-            .weight
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+        let added = self.weight.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
         if added.is_ok() {
             self.commands.fetch_add(1, Ordering::Relaxed);
         }

@@ -35,10 +35,7 @@ impl CellClock {
     /// at monotonic time `mono_ms`. `now` is the cell time of the state.
     pub fn become_leader(&mut self, now: CellTime, mono_ms: u64) {
         let min_offset = clock_offset_ms(now, mono_ms);
-        self.anchor_ms = Some(
-            self.offset_ms
-                .map_or(min_offset, |known| known.max(min_offset)),
-        );
+        self.anchor_ms = Some(self.offset_ms.map_or(min_offset, |known| known.max(min_offset)));
     }
 
     /// Returns the cell time at monotonic time `mono_ms`. Before [`Self::become_leader`] is called,

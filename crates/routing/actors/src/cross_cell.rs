@@ -23,10 +23,8 @@ impl CellHandle {
     /// outage on our side caused the absence.
     pub fn pending_cross_cell_messages(&self) -> Vec<CrossCellMessage> {
         let view = &self.core.view;
-        let mut due = view.with(|cell, _| {
-            cell.state()
-                .pending_cross_cell_messages(view.now_with_state(cell))
-        });
+        let mut due = view
+            .with(|cell, _| cell.state().pending_cross_cell_messages(view.now_with_state(cell)));
         if mutant!(EffectLostOnLeaderChange) {
             view.with(|cell, _| {
                 due.retain(|message| !predates_current_leader(cell.state(), message))

@@ -50,13 +50,7 @@ pub(crate) enum ServingState {
 impl ServingState {
     /// Returns true if the node is serving and a quorum has recently confirmed its leadership.
     pub(crate) fn is_confirmed(self) -> bool {
-        matches!(
-            self,
-            Self::Active {
-                interrupted_ms: None,
-                ..
-            }
-        )
+        matches!(self, Self::Active { interrupted_ms: None, .. })
     }
 }
 
@@ -78,9 +72,7 @@ pub(crate) struct ActorShared {
 impl ActorShared {
     /// Puts a committed event into the mailbox. Returns the actor's waker if it must be woken.
     fn deliver(&self, event: Arc<Event>) -> Option<Waker> {
-        let sent = self
-            .mailbox
-            .try_send_without_waking(ActorMessage::Applied(event));
+        let sent = self.mailbox.try_send_without_waking(ActorMessage::Applied(event));
         sent.unwrap_or_else(|_| {
             self.missed_events.store(true, Ordering::Release);
             // If the actor drained its mailbox in the meantime, nothing else would wake it.
@@ -164,27 +156,15 @@ impl Dispatcher {
                 self.end_all(StreamEndReason::NotLeader);
             }
             (
-                ServingState::Active {
-                    interrupted_ms: None,
-                    ..
-                },
-                ServingState::Active {
-                    interrupted_ms: Some(since_ms),
-                    ..
-                },
+                ServingState::Active { interrupted_ms: None, .. },
+                ServingState::Active { interrupted_ms: Some(since_ms), .. },
             ) => {
                 self.wake_actors();
                 self.broadcast_to_agents(&AgentStreamEvent::Interrupted { since_ms });
             }
             (
-                ServingState::Active {
-                    interrupted_ms: Some(_),
-                    ..
-                },
-                ServingState::Active {
-                    interrupted_ms: None,
-                    ..
-                },
+                ServingState::Active { interrupted_ms: Some(_), .. },
+                ServingState::Active { interrupted_ms: None, .. },
             ) => {
                 self.wake_actors();
                 self.broadcast_to_agents(&AgentStreamEvent::Resumed);
@@ -252,17 +232,13 @@ impl Dispatcher {
 
     /// Returns true if the conversation's customer has a stream attached on this node.
     pub(crate) fn has_customer(&self, id: ConversationId) -> bool {
-        self.running_actor(id)
-            .is_some_and(|actor| actor.customer_attached.load(Ordering::Acquire))
+        self.running_actor(id).is_some_and(|actor| actor.customer_attached.load(Ordering::Acquire))
     }
 
     /// Removes `actor` from the table, unless another actor has already replaced it.
     pub(crate) fn remove_actor(&self, id: ConversationId, actor: &ActorRef) {
         let mut shard = self.shard(id).lock();
-        if shard
-            .get(&id)
-            .is_some_and(|known| Arc::ptr_eq(known, actor))
-        {
+        if shard.get(&id).is_some_and(|known| Arc::ptr_eq(known, actor)) {
             shard.remove(&id);
         }
     }
@@ -305,10 +281,7 @@ impl Dispatcher {
         if self.generation() != generation {
             return false;
         }
-        agent_streams
-            .entry(agent.clone())
-            .or_default()
-            .push((key, sink));
+        agent_streams.entry(agent.clone()).or_default().push((key, sink));
         true
     }
 

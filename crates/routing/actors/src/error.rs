@@ -63,9 +63,7 @@ impl From<ProposeError> for CellActionError {
     fn from(error: ProposeError) -> Self {
         match error {
             ProposeError::NotLeader { leader } => Self::NotLeader { leader },
-            ProposeError::Busy => Self::Exhausted {
-                retry_after_ms: BACKPRESSURE_RETRY_MS,
-            },
+            ProposeError::Busy => Self::Exhausted { retry_after_ms: BACKPRESSURE_RETRY_MS },
             ProposeError::DiskFull => Self::DiskFull,
             ProposeError::TooLarge { bytes, limit } => {
                 Self::Refused(Refusal::MessageTooLarge { bytes, limit })

@@ -56,16 +56,14 @@ pub(crate) fn agents(event: &Event, owner: Option<AgentId>) -> Vec<AgentId> {
             both.dedup();
             both
         }
-        Event::ReservationAnswered { reservation, .. } => reservation
-            .iter()
-            .map(|reservation| reservation.agent.clone())
-            .collect(),
+        Event::ReservationAnswered { reservation, .. } => {
+            reservation.iter().map(|reservation| reservation.agent.clone()).collect()
+        }
         // A closed conversation has no owner, but the agent who finished wrap-up still needs the
         // event.
-        Event::PhaseChanged {
-            phase: Phase::Closed(closed),
-            ..
-        } => closed.agent.iter().cloned().collect(),
+        Event::PhaseChanged { phase: Phase::Closed(closed), .. } => {
+            closed.agent.iter().cloned().collect()
+        }
         Event::ItemAdded { .. }
         | Event::RemarkAdded { .. }
         | Event::PhaseChanged { .. }
@@ -117,16 +115,12 @@ pub(crate) fn recorded_presence(cell: &Cell, id: ConversationId) -> Option<bool>
 /// than the cell so that reading a long transcript does not hold the cell's lock.
 pub(crate) fn items_after(found: &Conversation, cursor: Sequence) -> Backlog {
     let items = found.items_after(cursor, usize::MAX);
-    Backlog {
-        items: items.map(Arc::new).collect(),
-        last: found.last_sequence(),
-    }
+    Backlog { items: items.map(Arc::new).collect(), last: found.last_sequence() }
 }
 
 /// Returns the agent who owns a conversation, including during hold and wrap-up.
 pub(crate) fn owner(cell: &Cell, id: ConversationId) -> Option<AgentId> {
-    cell.conversation(id)
-        .and_then(|found| found.phase.owner().cloned())
+    cell.conversation(id).and_then(|found| found.phase.owner().cloned())
 }
 
 /// Returns the sequence number of a conversation's last item.
@@ -172,10 +166,7 @@ pub(crate) fn target_conversation(cell: &Cell, command: &Command) -> Option<Conv
 /// milliseconds.
 pub(crate) fn customer_rate_limit(cell: &Cell) -> (u32, u64) {
     cell.state().routing_config().map_or((0, 1), |config| {
-        (
-            config.policy.customer_commands_max,
-            config.policy.customer_window_ms,
-        )
+        (config.policy.customer_commands_max, config.policy.customer_window_ms)
     })
 }
 
@@ -205,10 +196,7 @@ pub(crate) fn sessions(
             overdue: our_fault && state.is_lost_work_due(&agent.name, now),
         })
     };
-    state
-        .agents()
-        .filter_map(|agent| session_lease(agent))
-        .collect()
+    state.agents().filter_map(|agent| session_lease(agent)).collect()
 }
 
 /// Returns the open conversations in one partition of the state whose customer is recorded as
@@ -222,13 +210,8 @@ pub(crate) fn recorded_as_connected(cell: &Cell, partition: usize) -> Vec<Conver
 
 /// Returns each signed-in agent with the site of their last sign-in.
 pub(crate) fn agent_sites(cell: &Cell) -> Vec<(AgentId, SiteId)> {
-    let logged_in = cell
-        .state()
-        .agents()
-        .filter(|agent| agent.session.is_some());
-    logged_in
-        .map(|agent| (agent.name.clone(), agent.site.clone()))
-        .collect()
+    let logged_in = cell.state().agents().filter(|agent| agent.session.is_some());
+    logged_in.map(|agent| (agent.name.clone(), agent.site.clone())).collect()
 }
 
 /// Returns the agents whose offers would expire if a timer tick were applied at cell time `by`,

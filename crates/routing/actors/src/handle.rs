@@ -109,26 +109,17 @@ impl CellCore {
         trace: Option<&TraceContext>,
     ) -> Bytes {
         debug_assert!(
-            self.view
-                .with(|cell, _| cell.check_version(&command).is_ok()),
+            self.view.with(|cell, _| cell.check_version(&command).is_ok()),
             "a command newer than the active machine version must not be proposed"
         );
         let shared = &self.view.shared;
         let at = match mutant!(WallClockStamps) {
             true => types::ids::CellTime(
-                self.env
-                    .clock
-                    .now_ms()
-                    .saturating_sub(MUTANT_WALL_CLOCK_EPOCH_MS),
+                self.env.clock.now_ms().saturating_sub(MUTANT_WALL_CLOCK_EPOCH_MS),
             ),
             false => shared.clock.lock().stamp(shared.mono_ms()),
         };
-        let entry = Entry {
-            at,
-            wall_ms: self.env.clock.now_ms(),
-            command,
-            txn,
-        };
+        let entry = Entry { at, wall_ms: self.env.clock.now_ms(), command, txn };
         Bytes::from(match trace {
             None => codec::cell::encode_entry(&entry),
             Some(trace) => codec::cell::encode_traced(&entry, trace.to_string()),
@@ -144,8 +135,7 @@ impl CellCore {
     /// Returns the active customer rate limit as the maximum number of commands and the window in
     /// milliseconds.
     pub(crate) fn customer_rate_limit(&self) -> (u32, u64) {
-        self.view
-            .with(|cell, _| event_targets::customer_rate_limit(cell))
+        self.view.with(|cell, _| event_targets::customer_rate_limit(cell))
     }
 
     /// Proposes an encoded entry and returns the state machine's reply.
@@ -174,11 +164,7 @@ pub struct CellHandle {
 /// Starts the leader tasks of a cell that has no control group. Its state machine version and its
 /// share of customers (hash buckets) never change, and it never queries other replicas.
 pub fn start_standalone(deps: CellDeps) -> (CellHandle, Task<()>) {
-    start_cell(
-        deps,
-        Arc::new(leader::EmptyRegistry),
-        Arc::new(leader::NoVoters),
-    )
+    start_cell(deps, Arc::new(leader::EmptyRegistry), Arc::new(leader::NoVoters))
 }
 
 /// Starts a cell's leader tasks on this node. The returned task runs until `stop` is canceled.
@@ -214,12 +200,7 @@ pub fn start_cell(
         stop: deps.stop,
     };
     let task = core.env.raft.spawn("leader", leader::run(leader_deps));
-    let handle = CellHandle {
-        core,
-        trace: None,
-        txn: None,
-        read_sequence: None,
-    };
+    let handle = CellHandle { core, trace: None, txn: None, read_sequence: None };
     (handle, task)
 }
 
@@ -239,10 +220,7 @@ impl CellHandle {
     /// a customer's message follows the item `read_sequence`, or if another action is in flight.
     #[must_use]
     pub fn unless_unread_after(&self, read_sequence: Sequence) -> Self {
-        Self {
-            read_sequence: Some(read_sequence),
-            ..self.clone()
-        }
+        Self { read_sequence: Some(read_sequence), ..self.clone() }
     }
 
     /// Like [`Self::execute`], but commits `txn` in the same log entry if the command takes effect.
@@ -254,10 +232,7 @@ impl CellHandle {
         command: Command,
         txn: Arc<Txn>,
     ) -> Result<CommandResult, CellActionError> {
-        let handle = Self {
-            txn: Some(txn),
-            ..self.clone()
-        };
+        let handle = Self { txn: Some(txn), ..self.clone() };
         handle.submit(command).await
     }
 
@@ -338,10 +313,7 @@ impl CellHandle {
         let here = target.filter(|target| target.is_in_state);
         match here.and_then(|target| self.local_actor(target.id, term)) {
             Some(actor) => self.enqueue(&actor, command),
-            None => Err(EnqueueError::NoActor {
-                command,
-                stale_actor: None,
-            }),
+            None => Err(EnqueueError::NoActor { command, stale_actor: None }),
         }
     }
 
@@ -354,11 +326,8 @@ impl CellHandle {
         let term = self.serving_term()?;
         let (allowed, target) = self.core.view.with(|cell, _| {
             let allowed = cell.check_version(command);
-            let target =
-                event_targets::target_conversation(cell, command).map(|id| TargetConversation {
-                    id,
-                    is_in_state: event_targets::exists(cell, id),
-                });
+            let target = event_targets::target_conversation(cell, command)
+                .map(|id| TargetConversation { id, is_in_state: event_targets::exists(cell, id) });
             (allowed, target)
         });
         allowed?;
@@ -386,9 +355,7 @@ impl CellHandle {
         }
         let Some(target) = target else {
             let _permit = self.acquire_direct_permit()?;
-            let payload = self
-                .core
-                .stamp_request(command, self.txn.clone(), self.trace.as_deref());
+            let payload = self.core.stamp_request(command, self.txn.clone(), self.trace.as_deref());
             return self.core.propose(term, payload).await;
         };
         let conversation = target.id;
@@ -403,33 +370,22 @@ impl CellHandle {
             match self.enqueue(&actor, command) {
                 Ok(answer) => return CellActionFuture(ActionState::Enqueued(answer)).await,
                 Err(EnqueueError::Failed(error)) => return Err(error),
-                Err(EnqueueError::NoActor {
-                    command: back,
-                    stale_actor,
-                }) => {
+                Err(EnqueueError::NoActor { command: back, stale_actor }) => {
                     if let Some(stale_actor) = stale_actor {
-                        self.core
-                            .view
-                            .shared
-                            .dispatcher
-                            .remove_actor(conversation, &stale_actor);
+                        self.core.view.shared.dispatcher.remove_actor(conversation, &stale_actor);
                     }
                     command = back;
                 }
             }
         }
-        Err(CellActionError::Exhausted {
-            retry_after_ms: BACKPRESSURE_RETRY_MS,
-        })
+        Err(CellActionError::Exhausted { retry_after_ms: BACKPRESSURE_RETRY_MS })
     }
 
     /// Acquires a permit of the semaphore that limits in-flight actions without a conversation
     /// actor, such as sign-ins.
     fn acquire_direct_permit(&self) -> Result<SemaphorePermit<'_>, CellActionError> {
         let permit = self.core.direct_permits.try_acquire();
-        permit.map_err(|_| CellActionError::Exhausted {
-            retry_after_ms: BACKPRESSURE_RETRY_MS,
-        })
+        permit.map_err(|_| CellActionError::Exhausted { retry_after_ms: BACKPRESSURE_RETRY_MS })
     }
 
     /// Puts an action into an actor's mailbox.
@@ -449,10 +405,7 @@ impl CellHandle {
         match actor.mailbox.try_send(message) {
             Ok(()) => Ok(receiver),
             Err(mailbox::SendError::Closed(ActorMessage::Execute { command, .. })) => {
-                Err(EnqueueError::NoActor {
-                    command,
-                    stale_actor: Some(actor.clone()),
-                })
+                Err(EnqueueError::NoActor { command, stale_actor: Some(actor.clone()) })
             }
             Err(mailbox::SendError::Full(_) | mailbox::SendError::Closed(_)) => {
                 Err(EnqueueError::Failed(CellActionError::Exhausted {
@@ -479,14 +432,8 @@ impl CellHandle {
             customer.is_none_or(|customer| customer.open.is_none())
         };
         if self.is_overloaded() && self.core.view.with(is_new) {
-            self.core
-                .view
-                .shared
-                .opens_shed
-                .fetch_add(1, Ordering::Relaxed);
-            return Err(CellActionError::Exhausted {
-                retry_after_ms: OVERLOAD_HOLD_MS,
-            });
+            self.core.view.shared.opens_shed.fetch_add(1, Ordering::Relaxed);
+            return Err(CellActionError::Exhausted { retry_after_ms: OVERLOAD_HOLD_MS });
         }
         Ok(())
     }
@@ -532,10 +479,7 @@ impl CellHandle {
         if let Some(actor) = dispatcher.running_actor(id) {
             return Some(actor);
         }
-        let exists = self
-            .core
-            .view
-            .with(|cell, _| event_targets::exists(cell, id));
+        let exists = self.core.view.with(|cell, _| event_targets::exists(cell, id));
         exists.then(|| dispatcher.get_or_start_actor(id, || activate(&self.core, id, term)))
     }
 
@@ -582,12 +526,7 @@ impl CellHandle {
         for _ in 0..ENQUEUE_ATTEMPTS_MAX {
             let actor = self.actor(conversation, term).await?;
             let (answer, receiver) = oneshot::channel();
-            match actor.mailbox.try_send(ActorMessage::Attach {
-                cursor,
-                observe,
-                edge,
-                answer,
-            }) {
+            match actor.mailbox.try_send(ActorMessage::Attach { cursor, observe, edge, answer }) {
                 Ok(()) => {
                     if let Ok(attached) = receiver.await {
                         return attached;
@@ -600,15 +539,9 @@ impl CellHandle {
                 }
                 Err(mailbox::SendError::Closed(_)) => {}
             }
-            self.core
-                .view
-                .shared
-                .dispatcher
-                .remove_actor(conversation, &actor);
+            self.core.view.shared.dispatcher.remove_actor(conversation, &actor);
         }
-        Err(CellActionError::Exhausted {
-            retry_after_ms: BACKPRESSURE_RETRY_MS,
-        })
+        Err(CellActionError::Exhausted { retry_after_ms: BACKPRESSURE_RETRY_MS })
     }
 
     /// Opens the event stream for an agent's device, connected through `edge`. This also counts as
@@ -650,20 +583,11 @@ impl CellHandle {
         let end_reason = Arc::new(OnceLock::new());
         let dispatcher = self.core.view.shared.dispatcher.clone();
         let key = dispatcher.next_key();
-        let sink = EventSink {
-            sender,
-            end_reason: end_reason.clone(),
-        };
+        let sink = EventSink { sender, end_reason: end_reason.clone() };
         if !dispatcher.add_agent_stream(agent, key, sink, generation) {
             return Err(CellActionError::NotLeader { leader: None });
         }
-        Ok(AgentSubscription {
-            events,
-            end_reason,
-            dispatcher,
-            agent: agent.clone(),
-            key,
-        })
+        Ok(AgentSubscription { events, end_reason, dispatcher, agent: agent.clone(), key })
     }
 
     /// Records a heartbeat from an agent's client, connected through `edge`.
@@ -677,10 +601,7 @@ impl CellHandle {
         edge: NodeId,
     ) -> Result<(), CellActionError> {
         self.serving_term()?;
-        let current = self
-            .core
-            .view
-            .with(|cell, _| event_targets::session(cell, agent));
+        let current = self.core.view.with(|cell, _| event_targets::session(cell, agent));
         let refusal = match current {
             Some(current) if current == session => {
                 let now_ms = self.core.view.shared.mono_ms();
@@ -688,14 +609,8 @@ impl CellHandle {
                 leases.record_heartbeat(agent, session, edge, now_ms);
                 return Ok(());
             }
-            Some(current) => Refusal::StaleSession {
-                agent: agent.clone(),
-                session,
-                current,
-            },
-            None => Refusal::AgentNotLoggedIn {
-                agent: agent.clone(),
-            },
+            Some(current) => Refusal::StaleSession { agent: agent.clone(), session, current },
+            None => Refusal::AgentNotLoggedIn { agent: agent.clone() },
         };
         Err(refusal.into())
     }
@@ -716,9 +631,7 @@ impl CellHandle {
         let missing = Refusal::ConversationNotFound { conversation };
         let actor = self.local_actor(conversation, term).ok_or(missing)?;
         // A late indicator is useless, so it is dropped if the mailbox is full.
-        let _ = actor
-            .mailbox
-            .try_send(ActorMessage::Indicator { from, typing, read });
+        let _ = actor.mailbox.try_send(ActorMessage::Indicator { from, typing, read });
         Ok(())
     }
 }
@@ -736,10 +649,7 @@ enum EnqueueError {
     /// The action failed and was not applied.
     Failed(CellActionError),
     /// The conversation has no actor, or its actor just stopped for idleness.
-    NoActor {
-        command: Box<Command>,
-        stale_actor: Option<ActorRef>,
-    },
+    NoActor { command: Box<Command>, stale_actor: Option<ActorRef> },
 }
 
 impl From<CellActionError> for EnqueueError {

@@ -60,11 +60,7 @@ impl LeaseTracker {
         edge: NodeId,
         now_ms: u64,
     ) {
-        let heartbeat = LastHeartbeat {
-            session,
-            at_ms: now_ms,
-            edge: Some(edge),
-        };
+        let heartbeat = LastHeartbeat { session, at_ms: now_ms, edge: Some(edge) };
         match self.heartbeats.get_mut(agent) {
             Some(entry) => *entry = heartbeat,
             None => {
@@ -75,9 +71,7 @@ impl LeaseTracker {
 
     /// Returns the edge that delivered an agent's last heartbeat.
     pub fn edge(&self, agent: &AgentId) -> Option<NodeId> {
-        self.heartbeats
-            .get(agent)
-            .and_then(|last_heartbeat| last_heartbeat.edge)
+        self.heartbeats.get(agent).and_then(|last_heartbeat| last_heartbeat.edge)
     }
 
     /// Compares the sessions in the state machine with the recorded heartbeats and returns the
@@ -99,18 +93,13 @@ impl LeaseTracker {
                 Some(&last_heartbeat) if last_heartbeat.session == recorded.session => {
                     last_heartbeat
                 }
-                _ => LastHeartbeat {
-                    session: recorded.session,
-                    at_ms: now_ms,
-                    edge: None,
-                },
+                _ => LastHeartbeat { session: recorded.session, at_ms: now_ms, edge: None },
             };
             kept.insert(recorded.agent.clone(), last_heartbeat);
-            let due = state_after(
-                now_ms.saturating_sub(last_heartbeat.at_ms),
-                recorded.timeouts,
-                || lost_ms(&recorded.agent),
-            );
+            let due =
+                state_after(now_ms.saturating_sub(last_heartbeat.at_ms), recorded.timeouts, || {
+                    lost_ms(&recorded.agent)
+                });
             let report_again = recorded.overdue && due == LeaseState::Lost;
             if report_again || should_propose(recorded.lease, due, last_heartbeat.edge.is_some()) {
                 changes.push((recorded.agent.clone(), recorded.session, due));
@@ -149,31 +138,19 @@ fn should_propose(now: LeaseState, due: LeaseState, has_heartbeat: bool) -> bool
 mod tests {
     use super::*;
 
-    const TIMEOUTS: LeaseTimeouts = LeaseTimeouts {
-        heartbeat_ms: 5_000,
-        suspect_ms: 15_000,
-        gone_ms: 3_600_000,
-    };
+    const TIMEOUTS: LeaseTimeouts =
+        LeaseTimeouts { heartbeat_ms: 5_000, suspect_ms: 15_000, gone_ms: 3_600_000 };
 
     const LOST_MS: u64 = 60_000;
     const EDGE: NodeId = NodeId(3);
 
     fn ana(lease: LeaseState) -> SessionLease {
         let agent = AgentId::new("ana").expect("well formed");
-        SessionLease {
-            agent,
-            session: Session(7),
-            lease,
-            timeouts: TIMEOUTS,
-            overdue: false,
-        }
+        SessionLease { agent, session: Session(7), lease, timeouts: TIMEOUTS, overdue: false }
     }
 
     fn due(leases: &mut LeaseTracker, lease: LeaseState, now_ms: u64) -> Option<LeaseState> {
-        leases
-            .changes(&[ana(lease)], now_ms, |_| LOST_MS)
-            .pop()
-            .map(|(_, _, state)| state)
+        leases.changes(&[ana(lease)], now_ms, |_| LOST_MS).pop().map(|(_, _, state)| state)
     }
 
     #[test]
@@ -181,33 +158,18 @@ mod tests {
         let mut leases = LeaseTracker::default();
         leases.record_heartbeat(&ana(LeaseState::Alive).agent, Session(7), EDGE, 0);
         assert_eq!(due(&mut leases, LeaseState::Alive, 14_999), None);
-        assert_eq!(
-            due(&mut leases, LeaseState::Alive, 15_000),
-            Some(LeaseState::Suspect)
-        );
+        assert_eq!(due(&mut leases, LeaseState::Alive, 15_000), Some(LeaseState::Suspect));
         assert_eq!(due(&mut leases, LeaseState::Suspect, 59_999), None);
-        assert_eq!(
-            due(&mut leases, LeaseState::Suspect, 60_000),
-            Some(LeaseState::Lost)
-        );
+        assert_eq!(due(&mut leases, LeaseState::Suspect, 60_000), Some(LeaseState::Lost));
         leases.record_heartbeat(&ana(LeaseState::Alive).agent, Session(7), EDGE, 61_000);
-        assert_eq!(
-            due(&mut leases, LeaseState::Lost, 61_001),
-            Some(LeaseState::Alive)
-        );
-        assert_eq!(
-            due(&mut leases, LeaseState::Alive, 3_700_000),
-            Some(LeaseState::Gone)
-        );
+        assert_eq!(due(&mut leases, LeaseState::Lost, 61_001), Some(LeaseState::Alive));
+        assert_eq!(due(&mut leases, LeaseState::Alive, 3_700_000), Some(LeaseState::Gone));
     }
 
     #[test]
     fn overdue_work_reports_lost_again_after_full_timeout() {
         let mut leases = LeaseTracker::default();
-        let overdue = SessionLease {
-            overdue: true,
-            ..ana(LeaseState::Lost)
-        };
+        let overdue = SessionLease { overdue: true, ..ana(LeaseState::Lost) };
         let mut at = |now_ms| leases.changes(std::slice::from_ref(&overdue), now_ms, |_| LOST_MS);
         assert_eq!(at(0), []);
         assert_eq!(at(59_999), [], "a new leader grants the full timeout");
@@ -230,10 +192,7 @@ mod tests {
         let mut leases = LeaseTracker::default();
         assert_eq!(due(&mut leases, LeaseState::Alive, 1_000_000), None);
         assert_eq!(due(&mut leases, LeaseState::Alive, 1_014_999), None);
-        assert_eq!(
-            due(&mut leases, LeaseState::Alive, 1_015_000),
-            Some(LeaseState::Suspect)
-        );
+        assert_eq!(due(&mut leases, LeaseState::Alive, 1_015_000), Some(LeaseState::Suspect));
     }
 
     #[test]
@@ -241,10 +200,7 @@ mod tests {
         let mut leases = LeaseTracker::default();
         assert_eq!(due(&mut leases, LeaseState::Suspect, 1_000), None);
         leases.record_heartbeat(&ana(LeaseState::Suspect).agent, Session(7), EDGE, 1_100);
-        assert_eq!(
-            due(&mut leases, LeaseState::Suspect, 1_200),
-            Some(LeaseState::Alive)
-        );
+        assert_eq!(due(&mut leases, LeaseState::Suspect, 1_200), Some(LeaseState::Alive));
     }
 
     #[test]

@@ -95,9 +95,7 @@ pub(crate) fn submit(core: &CellCore, proposal: Proposal) -> CellActionFuture {
     };
     let shared = core.view.shared.clone();
     if !shared.backlog.try_add(bytes) {
-        return refused(CellActionError::Exhausted {
-            retry_after_ms: BACKPRESSURE_RETRY_MS,
-        });
+        return refused(CellActionError::Exhausted { retry_after_ms: BACKPRESSURE_RETRY_MS });
     }
     let (answer, outcome) = oneshot::channel();
     let slot = BacklogSlot { shared, bytes };
@@ -198,12 +196,9 @@ impl Proposer {
         self.may_batch = self.may_batch || view.with(|cell, _| cell.version() >= BATCHING_VERSION);
         match proposal {
             // An entry has room for only one transaction and one trace.
-            Proposal {
-                term,
-                command: Command::Send(send),
-                txn: None,
-                trace: None,
-            } if self.may_batch => {
+            Proposal { term, command: Command::Send(send), txn: None, trace: None }
+                if self.may_batch =>
+            {
                 if term != self.batch.term {
                     self.propose_batch();
                 }
@@ -241,12 +236,7 @@ impl Proposer {
             Err(sends) if sends.is_empty() => return,
             Err(sends) => Command::SendBatch(sends),
         };
-        let proposal = Proposal {
-            term: batch.term,
-            command,
-            txn: None,
-            trace: None,
-        };
+        let proposal = Proposal { term: batch.term, command, txn: None, trace: None };
         self.batches_in_flight += 1;
         self.propose(proposal, batch.waiters, true);
     }
@@ -256,11 +246,7 @@ impl Proposer {
         let payload = core.stamp_request(proposal.command, proposal.txn, proposal.trace.as_deref());
         let committing = async move {
             let outcome = core.propose(term, payload).await;
-            Completed {
-                is_batch,
-                waiters,
-                outcome,
-            }
+            Completed { is_batch, waiters, outcome }
         };
         // The first poll hands the entry to Raft, which fixes its place in the log. Tokio's
         // cooperative budget must not postpone that.

@@ -86,10 +86,7 @@ impl CustomerRateLimiter {
             }
             self.order.push_back(key.clone());
         }
-        self.windows
-            .entry(key)
-            .or_default()
-            .try_acquire(now_ms, limit.0, limit.1)
+        self.windows.entry(key).or_default().try_acquire(now_ms, limit.0, limit.1)
     }
 }
 

@@ -142,10 +142,7 @@ impl ReplicaView {
 
     /// Returns true if this node is the cell's leader and has applied the first entry of its term.
     pub fn is_serving(&self) -> bool {
-        matches!(
-            self.shared.dispatcher.serving(),
-            ServingState::Active { .. }
-        )
+        matches!(self.shared.dispatcher.serving(), ServingState::Active { .. })
     }
 
     /// Subscribes to changes of the applied index.
@@ -157,10 +154,7 @@ impl ReplicaView {
     /// caller supplies the `log` hash.
     pub fn hashes_at(&self, index: LogIndex, log: Option<[u8; 16]>) -> ReplicaHashes {
         match (self.shared.state_hashes.lock().at(index), log) {
-            (Some(machine), Some(log)) => ReplicaHashes::Available {
-                log: Digest(log),
-                machine,
-            },
+            (Some(machine), Some(log)) => ReplicaHashes::Available { log: Digest(log), machine },
             (Some(_), None) => ReplicaHashes::Behind,
             (None, _) if *self.shared.applied.borrow() < index.0 => ReplicaHashes::Behind,
             (None, _) => ReplicaHashes::Unknown,
@@ -342,18 +336,12 @@ impl StateMachine for CellReplica {
         };
         if let Err(too_new) = self.shared.cell.read().check_version(&entry.command) {
             let reason = format!("log entry {} is invalid: {too_new}", at.index);
-            halt(HaltRequest {
-                reason,
-                remedy: HaltRemedy::Skip,
-            });
+            halt(HaltRequest { reason, remedy: HaltRemedy::Skip });
         }
         if let Command::Checkpoint(mark) = &entry.command {
             self.verify_checkpoint(mark);
         }
-        self.shared
-            .clock
-            .lock()
-            .observe(at.term, entry.at, self.shared.mono_ms());
+        self.shared.clock.lock().observe(at.term, entry.at, self.shared.mono_ms());
         if mutant!(LocalClockInApply) {
             entry.at = self.shared.clock.lock().stamp(self.shared.mono_ms());
         }
@@ -364,10 +352,7 @@ impl StateMachine for CellReplica {
         }
         if mutant!(ReadControlInApply)
             && let Command::ActivateRoutingConfig(config) = &mut entry.command
-            && let Some(newest) = self
-                .control
-                .get()
-                .and_then(|newest| newest.borrow().clone())
+            && let Some(newest) = self.control.get().and_then(|newest| newest.borrow().clone())
         {
             *config = newest;
         }

@@ -33,10 +33,7 @@ impl StateHashes {
     /// Returns the hash after the entry at `index`, if that entry was a command and is still in the
     /// buffer.
     pub(crate) fn at(&self, index: LogIndex) -> Option<Digest> {
-        let found = self
-            .entries
-            .binary_search_by_key(&index, |(at, _)| *at)
-            .ok()?;
+        let found = self.entries.binary_search_by_key(&index, |(at, _)| *at).ok()?;
         self.entries.get(found).map(|(_, chain)| *chain)
     }
 

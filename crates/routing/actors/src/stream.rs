@@ -88,9 +88,7 @@ pub(crate) enum SubscriptionGuard {
     Live(DetachGuard),
     /// The conversation is archived. The stream has no events and stays open until the reader drops
     /// it.
-    Archived {
-        _sender: mailbox::Sender<ConversationStreamEvent>,
-    },
+    Archived { _sender: mailbox::Sender<ConversationStreamEvent> },
 }
 
 impl ConversationSubscription {
@@ -105,10 +103,7 @@ impl ConversationSubscription {
         archived.check_cursor(cursor)?;
         let (sender, events) = mailbox::bounded("attached", 1);
         Ok(Self {
-            backlog: archived
-                .items_after(cursor, usize::MAX)
-                .map(Arc::new)
-                .collect(),
+            backlog: archived.items_after(cursor, usize::MAX).map(Arc::new).collect(),
             events,
             archived: Some(archived),
             guard: SubscriptionGuard::Archived { _sender: sender },
@@ -118,10 +113,7 @@ impl ConversationSubscription {
 
     /// Returns the reason that the event channel closed.
     pub fn end_reason(&self) -> StreamEndReason {
-        self.end_reason
-            .get()
-            .copied()
-            .unwrap_or(StreamEndReason::Failed)
+        self.end_reason.get().copied().unwrap_or(StreamEndReason::Failed)
     }
 
     /// Sets whether a later detach is attributed to a fault on our side. If so, the customer gets a
@@ -144,10 +136,10 @@ impl Drop for DetachGuard {
     fn drop(&mut self) {
         // It is safe to drop the message if the mailbox is full, because the actor periodically
         // removes closed streams.
-        let _ = self.actor.mailbox.try_send(ActorMessage::Detach {
-            key: self.key,
-            our_fault: self.our_fault,
-        });
+        let _ = self
+            .actor
+            .mailbox
+            .try_send(ActorMessage::Detach { key: self.key, our_fault: self.our_fault });
     }
 }
 
@@ -190,10 +182,7 @@ pub struct AgentSubscription {
 impl AgentSubscription {
     /// Returns the reason that the event channel closed.
     pub fn end_reason(&self) -> StreamEndReason {
-        self.end_reason
-            .get()
-            .copied()
-            .unwrap_or(StreamEndReason::Failed)
+        self.end_reason.get().copied().unwrap_or(StreamEndReason::Failed)
     }
 }
 

@@ -151,9 +151,7 @@ impl<'s> SelectionContext<'s> {
     fn load_samples(&mut self, work: &'s RoutingCandidate) -> Vec<CellLoadSample> {
         if !self.cached_samples.contains_key(&work.kind) {
             let cells = self.cells.iter();
-            let cached_samples = cells
-                .map(|cell| self.load_sample(*cell, &work.kind))
-                .collect();
+            let cached_samples = cells.map(|cell| self.load_sample(*cell, &work.kind)).collect();
             self.cached_samples.insert(&work.kind, cached_samples);
         }
         let queue = &work.kind.queue;
@@ -172,10 +170,9 @@ impl<'s> SelectionContext<'s> {
             };
             CellLoadSample {
                 idle: sample.idle.saturating_sub(pending),
-                queue: sample.queue.map(|line| RemoteQueueState {
-                    own_queued: queued_ahead(),
-                    ..line
-                }),
+                queue: sample
+                    .queue
+                    .map(|line| RemoteQueueState { own_queued: queued_ahead(), ..line }),
                 ..*sample
             }
         });
@@ -190,15 +187,10 @@ impl<'s> SelectionContext<'s> {
         let idle = report.and_then(|report| report.idle.get(kind)).copied();
         let quoted_wait_ms = report.and_then(|report| report.costs_ms.get(kind)).copied();
         let backoff = self.backoffs.get(&(cell, kind.clone()));
-        let line = report.and_then(|report| {
-            report
-                .queues
-                .get(&(kind.queue.clone(), kind.residency.clone()))
-        });
-        let served = line.filter(|line| {
-            line.served_from
-                .is_some_and(|from| from <= kind.overflow_level)
-        });
+        let line = report
+            .and_then(|report| report.queues.get(&(kind.queue.clone(), kind.residency.clone())));
+        let served =
+            line.filter(|line| line.served_from.is_some_and(|from| from <= kind.overflow_level));
         // A cell may have agents at sites other than its home site, so its report takes precedence.
         let has_agents = idle.unwrap_or(0) > 0 || served.is_some();
         let violates_residency = || {

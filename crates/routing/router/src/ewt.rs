@@ -71,10 +71,7 @@ impl QueueRates {
     /// Returns rates under which every wait is longer by a factor of `times`.
     #[must_use]
     pub fn scale_waits(self, times: f64) -> Self {
-        Self {
-            service_rate: self.service_rate / times,
-            abandon_rate: self.abandon_rate / times,
-        }
+        Self { service_rate: self.service_rate / times, abandon_rate: self.abandon_rate / times }
     }
 
     /// Returns an infinite iterator over the estimated wait at each queue position, starting at the
@@ -153,10 +150,7 @@ mod tests {
 
     #[test]
     fn wait_without_abandonment_matches_erlang_distribution() {
-        let rates = QueueRates {
-            service_rate: TEN,
-            abandon_rate: 0.0,
-        };
+        let rates = QueueRates { service_rate: TEN, abandon_rate: 0.0 };
         let wait = rates.waits_by_position().nth(11).unwrap();
         assert_eq!(seconds(wait.mean_ms), 360);
         let percentiles = [0.0, Z80, 1.281_552].map(|z| seconds(wait.percentile_ms(z) as f64));
@@ -165,10 +159,7 @@ mod tests {
 
     #[test]
     fn arbitrary_quantiles_match_erlang_distribution() {
-        let rates = QueueRates {
-            service_rate: TEN,
-            abandon_rate: 0.0,
-        };
+        let rates = QueueRates { service_rate: TEN, abandon_rate: 0.0 };
         let wait = rates.waits_by_position().nth(11).unwrap();
         let shares = [500, 800, 900].map(|share| seconds(wait.quantile_ms(share) as f64));
         assert_eq!(shares, [350, 443, 498]);
@@ -177,20 +168,14 @@ mod tests {
 
     #[test]
     fn abandonment_shortens_the_wait() {
-        let rates = QueueRates {
-            service_rate: TEN,
-            abandon_rate: 1.0 / 600_000.0,
-        };
+        let rates = QueueRates { service_rate: TEN, abandon_rate: 1.0 / 600_000.0 };
         let wait = rates.waits_by_position().nth(11).unwrap();
         assert_eq!(seconds(wait.mean_ms), 288);
     }
 
     #[test]
     fn queue_head_is_within_two_percent_of_exponential_distribution() {
-        let wait = QueueRates {
-            service_rate: 1.0 / 100_000.0,
-            abandon_rate: 0.0,
-        };
+        let wait = QueueRates { service_rate: 1.0 / 100_000.0, abandon_rate: 0.0 };
         let wait = wait.waits_by_position().next().unwrap();
         for (found, exact) in [(wait.p50_ms(), 69_315.0), (wait.p80_ms(), 160_944.0)] {
             let off = (found as f64 / exact - 1.0).abs();
@@ -200,30 +185,13 @@ mod tests {
 
     #[test]
     fn prior_stabilizes_estimates_from_little_data() {
-        let new = QueueRates::new(0, WaitTotals::default())
-            .waits_by_position()
-            .next()
-            .unwrap();
+        let new = QueueRates::new(0, WaitTotals::default()).waits_by_position().next().unwrap();
         assert_eq!(seconds(new.mean_ms), 300);
-        let totals = WaitTotals {
-            handled: 95,
-            handle_ms: 95 * 60_000,
-            ..WaitTotals::default()
-        };
-        let known = QueueRates::new(2, totals)
-            .waits_by_position()
-            .next()
-            .unwrap();
+        let totals = WaitTotals { handled: 95, handle_ms: 95 * 60_000, ..WaitTotals::default() };
+        let known = QueueRates::new(2, totals).waits_by_position().next().unwrap();
         assert_eq!(seconds(known.mean_ms), 36, "72 s divided by two slots");
-        let few_abandoned = WaitTotals {
-            abandoned: 3,
-            waited_ms: 35_000,
-            ..WaitTotals::default()
-        };
-        let behind = QueueRates::new(1, few_abandoned)
-            .waits_by_position()
-            .nth(19)
-            .unwrap();
+        let few_abandoned = WaitTotals { abandoned: 3, waited_ms: 35_000, ..WaitTotals::default() };
+        let behind = QueueRates::new(1, few_abandoned).waits_by_position().nth(19).unwrap();
         assert!(
             behind.mean_ms > 1_800_000.0,
             "three quick abandonments should have little effect: {behind:?}"

@@ -40,11 +40,7 @@ impl EwtEstimator {
     /// Updates the calibration after a customer's wait has ended. `met` is true if the wait was
     /// within the predicted 80th percentile.
     pub fn record_outcome(&mut self, met: bool) {
-        let step = if met {
-            -CALIBRATION_STEP
-        } else {
-            4.0 * CALIBRATION_STEP
-        };
+        let step = if met { -CALIBRATION_STEP } else { 4.0 * CALIBRATION_STEP };
         self.log_correction =
             (self.log_correction + step).clamp(-LOG_CORRECTION_MAX, LOG_CORRECTION_MAX);
     }

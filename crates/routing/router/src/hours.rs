@@ -25,10 +25,7 @@ pub(crate) fn validate(config: &RoutingConfig) -> Vec<RoutingValidationError> {
     });
     let hours = config.hours.iter().filter_map(|(id, hours)| {
         let (key, message) = parse_hours(hours).err()?;
-        Some(fault(
-            RoutingKeyPath::keys(["hours", id.as_str(), key]),
-            message,
-        ))
+        Some(fault(RoutingKeyPath::keys(["hours", id.as_str(), key]), message))
     });
     sites.chain(hours).collect()
 }

@@ -41,16 +41,12 @@ impl IntakeMatcher {
         earlier: &[EarlierConversation],
         intents: Option<&IntentModel>,
     ) -> Vec<u32> {
-        let topics: Vec<Vec<&str>> = (earlier.iter())
-            .map(|past| past.topics.iter().map(String::as_str).collect())
-            .collect();
+        let topics: Vec<Vec<&str>> =
+            (earlier.iter()).map(|past| past.topics.iter().map(String::as_str).collect()).collect();
         let history = topics
             .iter()
             .zip(earlier)
-            .map(|(topics, past)| PastConversation {
-                topics,
-                ended_ago_ms: past.ended_ago_ms,
-            });
+            .map(|(topics, past)| PastConversation { topics, ended_ago_ms: past.ended_ago_ms });
         let history: Vec<PastConversation<'_>> = history.collect();
         // Encrypted messages can only be read by their recipients.
         let body = first.filter(|body| body.key_id == 0);
@@ -95,25 +91,17 @@ pub fn compile(config: &RoutingConfig) -> Result<Option<IntakeMatcher>, RoutingV
     let history_window_ms = recent.map(|recent| recent.within_ms).max();
     match RuleSet::compile(rules) {
         Ok(_) if rows.is_empty() => Ok(None),
-        Ok(rules) => Ok(Some(IntakeMatcher {
-            rows,
-            rules,
-            history_window_ms,
-        })),
+        Ok(rules) => Ok(Some(IntakeMatcher { rows, rules, history_window_ms })),
         Err(wrong) => {
             let (rule, key, message) = match &wrong {
-                RuleError::Pattern {
-                    rule,
-                    column,
-                    fault,
-                } => (*rule, "pattern", format!("column {column}: {fault}")),
+                RuleError::Pattern { rule, column, fault } => {
+                    (*rule, "pattern", format!("column {column}: {fault}"))
+                }
                 RuleError::Keyword { rule, .. } => (*rule, "keywords", wrong.to_string()),
                 RuleError::TooMany { rule } => (*rule, "keywords", wrong.to_string()),
             };
             let row = rows.get(rule.saturating_sub(1)).copied().unwrap_or(0);
-            let path = RoutingKeyPath::keys(["intake"])
-                .index(row as usize)
-                .key(key);
+            let path = RoutingKeyPath::keys(["intake"]).index(row as usize).key(key);
             Err(validation_error(path, message))
         }
     }
@@ -124,9 +112,7 @@ fn phrases(config: &RoutingConfig) -> impl Iterator<Item = (&str, &str)> {
     let uses_intents = text_rules(config).any(|(_, words)| !words.intents.is_empty());
     let intents = config.intents.iter().filter(move |_| uses_intents);
     intents.flat_map(|(intent, phrases)| {
-        phrases
-            .iter()
-            .map(move |phrase| (intent.as_str(), phrase.as_str()))
+        phrases.iter().map(move |phrase| (intent.as_str(), phrase.as_str()))
     })
 }
 
@@ -140,11 +126,8 @@ pub fn train_intents(config: &RoutingConfig) -> Option<IntentModel> {
 pub(crate) fn validate(config: &RoutingConfig) -> Vec<RoutingValidationError> {
     let rows = compile(config).err();
     let has_phrases = phrases(config).next().is_some();
-    let training_error = if has_phrases {
-        IntentModel::validate(phrases(config)).err()
-    } else {
-        None
-    };
+    let training_error =
+        if has_phrases { IntentModel::validate(phrases(config)).err() } else { None };
     let phrases = training_error
         .map(|wrong| validation_error(RoutingKeyPath::keys(["intent"]), wrong.to_string()));
     rows.into_iter().chain(phrases).collect()
@@ -170,22 +153,14 @@ mod tests {
                 &format!("{more}\n\n[[intake]]"),
                 1,
             );
-            let faults = codec::routing_toml::parse_with(&text, validate)
-                .err()
-                .unwrap_or_default();
-            faults
-                .into_iter()
-                .map(|validation_error| validation_error.message)
-                .collect::<Vec<_>>()
+            let faults = codec::routing_toml::parse_with(&text, validate).err().unwrap_or_default();
+            faults.into_iter().map(|validation_error| validation_error.message).collect::<Vec<_>>()
         };
         let row =
             |conditions: &str| with(&format!("[[intake]]\n{conditions}\nqueue = \"account-en\""));
         assert_eq!(row("keywords = [\"refund*\", \"退款\"]"), [""; 0]);
         let found = row("pattern = '(refund'");
-        assert!(
-            found[0].starts_with("intake[0].pattern: column 1: "),
-            "{found:?}"
-        );
+        assert!(found[0].starts_with("intake[0].pattern: column 1: "), "{found:?}");
         let found = row("intents = [\"refund\"]");
         assert_eq!(found, ["intake[0].intents: unknown intent \"refund\""]);
         let one = "[intent.refund]\nphrases = [\"money back\"]\n\n[[intake]]\nintents = [\"refund\"]\nqueue = \"account-en\"";

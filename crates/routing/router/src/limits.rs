@@ -39,17 +39,10 @@ impl LimitTracker {
         let mut days = BTreeMap::new();
         let changes = state.agents().filter_map(|agent| {
             let site = &agent.profile.site;
-            let today = || {
-                *days
-                    .entry(site)
-                    .or_insert_with(|| day(config, site, wall_ms))
-            };
+            let today = || *days.entry(site).or_insert_with(|| day(config, site, wall_ms));
             let plan = plans.development(&agent.name);
             let limits = plan.map_or_else(Limits::default, |plan| limits(plan, wall_ms, today));
-            (!agent.has_limits(&limits)).then(|| SetLimits {
-                agent: agent.name.clone(),
-                limits,
-            })
+            (!agent.has_limits(&limits)).then(|| SetLimits { agent: agent.name.clone(), limits })
         });
         changes.take(CHANGES_MAX).collect()
     }

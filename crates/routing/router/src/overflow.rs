@@ -111,21 +111,16 @@ fn is_triggered(
     is_active: bool,
     observed: OverflowInputs,
 ) -> bool {
-    let OverflowInputs {
-        load, next_wait, ..
-    } = observed;
+    let OverflowInputs { load, next_wait, .. } = observed;
     let is_crowded = early.queue_depth.is_some_and(|crowd| match is_active {
         true => load.waiting > crowd.until.into(),
         false => load.waiting >= crowd.waiting.into(),
     });
     let is_slow =
-        early
-            .expected_wait
-            .zip(next_wait)
-            .is_some_and(|(long, next_wait)| match is_active {
-                true => next_wait.p80_ms() > long.until_ms,
-                false => next_wait.p80_ms() >= long.from_ms,
-            });
+        early.expected_wait.zip(next_wait).is_some_and(|(long, next_wait)| match is_active {
+            true => next_wait.p80_ms() > long.until_ms,
+            false => next_wait.p80_ms() >= long.from_ms,
+        });
     let service_level = &rules.service_level;
     let in_time_ms = next_wait.filter(|_| early.below_target);
     let in_time_ms =
@@ -151,11 +146,7 @@ pub(crate) struct OverflowController {
 /// Returns true if a queue has overflow steps and either has waiting conversations or is currently
 /// overflowing.
 pub(crate) fn needs_overflow_check(state: &State, queue: &QueueId, rules: &QueueConfig) -> bool {
-    let current = || {
-        state
-            .queue(queue)
-            .is_some_and(|record| record.overflow_steps > 0)
-    };
+    let current = || state.queue(queue).is_some_and(|record| record.overflow_steps > 0);
     !rules.overflow.is_empty() && (state.waiting(queue) > 0 || current())
 }
 
@@ -204,17 +195,13 @@ impl OverflowController {
         reports: &BTreeMap<CellId, LoadReport>,
     ) -> Vec<OverflowQueue> {
         let (now_ms, state) = (inputs.now_ms, inputs.state);
-        let Some(config) = state
-            .routing_config()
-            .filter(|_| now_ms >= self.next_check_ms)
-        else {
+        let Some(config) = state.routing_config().filter(|_| now_ms >= self.next_check_ms) else {
             return Vec::new();
         };
         self.next_check_ms = now_ms.saturating_add(ROUND_MS);
         let queues = config.queues.iter();
-        let queues: Vec<_> = queues
-            .filter(|(queue, rules)| needs_overflow_check(state, queue, rules))
-            .collect();
+        let queues: Vec<_> =
+            queues.filter(|(queue, rules)| needs_overflow_check(state, queue, rules)).collect();
         match queues.is_empty() {
             true => self.reset(),
             false => self.track_unresponsive(inputs, reports),
@@ -232,10 +219,7 @@ impl OverflowController {
                 let reported = self.reported_or_assumed(*cell, reported, now_ms);
                 reported.map_or(load, |reported| load.merge(reported))
             });
-            let by_wait = rules
-                .overflow
-                .iter()
-                .any(|step| step.trigger.depends_on_ewt());
+            let by_wait = rules.overflow.iter().any(|step| step.trigger.depends_on_ewt());
             // Conversations that wait for a specific agent can coexist with idle agents, in which
             // case the next customer does not wait.
             let is_free = |channel| state.is_idle_for(queue, channel, current);
@@ -284,8 +268,7 @@ impl OverflowController {
                 let report = reports.get(cell).filter(|report| report.is_fresh(now_ms));
                 let of = (queue.clone(), within.clone());
                 let line = report.and_then(|report| report.queues.get(&of));
-                self.reported_or_assumed(*cell, line.copied(), now_ms)?
-                    .staffed_from
+                self.reported_or_assumed(*cell, line.copied(), now_ms)?.staffed_from
             });
             let staffed_from = reported.chain(state.staffed_from(queue, within)).min();
             let steps = staffed_from.filter(|steps| *steps > current)?;
@@ -353,21 +336,13 @@ mod tests {
     }
 
     fn observed(waiting: u64, staffed_from: Option<u8>) -> OverflowInputs {
-        OverflowInputs {
-            load: line(waiting, staffed_from),
-            next_wait: None,
-            site_unhealthy: false,
-        }
+        OverflowInputs { load: line(waiting, staffed_from), next_wait: None, site_unhealthy: false }
     }
 
     /// Returns inputs in which the next customer is behind `ahead` others, and ten agents have a
     /// handle time of five minutes.
     fn behind(ahead: usize) -> OverflowInputs {
-        let past = Past {
-            handled: 995,
-            handle_ms: 995 * 300_000,
-            ..Past::default()
-        };
+        let past = Past { handled: 995, handle_ms: 995 * 300_000, ..Past::default() };
         OverflowInputs {
             next_wait: QueueRates::new(10, past).waits_by_position().nth(ahead),
             ..observed(ahead as u64, Some(0))
@@ -375,13 +350,7 @@ mod tests {
     }
 
     fn line(waiting: u64, staffed_from: Option<u8>) -> QueueLoad {
-        QueueLoad {
-            waiting,
-            staffed_from,
-            served_from: staffed_from,
-            priority: None,
-            waited_ms: 0,
-        }
+        QueueLoad { waiting, staffed_from, served_from: staffed_from, priority: None, waited_ms: 0 }
     }
 
     #[test]
@@ -397,10 +366,7 @@ mod tests {
     fn unstaffed_steps_are_skipped_if_a_later_step_is_staffed() {
         let rules = crowds(&[None, None]);
         let current = |staffed_from| steps(&rules, 0, observed(1, staffed_from));
-        assert_eq!(
-            [current(Some(0)), current(Some(2)), current(None)],
-            [0, 2, 0]
-        );
+        assert_eq!([current(Some(0)), current(Some(2)), current(None)], [0, 2, 0]);
     }
 
     /// With eleven customers ahead, the 80th percentile of the wait is 443 s (see `ewt`).
@@ -416,60 +382,31 @@ mod tests {
         let of_443_s = rules([long_wait(442, 200)]);
         assert_eq!(steps(&of_443_s, 0, behind(11)), 1);
         assert_eq!(steps(&rules([long_wait(445, 200)]), 0, behind(11)), 0);
-        assert_eq!(
-            [
-                steps(&of_443_s, 1, behind(5)),
-                steps(&of_443_s, 1, behind(1))
-            ],
-            [1, 0]
-        );
-        assert_eq!(
-            steps(&of_443_s, 0, observed(11, None)),
-            0,
-            "the queue is unstaffed"
-        );
+        assert_eq!([steps(&of_443_s, 1, behind(5)), steps(&of_443_s, 1, behind(1))], [1, 0]);
+        assert_eq!(steps(&of_443_s, 0, observed(11, None)), 0, "the queue is unstaffed");
     }
 
     #[test]
     fn service_level_below_target_triggers_overflow_with_hysteresis() {
-        let mut rules = rules([OverflowTrigger {
-            below_target: true,
-            ..OverflowTrigger::default()
-        }]);
+        let mut rules =
+            rules([OverflowTrigger { below_target: true, ..OverflowTrigger::default() }]);
         rules.service_level.target_permille = 800;
         rules.service_level.threshold_ms = 442_000;
-        assert_eq!(
-            [steps(&rules, 0, behind(11)), steps(&rules, 0, behind(10))],
-            [1, 0]
-        );
-        assert_eq!(
-            [steps(&rules, 1, behind(10)), steps(&rules, 1, behind(3))],
-            [1, 0]
-        );
+        assert_eq!([steps(&rules, 0, behind(11)), steps(&rules, 0, behind(10))], [1, 0]);
+        assert_eq!([steps(&rules, 1, behind(10)), steps(&rules, 1, behind(3))], [1, 0]);
         rules.service_level.target_permille = 500;
-        assert_eq!(
-            steps(&rules, 0, behind(11)),
-            0,
-            "half are served within 350 s"
-        );
+        assert_eq!(steps(&rules, 0, behind(11)), 0, "half are served within 350 s");
     }
 
     #[test]
     fn unhealthy_site_triggers_overflow_where_configured() {
-        let on_unhealthy_site = OverflowTrigger {
-            site_degraded: true,
-            ..OverflowTrigger::default()
-        };
+        let on_unhealthy_site =
+            OverflowTrigger { site_degraded: true, ..OverflowTrigger::default() };
         let rules = rules([on_unhealthy_site, OverflowTrigger::default()]);
-        let with_site_health = |site_unhealthy| OverflowInputs {
-            site_unhealthy,
-            ..observed(1, Some(0))
-        };
+        let with_site_health =
+            |site_unhealthy| OverflowInputs { site_unhealthy, ..observed(1, Some(0)) };
         assert_eq!(
-            [
-                steps(&rules, 0, with_site_health(true)),
-                steps(&rules, 1, with_site_health(false))
-            ],
+            [steps(&rules, 0, with_site_health(true)), steps(&rules, 1, with_site_health(false))],
             [1, 0]
         );
     }

@@ -37,10 +37,7 @@ struct Duty {
 impl AgentPlans {
     /// Reads the plans from the control group's records.
     pub fn read(records: &Records) -> Self {
-        let mut plans = Self {
-            read_from: fingerprint(records),
-            ..Self::default()
-        };
+        let mut plans = Self { read_from: fingerprint(records), ..Self::default() };
         let range = |period: &DutyPeriod| period.start_wall_ms..period.end_wall_ms;
         for stored in decode_all::<AgentDuty>(records, AGENT_DUTY_KIND) {
             if let Ok(agent) = AgentId::new(&stored.agent) {
@@ -168,9 +165,7 @@ fn next_start(ranges: &[Range<u64>], at_ms: u64) -> Option<u64> {
 fn fingerprint(records: &Records) -> (usize, u64) {
     let duties = records.of_kind(AGENT_DUTY_KIND);
     let all = duties.chain(records.of_kind(AGENT_DEVELOPMENT_KIND));
-    all.fold((0, 0), |(count, newest), record| {
-        (count + 1, record.revision.max(newest))
-    })
+    all.fold((0, 0), |(count, newest), record| (count + 1, record.revision.max(newest)))
 }
 
 fn decode_all<'r, M: Message + Default>(

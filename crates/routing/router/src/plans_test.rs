@@ -26,19 +26,9 @@ fn plans(kind: &str, values: &[Vec<u8>]) -> AgentPlans {
     let record = |(id, value): (usize, &Vec<u8>)| {
         Record::new(Key::new(kind, &id.to_string()), value.clone())
     };
-    let txn = Txn {
-        puts: values.iter().enumerate().map(record).collect(),
-        ..Txn::default()
-    };
+    let txn = Txn { puts: values.iter().enumerate().map(record).collect(), ..Txn::default() };
     let mut records = Records::default();
-    records.write(
-        &txn,
-        Time {
-            at_ms: 1,
-            wall_ms: 1,
-        },
-        None,
-    );
+    records.write(&txn, Time { at_ms: 1, wall_ms: 1 }, None);
     AgentPlans::read(&records)
 }
 
@@ -69,24 +59,14 @@ fn config(early: bool) -> RoutingConfig {
 
 #[test]
 fn published_schedule_replaces_the_configured_shift_only_in_its_range() {
-    let days = [
-        duty((24, 48), &[(40, 50)], &[]),
-        duty((48, 72), &[(50, 52)], &[]),
-    ];
+    let days = [duty((24, 48), &[(40, 50)], &[]), duty((48, 72), &[(50, 52)], &[])];
     let (plans, roster) = (plans(AGENT_DUTY_KIND, &days), roster(&config(true)));
     let at = |hour: u64| match plans.shift_status(&roster, &anna(), hour * HOUR_MS) {
         ShiftStatus::On { until_ms } => ("on", until_ms.unwrap() / HOUR_MS),
         ShiftStatus::Off { next_ms } => ("off", next_ms.unwrap() / HOUR_MS),
         ShiftStatus::Unscheduled => ("unscheduled", 0),
     };
-    let expected = [
-        ("on", 10),
-        ("off", 40),
-        ("off", 40),
-        ("on", 52),
-        ("off", 74),
-        ("on", 82),
-    ];
+    let expected = [("on", 10), ("off", 40), ("off", 40), ("on", 52), ("off", 74), ("on", 82)];
     assert_eq!([3, 11, 27, 41, 53, 75].map(at), expected);
     let rested_ms = plans.ms_since_last_shift(&roster, &anna(), 60 * HOUR_MS);
     assert_eq!(rested_ms, Some(8 * HOUR_MS));
@@ -95,10 +75,7 @@ fn published_schedule_replaces_the_configured_shift_only_in_its_range() {
 #[test]
 fn break_stops_offers_without_ending_the_shift() {
     let mut fixture = RouterFixture::from_config(config(false));
-    fixture.plans = Some(plans(
-        AGENT_DUTY_KIND,
-        &[duty((1, 9), &[(2, 7)], &[(4, 5)])],
-    ));
+    fixture.plans = Some(plans(AGENT_DUTY_KIND, &[duty((1, 9), &[(2, 7)], &[(4, 5)])]));
     fixture.log_in(ANNA, AgentStatus::Ready);
     let mut at = |minute: u64| {
         fixture.advance_ms(minute * MINUTE_MS - fixture.at_ms);
@@ -106,10 +83,7 @@ fn break_stops_offers_without_ending_the_shift() {
     };
     use Shift::{Ending, On, Over};
     let states = [30, 61, 90, 121, 241, 299, 301, 425, 431, 541].map(&mut at);
-    assert_eq!(
-        states,
-        [On, Ending, Over, On, Ending, Ending, On, Ending, Over, On]
-    );
+    assert_eq!(states, [On, Ending, Over, On, Ending, Ending, On, Ending, Over, On]);
 }
 
 #[test]
@@ -117,10 +91,7 @@ fn nothing_changes_while_the_plans_are_unknown() {
     let mut fixture = RouterFixture::from_config(config(true));
     fixture.plans = None;
     fixture.advance_ms(1_000);
-    assert_eq!(
-        fixture.cell.state().agent(&anna()).unwrap().shift,
-        Shift::On
-    );
+    assert_eq!(fixture.cell.state().agent(&anna()).unwrap().shift, Shift::On);
 }
 
 #[test]
@@ -133,10 +104,7 @@ fn cap_expires_and_days_start_at_local_midnight() {
         skills: Vec::new(),
     };
     let mut fixture = RouterFixture::from_config(config(false));
-    fixture.plans = Some(plans(
-        AGENT_DEVELOPMENT_KIND,
-        &[development.encode_to_vec()],
-    ));
+    fixture.plans = Some(plans(AGENT_DEVELOPMENT_KIND, &[development.encode_to_vec()]));
     let after = |fixture: &mut RouterFixture, ms| {
         fixture.advance_ms(ms);
         let active = fixture.cell.state().agent(&anna()).unwrap().limits.clone();

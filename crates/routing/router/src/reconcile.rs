@@ -45,16 +45,10 @@ impl CellFailureDetector {
     /// Records whether a cell responded. If it is now unreachable, returns the time since which it
     /// has been silent.
     fn record(&mut self, cell: CellId, answered: bool, now: CellTime) -> Option<CellTime> {
-        let first = CellContact {
-            at: self.last_round_at,
-            failures: 0,
-        };
+        let first = CellContact { at: self.last_round_at, failures: 0 };
         let contact = self.cells.entry(cell).or_insert(first);
         if answered {
-            *contact = CellContact {
-                at: now,
-                failures: 0,
-            };
+            *contact = CellContact { at: now, failures: 0 };
             return None;
         }
         contact.failures = contact.failures.saturating_add(1);
@@ -131,14 +125,11 @@ impl RouterDeps {
     /// Returns the remote agent requests and reservations in `common` that the other cell has no
     /// record of, or `None` if its leader did not respond.
     async fn query_unknown_work(&self, cell: CellId, common: SharedWork) -> Option<UnknownWork> {
-        let agents = common
-            .remote_requests
-            .into_iter()
-            .map(|(holder, requests)| ReservedAgent {
-                agent: holder.agent.to_string(),
-                session: holder.session.0,
-                requests,
-            });
+        let agents = common.remote_requests.into_iter().map(|(holder, requests)| ReservedAgent {
+            agent: holder.agent.to_string(),
+            session: holder.session.0,
+            requests,
+        });
         let request = ReconcileReservationsRequest {
             cell: self.cell.0,
             agents: agents.collect(),
@@ -167,11 +158,7 @@ mod tests {
         assert_eq!(record(false, 110), None);
         assert_eq!(record(false, 115), Some(CellTime(100_000)));
         assert_eq!(record(true, 120), None);
-        assert_eq!(
-            record(false, 125),
-            None,
-            "a response resets the failure count"
-        );
+        assert_eq!(record(false, 125), None, "a response resets the failure count");
     }
 
     #[test]
@@ -179,10 +166,6 @@ mod tests {
         let mut detector = CellFailureDetector::default();
         let mut record = |s: u64| detector.record(WEST, false, CellTime(s * 1_000));
         assert_eq!((record(5), record(10)), (None, None));
-        assert_eq!(
-            record(15),
-            Some(CellTime(0)),
-            "silence is measured from the leader's start"
-        );
+        assert_eq!(record(15), Some(CellTime(0)), "silence is measured from the leader's start");
     }
 }

@@ -187,9 +187,7 @@ impl RouterTask {
         let view = deps.handle.view();
         // Entries applied after this index are picked up by the next poll.
         let applied = view.with(|cell, _| cell.applied());
-        let due = self
-            .outbox
-            .due_at(applied, || deps.handle.pending_cross_cell_messages());
+        let due = self.outbox.due_at(applied, || deps.handle.pending_cross_cell_messages());
         let actions = view.with(|cell, _| {
             let cell_now = view.now_with_state(cell);
             self.router.poll(RouterInputs {
@@ -247,26 +245,21 @@ impl RouterDeps {
     /// Proposes commands on behalf of another cell that cannot send them. A command that is refused
     /// becomes due again in the next round.
     pub(crate) async fn propose_all(&self, due: Vec<Command>) {
-        let proposed = stream::iter(due).for_each_concurrent(CLEANUP_CONCURRENCY, |command| {
-            self.propose(command).map(drop)
-        });
+        let proposed = stream::iter(due)
+            .for_each_concurrent(CLEANUP_CONCURRENCY, |command| self.propose(command).map(drop));
         proposed.await;
     }
 
     async fn perform(&self, action: &RouterAction) -> ActionOutcome {
         match action {
             RouterAction::QueryLoad(cell, kinds) => self.query_load(*cell, kinds).await,
-            RouterAction::Reserve(requested) => self
-                .reserve(requested)
-                .await
-                .unwrap_or(ActionOutcome::Failed),
+            RouterAction::Reserve(requested) => {
+                self.reserve(requested).await.unwrap_or(ActionOutcome::Failed)
+            }
             RouterAction::ReleaseReservation(payload) => {
                 let request = release_reservation_to_wire(*payload);
                 match self.call_cell(payload.offer.agent_cell, request).await {
-                    Some(_) => {
-                        self.propose(Command::RemoteRequestReleased(payload.offer))
-                            .await
-                    }
+                    Some(_) => self.propose(Command::RemoteRequestReleased(payload.offer)).await,
                     _ => ActionOutcome::Failed,
                 }
             }
@@ -281,8 +274,7 @@ impl RouterDeps {
                 self.query_agent_presence(*cell, requested).await
             }
             RouterAction::CreateRequest(start) => {
-                self.propose(Command::RequestRemoteAgent(start.clone()))
-                    .await
+                self.propose(Command::RequestRemoteAgent(start.clone())).await
             }
             RouterAction::SetLimits(set) => self.propose(Command::SetLimits(set.clone())).await,
             RouterAction::SetShift(set) => self.propose(Command::SetShift(set.clone())).await,
@@ -300,9 +292,7 @@ impl RouterDeps {
         let batches = kinds.chunks(CATEGORIES_PER_REQUEST_MAX);
         let answers = join_all(batches.map(|kinds| self.query_load_batch(cell, kinds))).await;
         let loads: Option<Vec<Vec<CellLoad>>> = answers.into_iter().collect();
-        loads.map_or(ActionOutcome::Failed, |loads| {
-            ActionOutcome::Load(loads.concat())
-        })
+        loads.map_or(ActionOutcome::Failed, |loads| ActionOutcome::Load(loads.concat()))
     }
 
     async fn query_load_batch(
@@ -316,9 +306,7 @@ impl RouterDeps {
             overflow_level: kind.overflow_level.into(),
             residency: residency_to_wire(&kind.residency),
         });
-        let request = CellLoadRequest {
-            kinds: requested.collect(),
-        };
+        let request = CellLoadRequest { kinds: requested.collect() };
         let reported = self.call_cell(cell, request).await?;
         Some(reported.loads.iter().map(cell_load_from_wire).collect())
     }
@@ -334,16 +322,13 @@ impl RouterDeps {
             agent: requested.agent.to_string(),
             session: requested.session.0,
         });
-        let request = AgentPresenceRequest {
-            agents: agents.collect(),
-        };
+        let request = AgentPresenceRequest { agents: agents.collect() };
         let Some(reported) = self.call_cell(cell, request).await else {
             return ActionOutcome::Failed;
         };
         let reported = reported.agents.iter().take(PRESENCE_QUERY_MAX);
-        let mut reported: Vec<RemoteAgentPresence> = reported
-            .filter_map(|reported| remote_agent_presence(reported).ok())
-            .collect();
+        let mut reported: Vec<RemoteAgentPresence> =
+            reported.filter_map(|reported| remote_agent_presence(reported).ok()).collect();
         let view = self.handle.view();
         view.with(|cell, _| {
             reported.retain(|reported| cell.state().remote_lease_report_has_effect(reported))
@@ -366,17 +351,9 @@ impl RouterDeps {
         if answer == ReservationReply::Queued {
             return Some(ActionOutcome::ReservationAnswered(answer));
         }
-        let answered = RemoteRequestAnswered {
-            offer,
-            reply: answer.clone(),
-        };
-        let proposed = self
-            .handle
-            .execute(Command::RemoteRequestAnswered(answered))
-            .await;
-        proposed
-            .ok()
-            .map(|_| ActionOutcome::ReservationAnswered(answer))
+        let answered = RemoteRequestAnswered { offer, reply: answer.clone() };
+        let proposed = self.handle.execute(Command::RemoteRequestAnswered(answered)).await;
+        proposed.ok().map(|_| ActionOutcome::ReservationAnswered(answer))
     }
 
     /// Sends a request to another cell's leader. Returns `None` on a refusal or timeout.
@@ -386,11 +363,8 @@ impl RouterDeps {
             deadline_ms: CALL_TIMEOUT_MS,
             ..ForwardCall::new(&request)
         };
-        let answer = timeout(
-            Duration::from_millis(CALL_TIMEOUT_MS),
-            self.leader_client.call(call),
-        )
-        .await;
+        let answer =
+            timeout(Duration::from_millis(CALL_TIMEOUT_MS), self.leader_client.call(call)).await;
         match decode_response(answer.ok()?) {
             Ok(response) => Some(response),
             Err(refusal) => {
@@ -419,12 +393,8 @@ fn cell_load_from_wire(reported: &proto_internal::raft::v1::CellLoad) -> CellLoa
     CellLoad {
         idle: reported.idle,
         waiting: reported.waiting,
-        staffed_from: reported
-            .staffed_from_level
-            .and_then(|steps| steps.try_into().ok()),
-        served_from: reported
-            .ready_from_level
-            .and_then(|steps| steps.try_into().ok()),
+        staffed_from: reported.staffed_from_level.and_then(|steps| steps.try_into().ok()),
+        served_from: reported.ready_from_level.and_then(|steps| steps.try_into().ok()),
         priority: priority(reported.priority).ok().flatten(),
         waited_ms: reported.waited_ms,
         cost_ms: reported.cost_ms,

@@ -65,9 +65,7 @@ impl ShiftTracker {
         let work_ms = OnceCell::new();
         let has_shifts =
             |agent: &Agent| agent.profile.shift.is_some() || plans.has_schedule(&agent.name);
-        let bound = state
-            .agents()
-            .filter(|agent| needs_shift_check(agent) || has_shifts(agent));
+        let bound = state.agents().filter(|agent| needs_shift_check(agent) || has_shifts(agent));
         let changes = bound.filter_map(|agent| {
             config.agents.get(&agent.name)?;
             if agent.shift == Shift::On
@@ -78,9 +76,7 @@ impl ShiftTracker {
             }
             let expected = || {
                 let work = work_ms.get_or_init(|| expected_handle_times(state, config));
-                let served = work
-                    .iter()
-                    .filter(|(.., rules)| rules.is_eligible(&agent.profile));
+                let served = work.iter().filter(|(.., rules)| rules.is_eligible(&agent.profile));
                 served.map(|(queue, ms, _)| (*queue, *ms)).collect()
             };
             let was_resting = resting.remove(&agent.name);
@@ -172,9 +168,7 @@ fn shift<'q>(
         return (Shift::On, Vec::new());
     }
     let work_ms = work_ms();
-    let late = work_ms
-        .iter()
-        .filter(|(_, ms)| !duty.has_time_for(now_ms, *ms));
+    let late = work_ms.iter().filter(|(_, ms)| !duty.has_time_for(now_ms, *ms));
     let late: Vec<QueueId> = late.map(|(queue, _)| (*queue).clone()).collect();
     match late.len() == work_ms.len() {
         true => (Shift::Ending, Vec::new()),
@@ -211,10 +205,8 @@ mod tests {
 
     /// Returns a roster with an early shift in Frankfurt, where 06:00 is 05:00 UTC.
     fn early(day_open: &str) -> Roster<AgentId> {
-        let hours = HoursConfig {
-            time_zone: "Europe/Berlin".to_owned(),
-            open: vec![day_open.to_owned()],
-        };
+        let hours =
+            HoursConfig { time_zone: "Europe/Berlin".to_owned(), open: vec![day_open.to_owned()] };
         let mut roster = Roster::new();
         let hours = Arc::new(parse_hours(&hours).unwrap());
         roster.add(AgentId::new("ana").unwrap(), hours).unwrap();
@@ -233,20 +225,13 @@ mod tests {
         };
         let unrestricted = |shift| (shift, Vec::new());
         assert_eq!(at(4.99), unrestricted(Shift::Over));
-        assert_eq!(
-            [at(5.0), at(12.75)],
-            [(); 2].map(|()| unrestricted(Shift::On))
-        );
+        assert_eq!([at(5.0), at(12.75)], [(); 2].map(|()| unrestricted(Shift::On)));
         let only_chats = (Shift::On, vec![cases.clone()]);
         assert_eq!([at(12.76), at(12.91)], [only_chats.clone(), only_chats]);
         let ending = [at(12.92), at(13.0), at(13.16)];
         assert_eq!(ending, [(); 3].map(|()| unrestricted(Shift::Ending)));
         let over = at(13.17);
-        assert_eq!(
-            over,
-            unrestricted(Shift::Over),
-            "ten minutes after the shift ended"
-        );
+        assert_eq!(over, unrestricted(Shift::Over), "ten minutes after the shift ended");
     }
 
     #[test]
@@ -290,14 +275,8 @@ mod tests {
         assert_eq!(over(&mut abrupt_ends, &agent, false, 1_000), Shift::Ending);
         agent.shift = Shift::Ending;
         let until_ms = 1_000 + GRACE_MS;
-        assert_eq!(
-            over(&mut abrupt_ends, &agent, false, until_ms - 1),
-            Shift::Ending
-        );
+        assert_eq!(over(&mut abrupt_ends, &agent, false, until_ms - 1), Shift::Ending);
         assert_eq!(over(&mut abrupt_ends, &agent, false, until_ms), Shift::Over);
-        assert_eq!(
-            over(&mut abrupt_ends, &agent, true, until_ms),
-            Shift::Ending
-        );
+        assert_eq!(over(&mut abrupt_ends, &agent, true, until_ms), Shift::Ending);
     }
 }

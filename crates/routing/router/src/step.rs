@@ -249,39 +249,23 @@ impl Router {
         let now_ms = inputs.now_ms;
         self.serving_since_ms.get_or_insert(now_ms);
         self.not_before.retain(|_, until| *until > now_ms);
-        self.backoffs
-            .retain(|_, backoff| backoff.until_ms.saturating_add(REPORT_TTL_MS) > now_ms);
-        self.queued_remotely
-            .retain(|_, at_ms| at_ms.saturating_add(REPORT_TTL_MS) > now_ms);
+        self.backoffs.retain(|_, backoff| backoff.until_ms.saturating_add(REPORT_TTL_MS) > now_ms);
+        self.queued_remotely.retain(|_, at_ms| at_ms.saturating_add(REPORT_TTL_MS) > now_ms);
         self.waiting.refresh(&inputs, &self.reports);
         // Abandon timed-out requests first. A request that is retried forever would keep its
         // conversation from all other cells.
-        let mut actions: Vec<RouterAction> = self
-            .timed_out_requests(&inputs)
-            .map(RouterAction::AbandonRequest)
-            .collect();
-        let due = inputs
-            .due
-            .iter()
-            .filter(|due| !self.is_blocked(&action_key(due)));
+        let mut actions: Vec<RouterAction> =
+            self.timed_out_requests(&inputs).map(RouterAction::AbandonRequest).collect();
+        let due = inputs.due.iter().filter(|due| !self.is_blocked(&action_key(due)));
         actions.extend(due.cloned().map(|due| action(&inputs, due)));
         let overflow = self.overflow.poll(&inputs, &self.reports);
         actions.extend(overflow.into_iter().map(RouterAction::SetOverflow));
-        actions.extend(
-            self.shifts
-                .poll(&inputs)
-                .into_iter()
-                .map(RouterAction::SetShift),
-        );
+        actions.extend(self.shifts.poll(&inputs).into_iter().map(RouterAction::SetShift));
         let limits = self.limits.poll(&inputs);
         actions.extend(limits.into_iter().map(RouterAction::SetLimits));
         if !inputs.cells.is_empty() {
             actions.extend(self.load_queries(&inputs));
-            actions.extend(
-                self.new_requests(&inputs)
-                    .into_iter()
-                    .map(RouterAction::CreateRequest),
-            );
+            actions.extend(self.new_requests(&inputs).into_iter().map(RouterAction::CreateRequest));
         }
         actions.retain(|agent_action| self.try_begin(agent_action, now_ms));
         actions
@@ -291,11 +275,7 @@ impl Router {
     /// backoff expires.
     pub fn next_poll_ms(&self, now_ms: u64) -> u64 {
         let round_ms = now_ms.saturating_add(ROUND_MS);
-        let backoff_until = self
-            .not_before
-            .values()
-            .copied()
-            .filter(|until| *until > now_ms);
+        let backoff_until = self.not_before.values().copied().filter(|until| *until > now_ms);
         backoff_until.fold(round_ms, u64::min)
     }
 
@@ -343,9 +323,7 @@ impl Router {
         }
         let kinds = self.waiting.kinds(inputs);
         let pending = cells.into_iter().filter(|_| !kinds.is_empty());
-        pending
-            .map(|cell| RouterAction::QueryLoad(cell, kinds.clone()))
-            .collect()
+        pending.map(|cell| RouterAction::QueryLoad(cell, kinds.clone())).collect()
     }
 
     /// Returns true if an action with this key is in flight or must not be repeated yet.
@@ -418,12 +396,10 @@ impl Router {
                 ActionOutcome::ReservationAnswered(ReservationReply::Queued),
             ) => {
                 self.queued_remotely.insert(pending.offer, at.now_ms);
-                self.not_before
-                    .insert(action_key, until(BACKOFF_RANGE_MS.0));
+                self.not_before.insert(action_key, until(BACKOFF_RANGE_MS.0));
             }
             (RouterAction::ReportPresence(..) | RouterAction::QueryPresence(..), _) => {
-                self.not_before
-                    .insert(action_key, until(PRESENCE_INTERVAL_MS));
+                self.not_before.insert(action_key, until(PRESENCE_INTERVAL_MS));
             }
             (RouterAction::Reserve(pending), ActionOutcome::ReservationAnswered(answer)) => {
                 let (cell, needs) = (pending.offer.agent_cell, pending.criteria);
@@ -435,8 +411,7 @@ impl Router {
                         (at.now_ms, backoff_until),
                     );
                 } else if no_agent {
-                    self.not_before
-                        .insert(ActionKey::Create(needs.conversation), backoff_until);
+                    self.not_before.insert(ActionKey::Create(needs.conversation), backoff_until);
                 }
             }
             (RouterAction::QueryLoad(cell, kinds), ActionOutcome::Load(loads)) => {
@@ -444,8 +419,7 @@ impl Router {
                 self.reports.insert(cell, report);
                 let took_ms = at.now_ms.saturating_sub(since_ms);
                 self.round_trips_ms.insert(cell, took_ms);
-                self.not_before
-                    .insert(action_key, since_ms.saturating_add(ROUND_MS));
+                self.not_before.insert(action_key, since_ms.saturating_add(ROUND_MS));
             }
             _ => {}
         }
@@ -493,11 +467,7 @@ impl Router {
         self.not_before.remove(&ActionKey::Load(of.0));
         let backoff = self.backoffs.entry(of).or_default();
         backoff.refusals += 1;
-        backoff.until_ms = if backoff.refusals > REFUSALS_MAX {
-            backoff_until_ms
-        } else {
-            now_ms
-        };
+        backoff.until_ms = if backoff.refusals > REFUSALS_MAX { backoff_until_ms } else { now_ms };
     }
 }
 
@@ -544,10 +514,7 @@ fn action(inputs: &RouterInputs<'_>, due: CrossCellMessage) -> RouterAction {
 
 /// Returns the routing cost of serving `queue` from another cell, in milliseconds of waiting.
 fn cost_ms(inputs: &RouterInputs<'_>, queue: &QueueId, cell: CellId) -> u64 {
-    let rules = inputs
-        .state
-        .routing_config()
-        .and_then(|config| config.queues.get(queue));
+    let rules = inputs.state.routing_config().and_then(|config| config.queues.get(queue));
     rules.map_or(0, |rules| match rules.local_wait_by_site_ms.is_empty() {
         true => rules.local_wait_ms,
         false => rules.site_cost_ms((inputs.site_of)(cell).as_ref()),
@@ -567,10 +534,7 @@ fn reservation_requests(due: &[CrossCellMessage]) -> impl Iterator<Item = &Reser
 /// queue and priority.
 fn pending(due: &[CrossCellMessage]) -> (BTreeMap<CellId, u32>, RemoteQueueCounts<'_>) {
     let (mut pending, mut queued_remotely) = (BTreeMap::new(), BTreeMap::new());
-    for Reserve {
-        offer, criteria, ..
-    } in reservation_requests(due)
-    {
+    for Reserve { offer, criteria, .. } in reservation_requests(due) {
         match criteria.queue_priority {
             None => *pending.entry(offer.agent_cell).or_default() += 1,
             Some(_) if criteria.selector != AgentSelector::Any => {}
@@ -585,10 +549,7 @@ fn pending(due: &[CrossCellMessage]) -> (BTreeMap<CellId, u32>, RemoteQueueCount
 
 /// Returns requests for conversations that are waiting for a specific agent in another cell.
 fn named_agent_requests(inputs: &RouterInputs<'_>) -> Vec<RequestRemoteAgent> {
-    let waiting = inputs
-        .state
-        .remote_candidates_by_agent(WAITING_MAX)
-        .into_iter();
+    let waiting = inputs.state.remote_candidates_by_agent(WAITING_MAX).into_iter();
     waiting
         .filter_map(|(conversation, agent)| {
             Some(RequestRemoteAgent {

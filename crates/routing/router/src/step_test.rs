@@ -68,12 +68,7 @@ impl RouterFixture {
 
     pub(super) fn apply(&mut self, command: Command) -> CommandResult {
         let index = LogIndex(self.cell.applied().0 + 1);
-        let entry = Entry {
-            at: CellTime(self.at_ms),
-            wall_ms: 1,
-            command,
-            txn: None,
-        };
+        let entry = Entry { at: CellTime(self.at_ms), wall_ms: 1, command, txn: None };
         self.cell.apply(index, &entry).reply.unwrap()
     }
 
@@ -131,10 +126,7 @@ impl RouterFixture {
     }
 
     pub(super) fn complete(&mut self, action: RouterAction, outcome: ActionOutcome) {
-        let at = CompletionContext {
-            now_ms: self.at_ms,
-            random: 0,
-        };
+        let at = CompletionContext { now_ms: self.at_ms, random: 0 };
         self.router.complete(action, outcome, at);
     }
 
@@ -142,9 +134,7 @@ impl RouterFixture {
     /// poll.
     fn report_idle(&mut self, idle: [u32; 2]) -> Vec<RouterAction> {
         for action in self.poll() {
-            let RouterAction::QueryLoad(cell, _) = action else {
-                panic!("{action:?}")
-            };
+            let RouterAction::QueryLoad(cell, _) = action else { panic!("{action:?}") };
             self.complete(action, idle_slots(idle[usize::from(cell == SOUTH)]));
         }
         self.poll()
@@ -154,9 +144,7 @@ impl RouterFixture {
     /// poll.
     fn commit_requests(&mut self, actions: Vec<RouterAction>) -> Vec<Reserve> {
         for action in actions {
-            let RouterAction::CreateRequest(start) = &action else {
-                panic!("{action:?}")
-            };
+            let RouterAction::CreateRequest(start) = &action else { panic!("{action:?}") };
             self.apply(Command::RequestRemoteAgent(start.clone()));
             self.complete(action, ActionOutcome::Done);
         }
@@ -170,12 +158,8 @@ impl RouterFixture {
 
 /// Returns the load report of a cell with `idle` idle slots.
 fn idle_slots(idle: u32) -> ActionOutcome {
-    let load = CellLoad {
-        idle,
-        staffed_from: Some(0),
-        served_from: Some(0),
-        ..CellLoad::default()
-    };
+    let load =
+        CellLoad { idle, staffed_from: Some(0), served_from: Some(0), ..CellLoad::default() };
     ActionOutcome::Load(vec![load])
 }
 
@@ -189,9 +173,7 @@ fn request_goes_to_idle_cell_with_one_action_in_flight() {
     let mut fixture = RouterFixture::new();
     let ann = fixture.open("ann");
     let actions = fixture.report_idle([0, 1]);
-    let [RouterAction::CreateRequest(start)] = &actions[..] else {
-        panic!("{actions:?}")
-    };
+    let [RouterAction::CreateRequest(start)] = &actions[..] else { panic!("{actions:?}") };
     assert_eq!((start.conversation, start.agent_cell), (ann, SOUTH));
     assert_eq!(fixture.poll(), [], "the proposal is in flight");
     let asked = fixture.commit_requests(actions);
@@ -208,11 +190,7 @@ fn request_goes_to_idle_cell_with_one_action_in_flight() {
 #[test]
 fn short_local_wait_delays_remote_request_and_long_wait_does_not() {
     let mut fixture = RouterFixture::with_remote_cost(5_000);
-    let past = WaitTotals {
-        handled: 995,
-        handle_ms: 995 * 300_000,
-        ..WaitTotals::default()
-    };
+    let past = WaitTotals { handled: 995, handle_ms: 995 * 300_000, ..WaitTotals::default() };
     fixture.rates = Some(QueueRates::new(100, past));
     let (ann, ben) = (fixture.open("ann"), fixture.open("ben"));
     let requested_for = |actions: Vec<RouterAction>| -> Vec<ConversationId> {
@@ -246,40 +224,27 @@ fn queue_overflows_on_estimated_wait_unless_an_agent_is_idle() {
         });
         queue.overflow = vec![OverflowStep {
             after_ms: 600_000,
-            trigger: OverflowTrigger {
-                below_target: true,
-                ..OverflowTrigger::default()
-            },
+            trigger: OverflowTrigger { below_target: true, ..OverflowTrigger::default() },
             requires: Vec::new(),
             callback: false,
         }];
     });
     fixture.rates = Some(QueueRates::new(1, WaitTotals::default()));
-    let away = AgentStatus::NotReady {
-        reason: "lunch".into(),
-    };
+    let away = AgentStatus::NotReady { reason: "lunch".into() };
     fixture.log_in("anna-becker", away);
     fixture.log_in("jonas-weber", AgentStatus::Ready);
     let mut open = fixture.open_command("zoe", None);
     open.last_agent = Some(AgentId::new("anna-becker").unwrap());
     fixture.apply(Command::Open(open));
     let overflows = |actions: Vec<RouterAction>| {
-        actions
-            .iter()
-            .any(|action| matches!(action, RouterAction::SetOverflow(_)))
+        actions.iter().any(|action| matches!(action, RouterAction::SetOverflow(_)))
     };
-    assert!(
-        !overflows(fixture.poll()),
-        "jonas is free for the next customer"
-    );
+    assert!(!overflows(fixture.poll()), "jonas is free for the next customer");
     for n in 0..4 {
         fixture.open(&format!("max-{n}"));
     }
     fixture.at_ms += 1_000;
-    assert!(
-        overflows(fixture.poll()),
-        "jonas now has four conversations"
-    );
+    assert!(overflows(fixture.poll()), "jonas now has four conversations");
 }
 
 #[test]
@@ -297,9 +262,7 @@ fn reinforcement_holds_the_first_step_that_admits_its_pool_until_it_is_removed()
             step(800_000, &[Pool::Frontline, Pool::Reserve, Pool::Outsourcer]),
         ];
     });
-    let away = AgentStatus::NotReady {
-        reason: "lunch".into(),
-    };
+    let away = AgentStatus::NotReady { reason: "lunch".into() };
     fixture.log_in("anna-becker", away);
     fixture.open("zoe");
     let level_after = |fixture: &mut RouterFixture, command| {
@@ -320,10 +283,7 @@ fn reinforcement_holds_the_first_step_that_admits_its_pool_until_it_is_removed()
         quota_bytes: 1 << 20,
         ..Txn::default()
     };
-    assert_eq!(
-        level_after(&mut fixture, Command::Txn(txn.clone().into())),
-        2
-    );
+    assert_eq!(level_after(&mut fixture, Command::Txn(txn.clone().into())), 2);
     let next = Command::ActivateRoutingConfig(VersionedRoutingConfig {
         version: RoutingConfigVersion(2),
         config: fixture.cell.state().routing_config().unwrap().clone(),
@@ -349,19 +309,11 @@ fn cheap_site_is_preferred_over_site_with_more_idle_agents() {
         let site = |name| SiteId::new(name).unwrap();
         queue.local_wait_by_site_ms = [(site("sha"), 1_000), (site("iad"), 60_000)].into();
     });
-    let past = WaitTotals {
-        handled: 995,
-        handle_ms: 995 * 300_000,
-        ..WaitTotals::default()
-    };
+    let past = WaitTotals { handled: 995, handle_ms: 995 * 300_000, ..WaitTotals::default() };
     fixture.rates = Some(QueueRates::new(100, past));
     fixture.open("ann");
     fixture.open("ben");
-    assert_eq!(
-        requested(&fixture.report_idle([1, 9])),
-        [WEST],
-        "ben waits for a local agent"
-    );
+    assert_eq!(requested(&fixture.report_idle([1, 9])), [WEST], "ben waits for a local agent");
 }
 
 /// Returns the target cells of the new remote agent requests.
@@ -381,10 +333,7 @@ impl RouterFixture {
             offer: asked.offer,
             reply: answer.clone(),
         }));
-        self.complete(
-            RouterAction::Reserve(asked),
-            ActionOutcome::ReservationAnswered(answer),
-        );
+        self.complete(RouterAction::Reserve(asked), ActionOutcome::ReservationAnswered(answer));
     }
 }
 
@@ -398,9 +347,8 @@ fn refusal_triggers_new_load_query_and_request_to_next_cell() {
     fixture.refuse(asked);
     let actions = fixture.poll();
     assert_eq!(requested(&actions), [WEST]);
-    let queried_again = actions
-        .iter()
-        .any(|action| matches!(action, RouterAction::QueryLoad(SOUTH, _)));
+    let queried_again =
+        actions.iter().any(|action| matches!(action, RouterAction::QueryLoad(SOUTH, _)));
     assert!(queried_again, "{actions:?}");
 }
 
@@ -421,11 +369,7 @@ fn cell_is_backed_off_after_four_refusals() {
     }
     assert_eq!(refused, 4);
     fixture.at_ms += 1;
-    assert_eq!(
-        requested(&fixture.poll()),
-        [WEST],
-        "after the minimum backoff"
-    );
+    assert_eq!(requested(&fixture.poll()), [WEST], "after the minimum backoff");
 }
 
 #[test]
@@ -445,10 +389,7 @@ fn unanswered_request_is_abandoned_after_two_seconds_plus_two_round_trips() {
     fixture.at_ms += 1;
     let actions = fixture.poll();
     assert!(actions.contains(&abandon));
-    assert!(
-        !actions.contains(&RouterAction::Reserve(asked)),
-        "the request is not sent again"
-    );
+    assert!(!actions.contains(&RouterAction::Reserve(asked)), "the request is not sent again");
 }
 
 /// The cell of agent li-wei is unresponsive for a minute.
@@ -506,11 +447,7 @@ fn stale_report_of_unresponsive_cell_is_not_used() {
     fixture.complete(RouterAction::Reserve(asked.clone()), ActionOutcome::Failed);
     fixture.apply(Command::CancelRemoteRequest(asked.offer));
     let actions = fixture.poll();
-    assert_eq!(
-        requested(&actions),
-        [],
-        "{ann} waits for a cell that responds"
-    );
+    assert_eq!(requested(&actions), [], "{ann} waits for a cell that responds");
     for action in actions {
         if let RouterAction::QueryLoad(cell, _) = &action {
             let idle = idle_slots(u32::from(*cell == WEST));
@@ -532,26 +469,18 @@ fn unresponsive_cell_does_not_block_messages_to_other_cells() {
             queued: false,
             selection: None,
         }));
-        let offer = OfferId {
-            cell: CellId(1),
-            agent_cell: WEST,
-            n: n + 1,
-        };
+        let offer = OfferId { cell: CellId(1), agent_cell: WEST, n: n + 1 };
         fixture.apply(Command::CancelRemoteRequest(offer));
     }
     let releases = |actions: &[RouterAction]| {
-        let releases = actions
-            .iter()
-            .filter(|action| matches!(action, RouterAction::ReleaseReservation(_)));
+        let releases =
+            actions.iter().filter(|action| matches!(action, RouterAction::ReleaseReservation(_)));
         releases.count()
     };
     let mut actions = fixture.poll();
     assert_eq!(releases(&actions), 256);
     let south = |action: &RouterAction| matches!(action, RouterAction::QueryLoad(SOUTH, _));
-    let asked = actions
-        .iter()
-        .position(south)
-        .expect("the south cell is queried");
+    let asked = actions.iter().position(south).expect("the south cell is queried");
     fixture.complete(actions.remove(asked), idle_slots(1));
     assert!(requested(&fixture.poll()).contains(&SOUTH));
     for action in actions.drain(1..) {
@@ -569,10 +498,7 @@ fn queue_with_overflow_steps_is_queried_despite_long_queues_ahead() {
     let steps = |rules: &types::routing_config::QueueConfig| !rules.overflow.is_empty();
     let config = state.routing_config().unwrap();
     let found = config.queues.iter().find(|(_, rules)| steps(rules));
-    let overflow_queue = found
-        .expect("the sample has a queue with overflow steps")
-        .0
-        .clone();
+    let overflow_queue = found.expect("the sample has a queue with overflow steps").0.clone();
     for n in 0..100 {
         fixture.open(&format!("before {n}"));
     }
@@ -582,10 +508,7 @@ fn queue_with_overflow_steps_is_queried_despite_long_queues_ahead() {
         _ => None,
     });
     let asked = asked.expect("other cells are queried");
-    assert!(
-        asked.iter().any(|kind| kind.queue == overflow_queue),
-        "{asked:?}"
-    );
+    assert!(asked.iter().any(|kind| kind.queue == overflow_queue), "{asked:?}");
 }
 
 impl RouterFixture {
@@ -599,10 +522,9 @@ impl RouterFixture {
             let RouterAction::QueryLoad(_, kinds) = &action else {
                 continue;
             };
-            let loads = kinds.iter().map(|kind| CellLoad {
-                idle: u32::from(all_served(kind)),
-                ..CellLoad::default()
-            });
+            let loads = kinds
+                .iter()
+                .map(|kind| CellLoad { idle: u32::from(all_served(kind)), ..CellLoad::default() });
             let loads = loads.collect();
             self.complete(action, ActionOutcome::Load(loads));
         }
@@ -625,11 +547,7 @@ fn long_unservable_queue_does_not_starve_other_queues() {
     let [ann, ben] = ["ann", "ben"].map(|name| fixture.open_in(name, Some(english.clone())));
     fixture.open_in("cat", Some(english.clone()));
     let requested = fixture.requested_when_idle(|kind| kind.queue == english);
-    assert_eq!(
-        requested,
-        [ann, ben],
-        "one request per idle slot, in queue order"
-    );
+    assert_eq!(requested, [ann, ben], "one request per idle slot, in queue order");
 }
 
 #[test]
@@ -657,18 +575,12 @@ fn remote_queue_position_reflects_current_wait_minus_site_cost() {
     let ann = fixture.open("ann");
     fixture.at_ms += 20_000;
     let actions = fixture.report_idle([0, 0]);
-    let [RouterAction::CreateRequest(start)] = &actions[..] else {
-        panic!("{actions:?}")
-    };
+    let [RouterAction::CreateRequest(start)] = &actions[..] else { panic!("{actions:?}") };
     let to = (start.conversation, start.agent_cell, start.queued);
     assert_eq!(to, (ann, WEST, true));
     let asked = fixture.commit_requests(actions).remove(0);
-    let waited_ms = |asked: &Reserve| {
-        asked
-            .criteria
-            .queue_priority
-            .map(|position| position.waited_ms)
-    };
+    let waited_ms =
+        |asked: &Reserve| asked.criteria.queue_priority.map(|position| position.waited_ms);
     assert_eq!(waited_ms(&asked), Some(20_000 - 5_000 - 2_000));
     fixture.complete(
         RouterAction::Reserve(asked),

@@ -73,17 +73,11 @@ fn new_leader_retries_inherited_request_before_abandoning_it() {
     fixture.at_ms += 3_000;
     fixture.router = Router::default();
     let abandons = |actions: &[RouterAction]| {
-        actions
-            .iter()
-            .any(|action| matches!(action, RouterAction::AbandonRequest(_)))
+        actions.iter().any(|action| matches!(action, RouterAction::AbandonRequest(_)))
     };
     let actions = fixture.poll();
     assert!(!abandons(&actions));
-    assert!(
-        actions
-            .iter()
-            .any(|action| matches!(action, RouterAction::Reserve(_)))
-    );
+    assert!(actions.iter().any(|action| matches!(action, RouterAction::Reserve(_))));
     for action in actions {
         fixture.complete(action, ActionOutcome::Failed);
     }

@@ -53,9 +53,7 @@ impl WaitingCache {
         inputs: &RouterInputs<'_>,
         reports: &BTreeMap<CellId, LoadReport>,
     ) {
-        let fresh = reports
-            .values()
-            .filter(|report| report.is_fresh(inputs.now_ms));
+        let fresh = reports.values().filter(|report| report.is_fresh(inputs.now_ms));
         let idle = fresh.flat_map(|report| report.idle.iter().filter(|(_, slots)| **slots > 0));
         let idle: BTreeSet<&QueueId> = idle.map(|(kind, _)| &kind.queue).collect();
         let applied = Some(inputs.state.meta().applied);
@@ -93,10 +91,7 @@ impl WaitingCache {
 
     /// Returns the requests that have been pending since `then` or earlier.
     pub(crate) fn requests_pending_since(&self, then: CellTime) -> impl Iterator<Item = OfferId> {
-        let old = self
-            .requests
-            .iter()
-            .filter(move |(_, since)| *since <= then);
+        let old = self.requests.iter().filter(move |(_, since)| *since <= then);
         old.map(|(offer, _)| *offer)
     }
 
@@ -113,11 +108,7 @@ impl WaitingCache {
         let mut found = Vec::new();
         for (kind, line) in lines {
             let has_idle = idle.contains(kind.0);
-            let mut remaining = if has_idle {
-                limit_with_idle
-            } else {
-                limit_without_idle
-            };
+            let mut remaining = if has_idle { limit_with_idle } else { limit_without_idle };
             for (entry, conversation) in line {
                 let queued_remotely = state.is_queued_remotely(conversation);
                 found.push((entry, conversation, queued_remotely, has_idle));
@@ -183,9 +174,7 @@ impl WaitingCache {
 
 /// Returns true if serving `queue` from another cell has a routing cost.
 fn has_remote_cost(state: &State, queue: &QueueId) -> bool {
-    let rules = state
-        .routing_config()
-        .and_then(|config| config.queues.get(queue));
+    let rules = state.routing_config().and_then(|config| config.queues.get(queue));
     rules.is_some_and(|rules| rules.has_costs())
 }
 
@@ -208,9 +197,8 @@ fn cost_budget_ms(
 /// conversations' positions.
 fn overflow_categories(state: &State, kinds: &BTreeSet<WorkCategory>) -> Vec<WorkCategory> {
     let requested: BTreeSet<&QueueId> = kinds.iter().map(|kind| &kind.queue).collect();
-    let Some((config, channel)) = state
-        .routing_config()
-        .and_then(|config| Some((config, config.channels.keys().next()?)))
+    let Some((config, channel)) =
+        state.routing_config().and_then(|config| Some((config, config.channels.keys().next()?)))
     else {
         return Vec::new();
     };

@@ -20,44 +20,24 @@ const ARRIVALS_MIN: u64 = 30;
 pub(crate) fn warnings(actual: &RunSummary, baseline: &RunSummary) -> Vec<String> {
     let mut warnings = Vec::new();
     let mut warn = |measure: &str, replayed: String, real: String| {
-        warnings.push(format!(
-            "{measure}: {replayed} in the unchanged replay, but {real} in reality"
-        ));
+        warnings
+            .push(format!("{measure}: {replayed} in the unchanged replay, but {real} in reality"));
     };
     let (real, replayed) = (actual.mean_wait_ms, baseline.mean_wait_ms);
     if real.abs_diff(replayed) > WAIT_MS.max(real * WAIT_PERCENT / 100) {
-        warn(
-            "mean wait",
-            format!("{} s", replayed / 1_000),
-            format!("{} s", real / 1_000),
-        );
+        warn("mean wait", format!("{} s", replayed / 1_000), format!("{} s", real / 1_000));
     }
     let customers = actual.served + actual.abandoned + actual.refused;
     if actual.served.abs_diff(baseline.served) > SERVED.max(customers * SERVED_PERCENT / 100) {
-        warn(
-            "customers served",
-            baseline.served.to_string(),
-            actual.served.to_string(),
-        );
+        warn("customers served", baseline.served.to_string(), actual.served.to_string());
     }
-    for (name, queue) in actual
-        .queues
-        .iter()
-        .filter(|(_, queue)| queue.arrived >= ARRIVALS_MIN)
-    {
-        let replayed = baseline
-            .queues
-            .get(name)
-            .and_then(|queue| queue.service_level);
+    for (name, queue) in actual.queues.iter().filter(|(_, queue)| queue.arrived >= ARRIVALS_MIN) {
+        let replayed = baseline.queues.get(name).and_then(|queue| queue.service_level);
         if let Some((real, replayed)) = queue.service_level.zip(replayed)
             && real.abs_diff(replayed) > SERVICE_LEVEL_BP
         {
             let percent = |basis_points: u32| format!("{}%", basis_points / 100);
-            warn(
-                &format!("service level of {name}"),
-                percent(replayed),
-                percent(real),
-            );
+            warn(&format!("service level of {name}"), percent(replayed), percent(real));
         }
     }
     warnings

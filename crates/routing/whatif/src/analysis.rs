@@ -172,17 +172,11 @@ pub fn routing_config(text: &str) -> Result<RoutingConfig, WhatIfError> {
     codec::routing_toml::parse_with(text, router::validate_routing_config).map_err(|errors| {
         let summary = errors.iter().map(|fault| {
             let suggestion = fault.suggestion.as_ref();
-            let suggestion = suggestion.map_or(String::new(), |suggestion| {
-                format!("; did you mean \"{suggestion}\"?")
-            });
-            format!(
-                "{}:{}: {}{suggestion}",
-                fault.line, fault.column, fault.message
-            )
+            let suggestion = suggestion
+                .map_or(String::new(), |suggestion| format!("; did you mean \"{suggestion}\"?"));
+            format!("{}:{}: {}{suggestion}", fault.line, fault.column, fault.message)
         });
-        WhatIfError::InvalidConfig {
-            errors: summary.collect(),
-        }
+        WhatIfError::InvalidConfig { errors: summary.collect() }
     })
 }
 
@@ -209,15 +203,9 @@ pub fn analyze_with_progress(
     (latency, on_progress): (CellLatency, ProgressCallback<'_>),
 ) -> Result<WhatIfReport, WhatIfError> {
     recorder.check_complete()?;
-    let before = recorder
-        .routing_config()
-        .cloned()
-        .ok_or(WhatIfError::NoCustomers)?;
+    let before = recorder.routing_config().cloned().ok_or(WhatIfError::NoCustomers)?;
     let workloads = ReplayWorkloads::new(recorder, &before, &changed);
-    let objectives = ServiceObjectives {
-        changed: &changed,
-        before: &before,
-    };
+    let objectives = ServiceObjectives { changed: &changed, before: &before };
     let baseline = &workloads.baseline;
     let actual = summary(baseline, &baseline.actual, objectives);
     let customers = actual.served + actual.abandoned + actual.refused;
@@ -267,12 +255,8 @@ impl ReplayWorkloads {
             || before.attributes != changed.attributes
             || before.intents != changed.intents;
         let baseline = recorder.recording(None, SEED);
-        let recorded_agents: BTreeSet<&AgentId> = baseline
-            .workload
-            .agents
-            .iter()
-            .map(|one| &one.name)
-            .collect();
+        let recorded_agents: BTreeSet<&AgentId> =
+            baseline.workload.agents.iter().map(|one| &one.name).collect();
         let others = changed.agents.iter().filter(|(name, _)| {
             let is_known = before.agents.contains_key(*name) || recorded_agents.contains(name);
             !is_known
@@ -285,10 +269,7 @@ impl ReplayWorkloads {
             add_new_agents(&mut other, changed, &new_agents);
             other
         });
-        let rules_with_conditions = changed
-            .intake
-            .iter()
-            .filter_map(|row| row.criteria.as_deref());
+        let rules_with_conditions = changed.intake.iter().filter_map(|row| row.criteria.as_deref());
         let mut recent = rules_with_conditions.filter_map(|words| words.recent.as_ref());
         let unscheduled_agents = unscheduled_agents.iter().map(|(name, _)| name.to_string());
         Self {
@@ -307,10 +288,8 @@ impl ReplayWorkloads {
 fn replay_config(routing_config: &RoutingConfig) -> RoutingConfig {
     let mut routing_config = routing_config.clone();
     for queue in routing_config.queues.values_mut() {
-        (
-            queue.timers.customer_idle_warning_ms,
-            queue.timers.customer_idle_hold_ms,
-        ) = (NEVER_MS, NEVER_MS);
+        (queue.timers.customer_idle_warning_ms, queue.timers.customer_idle_hold_ms) =
+            (NEVER_MS, NEVER_MS);
     }
     for channel in routing_config.channels.values_mut() {
         // This timeout applies to customers whose client never connected, which is true of all
@@ -354,9 +333,8 @@ impl<'p> ServiceObjectives<'p> {
     }
 
     fn objective(self, queue: &QueueId) -> Option<&'p ServiceLevel> {
-        let mut rules = self
-            .configs()
-            .filter_map(|routing_config| routing_config.queues.get(queue));
+        let mut rules =
+            self.configs().filter_map(|routing_config| routing_config.queues.get(queue));
         rules.next().map(|rules| &rules.service_level)
     }
 
@@ -366,9 +344,7 @@ impl<'p> ServiceObjectives<'p> {
             let account = routing_config.channel_accounts.get(account)?;
             routing_config.channels.get(&account.channel)
         });
-        channels
-            .next()
-            .map_or(0, |channel| channel.short_abandon_ms)
+        channels.next().map_or(0, |channel| channel.short_abandon_ms)
     }
 }
 
@@ -421,18 +397,12 @@ fn summary(
     objectives: ServiceObjectives<'_>,
 ) -> RunSummary {
     let workload = &recording.workload;
-    let mut summary = RunSummary {
-        fairness: fairness(&on_duty_ms(workload), replay),
-        ..RunSummary::default()
-    };
+    let mut summary =
+        RunSummary { fairness: fairness(&on_duty_ms(workload), replay), ..RunSummary::default() };
     let mut queues: BTreeMap<&QueueId, QueueTotals> = BTreeMap::new();
     let (mut waits, end_ms) = (Vec::new(), recording.end_ms());
     summary.timeline = empty_timeline(recording);
-    let all = workload
-        .customers
-        .iter()
-        .zip(&replay.outcomes)
-        .zip(&replay.queues);
+    let all = workload.customers.iter().zip(&replay.outcomes).zip(&replay.queues);
     for ((customer, outcome), queue) in
         all.filter(|((one, _), _)| recording.measured_period.contains(&one.at_ms))
     {
@@ -451,11 +421,7 @@ fn summary(
             summary.still_waiting += 1;
         }
         let wall_ms = recording.start_wall_ms + customer.at_ms;
-        if let Some(slice) = summary
-            .timeline
-            .iter_mut()
-            .rfind(|it| it.start_wall_ms <= wall_ms)
-        {
+        if let Some(slice) = summary.timeline.iter_mut().rfind(|it| it.start_wall_ms <= wall_ms) {
             slice.add(&outcome, within);
         }
         let sums = queues.entry(queue).or_default();
@@ -472,10 +438,7 @@ fn summary(
     for slice in &mut summary.timeline {
         slice.mean_wait_ms /= slice.arrived.max(1);
     }
-    summary.overtaken = queues
-        .values()
-        .map(|sums| count_overtaken(&sums.wait_ends))
-        .sum();
+    summary.overtaken = queues.values().map(|sums| count_overtaken(&sums.wait_ends)).sum();
     let waited_ms: u64 = waits.iter().sum();
     summary.mean_wait_ms = waited_ms.checked_div(waits.len() as u64).unwrap_or(0);
     summary.p80_wait_ms = p80_ms(waits);
@@ -488,11 +451,7 @@ fn summary(
 
 /// Divides the time from the first measured arrival to the last into slices of a round length.
 fn empty_timeline(recording: &Recording) -> Vec<TimeSlice> {
-    let arrivals = recording
-        .workload
-        .customers
-        .iter()
-        .map(|customer| customer.at_ms);
+    let arrivals = recording.workload.customers.iter().map(|customer| customer.at_ms);
     let measured = arrivals.filter(|at_ms| recording.measured_period.contains(at_ms));
     let wall_ms = measured.map(|at_ms| recording.start_wall_ms + at_ms);
     let Some((first, last)) = wall_ms.clone().min().zip(wall_ms.max()) else {
@@ -502,10 +461,8 @@ fn empty_timeline(recording: &Recording) -> Vec<TimeSlice> {
     let round_ms = [10, 60, 300, 900, 1_800, 3_600, 14_400].map(|seconds| seconds * 1_000);
     let step_ms = round_ms.into_iter().find(|&ms| ms >= least_ms);
     let step_ms = step_ms.unwrap_or(least_ms.next_multiple_of(DAY_MS));
-    let slices = (first / step_ms..=last / step_ms).map(|nth| TimeSlice {
-        start_wall_ms: nth * step_ms,
-        ..TimeSlice::default()
-    });
+    let slices = (first / step_ms..=last / step_ms)
+        .map(|nth| TimeSlice { start_wall_ms: nth * step_ms, ..TimeSlice::default() });
     slices.collect()
 }
 

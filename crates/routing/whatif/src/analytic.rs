@@ -35,10 +35,7 @@ impl ErlangEstimate {
         let mut duties = workload.duty_changes.iter().peekable();
         let mut sum = Self::default();
         let step = |customer: &SimulatedCustomer| customer.at_ms / STEP_MS;
-        for arrivals in workload
-            .customers
-            .chunk_by(|one, next| step(one) == step(next))
-        {
+        for arrivals in workload.customers.chunk_by(|one, next| step(one) == step(next)) {
             let start_ms = step(&arrivals[0]) * STEP_MS;
             while let Some(duty) = duties.next_if(|duty| duty.at_ms <= start_ms) {
                 on_duty[duty.agent] = duty.status == DutyStatus::Ready;
@@ -107,26 +104,13 @@ mod tests {
 
     #[test]
     fn sampled_arrivals_are_slightly_worse_than_steady_state() {
-        let model = QueueModel {
-            arrivals_per_hour: 200.0,
-            handle_s: 180.0,
-            agents: 12,
-        };
+        let model = QueueModel { arrivals_per_hour: 200.0, handle_s: 180.0, agents: 12 };
         let setup = model.generate(100_000, Some(120.0), 1);
         let result = ErlangEstimate::for_workload(&setup.workload, setup.eligibility.slots);
         let steady = model.erlang_a(120.0, 20.0);
-        let worse = [
-            result.abandoned - steady.abandoned,
-            result.over_20_s - steady.late,
-        ];
-        assert!(
-            (0.0..0.01).contains(&worse[0]),
-            "estimated {result:?}, steady state {steady:?}"
-        );
-        assert!(
-            (0.0..0.02).contains(&worse[1]),
-            "estimated {result:?}, steady state {steady:?}"
-        );
+        let worse = [result.abandoned - steady.abandoned, result.over_20_s - steady.late];
+        assert!((0.0..0.01).contains(&worse[0]), "estimated {result:?}, steady state {steady:?}");
+        assert!((0.0..0.02).contains(&worse[1]), "estimated {result:?}, steady state {steady:?}");
         assert!(result.patient_over_20_s > result.over_20_s, "{result:?}");
     }
 }

@@ -64,12 +64,8 @@ impl ArrivalProfile {
             .trim(csv::Trim::All)
             .from_reader(text.as_bytes());
         // The reader skips empty lines, and its positions do not account for them.
-        let lines = (1..)
-            .zip(text.split('\n'))
-            .filter(|(_, line)| !line.is_empty());
-        let mut records = lines
-            .map(|(number, _)| number)
-            .zip(reader.into_records().flatten());
+        let lines = (1..).zip(text.split('\n')).filter(|(_, line)| !line.is_empty());
+        let mut records = lines.map(|(number, _)| number).zip(reader.into_records().flatten());
         let expected = match records.next() {
             Some((1, header)) => header.len().saturating_sub(1),
             _ => 0,
@@ -81,11 +77,7 @@ impl ArrivalProfile {
         for (line, record) in records.filter(|(_, record)| *record != [""][..]) {
             let day = parse_day(line, &record)?;
             if day.len() != expected {
-                return Err(ProfileError::ColumnMismatch {
-                    line,
-                    found: day.len(),
-                    expected,
-                });
+                return Err(ProfileError::ColumnMismatch { line, found: day.len(), expected });
             }
             days.push(day);
             if days.len() > DAYS_MAX || expected > COUNTS_MAX {
@@ -108,16 +100,11 @@ impl ArrivalProfile {
         const WEEKDAYS: [f64; DAYS_PER_WEEK] = [1.1, 1.0, 1.0, 0.95, 0.9, 0.4, 0.3];
         const WEEKS: [f64; 8] = [1.0, 1.12, 0.93, 1.05, 0.88, 1.2, 0.97, 0.85];
         let days = WEEKS.iter().enumerate().flat_map(|(week, week_factor)| {
-            WEEKDAYS
-                .iter()
-                .enumerate()
-                .map(move |(day, weekday_factor)| {
-                    // Each day also varies independently of its week.
-                    let day_factor = 1.0 + 0.04 * ((week * 3 + day * 5) % 7) as f64 - 0.12;
-                    HOURS
-                        .map(|count| count * week_factor * weekday_factor * day_factor)
-                        .to_vec()
-                })
+            WEEKDAYS.iter().enumerate().map(move |(day, weekday_factor)| {
+                // Each day also varies independently of its week.
+                let day_factor = 1.0 + 0.04 * ((week * 3 + day * 5) % 7) as f64 - 0.12;
+                HOURS.map(|count| count * week_factor * weekday_factor * day_factor).to_vec()
+            })
         });
         Self(days.collect())
     }
@@ -172,22 +159,13 @@ mod tests {
     #[test]
     fn invalid_file_is_rejected_with_line_number() {
         let refused = |text: &str| ArrivalProfile::parse(text).unwrap_err().to_string();
-        assert_eq!(
-            refused("date,a,b\nx,1\n"),
-            "line 2 has 1 counts, but the header has 2"
-        );
-        assert_eq!(
-            refused("date,a\nx,1\ny,-1\n"),
-            "line 3: `-1` is not a valid arrival count"
-        );
+        assert_eq!(refused("date,a,b\nx,1\n"), "line 2 has 1 counts, but the header has 2");
+        assert_eq!(refused("date,a\nx,1\ny,-1\n"), "line 3: `-1` is not a valid arrival count");
         assert_eq!(
             refused("date,a\r\n\r\n\nx, 1\r\n\ny,z"),
             "line 6: `z` is not a valid arrival count"
         );
-        assert_eq!(
-            ArrivalProfile::parse("date,a\nx,0\n"),
-            Err(ProfileError::Empty)
-        );
+        assert_eq!(ArrivalProfile::parse("date,a\nx,0\n"), Err(ProfileError::Empty));
         assert_eq!(ArrivalProfile::parse(""), Err(ProfileError::Empty));
     }
 }

@@ -27,11 +27,7 @@ const LOST_SITE: usize = 1;
 /// gives results within one percentage point.
 const STEADY_STATE_CUSTOMERS: usize = 100_000;
 /// The single chat queue that is simulated for comparison with the Erlang formulas.
-const CHATS: QueueModel = QueueModel {
-    arrivals_per_hour: 200.0,
-    handle_s: 180.0,
-    agents: 14,
-};
+const CHATS: QueueModel = QueueModel { arrivals_per_hour: 200.0, handle_s: 180.0, agents: 14 };
 
 /// The parameters of the benchmark.
 #[derive(Debug, Clone, Copy)]
@@ -89,11 +85,7 @@ impl PoolingEfficiency {
     fn from_metrics(isolated: &RunMetrics, pooled: &RunMetrics, ours: &RunMetrics) -> Self {
         let share = |of: fn(&RunMetrics) -> f64| {
             let gain = of(isolated) - of(pooled);
-            if gain > 0.0 {
-                (of(isolated) - of(ours)) / gain
-            } else {
-                1.0
-            }
+            if gain > 0.0 { (of(isolated) - of(ours)) / gain } else { 1.0 }
         };
         Self {
             abandoned: share(|figures| figures.abandoned),
@@ -115,11 +107,8 @@ pub fn compare(
     let isolated = figures(&isolated);
     let pooled_run = reference::simulate(&setup.workload, &setup.eligibility, PoolingMode::Pooled);
     let pooled = figures(&pooled_run);
-    let blind = reference::simulate(
-        &setup.workload,
-        &setup.eligibility,
-        PoolingMode::LocationBlind,
-    );
+    let blind =
+        reference::simulate(&setup.workload, &setup.eligibility, PoolingMode::LocationBlind);
     let blind_remote_share = figures(&blind).remote_share;
     let config = SimulationConfig {
         routing_config: setup.routing_config.clone(),
@@ -226,12 +215,7 @@ pub fn run(
             erlang_c_within_20_s: join_thread(patient),
             erlang_a_abandoned: join_thread(impatient),
         };
-        (
-            setup.workload,
-            compared,
-            join_thread(site_lost),
-            closed_forms,
-        )
+        (setup.workload, compared, join_thread(site_lost), closed_forms)
     });
     let agents = workload.agents.len();
     BenchmarkReport {
@@ -262,10 +246,7 @@ fn erlang_c(seed: u64) -> FormulaCheck {
 }
 
 fn erlang_a(seed: u64) -> FormulaCheck {
-    let fewer = QueueModel {
-        agents: 12,
-        ..CHATS
-    };
+    let fewer = QueueModel { agents: 12, ..CHATS };
     FormulaCheck {
         formula: fewer.erlang_a(120.0, 20.0).abandoned,
         served: simulate_steady_state(fewer, Some(120.0), seed).abandoned,

@@ -56,9 +56,7 @@ mod tests {
     fn samples_have_requested_mean_and_spread() {
         let random = Random::from_seed(1);
         let count = 200_000;
-        let drawn: Vec<f64> = (0..count)
-            .map(|_| log_normal_ms(&random, 300.0, 0.8))
-            .collect();
+        let drawn: Vec<f64> = (0..count).map(|_| log_normal_ms(&random, 300.0, 0.8)).collect();
         let mean = drawn.iter().sum::<f64>() / f64::from(count);
         let variance = drawn.iter().map(|one| (one - mean).powi(2)).sum::<f64>() / f64::from(count);
         assert!((mean / 300.0 - 1.0).abs() < 0.01, "{mean}");

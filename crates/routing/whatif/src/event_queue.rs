@@ -24,11 +24,7 @@ struct ScheduledEvent<T> {
 
 impl<T> Default for EventQueue<T> {
     fn default() -> Self {
-        Self {
-            entries: BinaryHeap::new(),
-            preloaded: Vec::new(),
-            scheduled_count: 0,
-        }
+        Self { entries: BinaryHeap::new(), preloaded: Vec::new(), scheduled_count: 0 }
     }
 }
 
@@ -51,11 +47,7 @@ impl<T> EventQueue<T> {
 
     fn entry(&mut self, at_ms: u64, event: T) -> ScheduledEvent<T> {
         self.scheduled_count += 1;
-        ScheduledEvent {
-            at_ms,
-            number: self.scheduled_count,
-            event,
-        }
+        ScheduledEvent { at_ms, number: self.scheduled_count, event }
     }
 
     /// Returns the time of the next event.

@@ -24,13 +24,7 @@ pub struct BenchmarkGoal {
 impl BenchmarkGoal {
     fn new(figure: &'static str, is: f64, (at_least, at_most): (Option<f64>, Option<f64>)) -> Self {
         let met = at_least.is_none_or(|least| is >= least) && at_most.is_none_or(|most| is <= most);
-        Self {
-            figure,
-            is,
-            at_least,
-            at_most,
-            met,
-        }
+        Self { figure, is, at_least, at_most, met }
     }
 }
 
@@ -52,47 +46,23 @@ pub fn evaluate_goals(
         least("pooling efficiency: abandonment", gain.abandoned, 0.95),
         least("pooling efficiency: mean wait", gain.mean_wait, 0.95),
         least("pooling efficiency: waits over 20 s", gain.over_20_s, 0.95),
-        least(
-            "efficiency after site loss: abandonment",
-            gain_lost.abandoned,
-            0.90,
-        ),
-        least(
-            "efficiency after site loss: mean wait",
-            gain_lost.mean_wait,
-            0.90,
-        ),
-        least(
-            "efficiency after site loss: waits over 20 s",
-            gain_lost.over_20_s,
-            0.90,
-        ),
-        least(
-            "reduction in remote handling",
-            whole.fewer_remote,
-            fewer_remote,
-        ),
+        least("efficiency after site loss: abandonment", gain_lost.abandoned, 0.90),
+        least("efficiency after site loss: mean wait", gain_lost.mean_wait, 0.90),
+        least("efficiency after site loss: waits over 20 s", gain_lost.over_20_s, 0.90),
+        least("reduction in remote handling", whole.fewer_remote, fewer_remote),
         BenchmarkGoal::new(
             "answered within p80 wait estimate",
             whole.seen.p80_hit_rate,
             (Some(0.75), Some(0.85)),
         ),
         least("agent load fairness", whole.ours.jain, 0.95),
-        most(
-            "entries with an idle agent and local work",
-            whole.seen.idle_beside_own as f64,
-            0.0,
-        ),
+        most("entries with an idle agent and local work", whole.seen.idle_beside_own as f64, 0.0),
         most(
             "max idle time while remote work waits, ms",
             whole.seen.idle_beside_other_ms_max as f64,
             idle_ms,
         ),
-        most(
-            "entries with an invariant violation",
-            violations as f64,
-            0.0,
-        ),
+        most("entries with an invariant violation", violations as f64, 0.0),
     ]
 }
 

@@ -85,9 +85,7 @@ impl RunMetrics {
 pub(crate) fn fairness(hours_ms: &[u64], run: &RunResult) -> f64 {
     let worked = run.busy_ms.iter().zip(hours_ms);
     let loads = worked.filter(|(_, hours)| **hours > 0);
-    let loads: Vec<f64> = loads
-        .map(|(busy, hours)| *busy as f64 / *hours as f64)
-        .collect();
+    let loads: Vec<f64> = loads.map(|(busy, hours)| *busy as f64 / *hours as f64).collect();
     jain_index(&loads)
 }
 

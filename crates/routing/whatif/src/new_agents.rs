@@ -26,10 +26,7 @@ pub(crate) fn add_new_agents(
         let Some(profile) = config.agents.get(name) else {
             continue;
         };
-        let (agent, cell) = (
-            workload.agents.len(),
-            cell_for_site(workload, &profile.site),
-        );
+        let (agent, cell) = (workload.agents.len(), cell_for_site(workload, &profile.site));
         workload.agents.push(SimulatedAgent {
             name: name.clone(),
             cell,
@@ -42,11 +39,7 @@ pub(crate) fn add_new_agents(
                 Shift::Off { next_ms } => (DutyStatus::LogOut, next_ms),
                 Shift::Unscheduled => break,
             };
-            workload.duty_changes.push(DutyChange {
-                at_ms: at_ms - start_ms,
-                agent,
-                status,
-            });
+            workload.duty_changes.push(DutyChange { at_ms: at_ms - start_ms, agent, status });
             next_ms = until_ms.filter(|until_ms| *until_ms > at_ms);
         }
     }
@@ -58,7 +51,5 @@ fn cell_for_site(workload: &Workload, site: &SiteId) -> usize {
     let agents = workload.agents.iter().map(|one| (&one.site, one.cell));
     let contacts = workload.contacts.iter().map(|one| (&one.site, one.cell));
     let mut known = agents.chain(contacts);
-    known
-        .find(|(of, _)| *of == site)
-        .map_or(0, |(_, cell)| cell)
+    known.find(|(of, _)| *of == site).map_or(0, |(_, cell)| cell)
 }

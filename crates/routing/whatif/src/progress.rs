@@ -19,11 +19,7 @@ pub(crate) struct ProgressTracker<'t> {
 impl<'t> ProgressTracker<'t> {
     /// Creates a tracker for simulations whose last customer arrives at `end_ms`.
     pub(crate) fn new(end_ms: u64, on_progress: ProgressCallback<'t>) -> Self {
-        Self {
-            end_ms,
-            done: Default::default(),
-            on_progress,
-        }
+        Self { end_ms, done: Default::default(), on_progress }
     }
 
     /// Records that simulation `run` has reached the simulated time `at_ms`.

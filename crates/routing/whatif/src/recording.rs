@@ -91,29 +91,19 @@ impl Recorder {
     /// not.
     #[must_use]
     pub fn include_synthetic(self, include_synthetic: bool) -> Self {
-        Self {
-            include_synthetic,
-            ..self
-        }
+        Self { include_synthetic, ..self }
     }
 
     /// Returns the most recent routing configuration that was active.
     pub fn routing_config(&self) -> Option<&Arc<RoutingConfig>> {
-        let configs = self
-            .cells
-            .values()
-            .filter_map(|history| history.routing_config.as_ref());
+        let configs = self.cells.values().filter_map(|history| history.routing_config.as_ref());
         let newest = configs.max_by_key(|(version, _)| *version);
         newest.map(|(_, config)| config)
     }
 
     /// Returns how many times the routing configuration changed during `covered_period`.
     pub fn config_changes(&self) -> usize {
-        let all = || {
-            self.cells
-                .values()
-                .flat_map(|history| &history.config_versions)
-        };
+        let all = || self.cells.values().flat_map(|history| &history.config_versions);
         let start_ms = self.covered_period().start;
         let before = all().filter(|(at_ms, _)| *at_ms <= start_ms);
         let before = before.map(|(_, version)| *version).max();
@@ -128,13 +118,8 @@ impl Recorder {
     /// agent.
     pub fn bot_only_count(&self) -> u64 {
         let covered_period = self.covered_period();
-        let ended = self
-            .cells
-            .values()
-            .flat_map(|history| &history.bot_only_ends);
-        ended
-            .filter(|at_ms| covered_period.contains(*at_ms))
-            .count() as u64
+        let ended = self.cells.values().flat_map(|history| &history.bot_only_ends);
+        ended.filter(|at_ms| covered_period.contains(*at_ms)).count() as u64
     }
 
     /// Returns the counts of recomputed routing decisions, summed over all cells.
@@ -162,17 +147,12 @@ impl Recorder {
     /// passed in log order.
     pub fn observe(&mut self, cell: &Cell, entry: &Entry, applied: &Applied) {
         let state = cell.state();
-        self.history(state.meta().cell)
-            .observe(state, entry, applied);
+        self.history(state.meta().cell).observe(state, entry, applied);
     }
 
     fn history(&mut self, cell: CellId) -> &mut CellHistory {
         self.cells.entry(cell).or_insert_with(|| {
-            CellHistory::new(
-                self.recorded_period.clone(),
-                &self.requested,
-                self.include_synthetic,
-            )
+            CellHistory::new(self.recorded_period.clone(), &self.requested, self.include_synthetic)
         })
     }
 
@@ -195,15 +175,12 @@ impl Recorder {
         workload.duty_changes = self.duty_changes(&agents);
         workload.pauses = self.pauses(&cells);
         workload.reassignments = self.reassignments(&agents);
-        let mut actual = RunResult {
-            busy_ms: vec![0; workload.agents.len()],
-            ..RunResult::default()
-        };
+        let mut actual =
+            RunResult { busy_ms: vec![0; workload.agents.len()], ..RunResult::default() };
         let mut contacts = BTreeMap::new();
         let history = self.cells.values();
-        let mut records: Vec<&ContactRecord> = history
-            .flat_map(|history| history.contacts.values())
-            .collect();
+        let mut records: Vec<&ContactRecord> =
+            history.flat_map(|history| history.contacts.values()).collect();
         // Skip customers who are still waiting, since they have no outcome yet.
         records.retain(|record| record.arrived_ms.is_some() && record.waited_ms.is_some());
         let sampler = BehaviorSampler::fit(&records, seed);
@@ -228,10 +205,9 @@ impl Recorder {
                     actual.busy_ms[*agent] += busy_ms;
                 }
             }
-            actual.outcomes.push(CustomerOutcome {
-                waited_ms: record.waited_ms.unwrap_or(0),
-                agent,
-            });
+            actual
+                .outcomes
+                .push(CustomerOutcome { waited_ms: record.waited_ms.unwrap_or(0), agent });
             let was_admitted = record.waited_ms.is_some();
             let queue = was_admitted.then(|| record.inputs.queue.clone());
             actual.queues.push(queue);
@@ -307,18 +283,11 @@ impl Recorder {
             let (agent, status) = (agents[name], *status);
             match at_ms.checked_sub(self.recorded_period.start) {
                 None => drop(before.insert(agent, status)),
-                Some(at_ms) => duties.push(DutyChange {
-                    at_ms,
-                    agent,
-                    status,
-                }),
+                Some(at_ms) => duties.push(DutyChange { at_ms, agent, status }),
             }
         }
-        let initial = before.into_iter().map(|(agent, status)| DutyChange {
-            at_ms: 0,
-            agent,
-            status,
-        });
+        let initial =
+            before.into_iter().map(|(agent, status)| DutyChange { at_ms: 0, agent, status });
         duties.splice(0..0, initial);
         duties.sort_by_key(|duty| duty.at_ms);
         duties
@@ -328,10 +297,8 @@ impl Recorder {
 /// Returns a function that finds the intake rules that match a customer's first message and
 /// history, as a leader would.
 fn intake_matcher(config: &RoutingConfig) -> impl Fn(&ContactRecord) -> Vec<u32> {
-    let (reader, intents) = (
-        intake_rules::compile(config).ok().flatten(),
-        intake_rules::train_intents(config),
-    );
+    let (reader, intents) =
+        (intake_rules::compile(config).ok().flatten(), intake_rules::train_intents(config));
     move |record| {
         let first = record.first_message.as_ref();
         let match_rows = |reader: &intake_rules::IntakeMatcher| {

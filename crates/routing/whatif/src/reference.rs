@@ -70,18 +70,9 @@ struct ReferenceModel<'p> {
 /// Runs a workload through the reference model.
 pub fn simulate(workload: &Workload, eligibility: &Eligibility, mode: PoolingMode) -> RunResult {
     let cells = workload.agents.iter().map(|agent| agent.cell + 1).max();
-    let homes = workload
-        .contacts
-        .iter()
-        .map(|contact| contact.cell + 1)
-        .max();
+    let homes = workload.contacts.iter().map(|contact| contact.cell + 1).max();
     let cells = cells.max(homes).unwrap_or(0);
-    let kinds = eligibility
-        .kinds
-        .iter()
-        .map(|kind| kind + 1)
-        .max()
-        .unwrap_or(0);
+    let kinds = eligibility.kinds.iter().map(|kind| kind + 1).max().unwrap_or(0);
     let agents = workload.agents.len();
     let mut model = ReferenceModel {
         workload,
@@ -127,10 +118,8 @@ impl ReferenceModel<'_> {
             }
             ReferenceEvent::Arrival(customer) => {
                 let patience_ms = self.workload.customers[customer].patience_ms;
-                self.event_queue.schedule(
-                    self.now_ms + patience_ms,
-                    ReferenceEvent::PatienceExpired(customer),
-                );
+                self.event_queue
+                    .schedule(self.now_ms + patience_ms, ReferenceEvent::PatienceExpired(customer));
                 match self.agent_for(customer) {
                     Some(agent) => self.offer(agent, customer),
                     None => drop(self.queue_of(customer).insert(customer)),
@@ -166,10 +155,7 @@ impl ReferenceModel<'_> {
     /// mode is location-blind.
     fn agent_for(&self, customer: usize) -> Option<usize> {
         let contact = self.workload.customers[customer].contact;
-        let (kind, home) = (
-            self.eligibility.kinds[contact],
-            self.workload.contacts[contact].cell,
-        );
+        let (kind, home) = (self.eligibility.kinds[contact], self.workload.contacts[contact].cell);
         let mut other = None;
         for (_, _, agent) in &self.free {
             if !self.eligibility.agents[*agent].contains(&kind) {
@@ -192,8 +178,7 @@ impl ReferenceModel<'_> {
         }
         self.wait_states[customer] = WaitState::Offered(agent);
         let accept_ms = self.workload.customers[customer].accept_ms;
-        self.event_queue
-            .schedule(self.now_ms + accept_ms, ReferenceEvent::Accept(customer));
+        self.event_queue.schedule(self.now_ms + accept_ms, ReferenceEvent::Accept(customer));
     }
 
     /// Makes an agent available and offers them the oldest waiting customers, up to their capacity.
@@ -246,8 +231,7 @@ impl ReferenceModel<'_> {
             self.end_wait(customer, Some(agent));
             let found = self.workload.customers[customer];
             let ends_ms = self.now_ms + found.handle_ms + found.wrap_up_ms;
-            self.event_queue
-                .schedule(ends_ms, ReferenceEvent::WorkDone(customer));
+            self.event_queue.schedule(ends_ms, ReferenceEvent::WorkDone(customer));
         }
     }
 

@@ -30,30 +30,10 @@ pub(crate) struct ScenarioSite {
 
 /// The four sites. Their peak hours differ because of their time zones.
 pub(crate) const SITES: [ScenarioSite; 4] = [
-    ScenarioSite {
-        name: "iad",
-        time_zone: "America/New_York",
-        offset_min: -300,
-        language: "en",
-    },
-    ScenarioSite {
-        name: "fra",
-        time_zone: "Europe/Berlin",
-        offset_min: 60,
-        language: "de",
-    },
-    ScenarioSite {
-        name: "blr",
-        time_zone: "Asia/Kolkata",
-        offset_min: 330,
-        language: "hi",
-    },
-    ScenarioSite {
-        name: "sha",
-        time_zone: "Asia/Shanghai",
-        offset_min: 480,
-        language: "zh",
-    },
+    ScenarioSite { name: "iad", time_zone: "America/New_York", offset_min: -300, language: "en" },
+    ScenarioSite { name: "fra", time_zone: "Europe/Berlin", offset_min: 60, language: "de" },
+    ScenarioSite { name: "blr", time_zone: "Asia/Kolkata", offset_min: 330, language: "hi" },
+    ScenarioSite { name: "sha", time_zone: "Asia/Shanghai", offset_min: 480, language: "zh" },
 ];
 /// The number of sites, which is also the number of languages.
 pub const SITE_COUNT: usize = SITES.len();
@@ -108,10 +88,7 @@ impl Scenario {
         let schedule = StaffingSchedule::new(days, agents_per_site, self.days);
         let random = Random::from_seed(self.seed);
         let mut workload = Workload::default();
-        let mut eligibility = Eligibility {
-            slots: CONCURRENT_CHATS,
-            ..Eligibility::default()
-        };
+        let mut eligibility = Eligibility { slots: CONCURRENT_CHATS, ..Eligibility::default() };
         for (at, site) in SITES.iter().enumerate() {
             for (kind, spoken) in SITES.iter().enumerate() {
                 eligibility.kinds.push(kind);
@@ -141,9 +118,7 @@ impl Scenario {
                 site: at,
                 end_ms: self.days as u64 * DAY_MS,
             };
-            workload
-                .customers
-                .extend(arrivals.customers(&random.fork()));
+            workload.customers.extend(arrivals.customers(&random.fork()));
         }
         workload.duty_changes = schedule.duty_changes();
         workload.customers.sort_by_key(|customer| customer.at_ms);
@@ -151,11 +126,7 @@ impl Scenario {
         let queues = routing_config.queues.values_mut();
         queues.for_each(|queue| queue.local_wait_ms = self.local_wait_ms);
         let routing_config = Arc::new(routing_config);
-        SimulationSetup {
-            workload,
-            eligibility,
-            routing_config,
-        }
+        SimulationSetup { workload, eligibility, routing_config }
     }
 }
 
@@ -165,9 +136,7 @@ impl SimulationSetup {
     pub fn without_site_agents(&self, site: usize) -> SimulationSetup {
         let mut workload = self.workload.clone();
         let agents = &self.workload.agents;
-        workload
-            .duty_changes
-            .retain(|duty| agents[duty.agent].cell != site);
+        workload.duty_changes.retain(|duty| agents[duty.agent].cell != site);
         SimulationSetup {
             workload,
             eligibility: self.eligibility.clone(),

@@ -167,9 +167,7 @@ impl<'p> Simulator<'p> {
             now_ms: 0,
             requests: 0,
             event_queue: EventQueue::default(),
-            cells: (0..config.cells)
-                .map(|at| SimulatedCell::new(at, config.cells))
-                .collect(),
+            cells: (0..config.cells).map(|at| SimulatedCell::new(at, config.cells)).collect(),
             customer_states: vec![CustomerState::Absent; workload.customers.len()],
             progress: vec![ScriptPosition::default(); workload.customers.len()],
             leaving: BTreeSet::new(),
@@ -179,9 +177,7 @@ impl<'p> Simulator<'p> {
                 queues: vec![None; workload.customers.len()],
             },
             monitor: None,
-            estimators: (0..config.cells)
-                .map(|_| WaitEstimators::default())
-                .collect(),
+            estimators: (0..config.cells).map(|_| WaitEstimators::default()).collect(),
             quoted_wait_ms: vec![None; workload.customers.len()],
             ewt_accuracy: EwtHitCounts::default(),
         }
@@ -204,13 +200,7 @@ impl Simulator<'_> {
             let config = cells::adopt_config(self.config.routing_config.clone());
             let _ = self.propose(cell, config);
         }
-        let Workload {
-            pauses,
-            duty_changes,
-            reassignments,
-            customers,
-            ..
-        } = self.workload;
+        let Workload { pauses, duty_changes, reassignments, customers, .. } = self.workload;
         let pauses = (0..).zip(pauses);
         let pauses = pauses.map(|(at, pause)| (pause.at_ms, SimulationEvent::QueuePause(at)));
         let duty_changes = (0..).zip(duty_changes);
@@ -222,10 +212,7 @@ impl Simulator<'_> {
         let customers = (0..).zip(customers);
         let customers =
             customers.map(|(at, customer)| (customer.at_ms, SimulationEvent::Arrival(at)));
-        let known = pauses
-            .chain(duty_changes)
-            .chain(reassignments)
-            .chain(customers);
+        let known = pauses.chain(duty_changes).chain(reassignments).chain(customers);
         self.event_queue.schedule_all(known);
     }
 
@@ -286,8 +273,7 @@ impl Simulator<'_> {
         }
         // Schedule the abandonment before any offer, so that it wins a tie with an agent's accept.
         let leaves_ms = self.now_ms + customer.patience_ms;
-        self.event_queue
-            .schedule(leaves_ms, SimulationEvent::PatienceExpired(at));
+        self.event_queue.schedule(leaves_ms, SimulationEvent::PatienceExpired(at));
         if let Ok(CommandResult::Opened(opened)) = self.propose(contact.cell, Command::Open(open)) {
             self.customer_states[at] = CustomerState::Waiting(opened.conversation);
             self.begin_segment(at);
@@ -310,13 +296,7 @@ impl Simulator<'_> {
         let before = self.workload.scripts.get(at)?.previous_agent.as_ref()?;
         let state = self.cells[cell].cell.state();
         let queue = state.queue_for(open)?;
-        let sticky = self
-            .config
-            .routing_config
-            .queues
-            .get(&queue)?
-            .sticky
-            .as_ref()?;
+        let sticky = self.config.routing_config.queues.get(&queue)?.sticky.as_ref()?;
         let agent = &self.workload.agents[*self.agent_indexes.get(&before.agent)?];
         let record = state.agent(&agent.name);
         let is_logged_in = record.is_some_and(|record| record.session.is_some());
@@ -328,22 +308,10 @@ impl Simulator<'_> {
     /// hours.
     fn out_of_hours(&self, cell: usize, open: &Open) -> Option<Box<OutOfHours>> {
         let queue = self.cells[cell].cell.state().queue_for(open)?;
-        let hours = self
-            .config
-            .routing_config
-            .queues
-            .get(&queue)?
-            .hours
-            .as_ref()?;
+        let hours = self.config.routing_config.queues.get(&queue)?.hours.as_ref()?;
         let wall_ms = self.config.start_wall_ms + self.now_ms;
         let is_open = self.hours.get(hours)?.at(wall_ms).is_open();
-        (!is_open).then(|| {
-            Box::new(OutOfHours {
-                queue,
-                opens_wall_ms: 0,
-                opens_local: None,
-            })
-        })
+        (!is_open).then(|| Box::new(OutOfHours { queue, opens_wall_ms: 0, opens_local: None }))
     }
 
     /// Applies a command as the cell's leader would, finishes matching conversations to agents, and
@@ -357,8 +325,7 @@ impl Simulator<'_> {
             monitor.on_cell_changed(&self.cells, cell, self.now_ms);
         }
         if let Some(at_ms) = self.cells[cell].next_tick(self.now_ms) {
-            self.event_queue
-                .schedule(at_ms, SimulationEvent::Tick(cell));
+            self.event_queue.schedule(at_ms, SimulationEvent::Tick(cell));
         }
         let poll_ms = self.cells[cell].last_poll_ms + POLL_INTERVAL_MS;
         self.schedule_poll(cell, poll_ms.max(self.now_ms));
@@ -372,11 +339,9 @@ impl Simulator<'_> {
         for event in &applied.events {
             match event {
                 AcdEvent::OfferMade(made) => self.on_offer(made),
-                AcdEvent::PhaseChanged {
-                    conversation,
-                    phase,
-                    ..
-                } => self.on_phase_change(*conversation, phase),
+                AcdEvent::PhaseChanged { conversation, phase, .. } => {
+                    self.on_phase_change(*conversation, phase)
+                }
                 _ => {}
             }
         }
@@ -394,8 +359,7 @@ impl Simulator<'_> {
 
     fn schedule_poll(&mut self, cell: usize, at_ms: u64) {
         if self.config.latency.is_some() && self.cells[cell].try_schedule_poll(at_ms) {
-            self.event_queue
-                .schedule(at_ms, SimulationEvent::RouterPoll(cell));
+            self.event_queue.schedule(at_ms, SimulationEvent::RouterPoll(cell));
         }
     }
 
@@ -403,18 +367,10 @@ impl Simulator<'_> {
         let Some(latency) = self.config.latency else {
             return;
         };
-        let SimulatedCell {
-            cell,
-            router,
-            errands,
-            others,
-            ..
-        } = &mut self.cells[at];
+        let SimulatedCell { cell, router, errands, others, .. } = &mut self.cells[at];
         let (workload, agent_indexes) = (self.workload, &self.agent_indexes);
         let now = types::ids::CellTime(self.now_ms);
-        let due = errands.due_at(cell.applied(), || {
-            cell.state().pending_cross_cell_messages(now)
-        });
+        let due = errands.due_at(cell.applied(), || cell.state().pending_cross_cell_messages(now));
         let is_due = !due.is_empty();
         let estimators = RefCell::new(&mut self.estimators[at]);
         let actions = router.poll(RouterInputs {
@@ -467,12 +423,7 @@ impl Simulator<'_> {
             RouterAction::QueryLoad(to, kinds) => {
                 let cell = &self.cells[there(*to)].cell;
                 let loads = kinds.iter().map(|kind| {
-                    let kind = (
-                        &kind.queue,
-                        &kind.channel,
-                        kind.overflow_level,
-                        &kind.residency,
-                    );
+                    let kind = (&kind.queue, &kind.channel, kind.overflow_level, &kind.residency);
                     cell.state().cell_load_for(kind, now)
                 });
                 ActionOutcome::Load(loads.collect())
@@ -573,10 +524,7 @@ impl Simulator<'_> {
         {
             outcome = ActionOutcome::Failed;
         }
-        let at = CompletionContext {
-            now_ms: self.now_ms,
-            random: self.random.next_u64(),
-        };
+        let at = CompletionContext { now_ms: self.now_ms, random: self.random.next_u64() };
         self.cells[cell].router.complete(action, outcome, at);
         self.schedule_poll(cell, self.now_ms);
     }

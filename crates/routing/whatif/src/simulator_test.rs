@@ -11,15 +11,8 @@ use crate::simulator::{self, CellLatency, SimulationConfig};
 use crate::workload::Workload;
 use erlang::QueueModel;
 
-const CHATS: QueueModel = QueueModel {
-    arrivals_per_hour: 200.0,
-    handle_s: 180.0,
-    agents: 14,
-};
-const LATENCY: CellLatency = CellLatency {
-    round_trip_ms: 100,
-    commit_ms: 100,
-};
+const CHATS: QueueModel = QueueModel { arrivals_per_hour: 200.0, handle_s: 180.0, agents: 14 };
+const LATENCY: CellLatency = CellLatency { round_trip_ms: 100, commit_ms: 100 };
 
 /// Asserts that every customer has the same wait and the same agent in both runs.
 fn assert_same(one: &RunResult, other: &RunResult) {
@@ -56,29 +49,19 @@ fn reference_queue_matches_erlang_formulas() {
     let run = reference::simulate(&setup.workload, &setup.eligibility, PoolingMode::Pooled);
     let within = percent(&setup.workload, &run, |waited_ms, _| waited_ms <= 20_000);
     assert!((within - 88.8).abs() < 0.3, "{within}");
-    let fewer = QueueModel {
-        agents: 12,
-        ..CHATS
-    };
+    let fewer = QueueModel { agents: 12, ..CHATS };
     let setup = fewer.generate(2_000_000, Some(120.0), 2);
     let run = reference::simulate(&setup.workload, &setup.eligibility, PoolingMode::Pooled);
     let left = percent(&setup.workload, &run, |_, left| left);
     assert!((left - 6.2).abs() < 0.2, "{left}");
     let late = percent(&setup.workload, &run, |waited_ms, _| waited_ms > 20_000);
     let predicted = 100.0 * fewer.erlang_a(120.0, 20.0).late;
-    assert!(
-        (late - predicted).abs() < 0.3,
-        "simulated {late}, predicted {predicted}"
-    );
+    assert!((late - predicted).abs() < 0.3, "simulated {late}, predicted {predicted}");
 }
 
 #[test]
 fn single_cell_matches_reference_queue() {
-    let setup = QueueModel {
-        agents: 12,
-        ..CHATS
-    }
-    .generate(3_000, Some(120.0), 3);
+    let setup = QueueModel { agents: 12, ..CHATS }.generate(3_000, Some(120.0), 3);
     let plain = reference::simulate(&setup.workload, &setup.eligibility, PoolingMode::Pooled);
     assert_same(&run_isolated(&setup, 1), &plain);
 }
@@ -95,12 +78,7 @@ fn monitoring_does_not_change_outcomes() {
 
 #[test]
 fn isolated_sites_match_reference_and_linked_sites_approach_pooled_queue() {
-    let scenario = Scenario {
-        agents: 40,
-        days: 1,
-        seed: 1,
-        local_wait_ms: 0,
-    };
+    let scenario = Scenario { agents: 40, days: 1, seed: 1, local_wait_ms: 0 };
     let setup = scenario.generate(&ArrivalProfile::built_in());
     let apart = reference::simulate(&setup.workload, &setup.eligibility, PoolingMode::Isolated);
     assert_same(&run_isolated(&setup, 4), &apart);

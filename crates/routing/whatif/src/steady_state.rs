@@ -48,11 +48,7 @@ impl SteadyState for QueueModel {
                 cell: 0,
                 site: name(site.name),
             });
-            workload.duty_changes.push(DutyChange {
-                at_ms: 0,
-                agent,
-                status: DutyStatus::Ready,
-            });
+            workload.duty_changes.push(DutyChange { at_ms: 0, agent, status: DutyStatus::Ready });
         }
         let mut at_ms = 0.0;
         let patience_ms = patience_s.map_or(INFINITE_PATIENCE_MS, |mean_s| mean_s * 1_000.0);
@@ -67,11 +63,8 @@ impl SteadyState for QueueModel {
                 wrap_up_ms: 0,
             }
         }));
-        let eligibility = Eligibility {
-            kinds: vec![0],
-            agents: vec![vec![0]; workload.agents.len()],
-            slots: 1,
-        };
+        let eligibility =
+            Eligibility { kinds: vec![0], agents: vec![vec![0]; workload.agents.len()], slots: 1 };
         SimulationSetup {
             routing_config: Arc::new(build_routing_config(&workload, &eligibility)),
             workload,

@@ -160,8 +160,5 @@ async fn summarize(
     let (conversation, messages) = latest_messages(assist, &request.conversation_id, call).await?;
     let prompt = model::summary_prompt(&conversation.account, &language, &messages);
     let reply = assist.client.chat(&prompt).await?;
-    Ok(v1::SummarizeConversationResponse {
-        text: reply.text,
-        truncated: reply.is_truncated,
-    })
+    Ok(v1::SummarizeConversationResponse { text: reply.text, truncated: reply.is_truncated })
 }

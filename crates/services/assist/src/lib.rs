@@ -69,10 +69,7 @@ impl Assist {
     fn start(context: &ServiceContext, metrics: &telemetry::metrics::Registry) -> Arc<Self> {
         let client = Arc::new(client::Client::new(context.clone(), metrics));
         (context.links.models).set(&(client.clone() as Arc<dyn Models>));
-        let assist = Arc::new(Self {
-            context: context.clone(),
-            client,
-        });
+        let assist = Arc::new(Self { context: context.clone(), client });
         let personal_data: Arc<dyn PersonalData> = assist.clone();
         (context.links.personal_data.lock()).push(Arc::downgrade(&personal_data));
         assist

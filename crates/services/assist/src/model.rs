@@ -49,10 +49,7 @@ fn is_same_language(one: &str, other: &str) -> bool {
 /// Returns `FIELD_INVALID` if `tag` is not a language.
 pub(crate) fn language_name(config: &RoutingConfig, tag: &str) -> Result<String, Refusal> {
     if !is_language(config, tag) {
-        return Err(field_invalid(
-            "language",
-            "must be a tag such as de or zh-Hans",
-        ));
+        return Err(field_invalid("language", "must be a tag such as de or zh-Hans"));
     }
     let mut languages = config.languages.iter();
     let known =
@@ -128,9 +125,7 @@ pub(crate) fn prompt(
     let messages = [(ChatRole::System, instructions), (ChatRole::User, input)];
     ChatRequest {
         account: account.to_owned(),
-        messages: messages
-            .map(|(role, text)| ChatMessage { role, text })
-            .into(),
+        messages: messages.map(|(role, text)| ChatMessage { role, text }).into(),
         reply_tokens_max: tokens_max,
         timeout: MODEL_TIMEOUT,
     }
@@ -151,12 +146,7 @@ pub(crate) fn suggestion_prompt(
     let article = |it: &ArticleMatch| json!({"title": it.title, "text": start_of(&it.text, ARTICLE_BYTES_MAX)});
     let articles = Value::from_iter(articles.iter().map(article));
     let input = json!({"articles": articles, "conversation": dialogue(messages)});
-    prompt(
-        account,
-        instructions,
-        input.to_string(),
-        SUGGESTION_TOKENS_MAX,
-    )
+    prompt(account, instructions, input.to_string(), SUGGESTION_TOKENS_MAX)
 }
 
 pub(crate) fn summary_prompt(account: &str, language: &str, messages: &[Message]) -> ChatRequest {

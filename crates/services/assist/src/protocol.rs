@@ -117,10 +117,7 @@ impl Operation for EmbeddingRequest<'_> {
         }
         let dimensions = vectors.first()?.len();
         let is_complete = dimensions > 0 && vectors.iter().all(|it| it.len() == dimensions);
-        is_complete.then(|| Embeddings {
-            model: endpoint.embedding_model.clone(),
-            vectors,
-        })
+        is_complete.then(|| Embeddings { model: endpoint.embedding_model.clone(), vectors })
     }
 }
 

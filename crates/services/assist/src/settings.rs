@@ -102,18 +102,12 @@ fn parse_endpoint(config: &RoutingConfig, given: &v1::ModelEndpoint) -> Result<E
     validate::name_or_empty("chat_model", &given.chat_model)?;
     validate::name_or_empty("embedding_model", &given.embedding_model)?;
     if given.chat_model.is_empty() && given.embedding_model.is_empty() {
-        return Err(field_invalid(
-            "chat_model",
-            "or embedding_model is required",
-        ));
+        return Err(field_invalid("chat_model", "or embedding_model is required"));
     }
     for site in &given.sites {
         validate::name("sites", site)?;
         if !config.sites.keys().any(|known| known.as_str() == site) {
-            return Err(field_invalid(
-                "sites",
-                format!("has the unknown site {site}"),
-            ));
+            return Err(field_invalid("sites", format!("has the unknown site {site}")));
         }
     }
     let mut sites = given.sites.clone();
@@ -149,10 +143,7 @@ async fn set(
     for given in &request.endpoints {
         let endpoint = parse_endpoint(&*assist.routing_config()?, given)?;
         if settings.endpoints.iter().any(|it| it.name == given.name) {
-            return Err(field_invalid(
-                "name",
-                "is already the name of another endpoint",
-            ));
+            return Err(field_invalid("name", "is already the name of another endpoint"));
         }
         settings.endpoints.push(endpoint);
     }

@@ -177,9 +177,7 @@ async fn translate_message(
     let translation = match store.get::<Translation>(cell, &wanted.id()).await? {
         Some(found) => found.value,
         None => {
-            let translation = assist
-                .translate(&conversation, &message.text, wanted)
-                .await?;
+            let translation = assist.translate(&conversation, &message.text, wanted).await?;
             let mut writes = Transaction::default();
             writes.put(&translation);
             store.commit(cell, writes).await?;
@@ -187,9 +185,7 @@ async fn translate_message(
             translation
         }
     };
-    Ok(v1::TranslateMessageResponse {
-        translation: Some(translation.into()),
-    })
+    Ok(v1::TranslateMessageResponse { translation: Some(translation.into()) })
 }
 
 /// The record itself makes this idempotent. A stored response would keep text that cannot be erased.
@@ -205,9 +201,7 @@ async fn translate_reply(
         && caller.agent == conversation.agent
         && conversation.state() != ConversationState::Offered;
     if !is_owner && caller.role() != Role::Admin {
-        return Err(permission_denied(
-            "only the conversation's agent can translate a reply",
-        ));
+        return Err(permission_denied("only the conversation's agent can translate a reply"));
     }
     let wanted = Translation {
         conversation_id: id,
@@ -219,9 +213,7 @@ async fn translate_reply(
     let (store, key) = (&assist.context.store, wanted.id());
     let mut found = store.get::<Translation>(cell, &key).await?;
     if found.is_none() {
-        let translation = assist
-            .translate(&conversation, &request.text, wanted)
-            .await?;
+        let translation = assist.translate(&conversation, &request.text, wanted).await?;
         let mut writes = Transaction::default();
         writes.create(&translation);
         if store.commit(cell, writes).await?.is_some() {
@@ -235,9 +227,7 @@ async fn translate_reply(
         let message = "this request ID was already used for a different reply; use a new one";
         return Err(refusal(ErrorReason::RequestIdReused, message));
     };
-    Ok(v1::TranslateReplyResponse {
-        translation: Some(translation.into()),
-    })
+    Ok(v1::TranslateReplyResponse { translation: Some(translation.into()) })
 }
 
 async fn list(
@@ -249,9 +239,7 @@ async fn list(
         enabled: settings::local(&assist.context)?.translation,
         ..Default::default()
     };
-    let page = assist
-        .page(&request.conversation_id, &request.page_token)
-        .await?;
+    let page = assist.page(&request.conversation_id, &request.page_token).await?;
     // The check adds an audit entry, which most conversations have no reason for.
     if page.items.is_empty() {
         return Ok(response);

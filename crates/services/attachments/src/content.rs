@@ -14,18 +14,11 @@ pub(crate) struct FileType {
 }
 
 const fn by_default(media_type: &'static str, extensions: &'static [&'static str]) -> FileType {
-    FileType {
-        media_type,
-        extensions,
-        is_default: true,
-    }
+    FileType { media_type, extensions, is_default: true }
 }
 
 const fn optional(media_type: &'static str, extensions: &'static [&'static str]) -> FileType {
-    FileType {
-        is_default: false,
-        ..by_default(media_type, extensions)
-    }
+    FileType { is_default: false, ..by_default(media_type, extensions) }
 }
 
 /// Every type that can be stored. The binary Office formats are absent, because their signature is
@@ -42,10 +35,7 @@ pub(crate) const TYPES: &[FileType] = &[
         "application/vnd.openxmlformats-officedocument.wordprocessingml.document",
         &["docx"],
     ),
-    by_default(
-        "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet",
-        &["xlsx"],
-    ),
+    by_default("application/vnd.openxmlformats-officedocument.spreadsheetml.sheet", &["xlsx"]),
     by_default(
         "application/vnd.openxmlformats-officedocument.presentationml.presentation",
         &["pptx"],

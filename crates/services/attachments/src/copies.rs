@@ -183,11 +183,7 @@ impl Attachments {
     async fn receive(&self, node: &str, file: &File) -> Option<Bytes> {
         let mut bytes = BytesMut::with_capacity(file.size_bytes as usize);
         for offset in (0..file.size_bytes).step_by(CHUNK_BYTES) {
-            let chunk = ReadChunk {
-                blob: file.blob.clone(),
-                offset,
-                sha256: file.sha256.clone(),
-            };
+            let chunk = ReadChunk { blob: file.blob.clone(), offset, sha256: file.sha256.clone() };
             bytes.extend_from_slice(&self.call(node, Operation::Read(chunk)).await.ok()?);
         }
         Some(bytes.freeze())
@@ -224,9 +220,7 @@ impl Attachments {
 /// `None` if that node cannot be reached.
 pub async fn has_handed_over(context: &ServiceContext, name: &str) -> Option<bool> {
     let nodes = context.cluster.nodes();
-    nodes
-        .iter()
-        .find(|node| node.name == name && node.is_reachable)?;
+    nodes.iter().find(|node| node.name == name && node.is_reachable)?;
     let operation = Some(Operation::HasHandedOver(true));
     let request = PeerRequest { operation }.encode_to_vec().into();
     let answer = context.peers.call(name, METHOD, request, HANDOVER_TIMEOUT);

@@ -81,11 +81,7 @@ impl Attachments {
         let cluster = &self.context.cluster;
         let mut cells = vec![cluster.cell_for_customer(&address.account, &address.customer)?];
         cells.extend(cluster.previous_cells(&address.account));
-        Ok(Owner {
-            account: address.account.clone(),
-            hash: model::owner_hash(address),
-            cells,
-        })
+        Ok(Owner { account: address.account.clone(), hash: model::owner_hash(address), cells })
     }
 
     /// Returns the sites that may store an account's files, or `None` if it does not exist.

@@ -29,17 +29,11 @@ pub(crate) fn declare(handlers: &mut Handlers<Arc<Attachments>>) {
 
 /// Returns the owner of a conversation's files.
 pub(crate) fn owner_of(conversation: &ConversationSummary) -> Address {
-    Address {
-        account: conversation.account.clone(),
-        customer: conversation.customer.clone(),
-    }
+    Address { account: conversation.account.clone(), customer: conversation.customer.clone() }
 }
 
 fn customer(caller: &Principal) -> Address {
-    Address {
-        account: caller.account.clone(),
-        customer: caller.name.clone(),
-    }
+    Address { account: caller.account.clone(), customer: caller.name.clone() }
 }
 
 fn required(found: Option<ConversationSummary>) -> Result<ConversationSummary, Refusal> {
@@ -129,9 +123,7 @@ impl Attachments {
     async fn writable(&self, id: &str, call: &ForwardCall) -> Result<ConversationSummary, Refusal> {
         let (caller, api) = (principal(call)?, &self.context.api);
         validate::conversation(id)?;
-        let request = GetConversationRequest {
-            conversation_id: id.to_owned(),
-        };
+        let request = GetConversationRequest { conversation_id: id.to_owned() };
         let found = if caller.role() == Role::Customer {
             self.readable(id, call).await?;
             api.call_as_system(&request).await?

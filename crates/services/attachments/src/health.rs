@@ -56,10 +56,7 @@ impl Health {
         let gauge = IntGauge::new(UNDER_REPLICATED.name, UNDER_REPLICATED.help);
         let under_replicated = gauge.expect("the metric's name is valid");
         register(registry, &under_replicated);
-        Self {
-            latest: Mutex::default(),
-            under_replicated,
-        }
+        Self { latest: Mutex::default(), under_replicated }
     }
 
     pub(crate) fn publish(&self, finding: Finding) {

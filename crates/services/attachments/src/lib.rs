@@ -51,10 +51,7 @@ pub mod v1 {
 
 #[allow(clippy::all, reason = "generated code")]
 mod stored {
-    include!(concat!(
-        env!("OUT_DIR"),
-        "/antiphon.attachments.store.v1.rs"
-    ));
+    include!(concat!(env!("OUT_DIR"), "/antiphon.attachments.store.v1.rs"));
 }
 
 /// The upper bound of the configurable size limit of a file.
@@ -88,9 +85,7 @@ fn start(context: &ServiceContext, registry: &mut Registry) -> Arc<Attachments> 
     context.problems.add_source(&service);
     let links = &context.links;
     links.files.set(&(service.clone() as Arc<dyn Files>));
-    links
-        .stored_files
-        .set(&(service.clone() as Arc<dyn StoredFiles>));
+    links.stored_files.set(&(service.clone() as Arc<dyn StoredFiles>));
     (links.kept_files).set(&(service.clone() as Arc<dyn KeptFiles>));
     let personal_data: Arc<dyn PersonalData> = service.clone();
     (links.personal_data.lock()).push(Arc::downgrade(&personal_data));

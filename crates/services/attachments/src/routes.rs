@@ -47,11 +47,7 @@ pub(crate) struct Transfers {
 impl Default for Transfers {
     fn default() -> Self {
         let budget = || Arc::new(Semaphore::new(BUDGET_MIB));
-        Self {
-            anonymous: budget(),
-            verified: budget(),
-            others: budget(),
-        }
+        Self { anonymous: budget(), verified: budget(), others: budget() }
     }
 }
 

@@ -114,10 +114,7 @@ fn engine(handlers: &mut Handlers<()>) {
 }
 
 fn owner(customer: &str) -> Address {
-    Address {
-        account: ACCOUNT.to_owned(),
-        customer: customer.to_owned(),
-    }
+    Address { account: ACCOUNT.to_owned(), customer: customer.to_owned() }
 }
 
 fn caller((role, name): (Role, &str)) -> Principal {
@@ -131,9 +128,7 @@ fn caller((role, name): (Role, &str)) -> Principal {
 
 /// Returns a PNG file that takes several chunks.
 fn picture() -> Bytes {
-    [&b"\x89PNG\r\n\x1a\n"[..], &vec![7; 600_000]]
-        .concat()
-        .into()
+    [&b"\x89PNG\r\n\x1a\n"[..], &vec![7; 600_000]].concat().into()
 }
 
 impl Cluster {
@@ -220,9 +215,7 @@ impl Cluster {
     }
 
     async fn put(&self, node: usize) -> Result<Attachment, Refusal> {
-        self.nodes[node]
-            .put(&owner("ann"), "a.png", picture())
-            .await
+        self.nodes[node].put(&owner("ann"), "a.png", picture()).await
     }
 
     async fn call<R: Rpc>(&self, who: (Role, &str), request: R) -> Result<R::Response, Refusal> {
@@ -273,25 +266,16 @@ async fn markup_is_served_as_inert_text_and_only_to_its_owner() {
         attachment_id: id.to_owned(),
     };
     let refused = cluster.call((Role::Customer, "eve"), request.clone()).await;
-    assert_eq!(
-        refused.unwrap_err().reason(),
-        ErrorReason::ConversationNotFound
-    );
+    assert_eq!(refused.unwrap_err().reason(), ErrorReason::ConversationNotFound);
     let refused = cluster.nodes[0].get(&owner("eve"), id).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::NotFound);
 
-    let found = cluster
-        .call((Role::Customer, "ann"), request)
-        .await
-        .unwrap();
+    let found = cluster.call((Role::Customer, "ann"), request).await.unwrap();
     let response = cluster.http("GET", &found.path, b"").await;
     assert_eq!(response.body(), "<script>");
     let headers = response.headers();
     assert_eq!(headers["content-type"], "text/plain; charset=utf-8");
-    assert_eq!(
-        headers["content-security-policy"],
-        "sandbox; default-src 'none'"
-    );
+    assert_eq!(headers["content-security-policy"], "sandbox; default-src 'none'");
     let disposition = "attachment; filename*=UTF-8''%E9%A1%B5.html.txt";
     assert_eq!(headers["content-disposition"], disposition);
     assert_eq!(cluster.http("PUT", &found.path, b"").await.status(), 403);
@@ -308,25 +292,14 @@ async fn bad_uploads_are_refused_and_store_nothing() {
     };
     assert_eq!(reason(&path, b"abc").await, "FIELD_INVALID");
     assert_eq!(reason(&path, b"abcde").await, "FIELD_INVALID");
-    assert_eq!(
-        reason(&format!("{path}AAAA"), b"abcd").await,
-        "PERMISSION_DENIED"
-    );
+    assert_eq!(reason(&format!("{path}AAAA"), b"abcd").await, "PERMISSION_DENIED");
     cluster.clock.advance_ms(600_000);
     assert_eq!(reason(&path, b"abcd").await, "TOKEN_EXPIRED");
     assert_eq!(cluster.copies().await, [0, 0, 0]);
 
     for (who, size_bytes, reason) in [
-        (
-            (Role::Customer, "ann"),
-            11 << 20,
-            ErrorReason::MessageTooLarge,
-        ),
-        (
-            (Role::Customer, "eve"),
-            1,
-            ErrorReason::ConversationNotFound,
-        ),
+        ((Role::Customer, "ann"), 11 << 20, ErrorReason::MessageTooLarge),
+        ((Role::Customer, "eve"), 1, ErrorReason::ConversationNotFound),
         ((Role::Agent, "max"), 1, ErrorReason::PermissionDenied),
     ] {
         let request = v1::CreateUploadRequest {
@@ -334,10 +307,7 @@ async fn bad_uploads_are_refused_and_store_nothing() {
             name: String::new(),
             size_bytes,
         };
-        assert_eq!(
-            cluster.call(who, request).await.unwrap_err().reason(),
-            reason
-        );
+        assert_eq!(cluster.call(who, request).await.unwrap_err().reason(), reason);
     }
 }
 
@@ -357,10 +327,7 @@ async fn settings_limit_the_types_and_never_allow_html() {
     let refused = cluster.call(admin, set("text/html")).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::FieldInvalid);
     cluster.call(admin, set("application/pdf")).await.unwrap();
-    assert_eq!(
-        cluster.put(0).await.unwrap_err().reason(),
-        ErrorReason::NotAllowed
-    );
+    assert_eq!(cluster.put(0).await.unwrap_err().reason(), ErrorReason::NotAllowed);
 }
 
 #[tokio::test(start_paused = true)]
@@ -421,10 +388,7 @@ async fn erasure_reaches_a_holder_that_was_down_and_spares_other_owners() {
     let (fra, iad) = (&cluster.nodes[0], &cluster.nodes[1]);
     let stored = cluster.put(0).await.unwrap();
     fra.put(&owner("bob"), "b.png", picture()).await.unwrap();
-    let subject = DataSubject {
-        identity: owner("ann"),
-        conversation_ids: Vec::new(),
-    };
+    let subject = DataSubject { identity: owner("ann"), conversation_ids: Vec::new() };
     assert_eq!(fra.export(&subject).await.unwrap()[0].1["name"], "a.png");
     // The first sweep must be over.
     sleep(Duration::from_secs(1)).await;
@@ -449,9 +413,7 @@ async fn files_without_a_conversation_are_few_and_expire_unless_one_opens() {
     let cluster = Cluster::start();
     let (fra, now_ms) = (&cluster.nodes[0], cluster.nodes[0].now_ms());
     for count in 0..=10 {
-        let stored = cluster
-            .upload("eve", "", count.to_string().as_bytes())
-            .await;
+        let stored = cluster.upload("eve", "", count.to_string().as_bytes()).await;
         assert_eq!(stored["reason"] == "NOT_ALLOWED", count == 10);
     }
     cluster.upload("ann", "", b"receipt").await;
@@ -466,10 +428,7 @@ async fn files_without_a_conversation_are_few_and_expire_unless_one_opens() {
     cluster.clock.advance_ms(UNCLAIMED_MS);
     sleep(Duration::from_secs(5)).await;
     assert_eq!(cluster.copies().await.iter().sum::<usize>(), 2);
-    let subject = DataSubject {
-        identity: owner("ann"),
-        conversation_ids: Vec::new(),
-    };
+    let subject = DataSubject { identity: owner("ann"), conversation_ids: Vec::new() };
     assert_eq!(fra.export(&subject).await.unwrap().len(), 1);
 }
 
@@ -487,10 +446,7 @@ async fn account_whose_residency_excludes_the_bucket_uses_local_files() {
 #[tokio::test(start_paused = true)]
 async fn token_from_a_resume_link_uploads_only_to_its_conversation() {
     let cluster = Cluster::start();
-    let request = v1::CreateUploadRequest {
-        size_bytes: 1,
-        ..Default::default()
-    };
+    let request = v1::CreateUploadRequest { size_bytes: 1, ..Default::default() };
     // The engine refuses the conversation to `eve`.
     for (name, is_allowed) in [("ann", true), ("eve", false)] {
         let resumed = Principal {
@@ -528,19 +484,11 @@ async fn anonymous_flood_does_not_stop_a_verified_customer() {
     fra.context.store.commit(1, writes).await.unwrap();
     let refused = cluster.upload("eve", "", b"a").await;
     assert_eq!(refused["code"], "resource_exhausted");
-    let slow = fra
-        .verify(&cluster.upload_path("eve", "", 1).await)
-        .unwrap();
+    let slow = fra.verify(&cluster.upload_path("eve", "", 1).await).unwrap();
     let _all = cluster.nodes[1].transfers.admit(&slow, u64::MAX).await;
 
-    let verified = Principal {
-        verified: true,
-        ..caller((Role::Customer, "ann"))
-    };
-    let request = v1::CreateUploadRequest {
-        size_bytes: 1,
-        ..Default::default()
-    };
+    let verified = Principal { verified: true, ..caller((Role::Customer, "ann")) };
+    let request = v1::CreateUploadRequest { size_bytes: 1, ..Default::default() };
     let path = cluster.call_as(verified, request).await.unwrap().path;
     assert_eq!(cluster.http("PUT", &path, b"a").await.status(), 200);
 }
@@ -553,20 +501,13 @@ async fn erasure_of_a_restored_file_also_deletes_its_object_in_the_bucket() {
     let id = model::file_id(&model::owner_hash(&owner("ann")), &stored.id);
     let (store, mut writes) = (&fra.context.store, Transaction::default());
     let read = async || store.get::<File>(1, &id).await.unwrap().unwrap().value;
-    writes.put(&File {
-        in_bucket: true,
-        holders: Vec::new(),
-        ..read().await
-    });
+    writes.put(&File { in_bucket: true, holders: Vec::new(), ..read().await });
     store.commit(1, writes).await.unwrap();
     fra.sweep().await.unwrap();
     let file = read().await;
     assert!(!file.in_bucket && file.holders.len() == 2);
 
-    let subject = DataSubject {
-        identity: owner("ann"),
-        conversation_ids: Vec::new(),
-    };
+    let subject = DataSubject { identity: owner("ann"), conversation_ids: Vec::new() };
     fra.erase(&subject).await.unwrap();
     sleep(Duration::from_secs(5)).await;
     // The bucket is unavailable, so the removal is still pending.

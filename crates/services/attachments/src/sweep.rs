@@ -106,10 +106,7 @@ impl Attachments {
         if tally.repairs > 0 {
             self.publish(&circumstances, &tally);
             let repair_error = self.pass(&circumstances, Pass::Repair).await?.repair_error;
-            tally = Tally {
-                repair_error,
-                ..self.pass(&circumstances, Pass::Count).await?
-            };
+            tally = Tally { repair_error, ..self.pass(&circumstances, Pass::Count).await? };
         }
         self.publish(&circumstances, &tally);
         if let Some(error) = &tally.cell_error {
@@ -221,12 +218,7 @@ impl Attachments {
             if !is_confirmed || allows(&residency, &self.context.site) {
                 unneeded.remove(&file.blob);
             }
-            repairs.extend(needs_repair.then_some(Repair {
-                found,
-                residency,
-                kept,
-                is_short,
-            }));
+            repairs.extend(needs_repair.then_some(Repair { found, residency, kept, is_short }));
         }
         Ok(repairs)
     }

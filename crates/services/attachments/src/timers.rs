@@ -71,9 +71,7 @@ impl Timer for Claims {
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let (due, context) = (Stored::<Claim>::decode(due)?, &self.0.context);
-        let request = GetConversationRequest {
-            conversation_id: due.value.id(),
-        };
+        let request = GetConversationRequest { conversation_id: due.value.id() };
         let found = match context.api.call_as_system(&request).await {
             Ok(found) => found.conversation,
             Err(refused) if refused.retry_after_ms > 0 => return Err(refused),

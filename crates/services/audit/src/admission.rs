@@ -72,14 +72,8 @@ impl Seen {
             self.events.clear();
             self.started_at = now;
         }
-        let key = [
-            &event.principal,
-            &event.address,
-            &event.action,
-            &event.target,
-        ];
-        self.events
-            .insert((key.map(String::clone), event.details.clone()))
+        let key = [&event.principal, &event.address, &event.action, &event.target];
+        self.events.insert((key.map(String::clone), event.details.clone()))
     }
 }
 
@@ -95,15 +89,8 @@ pub(crate) struct Admission {
 
 impl Admission {
     pub(crate) fn new(now: Instant) -> Self {
-        let full = || Allowance {
-            tokens: REFUSAL_BURST,
-            refilled_at: now,
-        };
-        let seen = |period| Seen {
-            period,
-            started_at: now,
-            events: BTreeSet::new(),
-        };
+        let full = || Allowance { tokens: REFUSAL_BURST, refilled_at: now };
+        let seen = |period| Seen { period, started_at: now, events: BTreeSet::new() };
         Self {
             failed_sign_ins: full(),
             other_refusals: full(),
@@ -132,9 +119,8 @@ impl Admission {
                 false => Verdict::Suppress,
             };
         }
-        let is_read = ["Get", "List", "Explain", "Search"]
-            .iter()
-            .any(|verb| method.starts_with(verb));
+        let is_read =
+            ["Get", "List", "Explain", "Search"].iter().any(|verb| method.starts_with(verb));
         let seen = match service {
             SIGN_IN_SERVICE => &mut self.sign_ins,
             _ if is_read => &mut self.reads,

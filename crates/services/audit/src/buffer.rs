@@ -66,12 +66,7 @@ impl BufferFile {
         disk: Arc<dyn Disk>,
         dir: &Path,
     ) -> io::Result<(Self, Vec<StoredEntry>)> {
-        let mut buffer = Self {
-            disk,
-            dir: dir.to_owned(),
-            file: None,
-            length: 0,
-        };
+        let mut buffer = Self { disk, dir: dir.to_owned(), file: None, length: 0 };
         let file = match buffer.open(FILE, CreateMode::Never).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Ok((buffer, Vec::new()));
@@ -144,10 +139,7 @@ impl BufferFile {
     }
 
     async fn open(&self, name: &str, create: CreateMode) -> io::Result<Arc<dyn DiskFile>> {
-        let options = OpenFileOptions {
-            create,
-            queue: DiskQueue::Bulk,
-        };
+        let options = OpenFileOptions { create, queue: DiskQueue::Bulk };
         self.disk.open(&self.dir.join(name), options).await
     }
 }

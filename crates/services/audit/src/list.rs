@@ -19,10 +19,7 @@ use crate::entry::{OK, TEXT_BYTES_MAX, id_prefix};
 use crate::store::v1::StoredEntry;
 use crate::v1::{AuditEntry, ListAuditEntriesRequest, ListAuditEntriesResponse};
 
-const PAGE: PageLimits = PageLimits {
-    default: 100,
-    max: 1_000,
-};
+const PAGE: PageLimits = PageLimits { default: 100, max: 1_000 };
 /// The size at which a page ends early.
 const PAGE_BYTES_MAX: usize = 1 << 20;
 /// How long a group may take before it is reported as missing.

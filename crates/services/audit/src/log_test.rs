@@ -31,10 +31,7 @@ async fn node() -> (ServiceContext, Arc<MemoryStore>) {
 
 /// Starts a log, which stops with the returned context.
 async fn start(context: &ServiceContext) -> (Arc<Log>, ServiceContext) {
-    let context = ServiceContext {
-        stop: context.stop.child_token(),
-        ..context.clone()
-    };
+    let context = ServiceContext { stop: context.stop.child_token(), ..context.clone() };
     let log = Log::start(&context, &Registry::new()).await.unwrap();
     (log, context)
 }
@@ -54,10 +51,7 @@ fn read(group: u32, target: &str) -> AuditEvent {
 }
 
 fn refused(action: &str) -> AuditEvent {
-    AuditEvent {
-        refusal: Some(ErrorReason::Unauthenticated),
-        ..event(0, action, "")
-    }
+    AuditEvent { refusal: Some(ErrorReason::Unauthenticated), ..event(0, action, "") }
 }
 
 /// Returns the entries of all pages.
@@ -77,10 +71,7 @@ async fn entries(
 }
 
 fn with_action(action: &str) -> ListAuditEntriesRequest {
-    ListAuditEntriesRequest {
-        action: action.to_owned(),
-        ..ListAuditEntriesRequest::default()
-    }
+    ListAuditEntriesRequest { action: action.to_owned(), ..ListAuditEntriesRequest::default() }
 }
 
 async fn sorted_targets(context: &ServiceContext) -> Vec<String> {
@@ -91,10 +82,7 @@ async fn sorted_targets(context: &ServiceContext) -> Vec<String> {
 }
 
 async fn buffer_file(context: &ServiceContext) -> Arc<dyn DiskFile> {
-    let options = OpenFileOptions {
-        create: CreateMode::Never,
-        queue: DiskQueue::Bulk,
-    };
+    let options = OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk };
     let path = context.data_dir.join(FILE);
     context.env.disk.open(&path, options).await.unwrap()
 }
@@ -152,8 +140,7 @@ async fn repeated_read_is_recorded_once_and_repeated_change_every_time() {
     for _ in 0..2 {
         // The cell does not exist, so the control group takes the entry.
         log.record(read(9, "read")).await;
-        log.record(event(0, "ClusterService.StartDrill", "fra"))
-            .await;
+        log.record(event(0, "ClusterService.StartDrill", "fra")).await;
     }
     sleep(FLUSHED).await;
     assert_eq!(sorted_targets(&context).await, ["fra", "fra", "read"]);
@@ -164,10 +151,7 @@ async fn polled_search_and_polled_forbidden_call_are_recorded_once_per_period() 
     let (context, _stores) = node().await;
     let (log, _running) = start(&context).await;
     let search = event(0, "SupervisorService.SearchArchive", "");
-    let denied = AuditEvent {
-        refusal: Some(ErrorReason::PermissionDenied),
-        ..search.clone()
-    };
+    let denied = AuditEvent { refusal: Some(ErrorReason::PermissionDenied), ..search.clone() };
     for expected in [2, 2, 2, 4] {
         log.record(search.clone()).await;
         log.record(denied.clone()).await;
@@ -192,17 +176,11 @@ async fn pages_merge_groups_newest_first_without_gaps_or_duplicates() {
     for (group, transaction) in (0..).zip(transactions) {
         context.store.commit(group, transaction).await.unwrap();
     }
-    let paged = ListAuditEntriesRequest {
-        page_size: 700,
-        ..with_action("SupervisorService")
-    };
+    let paged = ListAuditEntriesRequest { page_size: 700, ..with_action("SupervisorService") };
     let all = entries(&context, paged).await.into_iter();
     let numbers: Vec<u32> = all.map(|entry| entry.target.parse().unwrap()).collect();
     assert_eq!(numbers, (0..1_300).rev().collect::<Vec<u32>>());
-    let oldest = ListAuditEntriesRequest {
-        target: "1".to_owned(),
-        ..with_action("")
-    };
+    let oldest = ListAuditEntriesRequest { target: "1".to_owned(), ..with_action("") };
     assert_eq!(entries(&context, oldest).await.len(), 1);
 }
 

@@ -37,12 +37,8 @@ async fn reauthenticate(
     validate::max_bytes(field, given, password::BYTES_MAX)?;
     let user = auth.own_record(service_kit::principal(call)?).await?;
     user.value.require_local()?;
-    let attempt = auth
-        .throttle
-        .admit(&user.value.name, &call.client_address)?;
-    let matches = auth
-        .password_matches(Some(&user.value), given, &attempt)
-        .await;
+    let attempt = auth.throttle.admit(&user.value.name, &call.client_address)?;
+    let matches = auth.password_matches(Some(&user.value), given, &attempt).await;
     if matches == Ok(false) {
         // The caller's token is valid, so the refusal is not `UNAUTHENTICATED`.
         return Err(field_invalid(field, "is not your current password"));
@@ -61,20 +57,13 @@ async fn change_password(
         let read =
             reauthenticate(auth, call, "current_password", &request.current_password).await?;
         let mut user = read.value.clone();
-        user.set_password(
-            auth.hasher
-                .hash("new_password", &request.new_password)
-                .await?,
-        );
+        user.set_password(auth.hasher.hash("new_password", &request.new_password).await?);
         user.kept_session.clone_from(&caller.credential_id);
         let mut transaction = Transaction::default();
         transaction.update(&read, &user).use_reserve();
         Ok((transaction, v1::ChangePasswordResponse {}))
     };
-    auth.context
-        .store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await
+    auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }
 
 async fn enroll_totp(
@@ -89,20 +78,15 @@ async fn enroll_totp(
             let message = "you already have a second factor; an admin must reset it first";
             return Err(refusal(ErrorReason::NotAllowed, message));
         }
-        let pending = vault.seal(
-            &totp::pending_name(name),
-            &auth.random::<{ totp::SECRET_BYTES }>(),
-        );
+        let pending =
+            vault.seal(&totp::pending_name(name), &auth.random::<{ totp::SECRET_BYTES }>());
         let mut transaction = Transaction::default();
         transaction.require_unchanged(&user).put(&pending);
         // The log keeps the response for retries, so it holds the secret encrypted.
         Ok((transaction, pending))
     };
-    let pending: SealedValue = auth
-        .context
-        .store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await?;
+    let pending: SealedValue =
+        auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await?;
     let secret = data_encoding::BASE32_NOPAD.encode(&vault.open(&pending)?);
     let label: String = url::form_urlencoded::byte_serialize(name.as_bytes()).collect();
     let uri = format!("otpauth://totp/Antiphon:{label}?secret={secret}&issuer=Antiphon");
@@ -117,23 +101,14 @@ async fn confirm_totp(
     let (caller, vault) = (service_kit::principal(call)?, &auth.context.vault);
     let rule = || async {
         let read = auth.own_record(caller).await?;
-        let pending = auth
-            .get::<SealedValue>(&totp::pending_name(&caller.name))
-            .await?;
-        let not_started = || {
-            refusal(
-                ErrorReason::NotAllowed,
-                "no enrollment is in progress; enroll first",
-            )
-        };
+        let pending = auth.get::<SealedValue>(&totp::pending_name(&caller.name)).await?;
+        let not_started =
+            || refusal(ErrorReason::NotAllowed, "no enrollment is in progress; enroll first");
         let pending = pending.ok_or_else(not_started)?;
         let secret = vault.open(&pending.value)?;
         let step = totp::verify(&secret, &request.code, auth.now_ms());
         let step = step.ok_or_else(|| field_invalid("code", "is not the current code"))?;
-        let user = User {
-            totp: true,
-            ..read.value.clone()
-        };
+        let user = User { totp: true, ..read.value.clone() };
         let mut transaction = Transaction::default();
         transaction
             .update(&read, &user)
@@ -143,11 +118,8 @@ async fn confirm_totp(
             .use_reserve();
         Ok((transaction, step))
     };
-    let step: u64 = auth
-        .context
-        .store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await?;
+    let step: u64 =
+        auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await?;
     auth.used_codes.consume(&caller.name, step);
     Ok(v1::ConfirmTotpResponse {})
 }

@@ -81,16 +81,10 @@ pub(crate) fn authenticate(auth: &Auth, key: &str) -> Result<Principal, Refusal>
     let (given_hint, secret) = bytes.split_at(HINT_BYTES);
     let snapshot = auth.context.store.local_control();
     let Some(key) = snapshot.find::<ApiKey>(&jwt::sha256(secret))? else {
-        let revision = given_hint
-            .first_chunk()
-            .map_or(0, |bytes| u64::from_be_bytes(*bytes));
+        let revision = given_hint.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes));
         let is_newer = revision > snapshot.0.revision()
             && jwt::secrets_match(hint(auth, revision), given_hint);
-        return Err(if is_newer {
-            tokens::node_behind()
-        } else {
-            tokens::invalid()
-        });
+        return Err(if is_newer { tokens::node_behind() } else { tokens::invalid() });
     };
     let key = key.value;
     if key.expires_wall_ms != 0 && key.expires_wall_ms <= auth.now_ms() {
@@ -150,11 +144,7 @@ async fn create(
         name: request.name.clone(),
         scopes: scopes.into_iter().collect(),
         created_wall_ms: now_ms,
-        expires_wall_ms: if request.ttl_ms == 0 {
-            0
-        } else {
-            now_ms + request.ttl_ms
-        },
+        expires_wall_ms: if request.ttl_ms == 0 { 0 } else { now_ms + request.ttl_ms },
         created_by: service_kit::principal(call)?.label(),
         id: auth.context.env.random.uuid(),
         hashes: vec![hash.clone()],
@@ -167,30 +157,22 @@ async fn create(
         transaction.create(&key);
         Ok((transaction, key.id.clone()))
     };
-    let id: String = auth
-        .context
-        .store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await?;
+    let id: String =
+        auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await?;
     // The key exists now, so a retryable failure must not claim that nothing was applied.
     let revision = match add_secret(auth, (&key.name, &id), &hash).await {
         Err(refused) if refused.retry_after_ms > 0 => Err(requests::errors::outcome_unknown()),
         result => result,
     }?;
     let encoded = jwt::encode([hint(auth, revision), secret.to_vec()].concat());
-    Ok(v1::CreateApiKeyResponse {
-        key: format!("{PREFIX}{encoded}"),
-    })
+    Ok(v1::CreateApiKeyResponse { key: format!("{PREFIX}{encoded}") })
 }
 
 /// Makes sure that the key with this name and ID accepts a secret, and returns a revision from
 /// which on it does.
 async fn add_secret(auth: &Auth, (name, id): (&str, &str), hash: &str) -> Result<u64, Refusal> {
     for _ in 0..SECRETS_MAX {
-        let read = auth
-            .get::<ApiKey>(name)
-            .await?
-            .filter(|read| read.value.id == id);
+        let read = auth.get::<ApiKey>(name).await?.filter(|read| read.value.id == id);
         let read = read.ok_or_else(|| not_found(ApiKey::KIND, name))?;
         if read.value.hashes.iter().any(|known| known == hash) {
             return Ok(read.revision);
@@ -201,12 +183,7 @@ async fn add_secret(auth: &Auth, (name, id): (&str, &str), hash: &str) -> Result
         let (mut key, mut transaction) = (read.value.clone(), Transaction::default());
         key.hashes.push(hash.to_owned());
         transaction.update(&read, &key).use_reserve();
-        if let Some(revision) = auth
-            .context
-            .store
-            .commit(CONTROL_GROUP, transaction)
-            .await?
-        {
+        if let Some(revision) = auth.context.store.commit(CONTROL_GROUP, transaction).await? {
             return Ok(revision);
         }
     }
@@ -225,10 +202,7 @@ async fn list(
         expires_wall_ms: key.value.expires_wall_ms,
         created_by: key.value.created_by,
     });
-    Ok(v1::ListApiKeysResponse {
-        keys: keys.collect(),
-        next_page_token: page.next_cursor,
-    })
+    Ok(v1::ListApiKeysResponse { keys: keys.collect(), next_page_token: page.next_cursor })
 }
 
 async fn revoke(
@@ -239,16 +213,10 @@ async fn revoke(
     let name = &request.name;
     validate::name("name", name)?;
     let rule = || async {
-        let read = auth
-            .get::<ApiKey>(name)
-            .await?
-            .ok_or_else(|| not_found(ApiKey::KIND, name))?;
+        let read = auth.get::<ApiKey>(name).await?.ok_or_else(|| not_found(ApiKey::KIND, name))?;
         let mut transaction = Transaction::default();
         transaction.require_unchanged(&read).delete::<ApiKey>(name);
         Ok((transaction, v1::RevokeApiKeyResponse {}))
     };
-    auth.context
-        .store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await
+    auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }

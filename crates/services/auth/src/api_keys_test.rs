@@ -19,60 +19,32 @@ fn create(request_id: &str, scope: &str) -> v1::CreateApiKeyRequest {
 }
 
 fn set_secret() -> v1::SetSecretRequest {
-    v1::SetSecretRequest {
-        name: "smtp".into(),
-        value: "hunter2".into(),
-        ..Default::default()
-    }
+    v1::SetSecretRequest { name: "smtp".into(), value: "hunter2".into(), ..Default::default() }
 }
 
 #[tokio::test]
 async fn every_attempt_of_a_request_gets_a_working_key_until_it_is_revoked() {
     let node = Node::start(1, false).await;
-    assert_eq!(
-        reason(node.call(create("", "everything")).await),
-        Some(FieldInvalid)
-    );
+    assert_eq!(reason(node.call(create("", "everything")).await), Some(FieldInvalid));
     let first = node.call(create("r1", "audit:read")).await.unwrap().key;
     let retried = node.call(create("r1", "audit:read")).await.unwrap().key;
-    assert_eq!(
-        reason(node.call(create("r2", "audit:read")).await),
-        Some(AlreadyExists)
-    );
+    assert_eq!(reason(node.call(create("r2", "audit:read")).await), Some(AlreadyExists));
     for key in [&first, &retried] {
-        assert_eq!(
-            node.authenticator.authenticate(key).unwrap().scopes,
-            ["audit:read"]
-        );
+        assert_eq!(node.authenticator.authenticate(key).unwrap().scopes, ["audit:read"]);
     }
-    let revoke = v1::RevokeApiKeyRequest {
-        name: "crm".into(),
-        ..Default::default()
-    };
+    let revoke = v1::RevokeApiKeyRequest { name: "crm".into(), ..Default::default() };
     node.call(revoke).await.unwrap();
     node.call(create("r3", "audit:read")).await.unwrap();
-    assert_eq!(
-        reason(node.call(create("r1", "audit:read")).await),
-        Some(NotFound)
-    );
-    assert_eq!(
-        [node.refusal(&first), node.refusal(&retried)],
-        [Some(Unauthenticated); 2]
-    );
+    assert_eq!(reason(node.call(create("r1", "audit:read")).await), Some(NotFound));
+    assert_eq!([node.refusal(&first), node.refusal(&retried)], [Some(Unauthenticated); 2]);
 }
 
 #[tokio::test]
 async fn key_expires_and_only_a_lagging_replica_of_its_cluster_asks_for_a_retry() {
     let node = Node::start(1, false).await;
     let key = node.call(create("", "audit:read")).await.unwrap().key;
-    assert_eq!(
-        Node::start(1, false).await.refusal(&key),
-        Some(ClusterForming)
-    );
-    assert_eq!(
-        Node::start(2, false).await.refusal(&key),
-        Some(Unauthenticated)
-    );
+    assert_eq!(Node::start(1, false).await.refusal(&key), Some(ClusterForming));
+    assert_eq!(Node::start(2, false).await.refusal(&key), Some(Unauthenticated));
     node.clock.advance_ms(1_000);
     assert_eq!(node.refusal(&key), Some(TokenExpired));
 }
@@ -81,16 +53,10 @@ async fn key_expires_and_only_a_lagging_replica_of_its_cluster_asks_for_a_retry(
 async fn secret_is_set_listed_and_deleted() {
     let node = Node::start(1, false).await;
     node.call(set_secret()).await.unwrap();
-    assert_eq!(
-        node.context.vault.get("secret/smtp").unwrap().unwrap(),
-        b"hunter2"
-    );
+    assert_eq!(node.context.vault.get("secret/smtp").unwrap().unwrap(), b"hunter2");
     let listed = node.call(v1::ListSecretsRequest::default()).await.unwrap();
     assert_eq!(listed.secrets[0].name, "smtp");
-    let delete = v1::DeleteSecretRequest {
-        name: "smtp".into(),
-        ..Default::default()
-    };
+    let delete = v1::DeleteSecretRequest { name: "smtp".into(), ..Default::default() };
     node.call(delete.clone()).await.unwrap();
     assert_eq!(reason(node.call(delete).await), Some(NotFound));
 }

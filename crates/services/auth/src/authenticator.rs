@@ -47,10 +47,7 @@ impl Auth {
         let user = snapshot.get::<User>(&session.user)?;
         let user = user.ok_or_else(tokens::invalid)?.value;
         let is_current = user.generation == session.generation || user.kept_session == session.id;
-        let is_ended = user
-            .ended_sessions
-            .iter()
-            .any(|ended| ended.id == session.id);
+        let is_ended = user.ended_sessions.iter().any(|ended| ended.id == session.id);
         let is_allowed = !user.disabled && (!user.sample || self.deps.dev_credentials);
         match is_current && !is_ended && is_allowed {
             true => Ok(user.into_principal(session.id, expires_wall_ms)),
@@ -88,10 +85,8 @@ pub(crate) fn announce_changes(auth: Arc<Auth>) -> impl Future<Output = ()> {
             let records = auth.context.store.local_control().0;
             let key = auth.context.keyring.active();
             let has_changed = |kind: &str| {
-                let result = records.query(&Query::Changes {
-                    kind: kind.to_owned(),
-                    after: seen_revision,
-                });
+                let result =
+                    records.query(&Query::Changes { kind: kind.to_owned(), after: seen_revision });
                 result.truncated || !result.changed.is_empty()
             };
             if key != seen_key || has_changed(User::KIND) || has_changed(ApiKey::KIND) {

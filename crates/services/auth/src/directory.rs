@@ -28,21 +28,14 @@ impl LocalUsers {
             true => of_agent().unwrap_or_else(|| user.name.clone()),
             false => user.display_name.clone(),
         };
-        Some(StaffUser {
-            role: user.role(),
-            name: user.name,
-            display_name,
-            agent: user.agent,
-        })
+        Some(StaffUser { role: user.role(), name: user.name, display_name, agent: user.agent })
     }
 }
 
 impl StaffDirectory for LocalUsers {
     fn list(&self) -> Result<Vec<StaffUser>, Refusal> {
         let users = self.0.store.local_control().all::<User>()?.into_iter();
-        Ok(users
-            .filter_map(|user| self.if_enabled(user.value))
-            .collect())
+        Ok(users.filter_map(|user| self.if_enabled(user.value)).collect())
     }
 
     fn get(&self, name: &str) -> Result<Option<StaffUser>, Refusal> {

@@ -45,10 +45,7 @@ impl Node {
     /// Starts a cluster. Nodes with the same seed share the cluster key and ID, but no records.
     pub(crate) async fn start(seed: u64, dev_credentials: bool) -> Self {
         let clock = Arc::new(ManualClock::default());
-        let env = platform::Env {
-            clock: clock.clone(),
-            ..platform::memory::env(seed)
-        };
+        let env = platform::Env { clock: clock.clone(), ..platform::memory::env(seed) };
         let (context, memory) = service_kit::testing::context(env, Config::default());
         let (mut registry, audit) = (Registry::default(), Arc::new(MemoryAuditLog::default()));
         let (routing, is_leaving) = (Routing::default(), Arc::new(AtomicBool::new(false)));
@@ -59,9 +56,7 @@ impl Node {
             is_staying: Arc::new(move || !flag.load(Ordering::Relaxed)),
             dev_credentials,
         };
-        let authenticator = crate::register(&context, &mut registry, deps)
-            .await
-            .unwrap();
+        let authenticator = crate::register(&context, &mut registry, deps).await.unwrap();
         Self {
             context,
             memory,

@@ -114,11 +114,7 @@ impl<'a> Unverified<'a> {
                 // Some providers prepend a sign byte to the modulus.
                 let n = n.strip_prefix(&[0]).unwrap_or(&n);
                 let key = signature::RsaPublicKeyComponents { n, e: e.as_slice() };
-                key.verify(
-                    &signature::RSA_PKCS1_2048_8192_SHA256,
-                    message,
-                    &self.signature,
-                )
+                key.verify(&signature::RSA_PKCS1_2048_8192_SHA256, message, &self.signature)
             }
             ("EC", "ES256") if key.crv == "P-256" => {
                 // An uncompressed point (SEC 1, section 2.3.3).

@@ -139,10 +139,7 @@ impl Auth {
     }
 
     fn signer(&self) -> tokens::Signer<'_> {
-        tokens::Signer {
-            keyring: &self.context.keyring,
-            cluster_id: &self.context.cluster_id,
-        }
+        tokens::Signer { keyring: &self.context.keyring, cluster_id: &self.context.cluster_id }
     }
 
     fn random<const N: usize>(&self) -> [u8; N] {
@@ -159,10 +156,8 @@ impl Auth {
     /// Reads one page of the entities whose IDs start with `prefix` from the control leader.
     async fn list<E: Entity>(&self, prefix: &str, page_token: &str) -> Result<Page<E>, Refusal> {
         requests::validate::max_bytes("page_token", page_token, PAGE_TOKEN_BYTES_MAX)?;
-        let scan = Scan {
-            cursor: page_token.to_owned(),
-            ..Scan::prefix(E::KIND, Order::Id, prefix)
-        };
+        let scan =
+            Scan { cursor: page_token.to_owned(), ..Scan::prefix(E::KIND, Order::Id, prefix) };
         self.context.store.scan(CONTROL_GROUP, scan).await
     }
 

@@ -97,10 +97,7 @@ impl Provider {
         }
         let http = outbound::http::client(env, ("oidc.ca_file", &config.ca_file)).await?;
         Ok(Some(Self {
-            http: http
-                .timeout(REQUEST_TIMEOUT)
-                .build()
-                .map_err(io::Error::other)?,
+            http: http.timeout(REQUEST_TIMEOUT).build().map_err(io::Error::other)?,
             config,
             requests: Semaphore::new(REQUESTS_MAX),
             cached: Mutex::default(),
@@ -111,11 +108,7 @@ impl Provider {
     pub(crate) async fn authorization_url(&self, attempt: &Attempt) -> Result<String, Refusal> {
         let metadata = self.metadata().await?;
         // Some providers need the nonstandard scope `groups`, and others refuse it.
-        let scope = match metadata
-            .discovery
-            .scopes_supported
-            .iter()
-            .any(|scope| scope == "groups")
+        let scope = match metadata.discovery.scopes_supported.iter().any(|scope| scope == "groups")
         {
             true => "openid profile email groups",
             false => "openid profile email",
@@ -141,20 +134,14 @@ impl Provider {
         now_ms: u64,
     ) -> Result<Identity, Refusal> {
         let metadata = self.metadata().await?;
-        let tokens = self
-            .exchange(&metadata, (attempt, code), client_secret)
-            .await?;
+        let tokens = self.exchange(&metadata, (attempt, code), client_secret).await?;
         let invalid = || unauthenticated("the identity provider's ID token is invalid");
         let id_token = tokens["id_token"].as_str().and_then(Unverified::parse);
         let id_token = id_token.ok_or_else(invalid)?;
         let claims = match metadata.verify(&id_token) {
             Some(claims) => claims,
             // The provider may have rotated its keys.
-            None => self
-                .refresh()
-                .await?
-                .verify(&id_token)
-                .ok_or_else(invalid)?,
+            None => self.refresh().await?.verify(&id_token).ok_or_else(invalid)?,
         };
         if !is_valid(&self.config, &claims, &attempt.nonce, now_ms) {
             return Err(invalid());
@@ -162,9 +149,7 @@ impl Provider {
         let mut user_info = Value::Null;
         if let Some(url) = &metadata.discovery.userinfo_endpoint {
             let access_token = tokens["access_token"].as_str().ok_or_else(invalid)?;
-            user_info = self
-                .fetch(self.http.get(endpoint(url)?).bearer_auth(access_token))
-                .await?;
+            user_info = self.fetch(self.http.get(endpoint(url)?).bearer_auth(access_token)).await?;
             if user_info["sub"] != claims["sub"] {
                 return Err(invalid());
             }
@@ -178,38 +163,31 @@ impl Provider {
         (attempt, code): (&Attempt, &str),
         client_secret: Option<Vec<u8>>,
     ) -> Result<Value, Refusal> {
-        let mut request = self
-            .http
-            .post(endpoint(&metadata.discovery.token_endpoint)?)
-            .form(&[
-                ("grant_type", "authorization_code"),
-                ("code", code),
-                ("redirect_uri", attempt.redirect_uri.as_str()),
-                ("code_verifier", attempt.verifier.as_str()),
-                ("client_id", self.config.client_id.as_str()),
-            ]);
+        let mut request = self.http.post(endpoint(&metadata.discovery.token_endpoint)?).form(&[
+            ("grant_type", "authorization_code"),
+            ("code", code),
+            ("redirect_uri", attempt.redirect_uri.as_str()),
+            ("code_verifier", attempt.verifier.as_str()),
+            ("client_id", self.config.client_id.as_str()),
+        ]);
         if let Some(secret) = client_secret {
             // RFC 6749, section 2.3.1.
             let escape =
                 |bytes: &[u8]| url::form_urlencoded::byte_serialize(bytes).collect::<String>();
-            request = request.basic_auth(
-                escape(self.config.client_id.as_bytes()),
-                Some(escape(&secret)),
-            );
+            request =
+                request.basic_auth(escape(self.config.client_id.as_bytes()), Some(escape(&secret)));
         }
         let (status, body) = self.send(request).await?;
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
         match (status, body["error"].as_str()) {
             (200, _) => Ok(body),
-            (401, _) | (_, Some("invalid_client")) => Err(unavailable(
-                "it refused oidc.client_id or the secret oidc-client-secret",
-            )),
-            (400 | 403, _) => Err(unauthenticated(
-                "the code is wrong, expired or already used; sign in again",
-            )),
-            _ => Err(unavailable(&format!(
-                "it responded with HTTP status {status}"
-            ))),
+            (401, _) | (_, Some("invalid_client")) => {
+                Err(unavailable("it refused oidc.client_id or the secret oidc-client-secret"))
+            }
+            (400 | 403, _) => {
+                Err(unauthenticated("the code is wrong, expired or already used; sign in again"))
+            }
+            _ => Err(unavailable(&format!("it responded with HTTP status {status}"))),
         }
     }
 
@@ -228,14 +206,8 @@ impl Provider {
         if discovery.issuer != self.config.issuer {
             return Err(unavailable("its issuer differs from oidc.issuer"));
         }
-        let KeySet { keys } = self
-            .fetch(self.http.get(endpoint(&discovery.jwks_uri)?))
-            .await?;
-        let metadata = Arc::new(Metadata {
-            discovery,
-            keys,
-            fetched_at: Instant::now(),
-        });
+        let KeySet { keys } = self.fetch(self.http.get(endpoint(&discovery.jwks_uri)?)).await?;
+        let metadata = Arc::new(Metadata { discovery, keys, fetched_at: Instant::now() });
         *self.cached.lock() = Some(metadata.clone());
         Ok(metadata)
     }
@@ -248,9 +220,7 @@ impl Provider {
             (200, body) => {
                 serde_json::from_slice(&body).map_err(|_| unavailable("its response is malformed"))
             }
-            (status, _) => Err(unavailable(&format!(
-                "it responded with HTTP status {status}"
-            ))),
+            (status, _) => Err(unavailable(&format!("it responded with HTTP status {status}"))),
         }
     }
 
@@ -264,10 +234,7 @@ impl Provider {
         })?;
         let status = response.status().as_u16();
         let body = outbound::http::read_body(response, RESPONSE_BYTES_MAX).await;
-        Ok((
-            status,
-            body.map_err(|_| unavailable("its response is incomplete or too large"))?,
-        ))
+        Ok((status, body.map_err(|_| unavailable("its response is incomplete or too large"))?))
     }
 }
 
@@ -295,9 +262,7 @@ fn endpoint(text: &str) -> Result<Url, Refusal> {
 
 /// Returns the strings of a claim that is a string or an array.
 fn strings(claim: &Value) -> impl Iterator<Item = &str> {
-    let values = claim
-        .as_array()
-        .map_or(std::slice::from_ref(claim), Vec::as_slice);
+    let values = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
     values.iter().filter_map(Value::as_str)
 }
 
@@ -311,33 +276,21 @@ fn is_valid(config: &OidcConfig, claims: &Value, nonce: &str, now_ms: u64) -> bo
     claims["iss"] == config.issuer.as_str()
         && strings(&claims["aud"]).any(|audience| audience == client)
         && is_authorized_party
-        && claims["exp"]
-            .as_f64()
-            .is_some_and(|expiry| jwt::wall_ms(expiry) > now_ms)
+        && claims["exp"].as_f64().is_some_and(|expiry| jwt::wall_ms(expiry) > now_ms)
         && !jwt::is_premature(claims["nbf"].as_f64(), now_ms)
         && claims["nonce"] == nonce
-        && claims["sub"]
-            .as_str()
-            .is_some_and(|subject| !subject.is_empty())
+        && claims["sub"].as_str().is_some_and(|subject| !subject.is_empty())
 }
 
 /// Combines the claims of the ID token and of the UserInfo endpoint. Providers differ in which of
 /// them carries the groups.
 fn identity(config: &OidcConfig, sources: [&Value; 2]) -> Identity {
     let first = |names: &[&str]| {
-        let mut claims = names
-            .iter()
-            .flat_map(|name| sources.map(|source| source[*name].as_str()))
-            .flatten();
-        claims
-            .find(|text| !text.is_empty())
-            .unwrap_or_default()
-            .to_owned()
+        let mut claims =
+            names.iter().flat_map(|name| sources.map(|source| source[*name].as_str())).flatten();
+        claims.find(|text| !text.is_empty()).unwrap_or_default().to_owned()
     };
-    let groups: Vec<&str> = sources
-        .iter()
-        .flat_map(|source| strings(&source["groups"]))
-        .collect();
+    let groups: Vec<&str> = sources.iter().flat_map(|source| strings(&source["groups"])).collect();
     let roles = [
         (Role::Admin, &config.admin_groups),
         (Role::Supervisor, &config.supervisor_groups),
@@ -393,22 +346,11 @@ mod tests {
 
     #[test]
     fn highest_role_from_either_source_applies() {
-        let (token, info) = (
-            json!({"sub": "1", "groups": "support"}),
-            json!({"groups": ["leads"]}),
-        );
-        assert_eq!(
-            identity(&config(), [&token, &info]).role,
-            Some(Role::Supervisor)
-        );
-        assert_eq!(
-            identity(&config(), [&token, &Value::Null]).role,
-            Some(Role::Agent)
-        );
-        assert_eq!(
-            identity(&config(), [&json!({"sub": "1"}), &Value::Null]).role,
-            None
-        );
+        let (token, info) =
+            (json!({"sub": "1", "groups": "support"}), json!({"groups": ["leads"]}));
+        assert_eq!(identity(&config(), [&token, &info]).role, Some(Role::Supervisor));
+        assert_eq!(identity(&config(), [&token, &Value::Null]).role, Some(Role::Agent));
+        assert_eq!(identity(&config(), [&json!({"sub": "1"}), &Value::Null]).role, None);
     }
 
     #[test]

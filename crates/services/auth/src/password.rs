@@ -55,10 +55,7 @@ impl Hasher {
     ) -> Result<PasswordHash, Refusal> {
         validate::max_bytes(field, password, BYTES_MAX)?;
         if password.chars().count() < CHARS_MIN {
-            return Err(field_invalid(
-                field,
-                format!("must have at least {CHARS_MIN} characters"),
-            ));
+            return Err(field_invalid(field, format!("must have at least {CHARS_MIN} characters")));
         }
         let mut hashed = self.new_parameters();
         hashed.hash = self.compute(password, hashed.clone(), false).await?.into();
@@ -102,12 +99,7 @@ impl Hasher {
             ordinary => ordinary,
         }
         .map_err(|_| busy())?;
-        let running = self
-            .running
-            .clone()
-            .acquire_owned()
-            .await
-            .map_err(|_| busy())?;
+        let running = self.running.clone().acquire_owned().await.map_err(|_| busy())?;
         let password = password.to_owned();
         let job = move || -> Result<Vec<u8>, argon2::Error> {
             // The job holds the permit, because it keeps running if the client disconnects.

@@ -27,12 +27,7 @@ const fn sample(
     role: Role,
     agent: &'static str,
 ) -> SampleUser {
-    SampleUser {
-        name,
-        display_name,
-        role,
-        agent,
-    }
+    SampleUser { name, display_name, role, agent }
 }
 
 /// The sample users of `antiphon dev`. The agents `sam`, `mia` and `noah` exist only in the demo's

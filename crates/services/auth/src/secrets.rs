@@ -59,29 +59,21 @@ async fn set(
         }
         Ok((transaction, v1::SetSecretResponse {}))
     };
-    auth.context
-        .store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await
+    auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }
 
 async fn list(
     auth: &Auth,
     request: &v1::ListSecretsRequest,
 ) -> Result<v1::ListSecretsResponse, Refusal> {
-    let page = auth
-        .list::<SealedValue>(PREFIX, &request.page_token)
-        .await?;
+    let page = auth.list::<SealedValue>(PREFIX, &request.page_token).await?;
     let secrets = page.items.into_iter().filter_map(|sealed| {
         Some(v1::Secret {
             name: sealed.value.name.strip_prefix(PREFIX)?.to_owned(),
             updated_wall_ms: sealed.value.updated_wall_ms,
         })
     });
-    Ok(v1::ListSecretsResponse {
-        secrets: secrets.collect(),
-        next_page_token: page.next_cursor,
-    })
+    Ok(v1::ListSecretsResponse { secrets: secrets.collect(), next_page_token: page.next_cursor })
 }
 
 async fn delete(
@@ -95,13 +87,8 @@ async fn delete(
         let read = auth.get::<SealedValue>(&name).await?;
         let read = read.ok_or_else(|| not_found("secret", &request.name))?;
         let mut transaction = Transaction::default();
-        transaction
-            .require_unchanged(&read)
-            .delete::<SealedValue>(&name);
+        transaction.require_unchanged(&read).delete::<SealedValue>(&name);
         Ok((transaction, v1::DeleteSecretResponse {}))
     };
-    auth.context
-        .store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await
+    auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }

@@ -47,29 +47,20 @@ async fn sign_in(
     let user = match auth.get_available::<User>(&request.name).await {
         Ok(user) => user,
         Err(refused) => {
-            auth.throttle
-                .settle(attempt, &Err::<(), _>(refused.clone()));
+            auth.throttle.settle(attempt, &Err::<(), _>(refused.clone()));
             return Err(refused);
         }
     };
-    let known_name = if user.is_some() {
-        request.name.as_str()
-    } else {
-        ""
-    };
+    let known_name = if user.is_some() { request.name.as_str() } else { "" };
     let result = check_credentials(auth, user, request, &attempt).await;
     auth.throttle.settle(attempt, &result);
     let refused = result.as_ref().err();
     // An attempt that the node was too busy to check is not charged, so it is not recorded either.
     if refused.is_none_or(|refused| refused.reason() != ErrorReason::ResourceExhausted) {
-        auth.audit(call, "AuthService.SignIn", known_name, refused)
-            .await;
+        auth.audit(call, "AuthService.SignIn", known_name, refused).await;
     }
     let (token, principal) = auth.start_session(result?);
-    Ok(v1::SignInResponse {
-        token,
-        principal: Some(principal),
-    })
+    Ok(v1::SignInResponse { token, principal: Some(principal) })
 }
 
 async fn check_credentials(
@@ -80,15 +71,9 @@ async fn check_credentials(
 ) -> Result<Stored<User>, Refusal> {
     let wrong = || unauthenticated("the user name, password or code is wrong");
     let matches = auth
-        .password_matches(
-            user.as_ref().map(|user| &user.value),
-            &request.password,
-            attempt,
-        )
+        .password_matches(user.as_ref().map(|user| &user.value), &request.password, attempt)
         .await?;
-    let user = user
-        .filter(|user| matches && !user.value.disabled)
-        .ok_or_else(wrong)?;
+    let user = user.filter(|user| matches && !user.value.disabled).ok_or_else(wrong)?;
     if !user.value.totp {
         return Ok(user);
     }
@@ -96,9 +81,7 @@ async fn check_credentials(
         let message = "this user must also send the code from their authenticator app";
         return Err(refusal(ErrorReason::SecondFactorRequired, message));
     }
-    let secret = auth
-        .open_available(&totp::secret_name(&request.name))
-        .await?;
+    let secret = auth.open_available(&totp::secret_name(&request.name)).await?;
     let step = secret.and_then(|secret| totp::verify(&secret, &request.totp_code, auth.now_ms()));
     match step.is_some_and(|step| auth.used_codes.consume(&request.name, step)) {
         true => Ok(user),
@@ -116,8 +99,7 @@ async fn sign_out(
         let read = auth.own_record(caller).await?;
         let (mut user, now_ms) = (read.value.clone(), auth.now_ms());
         // The margin covers nodes whose clocks are behind this one.
-        user.ended_sessions
-            .retain(|ended| ended.expires_wall_ms + HOUR_MS > now_ms);
+        user.ended_sessions.retain(|ended| ended.expires_wall_ms + HOUR_MS > now_ms);
         user.ended_sessions.push(EndedSession {
             id: caller.credential_id.clone(),
             expires_wall_ms: caller.expires_wall_ms,
@@ -129,10 +111,7 @@ async fn sign_out(
         transaction.update(&read, &user).use_reserve();
         Ok((transaction, v1::SignOutResponse {}))
     };
-    auth.context
-        .store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await
+    auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }
 
 impl Auth {
@@ -161,10 +140,7 @@ impl Auth {
             generation: user.value.generation,
             revision: user.revision,
         });
-        let token = self.signer().sign(&Claims {
-            expires_wall_ms,
-            subject,
-        });
+        let token = self.signer().sign(&Claims { expires_wall_ms, subject });
         (token, user.value.into_principal(id, expires_wall_ms))
     }
 

@@ -66,19 +66,12 @@ async fn start(
     let authorization_url = provider.authorization_url(&attempt).await?;
     let plaintext = serde_json::to_vec(&attempt).map_err(|error| internal(error.to_string()))?;
     let sealed = auth.context.vault.seal(&sealing_name(auth), &plaintext);
-    Ok(v1::StartSsoResponse {
-        authorization_url,
-        attempt: jwt::encode(sealed.ciphertext),
-    })
+    Ok(v1::StartSsoResponse { authorization_url, attempt: jwt::encode(sealed.ciphertext) })
 }
 
 fn open_attempt(auth: &Auth, request: &v1::FinishSsoRequest) -> Option<Attempt> {
     let sealed = jwt::decode(&request.attempt)?;
-    let plaintext = auth
-        .context
-        .keyring
-        .open(&sealing_name(auth), &sealed)
-        .ok()?;
+    let plaintext = auth.context.keyring.open(&sealing_name(auth), &sealed).ok()?;
     let attempt: Attempt = serde_json::from_slice(&plaintext).ok()?;
     let is_valid = jwt::secrets_match(&attempt.state, &request.state)
         && auth.now_ms() < attempt.expires_wall_ms;
@@ -96,15 +89,9 @@ async fn finish(
         || unauthenticated("the attempt has expired or does not match the state; sign in again");
     let attempt = open_attempt(auth, request).ok_or_else(mismatch)?;
     // The user is not known yet, so failures count against the attempt and the address.
-    let charge = auth
-        .throttle
-        .admit(&format!("sso:{}", attempt.state), &call.client_address)?;
-    let secret = auth
-        .open_available(&secrets::sealed_name(CLIENT_SECRET))
-        .await?;
-    let identity = provider
-        .redeem((&attempt, &request.code), secret, auth.now_ms())
-        .await;
+    let charge = auth.throttle.admit(&format!("sso:{}", attempt.state), &call.client_address)?;
+    let secret = auth.open_available(&secrets::sealed_name(CLIENT_SECRET)).await?;
+    let identity = provider.redeem((&attempt, &request.code), secret, auth.now_ms()).await;
     let (name, user) = match identity {
         Ok(identity) => (user_name(&identity), admit(auth, provider, &identity).await),
         Err(refused) => (String::new(), Err(refused)),
@@ -113,13 +100,9 @@ async fn finish(
         auth.throttle.settle(charge, &user);
     }
     let name = user.as_ref().map_or(&name, |user| &user.value.name);
-    auth.audit(call, "AuthService.FinishSso", name, user.as_ref().err())
-        .await;
+    auth.audit(call, "AuthService.FinishSso", name, user.as_ref().err()).await;
     let (token, principal) = auth.start_session(user?);
-    Ok(v1::FinishSsoResponse {
-        token,
-        principal: Some(principal),
-    })
+    Ok(v1::FinishSsoResponse { token, principal: Some(principal) })
 }
 
 /// Returns the name that a new user with this identity gets.
@@ -128,12 +111,7 @@ fn user_name(identity: &Identity) -> String {
         true => character.to_ascii_lowercase(),
         false => '-',
     };
-    identity
-        .user_name
-        .chars()
-        .take(limits::SHORT_BYTES_MAX)
-        .map(replace)
-        .collect()
+    identity.user_name.chars().take(limits::SHORT_BYTES_MAX).map(replace).collect()
 }
 
 /// Returns the up-to-date record of the user with this identity, and creates it if necessary.
@@ -146,10 +124,8 @@ async fn admit(
         || permission_denied("none of your groups at the identity provider has a role here");
     let role = identity.role.ok_or_else(no_role)?;
     let store = &auth.context.store;
-    let key = format!(
-        "sso/{}",
-        jwt::sha256(format!("{}\0{}", provider.config.issuer, identity.subject))
-    );
+    let key =
+        format!("sso/{}", jwt::sha256(format!("{}\0{}", provider.config.issuer, identity.subject)));
     for _ in 0..WRITES_MAX {
         let read = match tokio::time::timeout(LEADER_WAIT, store.find::<User>(CONTROL_GROUP, &key))
             .await
@@ -163,18 +139,13 @@ async fn admit(
             created_wall_ms: auth.now_ms(),
             ..User::default()
         };
-        let mut user = read
-            .as_ref()
-            .map_or_else(new_user, |read| read.value.clone());
+        let mut user = read.as_ref().map_or_else(new_user, |read| read.value.clone());
         if user.disabled {
             return Err(permission_denied(format!("user {} is disabled", user.name)));
         }
         user.set_role(role);
         user.display_name = normalize::metadata(&identity.display_name);
-        user.display_name.truncate(
-            user.display_name
-                .floor_char_boundary(limits::SHORT_BYTES_MAX),
-        );
+        user.display_name.truncate(user.display_name.floor_char_boundary(limits::SHORT_BYTES_MAX));
         if role == Role::Agent && user.agent.is_empty() && is_agent_free(auth, &user.name).await? {
             user.agent = user.name.clone();
         }
@@ -196,10 +167,7 @@ async fn admit(
             }
         };
         if let Some(revision) = store.commit(CONTROL_GROUP, transaction).await? {
-            return Ok(Stored {
-                value: user,
-                revision,
-            });
+            return Ok(Stored { value: user, revision });
         }
     }
     let message = "the user was changed during the sign-in; sign in again";
@@ -208,10 +176,5 @@ async fn admit(
 
 async fn is_agent_free(auth: &Auth, agent: &str) -> Result<bool, Refusal> {
     let key = users::agent_key(agent);
-    Ok(auth
-        .context
-        .store
-        .find::<User>(CONTROL_GROUP, &key)
-        .await?
-        .is_none())
+    Ok(auth.context.store.find::<User>(CONTROL_GROUP, &key).await?.is_none())
 }

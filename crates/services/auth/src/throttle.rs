@@ -25,18 +25,9 @@ struct Limit {
     interval: Duration,
 }
 
-const PER_PAIR: Limit = Limit {
-    burst: 10,
-    interval: Duration::from_secs(60),
-};
-const PER_USER: Limit = Limit {
-    burst: 30,
-    interval: Duration::from_secs(10),
-};
-const PER_ADDRESS: Limit = Limit {
-    burst: 100,
-    interval: Duration::from_secs(1),
-};
+const PER_PAIR: Limit = Limit { burst: 10, interval: Duration::from_secs(60) };
+const PER_USER: Limit = Limit { burst: 30, interval: Duration::from_secs(10) };
+const PER_ADDRESS: Limit = Limit { burst: 100, interval: Duration::from_secs(1) };
 
 type Slot = u16;
 
@@ -74,10 +65,8 @@ impl SignInThrottle {
     pub(crate) fn admit(&self, user: &str, address: &str) -> Result<Attempt, Refusal> {
         let network = network(address);
         let pair = self.hash(&format!("{network}/{user}"));
-        let mut buckets = vec![
-            (PER_PAIR, pair as Slot),
-            (PER_ADDRESS, self.hash(&network) as Slot),
-        ];
+        let mut buckets =
+            vec![(PER_PAIR, pair as Slot), (PER_ADDRESS, self.hash(&network) as Slot)];
         let (now, mut state) = (Instant::now(), self.state.lock());
         let is_known = state.known_pairs.get(&(pair as Slot)) == Some(&pair);
         if !is_known {
@@ -97,11 +86,7 @@ impl SignInThrottle {
             let empty_at = state.empty_at.entry(*bucket).or_insert(now);
             *empty_at = now.max(*empty_at) + bucket.0.interval;
         }
-        Ok(Attempt {
-            is_known,
-            pair,
-            buckets,
-        })
+        Ok(Attempt { is_known, pair, buckets })
     }
 
     /// Refunds an attempt, unless its `result` says that a credential was wrong.
@@ -123,18 +108,13 @@ impl SignInThrottle {
 
     fn hash(&self, text: &str) -> u64 {
         let tag = hmac::sign(&self.salt, text.as_bytes());
-        tag.as_ref()
-            .first_chunk()
-            .map_or(0, |bytes| u64::from_be_bytes(*bytes))
+        tag.as_ref().first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
     }
 }
 
 /// Returns an IPv4 address, or the /64 network of an IPv6 address, all of which one client can use.
 fn network(address: &str) -> String {
-    match address
-        .parse::<IpAddr>()
-        .map(|address| address.to_canonical())
-    {
+    match address.parse::<IpAddr>().map(|address| address.to_canonical()) {
         Ok(IpAddr::V6(address)) => Ipv6Addr::from_bits((address.to_bits() >> 64) << 64).to_string(),
         Ok(address) => address.to_string(),
         Err(_) => String::new(),
@@ -147,9 +127,7 @@ mod tests {
 
     /// Fails to sign in until the throttle refuses, and returns the number of attempts.
     fn exhaust(throttle: &SignInThrottle, user: &str, address: &str) -> usize {
-        (0..1_000)
-            .take_while(|_| throttle.admit(user, address).is_ok())
-            .count()
+        (0..1_000).take_while(|_| throttle.admit(user, address).is_ok()).count()
     }
 
     #[tokio::test(start_paused = true)]

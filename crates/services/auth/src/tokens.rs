@@ -75,18 +75,13 @@ impl Signer<'_> {
             return Err(unauthenticated("the token belongs to another cluster"));
         }
         if key_id < self.keyring.active() {
-            return Err(unauthenticated(
-                "the token was revoked by a key rotation; sign in again",
-            ));
+            return Err(unauthenticated("the token was revoked by a key rotation; sign in again"));
         }
         let key = self.keyring.derive(key_id, &self.purpose());
         let key = key.ok_or_else(node_behind)?;
         let claims: Claims = token.verify_hs256(&key).ok_or_else(invalid)?;
         if claims.expires_wall_ms <= now_ms {
-            return Err(refusal(
-                ErrorReason::TokenExpired,
-                "the token has expired; sign in again",
-            ));
+            return Err(refusal(ErrorReason::TokenExpired, "the token has expired; sign in again"));
         }
         Ok(claims)
     }
@@ -115,15 +110,8 @@ pub(crate) fn node_behind() -> Refusal {
 /// Creates an admin token from the cluster key alone, for an operator with access to a node's disk.
 /// Every node accepts it until `expires_wall_ms`, even before the cluster has formed.
 pub fn recovery_token(keyring: &Keyring, cluster_id: &str, expires_wall_ms: u64) -> String {
-    let claims = Claims {
-        expires_wall_ms,
-        subject: Subject::Recovery,
-    };
-    Signer {
-        keyring,
-        cluster_id,
-    }
-    .sign(&claims)
+    let claims = Claims { expires_wall_ms, subject: Subject::Recovery };
+    Signer { keyring, cluster_id }.sign(&claims)
 }
 
 /// Returns the token that authorizes `CreateFirstAdmin`. It is valid until the cluster has an admin

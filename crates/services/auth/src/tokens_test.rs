@@ -11,11 +11,7 @@ const SECRET: &str = "0123456789abcdef0123456789abcdef";
 
 fn admin_token(node: &Node) -> String {
     let expires_wall_ms = node.context.env.clock.now_ms() + 1_000;
-    recovery_token(
-        &node.context.keyring,
-        &node.context.cluster_id,
-        expires_wall_ms,
-    )
+    recovery_token(&node.context.keyring, &node.context.cluster_id, expires_wall_ms)
 }
 
 async fn visit(
@@ -49,10 +45,7 @@ fn identity(claims: &Value) -> String {
 #[tokio::test]
 async fn token_from_a_resume_link_names_its_conversation_and_cannot_be_renewed() {
     let node = Node::start(1, false).await;
-    let customer = service_kit::Address {
-        account: "web".into(),
-        customer: "ann".into(),
-    };
+    let customer = service_kit::Address { account: "web".into(), customer: "ann".into() };
     let issuer = node.context.links.visitor_tokens.get().unwrap();
     let (token, _) = issuer.issue(&customer, "c1-7").unwrap();
     let principal = node.authenticator.authenticate(&token).unwrap();
@@ -66,28 +59,17 @@ async fn token_from_a_resume_link_names_its_conversation_and_cannot_be_renewed()
 async fn malformed_unsigned_foreign_and_expired_tokens_are_refused() {
     let node = Node::start(1, false).await;
     let token = admin_token(&node);
-    assert_eq!(
-        node.authenticator.authenticate(&token).unwrap().name,
-        "system:recovery"
-    );
+    assert_eq!(node.authenticator.authenticate(&token).unwrap().name, "system:recovery");
     let parts: Vec<&str> = token.split('.').collect();
     let header = String::from_utf8(jwt::decode(parts[0]).unwrap()).unwrap();
-    let unsigned = format!(
-        "{}.{}.",
-        jwt::encode(header.replace("HS256", "none")),
-        parts[1]
-    );
+    let unsigned = format!("{}.{}.", jwt::encode(header.replace("HS256", "none")), parts[1]);
     let visitor = visit(&node, "web", ("", "")).await.unwrap().token;
     let spliced = visitor.replace(visitor.split('.').nth(1).unwrap(), parts[1]);
     let foreign = admin_token(&Node::start(2, false).await);
     let truncated = (0..token.len()).map(|length| &token[..length]);
-    for bad in truncated.chain([
-        "dev",
-        "antk_",
-        unsigned.as_str(),
-        spliced.as_str(),
-        foreign.as_str(),
-    ]) {
+    for bad in
+        truncated.chain(["dev", "antk_", unsigned.as_str(), spliced.as_str(), foreign.as_str()])
+    {
         assert_eq!(node.refusal(bad), Some(Unauthenticated), "{bad}");
     }
     node.clock.advance_ms(1_000);
@@ -111,18 +93,9 @@ async fn only_an_anonymous_token_of_the_same_account_is_renewed() {
     let first = visit(&node, "web", ("", "")).await.unwrap();
     let renewed = visit(&node, "web", ("", &first.token)).await.unwrap();
     assert_eq!(renewed.principal, first.principal);
-    assert_ne!(
-        visit(&node, "web", ("", "")).await.unwrap().principal,
-        first.principal
-    );
-    assert_eq!(
-        reason(visit(&node, "app", ("", &first.token)).await),
-        Some(Unauthenticated)
-    );
-    assert_eq!(
-        reason(visit(&node, "web", ("", &admin_token(&node))).await),
-        Some(Unauthenticated)
-    );
+    assert_ne!(visit(&node, "web", ("", "")).await.unwrap().principal, first.principal);
+    assert_eq!(reason(visit(&node, "app", ("", &first.token)).await), Some(Unauthenticated));
+    assert_eq!(reason(visit(&node, "web", ("", &admin_token(&node))).await), Some(Unauthenticated));
 }
 
 #[tokio::test]
@@ -130,27 +103,14 @@ async fn verified_customer_has_a_normalized_id_and_attributes() {
     let node = node_with_identity_secret().await;
     let claims =
         json!({"sub": " Jo@Example.COM", "exp": 4e9, "attributes": {"vip": 2, "tag": ["a", "b"]}});
-    let token = visit(&node, "web", (&identity(&claims), ""))
-        .await
-        .unwrap()
-        .token;
+    let token = visit(&node, "web", (&identity(&claims), "")).await.unwrap().token;
     let customer = node.authenticator.authenticate(&token).unwrap();
     assert_eq!(
-        (
-            customer.name.as_str(),
-            customer.verified,
-            customer.attributes.len()
-        ),
+        (customer.name.as_str(), customer.verified, customer.attributes.len()),
         ("jo@example.com", true, 3)
     );
-    assert_eq!(
-        reason(visit(&node, "web", ("", &token)).await),
-        Some(Unauthenticated)
-    );
-    assert_eq!(
-        reason(visit(&node, "app", (&identity(&claims), "")).await),
-        Some(Unauthenticated)
-    );
+    assert_eq!(reason(visit(&node, "web", ("", &token)).await), Some(Unauthenticated));
+    assert_eq!(reason(visit(&node, "app", (&identity(&claims), "")).await), Some(Unauthenticated));
 }
 
 #[tokio::test]
@@ -159,23 +119,10 @@ async fn invalid_identities_are_refused() {
     for (token, expected) in [
         (identity(&json!({"sub": "jo"})), Unauthenticated),
         (identity(&json!({"sub": "jo", "exp": 1})), TokenExpired),
-        (
-            identity(&json!({"sub": "jo", "exp": 4e9, "nbf": 3e9})),
-            Unauthenticated,
-        ),
-        (
-            identity(&json!({"sub": " anonymous:1", "exp": 4e9})),
-            FieldInvalid,
-        ),
-        (
-            jwt::sign("", b"guess", &json!({"sub": "jo", "exp": 4e9})),
-            Unauthenticated,
-        ),
+        (identity(&json!({"sub": "jo", "exp": 4e9, "nbf": 3e9})), Unauthenticated),
+        (identity(&json!({"sub": " anonymous:1", "exp": 4e9})), FieldInvalid),
+        (jwt::sign("", b"guess", &json!({"sub": "jo", "exp": 4e9})), Unauthenticated),
     ] {
-        assert_eq!(
-            reason(visit(&node, "web", (&token, "")).await),
-            Some(expected),
-            "{token}"
-        );
+        assert_eq!(reason(visit(&node, "web", (&token, "")).await), Some(expected), "{token}");
     }
 }

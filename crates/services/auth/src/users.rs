@@ -113,9 +113,7 @@ impl User {
                     format!("must have at most {LIMITS_MAX} entries"),
                 ));
             }
-            names
-                .iter()
-                .try_for_each(|name| validate::name(field, name))?;
+            names.iter().try_for_each(|name| validate::name(field, name))?;
         }
         self.set_role(role);
         self.agent = match (role, agent) {
@@ -173,10 +171,7 @@ pub(crate) fn validate_name(name: &str) -> Result<(), Refusal> {
     validate::name("name", name)?;
     match name.chars().all(is_name_character) {
         true => Ok(()),
-        false => Err(field_invalid(
-            "name",
-            "may contain only ASCII letters, digits and . _ - @ +",
-        )),
+        false => Err(field_invalid("name", "may contain only ASCII letters, digits and . _ - @ +")),
     }
 }
 
@@ -221,10 +216,7 @@ async fn check_limits(
         .map_err(|_| internal("the routing configuration cannot be parsed"))?;
     let known_sites: BTreeSet<&str> = config.sites.keys().map(|id| id.as_str()).collect();
     let known_queues: BTreeSet<&str> = config.queues.keys().map(|id| id.as_str()).collect();
-    for (field, names, known) in [
-        ("sites", sites, known_sites),
-        ("queues", queues, known_queues),
-    ] {
+    for (field, names, known) in [("sites", sites, known_sites), ("queues", queues, known_queues)] {
         if let Some(name) = names.iter().find(|name| !known.contains(name.as_str())) {
             validate::name(field, name)?;
             let problem = format!("has {name}, which is not in the routing configuration");
@@ -245,11 +237,7 @@ async fn new_user(auth: &Auth, request: &v1::AddUserRequest) -> Result<User, Ref
         sample: auth.deps.dev_credentials && request.password == DEV_TOKEN,
         ..User::default()
     };
-    user.assign(
-        request.role(),
-        &request.agent,
-        [&request.sites, &request.queues],
-    )?;
+    user.assign(request.role(), &request.agent, [&request.sites, &request.queues])?;
     check_limits(auth, request.role(), [&request.sites, &request.queues]).await?;
     if !user.sample {
         user.password = Some(auth.hasher.hash("password", &request.password).await?);
@@ -275,15 +263,10 @@ async fn add(
 ) -> Result<v1::AddUserResponse, Refusal> {
     let user = new_user(auth, request).await?;
     let rule = || async {
-        let response = v1::AddUserResponse {
-            user: Some(user.clone().into()),
-        };
+        let response = v1::AddUserResponse { user: Some(user.clone().into()) };
         Ok((insert(auth, &user).await?, response))
     };
-    auth.context
-        .store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await
+    auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }
 
 /// Returns true if the cluster has never had an admin, according to a replica of the control group.
@@ -319,20 +302,11 @@ async fn create_first_admin(
         let user = new_user(auth, &admin).await?;
         let mut transaction = insert(auth, &user).await?;
         transaction.require_absent::<SetupDone>(SETUP_ID);
-        Ok((
-            transaction,
-            v1::CreateFirstAdminResponse {
-                user: Some(user.into()),
-            },
-        ))
+        Ok((transaction, v1::CreateFirstAdminResponse { user: Some(user.into()) }))
     };
-    let response = auth
-        .context
-        .store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await?;
-    auth.audit(call, "UserService.CreateFirstAdmin", &request.name, None)
-        .await;
+    let response =
+        auth.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await?;
+    auth.audit(call, "UserService.CreateFirstAdmin", &request.name, None).await;
     Ok(response)
 }
 
@@ -343,11 +317,7 @@ async fn list(
     samples::create(auth).await?;
     let page = auth.list::<User>("", &request.page_token).await?;
     Ok(v1::ListUsersResponse {
-        users: page
-            .items
-            .into_iter()
-            .map(|user| user.value.into())
-            .collect(),
+        users: page.items.into_iter().map(|user| user.value.into()).collect(),
         next_page_token: page.next_cursor,
     })
 }
@@ -363,17 +333,11 @@ async fn update(
     validate::name("name", name)?;
     let store = &auth.context.store;
     let rule = || async {
-        let read = auth
-            .get::<User>(name)
-            .await?
-            .ok_or_else(|| not_found(User::KIND, name))?;
+        let read = auth.get::<User>(name).await?.ok_or_else(|| not_found(User::KIND, name))?;
         let (mut user, mut transaction) = (read.value.clone(), Transaction::default());
         change(&mut user, &mut transaction)?;
         if read.value.is_enabled_admin() && !user.is_enabled_admin() {
-            let scan = Scan {
-                limit: 2,
-                ..Scan::index_key(User::KIND, ADMINS)
-            };
+            let scan = Scan { limit: 2, ..Scan::index_key(User::KIND, ADMINS) };
             let admins = store.scan::<User>(CONTROL_GROUP, scan).await?.items;
             let Some(other) = admins.iter().find(|admin| admin.value.name != name) else {
                 let message = format!("{name} is the last enabled admin; add another admin first");
@@ -385,10 +349,7 @@ async fn update(
         transaction.use_reserve();
         Ok((transaction, v1::User::from(user)))
     };
-    store
-        .write(call, (CONTROL_GROUP, request_id), rule)
-        .await
-        .map(Some)
+    store.write(call, (CONTROL_GROUP, request_id), rule).await.map(Some)
 }
 
 async fn disable(
@@ -396,19 +357,12 @@ async fn disable(
     request: &v1::DisableUserRequest,
     call: &ForwardCall,
 ) -> Result<v1::DisableUserResponse, Refusal> {
-    let updated = update(
-        auth,
-        call,
-        (&request.request_id, &request.name),
-        |user, _| {
-            user.disabled = true;
-            user.revoke_tokens();
-            Ok(())
-        },
-    );
-    Ok(v1::DisableUserResponse {
-        user: updated.await?,
-    })
+    let updated = update(auth, call, (&request.request_id, &request.name), |user, _| {
+        user.disabled = true;
+        user.revoke_tokens();
+        Ok(())
+    });
+    Ok(v1::DisableUserResponse { user: updated.await? })
 }
 
 async fn enable(
@@ -416,18 +370,11 @@ async fn enable(
     request: &v1::EnableUserRequest,
     call: &ForwardCall,
 ) -> Result<v1::EnableUserResponse, Refusal> {
-    let updated = update(
-        auth,
-        call,
-        (&request.request_id, &request.name),
-        |user, _| {
-            user.disabled = false;
-            Ok(())
-        },
-    );
-    Ok(v1::EnableUserResponse {
-        user: updated.await?,
-    })
+    let updated = update(auth, call, (&request.request_id, &request.name), |user, _| {
+        user.disabled = false;
+        Ok(())
+    });
+    Ok(v1::EnableUserResponse { user: updated.await? })
 }
 
 async fn set_role(
@@ -436,21 +383,10 @@ async fn set_role(
     call: &ForwardCall,
 ) -> Result<v1::SetUserRoleResponse, Refusal> {
     check_limits(auth, request.role(), [&request.sites, &request.queues]).await?;
-    let updated = update(
-        auth,
-        call,
-        (&request.request_id, &request.name),
-        |user, _| {
-            user.assign(
-                request.role(),
-                &request.agent,
-                [&request.sites, &request.queues],
-            )
-        },
-    );
-    Ok(v1::SetUserRoleResponse {
-        user: updated.await?,
-    })
+    let updated = update(auth, call, (&request.request_id, &request.name), |user, _| {
+        user.assign(request.role(), &request.agent, [&request.sites, &request.queues])
+    });
+    Ok(v1::SetUserRoleResponse { user: updated.await? })
 }
 
 async fn reset_password(
@@ -459,19 +395,12 @@ async fn reset_password(
     call: &ForwardCall,
 ) -> Result<v1::ResetPasswordResponse, Refusal> {
     let password = auth.hasher.hash("password", &request.password).await?;
-    let updated = update(
-        auth,
-        call,
-        (&request.request_id, &request.name),
-        |user, _| {
-            user.require_local()?;
-            user.set_password(password.clone());
-            Ok(())
-        },
-    );
-    Ok(v1::ResetPasswordResponse {
-        user: updated.await?,
-    })
+    let updated = update(auth, call, (&request.request_id, &request.name), |user, _| {
+        user.require_local()?;
+        user.set_password(password.clone());
+        Ok(())
+    });
+    Ok(v1::ResetPasswordResponse { user: updated.await? })
 }
 
 async fn reset_totp(
@@ -479,19 +408,12 @@ async fn reset_totp(
     request: &v1::ResetTotpRequest,
     call: &ForwardCall,
 ) -> Result<v1::ResetTotpResponse, Refusal> {
-    let updated = update(
-        auth,
-        call,
-        (&request.request_id, &request.name),
-        |user, transaction| {
-            user.totp = false;
-            user.revoke_tokens();
-            transaction.delete::<SealedValue>(&totp::secret_name(&user.name));
-            transaction.delete::<SealedValue>(&totp::pending_name(&user.name));
-            Ok(())
-        },
-    );
-    Ok(v1::ResetTotpResponse {
-        user: updated.await?,
-    })
+    let updated = update(auth, call, (&request.request_id, &request.name), |user, transaction| {
+        user.totp = false;
+        user.revoke_tokens();
+        transaction.delete::<SealedValue>(&totp::secret_name(&user.name));
+        transaction.delete::<SealedValue>(&totp::pending_name(&user.name));
+        Ok(())
+    });
+    Ok(v1::ResetTotpResponse { user: updated.await? })
 }

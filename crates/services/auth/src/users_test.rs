@@ -13,10 +13,7 @@ use crate::fixture_test::{Node, PASSWORD, reason};
 use crate::{setup_token, totp, v1};
 
 fn disable(name: &str) -> v1::DisableUserRequest {
-    v1::DisableUserRequest {
-        name: name.into(),
-        ..Default::default()
-    }
+    v1::DisableUserRequest { name: name.into(), ..Default::default() }
 }
 
 async fn signed_in(role: Role) -> (Node, String) {
@@ -32,25 +29,16 @@ async fn sign_in_needs_no_quorum_and_does_not_reveal_who_exists() {
     node.add_user("ann", Role::Agent).await;
     node.memory.groups[0].set_quorum(false);
     let token = node.sign_in("ann", PASSWORD, "").await.unwrap();
-    assert_eq!(
-        node.authenticator.authenticate(&token).unwrap().agent,
-        "ann"
-    );
+    assert_eq!(node.authenticator.authenticate(&token).unwrap().agent, "ann");
     let wrong = node.sign_in("ann", "dev", "").await.unwrap_err();
     assert_eq!(wrong.reason(), Unauthenticated);
     assert_eq!(node.sign_in("hunter2", PASSWORD, "").await, Err(wrong));
     let events = node.audit.0.lock();
-    let targets: Vec<_> = events
-        .iter()
-        .map(|event| (event.target.as_str(), event.refusal))
-        .collect();
+    let targets: Vec<_> =
+        events.iter().map(|event| (event.target.as_str(), event.refusal)).collect();
     assert_eq!(
         targets,
-        [
-            ("ann", None),
-            ("ann", Some(Unauthenticated)),
-            ("", Some(Unauthenticated))
-        ]
+        [("ann", None), ("ann", Some(Unauthenticated)), ("", Some(Unauthenticated))]
     );
 }
 
@@ -64,19 +52,10 @@ async fn role_change_applies_to_existing_tokens_and_disabling_revokes_them_perma
         ..Default::default()
     };
     node.call(promote).await.unwrap();
-    assert_eq!(
-        node.authenticator.authenticate(&token).unwrap().sites,
-        ["fra"]
-    );
+    assert_eq!(node.authenticator.authenticate(&token).unwrap().sites, ["fra"]);
     node.call(disable("ann")).await.unwrap();
-    assert_eq!(
-        reason(node.sign_in("ann", PASSWORD, "").await),
-        Some(Unauthenticated)
-    );
-    let enable = v1::EnableUserRequest {
-        name: "ann".into(),
-        ..Default::default()
-    };
+    assert_eq!(reason(node.sign_in("ann", PASSWORD, "").await), Some(Unauthenticated));
+    let enable = v1::EnableUserRequest { name: "ann".into(), ..Default::default() };
     node.call(enable).await.unwrap();
     assert_eq!(node.refusal(&token), Some(Unauthenticated));
 }
@@ -84,10 +63,7 @@ async fn role_change_applies_to_existing_tokens_and_disabling_revokes_them_perma
 #[tokio::test]
 async fn lagging_replica_asks_for_a_retry() {
     let (_node, token) = signed_in(Role::Agent).await;
-    assert_eq!(
-        Node::start(1, false).await.refusal(&token),
-        Some(ClusterForming)
-    );
+    assert_eq!(Node::start(1, false).await.refusal(&token), Some(ClusterForming));
 }
 
 #[tokio::test]
@@ -95,28 +71,17 @@ async fn signing_out_revokes_one_token_and_changing_the_password_revokes_the_oth
     let (node, first) = signed_in(Role::Agent).await;
     let second = node.sign_in("ann", PASSWORD, "").await.unwrap();
     let third = node.sign_in("ann", PASSWORD, "").await.unwrap();
-    node.call_as(Some(&first), v1::SignOutRequest::default())
-        .await
-        .unwrap();
-    assert_eq!(
-        (node.refusal(&first), node.refusal(&second)),
-        (Some(Unauthenticated), None)
-    );
+    node.call_as(Some(&first), v1::SignOutRequest::default()).await.unwrap();
+    assert_eq!((node.refusal(&first), node.refusal(&second)), (Some(Unauthenticated), None));
     let change = |current: &str| v1::ChangePasswordRequest {
         current_password: current.into(),
         new_password: "battery staple".into(),
         ..Default::default()
     };
-    assert_eq!(
-        reason(node.call_as(Some(&second), change("guess")).await),
-        Some(FieldInvalid)
-    );
+    assert_eq!(reason(node.call_as(Some(&second), change("guess")).await), Some(FieldInvalid));
     node.call_as(Some(&second), change(PASSWORD)).await.unwrap();
     let refusals = [&first, &second, &third].map(|token| node.refusal(token));
-    assert_eq!(
-        refusals,
-        [Some(Unauthenticated), None, Some(Unauthenticated)]
-    );
+    assert_eq!(refusals, [Some(Unauthenticated), None, Some(Unauthenticated)]);
 }
 
 #[tokio::test]
@@ -130,15 +95,9 @@ async fn setup_token_works_once_and_the_last_admin_stays() {
         ..Default::default()
     };
     assert_eq!(node.refusal(&token), Some(Unauthenticated));
-    assert_eq!(
-        reason(node.call(first("eve", "")).await),
-        Some(Unauthenticated)
-    );
+    assert_eq!(reason(node.call(first("eve", "")).await), Some(Unauthenticated));
     node.call(first("ann", &token)).await.unwrap();
-    assert_eq!(
-        reason(node.call(first("eve", &token)).await),
-        Some(Unauthenticated)
-    );
+    assert_eq!(reason(node.call(first("eve", &token)).await), Some(Unauthenticated));
     assert_eq!(reason(node.call(disable("ann")).await), Some(NotAllowed));
     node.add_user("bob", Role::Admin).await;
     node.call(disable("ann")).await.unwrap();
@@ -165,47 +124,23 @@ async fn invalid_users_are_refused() {
         assert!(!format!("{request:?}").contains(password));
         assert_eq!(reason(node.call(request).await), Some(expected), "{name}");
     }
-    assert_eq!(
-        node.call(v1::ListUsersRequest::default())
-            .await
-            .unwrap()
-            .users
-            .len(),
-        1
-    );
+    assert_eq!(node.call(v1::ListUsersRequest::default()).await.unwrap().users.len(), 1);
 }
 
 #[tokio::test]
 async fn second_factor_is_required_after_confirmation_and_each_code_works_once() {
     let (node, token) = signed_in(Role::Agent).await;
-    let enroll = v1::EnrollTotpRequest {
-        password: PASSWORD.into(),
-        ..Default::default()
-    };
+    let enroll = v1::EnrollTotpRequest { password: PASSWORD.into(), ..Default::default() };
     let secret = node.call_as(Some(&token), enroll).await.unwrap().secret;
-    let secret = data_encoding::BASE32_NOPAD
-        .decode(secret.as_bytes())
-        .unwrap();
+    let secret = data_encoding::BASE32_NOPAD.decode(secret.as_bytes()).unwrap();
     let code = || totp::code(&secret, node.context.env.clock.now_ms());
-    let confirm = v1::ConfirmTotpRequest {
-        code: code(),
-        ..Default::default()
-    };
+    let confirm = v1::ConfirmTotpRequest { code: code(), ..Default::default() };
     node.call_as(Some(&token), confirm).await.unwrap();
     node.clock.advance_ms(30_000);
-    assert_eq!(
-        reason(node.sign_in("ann", PASSWORD, "").await),
-        Some(SecondFactorRequired)
-    );
+    assert_eq!(reason(node.sign_in("ann", PASSWORD, "").await), Some(SecondFactorRequired));
     node.sign_in("ann", PASSWORD, &code()).await.unwrap();
-    assert_eq!(
-        reason(node.sign_in("ann", PASSWORD, &code()).await),
-        Some(Unauthenticated)
-    );
-    let reset = v1::ResetTotpRequest {
-        name: "ann".into(),
-        ..Default::default()
-    };
+    assert_eq!(reason(node.sign_in("ann", PASSWORD, &code()).await), Some(Unauthenticated));
+    let reset = v1::ResetTotpRequest { name: "ann".into(), ..Default::default() };
     node.call(reset).await.unwrap();
     node.sign_in("ann", PASSWORD, "").await.unwrap();
 }
@@ -220,17 +155,9 @@ async fn sample_users_work_only_in_dev_mode_even_with_the_same_records() {
         dev_credentials: false,
         is_staying: Arc::new(|| true),
     };
-    let production = crate::register(&dev.context, &mut Default::default(), deps)
-        .await
-        .unwrap();
-    assert_eq!(
-        reason(production.authenticate(&token)),
-        Some(Unauthenticated)
-    );
-    assert_eq!(
-        reason(production.authenticate("dev")),
-        Some(Unauthenticated)
-    );
+    let production = crate::register(&dev.context, &mut Default::default(), deps).await.unwrap();
+    assert_eq!(reason(production.authenticate(&token)), Some(Unauthenticated));
+    assert_eq!(reason(production.authenticate("dev")), Some(Unauthenticated));
 }
 
 #[tokio::test]
@@ -241,10 +168,7 @@ async fn leaving_node_signs_users_in_only_while_it_reaches_the_leader() {
     node.memory.groups[0].set_quorum(false);
     // The client's retries do not count as failed sign-ins.
     for _ in 0..20 {
-        assert_eq!(
-            reason(node.sign_in("admin", "dev", "").await),
-            Some(QuorumLost)
-        );
+        assert_eq!(reason(node.sign_in("admin", "dev", "").await), Some(QuorumLost));
     }
 }
 
@@ -259,10 +183,8 @@ async fn supervisor_limits_must_be_in_the_routing_configuration_once_there_is_on
         ..Default::default()
     };
     node.call(add("mia")).await.unwrap();
-    *node.routing.lock() = GetRoutingConfigResponse {
-        version: 1,
-        toml: codec::routing_toml::SAMPLE.into(),
-    };
+    *node.routing.lock() =
+        GetRoutingConfigResponse { version: 1, toml: codec::routing_toml::SAMPLE.into() };
     assert_eq!(reason(node.call(add("max")).await), Some(FieldInvalid));
     for (queue, expected) in [("account-en", None), ("acount-en", Some(FieldInvalid))] {
         let limit = v1::SetUserRoleRequest {

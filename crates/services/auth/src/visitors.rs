@@ -50,9 +50,7 @@ impl Visitor {
             account: self.account,
             verified: self.verified,
             conversation_id: self.conversation_id,
-            attributes: attributes
-                .map(|(name, value)| CustomerAttribute { name, value })
-                .collect(),
+            attributes: attributes.map(|(name, value)| CustomerAttribute { name, value }).collect(),
             expires_wall_ms,
             ..Principal::default()
         }
@@ -68,10 +66,8 @@ impl VisitorTokens for Auth {
             conversation_id: validate::conversation(conversation_id)?.to_string(),
             ..Visitor::default()
         };
-        let claims = Claims {
-            expires_wall_ms: self.now_ms() + DAY_MS,
-            subject: Subject::Visitor(visitor),
-        };
+        let claims =
+            Claims { expires_wall_ms: self.now_ms() + DAY_MS, subject: Subject::Visitor(visitor) };
         Ok((self.signer().sign(&claims), claims.expires_wall_ms))
     }
 }
@@ -88,10 +84,7 @@ async fn create(
     validate::name("account", &request.account)?;
     let days = auth.context.config.borrow().auth.visitor_days;
     let mut expires_wall_ms = auth.now_ms() + u64::from(days) * DAY_MS;
-    let visitor = match (
-        request.identity_jwt.is_empty(),
-        request.previous_token.is_empty(),
-    ) {
+    let visitor = match (request.identity_jwt.is_empty(), request.previous_token.is_empty()) {
         (true, true) => Visitor {
             account: request.account.clone(),
             customer: format!("{ANONYMOUS_PREFIX}{}", auth.context.env.random.uuid()),
@@ -107,22 +100,13 @@ async fn create(
             visitor
         }
         (false, false) => {
-            return Err(field_invalid(
-                "previous_token",
-                "cannot be combined with identity_jwt",
-            ));
+            return Err(field_invalid("previous_token", "cannot be combined with identity_jwt"));
         }
     };
     let subject = Subject::Visitor(visitor.clone());
-    let token = auth.signer().sign(&Claims {
-        expires_wall_ms,
-        subject,
-    });
+    let token = auth.signer().sign(&Claims { expires_wall_ms, subject });
     if token.len() > TOKEN_BYTES_MAX {
-        return Err(field_invalid(
-            "identity_jwt",
-            "has attributes that are too long for a token",
-        ));
+        return Err(field_invalid("identity_jwt", "has attributes that are too long for a token"));
     }
     let principal = Some(visitor.into_principal(expires_wall_ms));
     Ok(v1::CreateVisitorTokenResponse { token, principal })
@@ -156,11 +140,7 @@ async fn link_identities(
 /// Returns the anonymous customer of the previous token. A verified customer needs a new JWT, so
 /// that the backend decides how long they stay signed in.
 fn renew(auth: &Auth, request: &v1::CreateVisitorTokenRequest) -> Result<Visitor, Refusal> {
-    match auth
-        .signer()
-        .verify(&request.previous_token, auth.now_ms())?
-        .subject
-    {
+    match auth.signer().verify(&request.previous_token, auth.now_ms())?.subject {
         Subject::Visitor(visitor)
             if !visitor.verified
                 && visitor.conversation_id.is_empty()
@@ -193,10 +173,7 @@ async fn verify_identity(
         None => verify(auth.open_available(&name).await?).ok_or_else(invalid)?,
     };
     if jwt::wall_ms(identity.exp) <= auth.now_ms() {
-        return Err(refusal(
-            ErrorReason::TokenExpired,
-            "identity_jwt has expired",
-        ));
+        return Err(refusal(ErrorReason::TokenExpired, "identity_jwt has expired"));
     }
     if jwt::is_premature(identity.nbf, auth.now_ms()) {
         return Err(unauthenticated("identity_jwt is not valid yet"));
@@ -221,10 +198,7 @@ fn verified_visitor(account: &str, identity: Identity) -> Result<Visitor, Refusa
                 Value::Null => continue,
                 _ => return Err(field_invalid("attributes", "must not be nested")),
             };
-            attributes.push(CustomerAttribute {
-                name: name.clone(),
-                value,
-            });
+            attributes.push(CustomerAttribute { name: name.clone(), value });
         }
     }
     let open = normalize::open(OpenRequest {
@@ -237,10 +211,7 @@ fn verified_visitor(account: &str, identity: Identity) -> Result<Visitor, Refusa
     });
     validate::open(&open)?;
     if open.customer.starts_with(ANONYMOUS_PREFIX) {
-        return Err(field_invalid(
-            "sub",
-            format!("must not start with `{ANONYMOUS_PREFIX}`"),
-        ));
+        return Err(field_invalid("sub", format!("must not start with `{ANONYMOUS_PREFIX}`")));
     }
     let attributes = open.attributes.into_iter();
     Ok(Visitor {
@@ -248,9 +219,7 @@ fn verified_visitor(account: &str, identity: Identity) -> Result<Visitor, Refusa
         customer: open.customer,
         verified: true,
         display_name: open.display_name,
-        attributes: attributes
-            .map(|attribute| (attribute.name, attribute.value))
-            .collect(),
+        attributes: attributes.map(|attribute| (attribute.name, attribute.value)).collect(),
         conversation_id: String::new(),
     })
 }

@@ -89,14 +89,8 @@ fn describe(error: &BackupError) -> String {
 impl Service {
     /// Returns the settings, which are empty until backups are configured.
     pub(crate) async fn settings(&self) -> Result<BackupSettings, Refusal> {
-        let found = self
-            .context
-            .store
-            .get::<Settings>(CONTROL_GROUP, SINGLETON)
-            .await?;
-        Ok(found
-            .and_then(|found| found.value.settings)
-            .unwrap_or_default())
+        let found = self.context.store.get::<Settings>(CONTROL_GROUP, SINGLETON).await?;
+        Ok(found.and_then(|found| found.value.settings).unwrap_or_default())
     }
 
     /// Returns the catalog from newest to oldest, including the entries of a previous cluster.
@@ -138,10 +132,7 @@ impl Service {
         let adopt_url = request.adopt_url.trim_end_matches('/');
         let adopted = destinations.find(|known| known.url.trim_end_matches('/') == adopt_url);
         if adopted.is_none() && !request.adopt_url.is_empty() {
-            return Err(field_invalid(
-                "adopt_url",
-                "is not a configured destination",
-            ));
+            return Err(field_invalid("adopt_url", "is not a configured destination"));
         }
         let mut entries = catalog.iter().map(|it| &it.value);
         if let Some(running) = entries.find(|it| it.is_running() && it.cluster_id == cluster_id) {
@@ -173,9 +164,7 @@ impl Service {
     async fn run(&self, mut entry: Stored<CatalogEntry>) -> Result<(), Refusal> {
         let (store, settings) = (&self.context.store, self.settings().await?);
         let result = match std::mem::replace(&mut entry.value.claimed, true) {
-            true => Err(BackupError::Cluster(
-                "a failover interrupted the backup".to_owned(),
-            )),
+            true => Err(BackupError::Cluster("a failover interrupted the backup".to_owned())),
             false => {
                 let mut claim = Transaction::default();
                 claim.update(&entry, &entry.value);
@@ -237,17 +226,13 @@ impl Service {
         let write = |target| self.write_group(target, &backup, parent);
         let cells = self.cells();
         if cells.is_empty() {
-            return Err(BackupError::Cluster(
-                "the cluster has no running cell yet".to_owned(),
-            ));
+            return Err(BackupError::Cluster("the cluster has no running cell yet".to_owned()));
         }
         let mut targets = Vec::new();
         for cell in cells {
             targets.push(self.permitted_target(cell, settings, entry).await?);
         }
-        let control = self
-            .permitted_target(CONTROL_GROUP, settings, entry)
-            .await?;
+        let control = self.permitted_target(CONTROL_GROUP, settings, entry).await?;
         let mut parts = try_join_all(targets.into_iter().map(write)).await?;
         // The control state is captured last, so no cell is ahead of it, as in a running cluster.
         let control = write(control).await?;
@@ -265,8 +250,7 @@ impl Service {
             cluster_key: bytes::Bytes::new(),
             parts: parts.iter().filter_map(|it| it.part.clone()).collect(),
         };
-        self.run_job(control.node(), &control.target(), Job::Publish(manifest))
-            .await?;
+        self.run_job(control.node(), &control.target(), Job::Publish(manifest)).await?;
         Ok(parts)
     }
 
@@ -301,10 +285,7 @@ impl Service {
             parent: parent.and_then(|it| it.part.clone()?.index),
         });
         let mut part = self.run_job(&node, &target, job).await?;
-        part.summary
-            .get_or_insert_default()
-            .url
-            .clone_from(&target.destination.url);
+        part.summary.get_or_insert_default().url.clone_from(&target.destination.url);
         Ok(LocatedPart {
             part: Some(part),
             destination: Some(target.destination),
@@ -329,16 +310,12 @@ impl Service {
                 Err(error) => failure = failure.or(Some(error)),
                 Ok(seen) if seen.mark != target.mark => {}
                 Ok(seen) if seen.dropped_upto == 0 => return Ok(node),
-                Ok(seen)
-                    if best
-                        .as_ref()
-                        .is_some_and(|best| best.0 <= seen.dropped_upto) => {}
+                Ok(seen) if best.as_ref().is_some_and(|best| best.0 <= seen.dropped_upto) => {}
                 Ok(seen) => best = Some((seen.dropped_upto, node)),
             }
         }
         let unmarked = || BackupError::Unmarked(target.destination.url.clone());
-        best.map(|(_, node)| node)
-            .ok_or_else(|| failure.unwrap_or_else(unmarked))
+        best.map(|(_, node)| node).ok_or_else(|| failure.unwrap_or_else(unmarked))
     }
 
     /// Returns the nodes that have a replica of the group and may use the destination, or fails if
@@ -353,11 +330,7 @@ impl Service {
         });
         nodes.sort_by_key(|node| {
             let is_far = !destination.sites.contains(&node.site);
-            (
-                node.name != previous,
-                is_far,
-                node.name != self.context.node_name,
-            )
+            (node.name != previous, is_far, node.name != self.context.node_name)
         });
         let names = Vec::from_iter(nodes.into_iter().map(|node| node.name));
         Some(names).filter(|it| !it.is_empty()).ok_or_else(|| {
@@ -386,11 +359,7 @@ impl Service {
             let complete = own.iter().filter(|entry| entry.is_complete());
             kept.extend(complete.map(|entry| entry.id()));
         }
-        for expired in catalog
-            .iter()
-            .map(|it| it.value.id())
-            .filter(|id| !kept.contains(id))
-        {
+        for expired in catalog.iter().map(|it| it.value.id()).filter(|id| !kept.contains(id)) {
             writes.delete::<CatalogEntry>(&expired);
         }
         if !writes.is_empty() {

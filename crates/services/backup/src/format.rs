@@ -90,23 +90,16 @@ pub(crate) async fn read_manifest(
     let damaged = || BackupError::Damaged(format!("{name} is truncated or was modified"));
     let (checked, checksum) = bytes.split_last_chunk::<32>().ok_or_else(damaged)?;
     let (signed, signature) = checked.split_last_chunk::<32>().ok_or_else(damaged)?;
-    let body = signed
-        .strip_prefix(MAGIC)
-        .filter(|_| blake3::hash(checked) == *checksum);
-    let (format, body) = body
-        .and_then(<[u8]>::split_first_chunk)
-        .ok_or_else(damaged)?;
+    let body = signed.strip_prefix(MAGIC).filter(|_| blake3::hash(checked) == *checksum);
+    let (format, body) = body.and_then(<[u8]>::split_first_chunk).ok_or_else(damaged)?;
     if u32::from_be_bytes(*format) > FORMAT {
-        return Err(BackupError::TooNew(
-            "a newer release of Antiphon".to_owned(),
-        ));
+        return Err(BackupError::TooNew("a newer release of Antiphon".to_owned()));
     }
     let manifest = Manifest::decode(body).map_err(|_| damaged())?;
     match key {
-        Some(key) if key.id() != manifest.recovery_key_id => Err(BackupError::WrongKey {
-            needed: manifest.recovery_key_id,
-            given: key.id(),
-        }),
+        Some(key) if key.id() != manifest.recovery_key_id => {
+            Err(BackupError::WrongKey { needed: manifest.recovery_key_id, given: key.id() })
+        }
         Some(key) if sign(key, signed) != *signature => Err(damaged()),
         _ if manifest.backup_id != backup_id => Err(damaged()),
         _ => Ok(manifest),
@@ -125,10 +118,7 @@ pub(crate) struct Objects {
 impl Objects {
     pub(crate) async fn hash(&self, data: Bytes) -> Bytes {
         let key = self.key.derive("object hash");
-        let hash = self
-            .pacer
-            .run(move || blake3::keyed_hash(&key, &data))
-            .await;
+        let hash = self.pacer.run(move || blake3::keyed_hash(&key, &data)).await;
         Bytes::copy_from_slice(hash.as_bytes())
     }
 
@@ -155,9 +145,7 @@ impl Objects {
     pub(crate) async fn get(&self, object: &Object) -> Result<Bytes> {
         let path = self.storage.path_of(&object.name);
         let damaged = |problem| BackupError::Damaged(format!("{} {problem}", path.display()));
-        let size = usize::try_from(object.size_bytes)
-            .unwrap_or(usize::MAX)
-            .min(OBJECT_BYTES_MAX);
+        let size = usize::try_from(object.size_bytes).unwrap_or(usize::MAX).min(OBJECT_BYTES_MAX);
         let bytes_max = lz4_flex::block::get_maximum_output_size(size) + CIPHER_OVERHEAD_BYTES;
         let stored = match self.storage.get(&object.name, bytes_max).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -188,10 +176,7 @@ impl Objects {
     pub(crate) async fn verify(&self, index: Option<&Object>) -> Result<()> {
         let objects = Vec::from_iter(self.index(index).await?.objects().cloned());
         let reads = stream::iter(objects).map(|it| async move { self.get(&it).await.map(drop) });
-        reads
-            .buffer_unordered(CONCURRENT_REQUESTS)
-            .try_collect()
-            .await
+        reads.buffer_unordered(CONCURRENT_REQUESTS).try_collect().await
     }
 }
 

@@ -42,15 +42,9 @@ async fn get_settings(service: &Service) -> Result<v1::GetBackupSettingsResponse
     )?;
     Ok(v1::GetBackupSettingsResponse {
         revision: settings.as_ref().map_or(0, |it| it.revision),
-        settings: Some(
-            settings
-                .and_then(|it| it.value.settings)
-                .unwrap_or_default(),
-        ),
+        settings: Some(settings.and_then(|it| it.value.settings).unwrap_or_default()),
         recovery_key_id,
-        next_wall_ms: schedule
-            .filter(|_| pause.is_none())
-            .map_or(0, |it| it.value.due_wall_ms),
+        next_wall_ms: schedule.filter(|_| pause.is_none()).map_or(0, |it| it.value.due_wall_ms),
         paused_after_restore: pause.map(|it| it.value.backup_id).unwrap_or_default(),
     })
 }
@@ -61,11 +55,7 @@ async fn validate(
     given: v1::BackupSettings,
 ) -> Result<v1::BackupSettings, Refusal> {
     let (context, cells) = (&service.context, service.cells());
-    let settings = model::normalize(
-        given,
-        (&context.node_name, &context.cluster.nodes()),
-        &cells,
-    )?;
+    let settings = model::normalize(given, (&context.node_name, &context.cluster.nodes()), &cells)?;
     for group in context.store.groups() {
         let destination = settings.destination_of(group).cloned().unwrap_or_default();
         let residency = service.replicas.residency(group);
@@ -80,11 +70,7 @@ async fn validate(
         }
         let name = format!("secret/{}", destination.secret);
         if is_bucket(&destination)
-            && context
-                .store
-                .get::<SealedValue>(CONTROL_GROUP, &name)
-                .await?
-                .is_none()
+            && context.store.get::<SealedValue>(CONTROL_GROUP, &name).await?.is_none()
         {
             let problem = "must name a secret that was stored with `antiphon secret set`";
             return Err(field_invalid("destination.secret", problem));
@@ -112,9 +98,7 @@ async fn set_settings(
         match settings.interval_ms {
             0 => writes.delete::<Schedule>(SINGLETON),
             same if Some(same) == interval_before => &mut writes,
-            interval_ms => writes.put(&Schedule {
-                due_wall_ms: now_ms + interval_ms,
-            }),
+            interval_ms => writes.put(&Schedule { due_wall_ms: now_ms + interval_ms }),
         };
         let stored = Settings {
             settings: Some(settings),
@@ -123,9 +107,7 @@ async fn set_settings(
         writes.create_or_update(found.as_ref(), &stored);
         Ok((writes, v1::SetBackupSettingsResponse {}))
     };
-    store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await
+    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }
 
 async fn create(
@@ -138,20 +120,11 @@ async fn create(
         let (writes, backup_id) = service.start(requested_by, request).await?;
         Ok((writes, v1::CreateBackupResponse { backup_id }))
     };
-    service
-        .context
-        .store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await
+    service.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }
 
 async fn list(service: &Service) -> Result<v1::ListBackupsResponse, Refusal> {
-    let backups = service
-        .catalog()
-        .await?
-        .iter()
-        .map(|it| it.value.to_api())
-        .collect();
+    let backups = service.catalog().await?.iter().map(|it| it.value.to_api()).collect();
     Ok(v1::ListBackupsResponse { backups })
 }
 
@@ -163,11 +136,7 @@ async fn verify(
     let wanted = request.backup_id.as_str();
     requests::validate::name_or_empty("backup_id", wanted)?;
     let rule = || async {
-        let mut complete = service
-            .catalog()
-            .await?
-            .into_iter()
-            .filter(|it| it.value.is_complete());
+        let mut complete = service.catalog().await?.into_iter().filter(|it| it.value.is_complete());
         let found = complete.find(|it| wanted.is_empty() || it.value.id() == wanted);
         let found = found.ok_or_else(|| match wanted {
             "" => refusal(ErrorReason::WrongState, "there is no complete backup yet"),
@@ -177,18 +146,9 @@ async fn verify(
         let backup = entry.backup.get_or_insert_default();
         backup.set_verification(v1::VerificationState::Running);
         writes.update(&found, &entry);
-        Ok((
-            writes,
-            v1::VerifyBackupResponse {
-                backup_id: entry.id(),
-            },
-        ))
+        Ok((writes, v1::VerifyBackupResponse { backup_id: entry.id() }))
     };
-    service
-        .context
-        .store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await
+    service.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }
 
 async fn rotate_key(
@@ -206,10 +166,7 @@ async fn rotate_key(
         writes.put(&current).use_reserve();
         Ok((writes, current))
     };
-    let current = context
-        .store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await?;
+    let current = context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await?;
     Ok(v1::RotateRecoveryKeyResponse {
         recovery_key: service.key(&current.key_id).await?.to_string(),
         recovery_key_id: current.key_id,
@@ -226,9 +183,5 @@ async fn resume(
         writes.delete::<OutboundPause>(OutboundPause::ID);
         Ok((writes, v1::ResumeOutboundResponse {}))
     };
-    service
-        .context
-        .store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await
+    service.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }

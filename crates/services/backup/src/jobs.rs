@@ -87,13 +87,7 @@ impl Jobs {
             service.jobs.running.lock().remove(&id);
         };
         let asked = Instant::now();
-        running.insert(
-            id,
-            RunningJob {
-                asked,
-                outcome: outcome.clone(),
-            },
-        );
+        running.insert(id, RunningJob { asked, outcome: outcome.clone() });
         context.env.edge.spawn("backup job", job).detach();
         Ok(outcome)
     }
@@ -129,27 +123,18 @@ impl Service {
         };
         let (request, mut answered) = (Bytes::from(request.encode_to_vec()), Instant::now());
         let problem = loop {
-            let call = self
-                .context
-                .peers
-                .call(node, METHOD, request.clone(), 3 * POLL_TIME);
+            let call = self.context.peers.call(node, METHOD, request.clone(), 3 * POLL_TIME);
             match call.await.map(JobResponse::decode) {
                 Ok(Ok(JobResponse { outcome: None })) => answered = Instant::now(),
-                Ok(Ok(JobResponse {
-                    outcome: Some(Outcome::Done(part)),
-                })) => return Ok(part),
-                Ok(Ok(JobResponse {
-                    outcome: Some(Outcome::Failed(problem)),
-                })) => break problem,
+                Ok(Ok(JobResponse { outcome: Some(Outcome::Done(part)) })) => return Ok(part),
+                Ok(Ok(JobResponse { outcome: Some(Outcome::Failed(problem)) })) => break problem,
                 Ok(Err(malformed)) => break malformed.to_string(),
                 Err(refused) if answered.elapsed() > SILENCE_MAX => break refused.message,
                 Err(_) => sleep(POLL_TIME / 3).await,
             }
         };
         let group = group_name(target.group);
-        Err(BackupError::Cluster(format!(
-            "{group} on {node}: {problem}"
-        )))
+        Err(BackupError::Cluster(format!("{group} on {node}: {problem}")))
     }
 
     async fn execute(&self, request: JobRequest) -> Result<Part> {
@@ -214,18 +199,9 @@ impl Service {
         let (name, mut secret) = (&destination.secret, Vec::new());
         if is_bucket(destination) {
             let missing = || BackupError::Cluster(format!("the secret {name} is not set"));
-            secret = self
-                .context
-                .vault
-                .get(&format!("secret/{name}"))?
-                .ok_or_else(missing)?;
+            secret = self.context.vault.get(&format!("secret/{name}"))?.ok_or_else(missing)?;
         }
-        Ok(Storage::open(
-            &self.context.env,
-            destination,
-            &String::from_utf8_lossy(&secret),
-        )
-        .await?)
+        Ok(Storage::open(&self.context.env, destination, &String::from_utf8_lossy(&secret)).await?)
     }
 
     async fn objects(&self, storage: Storage, key_id: &str, is_encrypted: bool) -> Result<Objects> {
@@ -238,22 +214,17 @@ impl Service {
     }
 
     async fn objects_of(&self, storage: &Storage, part: &PartReference) -> Result<Objects> {
-        self.objects(storage.clone(), &part.recovery_key_id, part.encrypted)
-            .await
+        self.objects(storage.clone(), &part.recovery_key_id, part.encrypted).await
     }
 
     /// Runs on the node that wrote the control group's part, whose keyring can decrypt that part.
     async fn publish(&self, cluster: &Storage, mut manifest: Manifest) -> Result<()> {
         let (context, key) = (&self.context, self.key(&manifest.recovery_key_id).await?);
         let cluster_key = context.keyring.encode();
-        let sealed = key
-            .cipher()
-            .seal(CLUSTER_KEY_NAME, &cluster_key, &context.env.random);
+        let sealed = key.cipher().seal(CLUSTER_KEY_NAME, &cluster_key, &context.env.random);
         manifest.cluster_key = sealed.into();
         let name = format!("{}{MANIFEST_SUFFIX}", manifest.backup_id);
-        cluster
-            .put(&name, format::encode_manifest(&manifest, &key))
-            .await?;
+        cluster.put(&name, format::encode_manifest(&manifest, &key)).await?;
         Ok(cluster.sync().await?)
     }
 

@@ -30,12 +30,7 @@ impl RecoveryKey {
 
     /// Returns the fingerprint, which is not secret: 12 hexadecimal digits.
     pub fn id(&self) -> String {
-        format!(
-            "{:.12}",
-            blake3::Hash::from(self.derive("fingerprint"))
-                .to_hex()
-                .as_str()
-        )
+        format!("{:.12}", blake3::Hash::from(self.derive("fingerprint")).to_hex().as_str())
     }
 
     pub(crate) fn cipher(&self) -> Keyring {
@@ -59,8 +54,7 @@ impl FromStr for RecoveryKey {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let encoded = text.trim().strip_prefix(PREFIX);
         let key = encoded.and_then(|it| URL_SAFE_NO_PAD.decode(it).ok()?.try_into().ok());
-        key.map(Self)
-            .ok_or("the recovery key must be `antr_` followed by 43 characters")
+        key.map(Self).ok_or("the recovery key must be `antr_` followed by 43 characters")
     }
 }
 
@@ -92,10 +86,7 @@ impl Service {
         }
         let missing = || internal(format!("the recovery key {key_id} is missing"));
         let sealed = self.context.store.get::<SealedValue>(CONTROL_GROUP, &name);
-        let key = self
-            .context
-            .vault
-            .open(&sealed.await?.ok_or_else(missing)?.value)?;
+        let key = self.context.vault.open(&sealed.await?.ok_or_else(missing)?.value)?;
         key.try_into().map(RecoveryKey).map_err(|_| missing())
     }
 }

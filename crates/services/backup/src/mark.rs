@@ -90,10 +90,7 @@ impl Service {
         if !target.mark.is_empty() {
             // If any node still sees the mark, the volume is merely not mounted on the others.
             let is_replaced = target.destination.url == adopt_url
-                && matches!(
-                    self.choose_node(&target, "").await,
-                    Err(BackupError::Unmarked(_))
-                );
+                && matches!(self.choose_node(&target, "").await, Err(BackupError::Unmarked(_)));
             if !is_replaced {
                 return Ok(target);
             }

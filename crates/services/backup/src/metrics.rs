@@ -15,12 +15,7 @@ use crate::stored::{CatalogEntry, Settings};
 
 const fn gauge(name: &'static str, help: &'static str) -> MetricDesc {
     let (kind, labels) = (MetricKind::Gauge, &[]);
-    MetricDesc {
-        name,
-        kind,
-        help,
-        labels,
-    }
+    MetricDesc { name, kind, help, labels }
 }
 
 /// The metrics that the service adds to the node's registry.
@@ -72,10 +67,7 @@ pub(crate) fn register(service: &Service, registry: &Registry) {
 
 /// Returns this cluster's finished backups, oldest first.
 pub(crate) fn finished_backups(store: &Store, cluster_id: &str) -> Vec<Stored<CatalogEntry>> {
-    let mut finished = store
-        .local_control()
-        .all::<CatalogEntry>()
-        .unwrap_or_default();
+    let mut finished = store.local_control().all::<CatalogEntry>().unwrap_or_default();
     finished.retain(|entry| entry.value.cluster_id == cluster_id && !entry.value.is_running());
     finished
 }

@@ -63,10 +63,7 @@ impl Entity for CatalogEntry {
     /// A restored cluster inherits the entry of the backup that was running, so the key has the
     /// cluster's ID.
     fn unique_keys(&self) -> Vec<String> {
-        Vec::from_iter(
-            self.is_running()
-                .then(|| format!("{RUNNING}/{}", self.cluster_id)),
-        )
+        Vec::from_iter(self.is_running().then(|| format!("{RUNNING}/{}", self.cluster_id)))
     }
 
     /// The work is due at once, whatever the clock shows.
@@ -91,10 +88,7 @@ impl CatalogEntry {
 
     pub(crate) fn to_api(&self) -> Backup {
         let parts = self.parts.iter().filter_map(|it| it.part.clone()?.summary);
-        Backup {
-            parts: parts.collect(),
-            ..self.facts()
-        }
+        Backup { parts: parts.collect(), ..self.facts() }
     }
 
     /// Returns the backup's part of a group, if it is in the same place as `destination`.
@@ -140,8 +134,7 @@ impl LocatedPart {
 impl BackupSettings {
     pub(crate) fn destination_of(&self, group: u32) -> Option<&Destination> {
         let own = self.cells.iter().find(|it| it.cell == group_name(group));
-        own.map_or(&self.destination, |own| &own.destination)
-            .as_ref()
+        own.map_or(&self.destination, |own| &own.destination).as_ref()
     }
 }
 
@@ -154,9 +147,7 @@ pub(crate) fn missing_data_note<'a>(parts: impl IntoIterator<Item = &'a Part>) -
         cells.extend((part.dropped_upto > 0).then(|| group_name(part.group)));
     }
     if files > 0 {
-        notes.push(format!(
-            "{files} attachments were unreadable and are missing"
-        ));
+        notes.push(format!("{files} attachments were unreadable and are missing"));
     }
     if !cells.is_empty() {
         notes.push(format!(
@@ -174,11 +165,7 @@ pub(crate) fn unresolved_damage(catalog: &[&CatalogEntry]) -> BTreeSet<String> {
     let newest = complete.map(|it| it.id()).max();
     let is_unresolved =
         |it: &&&CatalogEntry| newest.as_ref().is_some_and(|id| *id <= it.suspect_through);
-    catalog
-        .iter()
-        .filter(is_unresolved)
-        .map(|it| it.id())
-        .collect()
+    catalog.iter().filter(is_unresolved).map(|it| it.id()).collect()
 }
 
 /// Returns the ID of a backup that starts now. It sorts after `latest`, even if the clock is behind.
@@ -271,10 +258,7 @@ pub(crate) fn normalize(
     cells: &[u32],
 ) -> Result<BackupSettings, Refusal> {
     if settings.interval_ms != 0 && !(MINUTE_MS..=31 * DAY_MS).contains(&settings.interval_ms) {
-        return Err(field_invalid(
-            "interval_ms",
-            "must be 0, or from one minute to 31 days",
-        ));
+        return Err(field_invalid("interval_ms", "must be 0, or from one minute to 31 days"));
     }
     if settings.keep_last == 0 {
         settings.keep_last = KEEP_LAST_DEFAULT;
@@ -289,10 +273,7 @@ pub(crate) fn normalize(
     }
     let mut names = BTreeSet::from_iter(cells.iter().copied().map(group_name));
     if let Some(unknown) = settings.cells.iter().find(|it| !names.remove(&it.cell)) {
-        let problem = format!(
-            "lists {:.32}, which is not a cell or is listed twice",
-            unknown.cell
-        );
+        let problem = format!("lists {:.32}, which is not a cell or is listed twice", unknown.cell);
         return Err(field_invalid("cells", problem));
     }
     let of_cells = settings.cells.iter_mut().map(|it| &mut it.destination);
@@ -308,15 +289,9 @@ fn normalize_destination(
     own_node: &str,
     nodes: &[ClusterNode],
 ) -> Result<(), Refusal> {
-    for text in [
-        &it.url,
-        &it.node,
-        &it.endpoint,
-        &it.region,
-        &it.access_key_id,
-        &it.secret,
-        &it.ca_file,
-    ] {
+    for text in
+        [&it.url, &it.node, &it.endpoint, &it.region, &it.access_key_id, &it.secret, &it.ca_file]
+    {
         validate::max_bytes("destination", text, TEXT_BYTES_MAX)?;
     }
     if is_bucket(it) {
@@ -338,23 +313,13 @@ fn normalize_destination(
         own_node.clone_into(&mut it.node);
     }
     it.sites = Vec::from_iter(BTreeSet::from_iter(std::mem::take(&mut it.sites)));
-    if !it
-        .sites
-        .iter()
-        .all(|site| nodes.iter().any(|node| node.site == *site))
-    {
-        return Err(field_invalid(
-            "destination.sites",
-            "must be sites of the cluster",
-        ));
+    if !it.sites.iter().all(|site| nodes.iter().any(|node| node.site == *site)) {
+        return Err(field_invalid("destination.sites", "must be sites of the cluster"));
     }
     match nodes.iter().find(|node| node.name == it.node) {
         Some(node) if !is_bucket(it) && !it.shared => it.sites = vec![node.site.clone()],
         None if !it.node.is_empty() => {
-            return Err(field_invalid(
-                "destination.node",
-                "is not a node of the cluster",
-            ));
+            return Err(field_invalid("destination.node", "is not a node of the cluster"));
         }
         _ => {}
     }

@@ -138,9 +138,8 @@ impl Sources {
             wanted.is_none_or(|it| it == id || it == format!("{cluster_id}/{id}"))
         });
         let Some((backup_id, cluster_id, cluster)) = found.first() else {
-            let what = wanted.map_or("no complete backup".to_owned(), |id| {
-                format!("no backup {id}")
-            });
+            let what =
+                wanted.map_or("no complete backup".to_owned(), |id| format!("no backup {id}"));
             return Err(BackupError::NotFound(format!(
                 "there is {what} in the given places; each must be a destination as it was configured"
             )));
@@ -155,11 +154,7 @@ impl Sources {
             let release = &manifest.oldest_software_version;
             return Err(BackupError::TooNew(format!("Antiphon {release} or later")));
         }
-        Ok(StoredBackup {
-            sources: self,
-            manifest,
-            key,
-        })
+        Ok(StoredBackup { sources: self, manifest, key })
     }
 }
 
@@ -183,11 +178,7 @@ impl Manifest {
             state: v1::BackupState::Complete.into(),
             started_wall_ms: self.started_wall_ms,
             finished_wall_ms: self.finished_wall_ms,
-            parts: self
-                .parts
-                .iter()
-                .filter_map(|it| it.summary.clone())
-                .collect(),
+            parts: self.parts.iter().filter_map(|it| it.summary.clone()).collect(),
             error: crate::model::missing_data_note(&self.parts),
             encrypted: self.encrypted,
             recovery_key_id: self.recovery_key_id.clone(),
@@ -230,17 +221,12 @@ impl StoredBackup {
 
     /// Returns the backup's cells.
     pub fn cells(&self) -> Vec<u32> {
-        self.groups()
-            .filter(|group| *group != CONTROL_GROUP)
-            .collect()
+        self.groups().filter(|group| *group != CONTROL_GROUP).collect()
     }
 
     /// Decrypts the cluster key.
     pub fn cluster_key(&self) -> Result<Keyring> {
-        let opened = self
-            .key
-            .cipher()
-            .open(CLUSTER_KEY_NAME, &self.manifest.cluster_key);
+        let opened = self.key.cipher().open(CLUSTER_KEY_NAME, &self.manifest.cluster_key);
         let keyring = opened.and_then(|bytes| Keyring::decode(&bytes));
         keyring.map_err(|error| BackupError::Damaged(error.to_string()))
     }
@@ -287,32 +273,20 @@ impl StoredBackup {
     /// Durably writes a cell's archive files and attachments into a data directory.
     pub async fn extract_files(&self, cell: u32, data_dir: &Path) -> Result<()> {
         let (part, objects) = self.part(cell).await?;
-        let (files, disk) = (
-            objects.index(part.index.as_ref()).await?.files,
-            &self.sources.env.disk,
-        );
-        let is_plain = |path: &str| {
-            Path::new(path)
-                .components()
-                .all(|it| matches!(it, Component::Normal(_)))
-        };
+        let (files, disk) =
+            (objects.index(part.index.as_ref()).await?.files, &self.sources.env.disk);
+        let is_plain =
+            |path: &str| Path::new(path).components().all(|it| matches!(it, Component::Normal(_)));
         if !files.iter().all(|file| is_plain(&file.path)) {
-            return Err(BackupError::Damaged(
-                "a file's path leaves the data directory".to_owned(),
-            ));
+            return Err(BackupError::Damaged("a file's path leaves the data directory".to_owned()));
         }
-        let parents = files
-            .iter()
-            .flat_map(|file| Path::new(&file.path).ancestors().skip(1));
+        let parents = files.iter().flat_map(|file| Path::new(&file.path).ancestors().skip(1));
         let dirs = BTreeSet::from_iter(parents.map(|dir| data_dir.join(dir)));
         for dir in &dirs {
             disk.create_dir_all(dir).await?;
         }
         let copies = stream::iter(&files).map(|file| self.extract(&objects, file, data_dir));
-        copies
-            .buffer_unordered(CONCURRENT_REQUESTS)
-            .try_collect::<()>()
-            .await?;
+        copies.buffer_unordered(CONCURRENT_REQUESTS).try_collect::<()>().await?;
         for dir in &dirs {
             disk.sync_dir(dir).await?;
         }

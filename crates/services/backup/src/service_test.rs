@@ -57,9 +57,7 @@ impl Replicas for World {
     }
 
     fn residency(&self, group: u32) -> Residency {
-        Some(self.residency.lock().clone())
-            .filter(|_| group == 2)
-            .unwrap_or_default()
+        Some(self.residency.lock().clone()).filter(|_| group == 2).unwrap_or_default()
     }
 
     fn cluster_version(&self) -> MachineVersion {
@@ -82,10 +80,8 @@ impl Replicas for World {
 #[async_trait::async_trait]
 impl StoredFiles for World {
     fn list(&self, _: &Snapshot) -> Result<Vec<StoredFile>, Refusal> {
-        let file = |id: &&str| StoredFile {
-            id: (*id).to_owned(),
-            path: format!("attachments/{id}"),
-        };
+        let file =
+            |id: &&str| StoredFile { id: (*id).to_owned(), path: format!("attachments/{id}") };
         Ok(self.files.lock().keys().map(file).collect())
     }
 
@@ -155,17 +151,11 @@ struct Fixture {
 }
 
 fn directory(url: &str) -> v1::Destination {
-    v1::Destination {
-        url: url.to_owned(),
-        ..Default::default()
-    }
+    v1::Destination { url: url.to_owned(), ..Default::default() }
 }
 
 fn settings() -> v1::BackupSettings {
-    v1::BackupSettings {
-        destination: Some(directory("/backups")),
-        ..Default::default()
-    }
+    v1::BackupSettings { destination: Some(directory("/backups")), ..Default::default() }
 }
 
 impl Fixture {
@@ -175,11 +165,8 @@ impl Fixture {
     }
 
     fn adjusted(adjust: impl FnOnce(&mut ServiceContext)) -> Self {
-        let (mut env, clock, disk) = (
-            memory::env(39),
-            ManualClock::default(),
-            MemoryDisk::default(),
-        );
+        let (mut env, clock, disk) =
+            (memory::env(39), ManualClock::default(), MemoryDisk::default());
         (env.clock, env.disk) = (Arc::new(clock.clone()), Arc::new(disk.clone()));
         let (mut context, _) = testing::context(env, config::Config::default());
         adjust(&mut context);
@@ -187,15 +174,7 @@ impl Fixture {
         context.links.stored_files.set(&(world.clone() as _));
         let service = crate::start(&context, &mut registry, world.clone());
         let (timers, metrics) = (registry.timers, registry.metrics);
-        Self {
-            context,
-            service,
-            world,
-            disk,
-            clock,
-            timers,
-            metrics,
-        }
+        Self { context, service, world, disk, clock, timers, metrics }
     }
 
     async fn with(settings: v1::BackupSettings) -> Self {
@@ -207,10 +186,8 @@ impl Fixture {
 
     /// Runs the timers until the `stop` token of the result is canceled.
     fn lead(&self) -> ServiceContext {
-        let context = ServiceContext {
-            stop: self.context.stop.child_token(),
-            ..self.context.clone()
-        };
+        let context =
+            ServiceContext { stop: self.context.stop.child_token(), ..self.context.clone() };
         Runner::start(&context, Vec::new(), self.timers.clone());
         context
     }
@@ -231,22 +208,13 @@ impl Fixture {
     async fn configure(&self, settings: v1::BackupSettings) -> Result<(), ErrorReason> {
         let revision = self.call(v1::GetBackupSettingsRequest {}).await?.revision;
         let (request_id, settings) = (self.id(), Some(settings));
-        self.call(v1::SetBackupSettingsRequest {
-            request_id,
-            settings,
-            revision,
-        })
-        .await
-        .map(drop)
+        self.call(v1::SetBackupSettingsRequest { request_id, settings, revision }).await.map(drop)
     }
 
     async fn start(&self) -> Result<(), ErrorReason> {
-        self.call(v1::CreateBackupRequest {
-            request_id: self.id(),
-            ..Default::default()
-        })
-        .await
-        .map(drop)
+        self.call(v1::CreateBackupRequest { request_id: self.id(), ..Default::default() })
+            .await
+            .map(drop)
     }
 
     /// Returns the catalog once the node has had time to finish its work.
@@ -262,10 +230,7 @@ impl Fixture {
 
     async fn verify(&self, backup_id: &str) {
         let (request_id, backup_id) = (self.id(), backup_id.to_owned());
-        let request = v1::VerifyBackupRequest {
-            request_id,
-            backup_id,
-        };
+        let request = v1::VerifyBackupRequest { request_id, backup_id };
         self.call(request).await.unwrap();
         self.list().await;
     }
@@ -298,9 +263,7 @@ impl Fixture {
 
     async fn append_to_archive(&self, offset: u64, bytes: &[u8]) {
         let path = self.context.data_dir.join(SEGMENT);
-        write_file(&self.context.env, &path, offset, bytes.to_vec().into())
-            .await
-            .unwrap();
+        write_file(&self.context.env, &path, offset, bytes.to_vec().into()).await.unwrap();
     }
 
     /// Moves every file from one directory to another, like mounting its volume elsewhere.
@@ -311,13 +274,8 @@ impl Fixture {
                 continue;
             };
             let (moved, content) = (Path::new(to).join(relative), self.disk.content(&path));
-            env.disk
-                .create_dir_all(moved.parent().unwrap())
-                .await
-                .unwrap();
-            write_file(env, &moved, 0, content.unwrap().into())
-                .await
-                .unwrap();
+            env.disk.create_dir_all(moved.parent().unwrap()).await.unwrap();
+            write_file(env, &moved, 0, content.unwrap().into()).await.unwrap();
             env.disk.remove(&path).await.unwrap();
         }
     }
@@ -340,18 +298,11 @@ impl Fixture {
 
 #[tokio::test(start_paused = true)]
 async fn later_backup_uploads_only_new_data_and_outlives_the_one_that_it_refers_to() {
-    let node = Fixture::with(v1::BackupSettings {
-        keep_last: 1,
-        ..settings()
-    })
-    .await;
+    let node = Fixture::with(v1::BackupSettings { keep_last: 1, ..settings() }).await;
     let mut archive = vec![0; 3 << 20];
     node.context.env.random.fill(&mut archive);
     node.append_to_archive(0, &archive).await;
-    node.world
-        .files
-        .lock()
-        .extend([("kept", Some("picture")), ("erased", Some("passport"))]);
+    node.world.files.lock().extend([("kept", Some("picture")), ("erased", Some("passport"))]);
     assert!(node.back_up().await.parts[0].uploaded_bytes > 3 << 20);
 
     node.append_to_archive(3 << 20, b"more").await;
@@ -368,27 +319,15 @@ async fn later_backup_uploads_only_new_data_and_outlives_the_one_that_it_refers_
     backup.extract_files(1, restored).await.unwrap();
     archive.extend(b"more");
     assert!(node.disk.content(&restored.join(SEGMENT)) == Some(archive));
-    assert_eq!(
-        node.disk
-            .content(&restored.join("attachments/kept"))
-            .unwrap(),
-        b"picture"
-    );
+    assert_eq!(node.disk.content(&restored.join("attachments/kept")).unwrap(), b"picture");
     assert_eq!(backup.state(1).await.unwrap().chunks, ["secret of 1"]);
-    assert_eq!(
-        backup.cluster_key().unwrap().encode(),
-        node.context.keyring.encode()
-    );
+    assert_eq!(backup.cluster_key().unwrap().encode(), node.context.keyring.encode());
 }
 
 #[tokio::test(start_paused = true)]
 async fn damage_to_any_file_is_detected() {
     for encrypt in [false, true] {
-        let node = Fixture::with(v1::BackupSettings {
-            encrypt,
-            ..settings()
-        })
-        .await;
+        let node = Fixture::with(v1::BackupSettings { encrypt, ..settings() }).await;
         node.append_to_archive(0, b"archived").await;
         node.back_up().await;
         let is_plain = |path: &PathBuf| node.disk.content(path).unwrap().ends_with(b"secret of 1");
@@ -398,18 +337,11 @@ async fn damage_to_any_file_is_detected() {
             let (mut flipped, last) = (intact.to_vec(), intact.len() - 1);
             flipped[last / 2] ^= 1;
             for damaged in [flipped.into(), intact.slice(..last), Bytes::new()] {
-                write_file(&node.context.env, &path, 0, damaged)
-                    .await
-                    .unwrap();
+                write_file(&node.context.env, &path, 0, damaged).await.unwrap();
                 let read = node.read(node.key()).await.map(drop);
-                assert!(
-                    matches!(read, Err(BackupError::Damaged(_))),
-                    "{path:?}: {read:?}"
-                );
+                assert!(matches!(read, Err(BackupError::Damaged(_))), "{path:?}: {read:?}");
             }
-            write_file(&node.context.env, &path, 0, intact)
-                .await
-                .unwrap();
+            write_file(&node.context.env, &path, 0, intact).await.unwrap();
         }
         node.read(node.key()).await.unwrap();
     }
@@ -422,47 +354,25 @@ async fn manifest_that_was_rewritten_without_the_key_is_refused() {
     let cluster =
         crate::storage::Storage::open(&node.context.env, &directory("/backups"), "").await;
     let cluster = cluster.unwrap().child(&node.context.cluster_id);
-    let mut manifest = crate::format::read_manifest(&cluster, &id, None)
-        .await
-        .unwrap();
+    let mut manifest = crate::format::read_manifest(&cluster, &id, None).await.unwrap();
     manifest.parts.remove(0);
     let forged = crate::format::encode_manifest(&manifest, &RecoveryKey([0; 32]));
-    cluster
-        .put(&format!("{id}.manifest"), forged)
-        .await
-        .unwrap();
-    assert!(matches!(
-        node.read(node.key()).await,
-        Err(BackupError::Damaged(_))
-    ));
+    cluster.put(&format!("{id}.manifest"), forged).await.unwrap();
+    assert!(matches!(node.read(node.key()).await, Err(BackupError::Damaged(_))));
 }
 
 #[tokio::test(start_paused = true)]
 async fn backup_needs_its_own_key_and_a_release_that_is_new_enough() {
-    let node = Fixture::with(v1::BackupSettings {
-        encrypt: true,
-        ..settings()
-    })
-    .await;
+    let node = Fixture::with(v1::BackupSettings { encrypt: true, ..settings() }).await;
     let first = node.back_up().await.backup_id;
-    let rotate = v1::RotateRecoveryKeyRequest {
-        request_id: node.id(),
-    };
+    let rotate = v1::RotateRecoveryKeyRequest { request_id: node.id() };
     let rotated = node.call(rotate.clone()).await.unwrap();
     assert_eq!(node.call(rotate).await.unwrap(), rotated);
     let key: RecoveryKey = rotated.recovery_key.parse().unwrap();
-    assert!(matches!(
-        node.read(key.clone()).await,
-        Err(BackupError::WrongKey { .. })
-    ));
+    assert!(matches!(node.read(key.clone()).await, Err(BackupError::WrongKey { .. })));
     node.back_up().await;
     node.read(key.clone()).await.unwrap();
-    let older = node
-        .sources()
-        .await
-        .backup(Some(&first), node.key())
-        .await
-        .unwrap();
+    let older = node.sources().await.backup(Some(&first), node.key()).await.unwrap();
     older.verify(1).await.unwrap();
 
     *node.world.newer_by.lock() = 1;
@@ -492,18 +402,13 @@ async fn backup_that_a_failover_interrupts_is_never_complete() {
 
     let next = node.back_up().await;
     assert_eq!(next.state(), BackupState::Complete);
-    assert!(
-        node.stored()
-            .iter()
-            .all(|path| path.to_string_lossy().contains(&next.backup_id))
-    );
+    assert!(node.stored().iter().all(|path| path.to_string_lossy().contains(&next.backup_id)));
 }
 
 #[tokio::test(start_paused = true)]
 async fn full_destination_and_lost_data_raise_the_alert() {
     let node = Fixture::with(settings()).await;
-    node.disk
-        .faults(|faults| faults.read_only_dir = Some("backups"));
+    node.disk.faults(|faults| faults.read_only_dir = Some("backups"));
     assert_eq!(node.back_up().await.state(), BackupState::Failed);
     assert!(node.has_sample("antiphon_backup_failed 1"));
     tokio::time::sleep(std::time::Duration::from_secs(4)).await;
@@ -515,13 +420,9 @@ async fn full_destination_and_lost_data_raise_the_alert() {
     assert!(node.has_sample("antiphon_backup_failed 0"));
 
     let is_piece = |path: &PathBuf| node.disk.content(path).unwrap().ends_with(b"archived");
-    node.disk
-        .corrupt(&node.stored().into_iter().find(is_piece).unwrap(), 3, &[1]);
+    node.disk.corrupt(&node.stored().into_iter().find(is_piece).unwrap(), 3, &[1]);
     node.verify("").await;
-    assert_eq!(
-        node.list().await[0].verification(),
-        VerificationState::Failed
-    );
+    assert_eq!(node.list().await[0].verification(), VerificationState::Failed);
     assert!(node.has_sample("antiphon_backup_failed 1"));
 
     // The next backup does not build on the damaged one.
@@ -536,29 +437,15 @@ async fn full_destination_and_lost_data_raise_the_alert() {
 async fn schedule_waits_for_the_resume_and_keeps_the_last_backup_of_each_day() {
     let node = Fixture::new();
     let mut pause = Transaction::default();
-    pause.put(&OutboundPause {
-        backup_id: "old".to_owned(),
-    });
-    node.context
-        .store
-        .commit(CONTROL_GROUP, pause)
-        .await
-        .unwrap();
+    pause.put(&OutboundPause { backup_id: "old".to_owned() });
+    node.context.store.commit(CONTROL_GROUP, pause).await.unwrap();
     node.lead();
-    let scheduled = v1::BackupSettings {
-        interval_ms: 12 * HOUR_MS,
-        keep_last: 2,
-        keep_daily: 4,
-        ..settings()
-    };
+    let scheduled =
+        v1::BackupSettings { interval_ms: 12 * HOUR_MS, keep_last: 2, keep_daily: 4, ..settings() };
     node.configure(scheduled).await.unwrap();
     node.clock.advance_ms(12 * HOUR_MS);
     assert!(node.list().await.is_empty() && node.has_sample("antiphon_outbound_paused 1"));
-    node.call(v1::ResumeOutboundRequest {
-        request_id: node.id(),
-    })
-    .await
-    .unwrap();
+    node.call(v1::ResumeOutboundRequest { request_id: node.id() }).await.unwrap();
     assert_eq!(node.list().await.len(), 1);
     for _ in 0..12 {
         node.clock.advance_ms(12 * HOUR_MS);
@@ -567,30 +454,18 @@ async fn schedule_waits_for_the_resume_and_keeps_the_last_backup_of_each_day() {
     let kept = node.list().await;
     let days = BTreeSet::from_iter(kept.iter().map(|it| &it.backup_id[..8]));
     assert!(days.len() == 4 && kept.len() <= 5, "{kept:?}");
-    assert_eq!(
-        kept[0].started_wall_ms - kept[1].started_wall_ms,
-        12 * HOUR_MS
-    );
+    assert_eq!(kept[0].started_wall_ms - kept[1].started_wall_ms, 12 * HOUR_MS);
     assert_eq!(node.sources().await.list().await.unwrap().len(), kept.len());
 }
 
 #[tokio::test(start_paused = true)]
 async fn restricted_cell_is_stored_only_within_its_sites() {
-    let shared = v1::Destination {
-        shared: true,
-        ..directory("/backups")
-    };
-    let mut settings = v1::BackupSettings {
-        destination: Some(shared),
-        ..settings()
-    };
+    let shared = v1::Destination { shared: true, ..directory("/backups") };
+    let mut settings = v1::BackupSettings { destination: Some(shared), ..settings() };
     let node = Fixture::with(settings.clone()).await;
     *node.world.residency.lock() = Residency::restricted_to([SiteId::new("fra").unwrap()].into());
     assert!(node.back_up().await.error.contains("must stay within fra"));
-    assert_eq!(
-        node.configure(settings.clone()).await,
-        Err(ErrorReason::NotAllowed)
-    );
+    assert_eq!(node.configure(settings.clone()).await, Err(ErrorReason::NotAllowed));
 
     settings.cells.push(v1::CellDestination {
         cell: "c2".to_owned(),
@@ -598,12 +473,7 @@ async fn restricted_cell_is_stored_only_within_its_sites() {
     });
     node.configure(settings).await.unwrap();
     assert_eq!(node.back_up().await.parts[1].url, "/europe");
-    assert!(
-        !node
-            .stored()
-            .iter()
-            .any(|path| path.iter().any(|part| part == "c2"))
-    );
+    assert!(!node.stored().iter().any(|path| path.iter().any(|part| part == "c2")));
     node.read(node.key()).await.unwrap();
 }
 
@@ -627,18 +497,9 @@ async fn invalid_settings_change_nothing() {
     for change in changes {
         let mut invalid = settings();
         change(&mut invalid);
-        assert_eq!(
-            node.configure(invalid).await,
-            Err(ErrorReason::FieldInvalid)
-        );
+        assert_eq!(node.configure(invalid).await, Err(ErrorReason::FieldInvalid));
     }
-    assert_eq!(
-        node.call(v1::GetBackupSettingsRequest {})
-            .await
-            .unwrap()
-            .revision,
-        0
-    );
+    assert_eq!(node.call(v1::GetBackupSettingsRequest {}).await.unwrap().revision, 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -664,11 +525,7 @@ async fn node_that_has_dropped_the_least_history_writes_and_the_rest_is_reported
 
 #[tokio::test(start_paused = true)]
 async fn newest_backup_without_an_error_outlives_the_retention() {
-    let node = Fixture::with(v1::BackupSettings {
-        keep_last: 1,
-        ..settings()
-    })
-    .await;
+    let node = Fixture::with(v1::BackupSettings { keep_last: 1, ..settings() }).await;
     node.back_up().await;
     let whole = node.back_up().await;
     node.world.files.lock().insert("lost", None);
@@ -676,10 +533,7 @@ async fn newest_backup_without_an_error_outlives_the_retention() {
     let partial = node.back_up().await;
     assert_eq!(node.list().await, [partial, whole.clone()]);
     node.verify(&whole.backup_id).await;
-    assert_eq!(
-        node.list().await[1].verification(),
-        VerificationState::Passed
-    );
+    assert_eq!(node.list().await[1].verification(), VerificationState::Passed);
     node.world.files.lock().clear();
     let next = node.back_up().await;
     assert_eq!(node.list().await, [next]);
@@ -732,11 +586,7 @@ async fn manifest_whose_parts_were_deleted_is_not_listed_as_complete() {
 
 #[tokio::test(start_paused = true)]
 async fn unmounted_destination_fails_backups_and_loses_none() {
-    let node = Fixture::with(v1::BackupSettings {
-        keep_last: 1,
-        ..settings()
-    })
-    .await;
+    let node = Fixture::with(v1::BackupSettings { keep_last: 1, ..settings() }).await;
     let real = node.back_up().await.backup_id;
     node.move_files("/backups", "/unmounted").await;
     node.list().await;
@@ -752,13 +602,7 @@ async fn unmounted_destination_fails_backups_and_loses_none() {
     let oldest = node.list().await.pop().unwrap();
     assert_eq!(oldest.backup_id, real);
     assert_eq!(oldest.verification(), VerificationState::Failed);
-    assert!(
-        !node
-            .disk
-            .paths()
-            .iter()
-            .any(|path| path.starts_with("/backups"))
-    );
+    assert!(!node.disk.paths().iter().any(|path| path.starts_with("/backups")));
 
     node.move_files("/unmounted", "/backups").await;
     node.verify("").await;
@@ -820,10 +664,7 @@ fn destination_problems(context: &ServiceContext) -> usize {
 async fn backup_from_the_future_neither_postpones_the_next_nor_hides_its_age() {
     let node = Fixture::new();
     let now_ms = node.service.now_ms();
-    let scheduled = v1::BackupSettings {
-        interval_ms: HOUR_MS,
-        ..settings()
-    };
+    let scheduled = v1::BackupSettings { interval_ms: HOUR_MS, ..settings() };
     node.configure(scheduled).await.unwrap();
     node.lead();
     node.clock.advance_ms(2 * YEAR_MS);
@@ -835,20 +676,13 @@ async fn backup_from_the_future_neither_postpones_the_next_nor_hides_its_age() {
     assert_eq!(node.list().await[0].started_wall_ms, now_ms + 60_000);
     assert!(node.has_sample(&format!("{success} {}", now_ms / 1_000 + 60)));
     node.verify(&future.backup_id).await;
-    assert_eq!(
-        node.list().await[1].verification(),
-        VerificationState::Passed
-    );
+    assert_eq!(node.list().await[1].verification(), VerificationState::Passed);
 }
 
 #[tokio::test(start_paused = true)]
 async fn backup_with_a_wrong_date_displaces_no_daily_backup() {
-    let node = Fixture::with(v1::BackupSettings {
-        keep_last: 1,
-        keep_daily: 3,
-        ..settings()
-    })
-    .await;
+    let node =
+        Fixture::with(v1::BackupSettings { keep_last: 1, keep_daily: 3, ..settings() }).await;
     let first = node.back_up().await;
     node.clock.advance_ms(24 * HOUR_MS);
     node.back_up().await;
@@ -877,11 +711,7 @@ impl platform::WallClock for Doubted {
 async fn daily_retention_waits_while_the_date_is_in_doubt() {
     let clock = ManualClock::default();
     let node = Fixture::adjusted(|it| it.env.clock = Arc::new(Doubted(clock.clone())));
-    let daily = v1::BackupSettings {
-        keep_last: 1,
-        keep_daily: 1,
-        ..settings()
-    };
+    let daily = v1::BackupSettings { keep_last: 1, keep_daily: 1, ..settings() };
     node.configure(daily).await.unwrap();
     node.lead();
     node.back_up().await;

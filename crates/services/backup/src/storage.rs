@@ -45,10 +45,7 @@ pub(crate) async fn write_file(
     offset: u64,
     bytes: Bytes,
 ) -> io::Result<()> {
-    let options = OpenFileOptions {
-        create: CreateMode::IfMissing,
-        queue: DiskQueue::Bulk,
-    };
+    let options = OpenFileOptions { create: CreateMode::IfMissing, queue: DiskQueue::Bulk };
     let file = env.disk.open(path, options).await?;
     file.truncate(offset).await?;
     file.write_at(offset, bytes).await?;
@@ -62,11 +59,8 @@ impl Storage {
         destination: &Destination,
         secret: &str,
     ) -> io::Result<Self> {
-        let mut storage = Self {
-            env: env.clone(),
-            bucket: None,
-            path: PathBuf::from(&destination.url),
-        };
+        let mut storage =
+            Self { env: env.clone(), bucket: None, path: PathBuf::from(&destination.url) };
         if is_bucket(destination) {
             let (bucket, prefix) = s3::split_url(&destination.url);
             let options = s3::BucketOptions {
@@ -88,10 +82,7 @@ impl Storage {
 
     pub(crate) fn child(&self, name: &str) -> Self {
         let path = self.path.join(name);
-        Self {
-            path,
-            ..self.clone()
-        }
+        Self { path, ..self.clone() }
     }
 
     /// Returns a file's path on the disk or within the bucket.

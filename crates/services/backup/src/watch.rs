@@ -33,9 +33,7 @@ pub(crate) fn start(service: &Arc<Service>) {
 
 fn settings_in(records: &Snapshot) -> BackupSettings {
     let stored = records.get::<Settings>(SINGLETON).ok().flatten();
-    stored
-        .and_then(|stored| stored.value.settings)
-        .unwrap_or_default()
+    stored.and_then(|stored| stored.value.settings).unwrap_or_default()
 }
 
 impl Service {
@@ -67,12 +65,7 @@ impl Service {
         };
         tracing::warn!("the clock has gone back, so the next scheduled backup starts now");
         let mut writes = Transaction::default();
-        writes.update(
-            &schedule,
-            &Schedule {
-                due_wall_ms: now_ms,
-            },
-        );
+        writes.update(&schedule, &Schedule { due_wall_ms: now_ms });
         store.commit(CONTROL_GROUP, writes).await.map(drop)
     }
 
@@ -108,9 +101,7 @@ impl Service {
         let finished = crate::metrics::finished_backups(store, &self.context.cluster_id);
         let failure = crate::metrics::failure(&finished).filter(|_| is_leader);
         let advise = |failure| format!("{failure}; see `antiphon backup list`, and create another");
-        self.context
-            .problems
-            .set("backup failure", failure.map(advise));
+        self.context.problems.set("backup failure", failure.map(advise));
     }
 
     /// Returns the marked destinations that this node may have to write to, by ID and mark.
@@ -125,14 +116,7 @@ impl Service {
             let id = mark::destination_id(&destination);
             let mark = records.get::<Mark>(&id).ok()??.value.mark;
             let key = (id, mark.clone());
-            may_write.then_some((
-                key,
-                Target {
-                    group,
-                    destination,
-                    mark,
-                },
-            ))
+            may_write.then_some((key, Target { group, destination, mark }))
         };
         // A test restore is not expected to reach the destinations of the real cluster.
         match store.is_outbound_paused() {

@@ -47,21 +47,14 @@ impl Service {
         // Listing first also reports an unusable destination before any work is done.
         let existing = BTreeSet::from_iter(objects.storage.list().await?.files);
         // If the previous index is unreadable, everything is uploaded again.
-        let mut previous = objects
-            .index(job.parent.as_ref())
-            .await
-            .unwrap_or_default()
-            .files;
+        let mut previous = objects.index(job.parent.as_ref()).await.unwrap_or_default().files;
         previous.retain(|file| file.pieces.iter().all(|it| existing.contains(&it.name)));
         let writer = PartWriter {
             service: self,
             group,
             backup_id: &job.backup_id,
             objects,
-            previous: previous
-                .into_iter()
-                .map(|it| (it.path.clone(), it))
-                .collect(),
+            previous: previous.into_iter().map(|it| (it.path.clone(), it)).collect(),
             next_number: AtomicU64::new(0),
             uploaded_bytes: AtomicU64::new(0),
         };
@@ -129,18 +122,10 @@ impl PartWriter<'_> {
         if let Some(same) = previous.filter(|it| it.hash == hash) {
             return Ok(same.clone());
         }
-        let name = format!(
-            "{}.{}",
-            self.backup_id,
-            self.next_number.fetch_add(1, Relaxed)
-        );
+        let name = format!("{}.{}", self.backup_id, self.next_number.fetch_add(1, Relaxed));
         let sent = self.objects.put(&name, data).await?;
         self.uploaded_bytes.fetch_add(sent, Relaxed);
-        Ok(Object {
-            name,
-            hash,
-            size_bytes,
-        })
+        Ok(Object { name, hash, size_bytes })
     }
 
     async fn copy_archive(&self) -> Result<Vec<File>> {
@@ -160,16 +145,8 @@ impl PartWriter<'_> {
     /// Returns `None` if the file has expired since it was listed.
     async fn copy_archive_file(&self, path: String) -> Result<Option<File>> {
         let context = &self.service.context;
-        let options = OpenFileOptions {
-            create: CreateMode::Never,
-            queue: DiskQueue::Bulk,
-        };
-        let file = match context
-            .env
-            .disk
-            .open(&context.data_dir.join(&path), options)
-            .await
-        {
+        let options = OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk };
+        let file = match context.env.disk.open(&context.data_dir.join(&path), options).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             opened => opened?,
         };
@@ -190,22 +167,14 @@ impl PartWriter<'_> {
             let earlier = previous.and_then(|it| it.pieces.get(pieces.len()));
             pieces.push(self.store(data, earlier).await?);
         }
-        Ok(Some(File {
-            path,
-            pieces,
-            header,
-        }))
+        Ok(Some(File { path, pieces, header }))
     }
 
     /// Adds the attachments to `files`, and returns how many are unreadable. A few lost ones must
     /// not prevent every later backup.
     async fn copy_attachments(&self, records: Snapshot, files: &mut Vec<File>) -> Result<u32> {
         let source = self.service.context.links.stored_files.get()?;
-        let listed = self
-            .objects
-            .pacer
-            .run(move || source.list(&records))
-            .await?;
+        let listed = self.objects.pacer.run(move || source.list(&records)).await?;
         let copies = stream::iter(listed).map(|file| self.copy_attachment(file));
         let (mut copies, mut missing) = (copies.buffered(CONCURRENT_REQUESTS), 0);
         while let Some(copied) = copies.next().await {

@@ -143,11 +143,7 @@ impl Service {
         let mut request = llm::request(turn, question, &sources);
         request.timeout = deadline.saturating_duration_since(Instant::now());
         let (_, budget) = turn.bot.token_limits();
-        if session
-            .tokens
-            .saturating_add(llm::estimate_tokens(&request))
-            > budget
-        {
+        if session.tokens.saturating_add(llm::estimate_tokens(&request)) > budget {
             return Some(Answer::Missing(Reason::Budget));
         }
         let models = self.context.links.models.get().ok()?;

@@ -52,10 +52,7 @@ fn event(conversation: &ConversationSummary, session: &Session, ticket: &str) ->
         ("account", &conversation.account),
         ("reason", reason),
         ("ticket", ticket),
-        (
-            "synthetic",
-            if conversation.synthetic { "true" } else { "" },
-        ),
+        ("synthetic", if conversation.synthetic { "true" } else { "" }),
     ];
     let facts = facts.into_iter().filter(|(_, value)| !value.is_empty());
     Some(Event {
@@ -166,10 +163,7 @@ impl Service {
                 && !(is_thanks && message.attachments.is_empty())
         };
         let last = (page.items.last()).map_or(session.handled_sequence, |it| it.sequence);
-        Ok((
-            page.has_more || page.items.into_iter().any(needs_answer),
-            last,
-        ))
+        Ok((page.has_more || page.items.into_iter().any(needs_answer), last))
     }
 
     /// Turns an ending that would close the conversation into a handoff.

@@ -159,10 +159,7 @@ impl Service {
             Some(problem) => Err(format!("the response {problem}")),
             // A customer can provoke a loop, so it does not count against the circuit.
             None if is_loop(&response, session) => {
-                log_failure(
-                    &conversation.account,
-                    "the response repeats the previous one",
-                );
+                log_failure(&conversation.account, "the response repeats the previous one");
                 Ok(Answer::Missing(Reason::BotFailed))
             }
             None => Ok(Answer::External(response)),
@@ -219,10 +216,7 @@ impl Service {
             ca_file: &ca_file,
             connect_timeout: CONNECT_TIMEOUT,
         };
-        let env = Env {
-            network: Arc::new(guard),
-            ..self.context.env.clone()
-        };
+        let env = Env { network: Arc::new(guard), ..self.context.env.clone() };
         Ok(service.connector(&env).await?.connection())
     }
 
@@ -247,10 +241,7 @@ impl Service {
         let (id, now_s) = (request.turn_id.clone(), self.now_ms() / 1_000);
         let mut call = tonic::Request::new(request);
         for (name, value) in [
-            (
-                "webhook-signature",
-                signing::signature(key, &id, now_s, b""),
-            ),
+            ("webhook-signature", signing::signature(key, &id, now_s, b"")),
             ("webhook-timestamp", now_s.to_string()),
             ("webhook-id", id),
         ] {

@@ -46,12 +46,7 @@ async fn service(env: &Env, (allowed, ca_file): (&str, &str)) -> Service {
 }
 
 fn bot(kind: BotKind, url: &str) -> Bot {
-    Bot {
-        kind: kind.into(),
-        url: url.to_owned(),
-        secret_name: "bot".to_owned(),
-        ..Bot::default()
-    }
+    Bot { kind: kind.into(), url: url.to_owned(), secret_name: "bot".to_owned(), ..Bot::default() }
 }
 
 async fn ask(
@@ -84,10 +79,9 @@ fn grpc_bot(env: &Env) -> axum::Router {
         signing::verify(&KEY, &call.metadata().clone().into_headers(), b"", now_s).unwrap();
         match call.into_inner().text {
             text if text == "fail" => Err(tonic::Status::internal("secret detail")),
-            text => Ok(tonic::Response::new(TakeTurnResponse {
-                text,
-                ..TakeTurnResponse::default()
-            })),
+            text => {
+                Ok(tonic::Response::new(TakeTurnResponse { text, ..TakeTurnResponse::default() }))
+            }
         }
     });
     let bot = async move |request: axum::extract::Request| {
@@ -98,15 +92,9 @@ fn grpc_bot(env: &Env) -> axum::Router {
 }
 
 async fn write_ca_file(env: &Env, authority: &Authority) {
-    let options = OpenFileOptions {
-        create: CreateMode::New,
-        queue: DiskQueue::Bulk,
-    };
+    let options = OpenFileOptions { create: CreateMode::New, queue: DiskQueue::Bulk };
     let path = Path::new(CA_FILE);
-    env.disk
-        .create_dir_all(path.parent().unwrap())
-        .await
-        .unwrap();
+    env.disk.create_dir_all(path.parent().unwrap()).await.unwrap();
     let file = env.disk.open(path, options).await.unwrap();
     let pem = authority.certificate_pem().to_owned();
     file.write_at(0, pem.into()).await.unwrap();
@@ -120,21 +108,15 @@ async fn bots_over_tls_need_the_configured_ca() {
     let issued = authority.issue_server(&["127.0.0.1".to_owned()], now_ms, 1);
     let (chain, key) = issued.unwrap();
     let tls = ApiTls::new(chain.as_bytes(), key.as_bytes()).unwrap();
-    for (trusted, expected) in [
-        (Some(&authority), "Hi"),
-        (Some(&other), "UnknownIssuer"),
-        (None, "set webhooks.ca_file"),
-    ] {
+    for (trusted, expected) in
+        [(Some(&authority), "Hi"), (Some(&other), "UnknownIssuer"), (None, "set webhooks.ca_file")]
+    {
         let mut env = platform::memory::env(1);
         env.network = Arc::new(platform::real::Tcp);
         if let Some(trusted) = trusted {
             write_ca_file(&env, trusted).await;
         }
-        let port = env
-            .network
-            .listen(([127, 0, 0, 1], 0).into())
-            .await
-            .unwrap();
+        let port = env.network.listen(([127, 0, 0, 1], 0).into()).await.unwrap();
         let url = format!("https://{}", port.local_addr().unwrap());
         let webhook = axum::routing::post(async || r#"{"text": "Hi"}"#);
         let _server = serve(&env, tls.wrap(port), grpc_bot(&env).route("/", webhook));
@@ -154,10 +136,7 @@ async fn loops_hand_off_without_opening_the_circuit() {
     let _server = serve(&env, port.unwrap(), grpc_bot(&env));
     let (service, mut turn) = (service(&env, LOCAL).await, Turn::default());
     turn.bot = bot(BotKind::Grpc, "http://127.0.0.1:7500");
-    let session = Session {
-        last_answer: "Again".to_owned(),
-        ..Session::default()
-    };
+    let session = Session { last_answer: "Again".to_owned(), ..Session::default() };
     let answer = |text: &str| service.answer(&turn, &session, Query::Question(text.to_owned()));
     for _ in 0..5 {
         assert_eq!(answer("Again").await, Answer::Missing(Reason::BotFailed));
@@ -179,11 +158,7 @@ async fn webhook_bot_receives_signed_json_and_garbage_is_an_error() {
     let port = platform::Network::listen(&platform::real::Tcp, ([127, 0, 0, 1], 0).into());
     let port = port.await.unwrap();
     let url = format!("http://{}/bot", port.local_addr().unwrap());
-    let _server = serve(
-        &env,
-        port,
-        axum::Router::new().route("/bot", axum::routing::post(bot)),
-    );
+    let _server = serve(&env, port, axum::Router::new().route("/bot", axum::routing::post(bot)));
     let (allowed, target) = (service(&env, LOCAL).await, (BotKind::Webhook, &*url));
     let valid = json!({"text": "Hi", "handOff": true, "later": 1}).to_string();
     let response = ask(&allowed, target, &valid).await.unwrap();
@@ -202,10 +177,7 @@ async fn grpc_bot_receives_a_signed_call() {
     let env = platform::memory::env(1);
     let port = env.network.listen(([127, 0, 0, 1], 7500).into()).await;
     let _server = serve(&env, port.unwrap(), grpc_bot(&env));
-    let (service, target) = (
-        service(&env, LOCAL).await,
-        (BotKind::Grpc, "http://127.0.0.1:7500"),
-    );
+    let (service, target) = (service(&env, LOCAL).await, (BotKind::Grpc, "http://127.0.0.1:7500"));
     assert_eq!(ask(&service, target, "Hi").await.unwrap().text, "Hi");
     let failed = ask(&service, target, "fail").await;
     assert_eq!(failed.unwrap_err(), "gRPC status Internal");
@@ -222,10 +194,8 @@ fn empty_and_contradictory_responses_are_invalid() {
         |it| (it.hand_off, it.resolved) = (true, true),
     ];
     for change in changes {
-        let mut response = TakeTurnResponse {
-            text: "Hi".to_owned(),
-            ..TakeTurnResponse::default()
-        };
+        let mut response =
+            TakeTurnResponse { text: "Hi".to_owned(), ..TakeTurnResponse::default() };
         assert_eq!(problem(&response, &session), None);
         change(&mut response);
         assert!(problem(&response, &session).is_some(), "{response:?}");

@@ -59,15 +59,10 @@ impl Service {
     fn switch(&self, account: &str, is_enabled: bool) -> Transaction {
         let (mut writes, now_ms) = (Transaction::default(), self.now_ms());
         match is_enabled {
-            true => writes.put(&BotAccount {
-                account: account.to_owned(),
-            }),
+            true => writes.put(&BotAccount { account: account.to_owned() }),
             false => writes.delete::<BotAccount>(account),
         };
-        writes.put(&Sweep {
-            due_wall_ms: now_ms,
-            changed_wall_ms: now_ms,
-        });
+        writes.put(&Sweep { due_wall_ms: now_ms, changed_wall_ms: now_ms });
         writes
     }
 
@@ -80,10 +75,7 @@ impl Service {
         validate::name("account", account)?;
         let bot = (request.bot.as_ref()).ok_or_else(|| field_invalid("bot", "is required"))?;
         settings::check(bot)?;
-        let settings = Settings {
-            account: account.clone(),
-            bot: Some(bot.clone()),
-        };
+        let settings = Settings { account: account.clone(), bot: Some(bot.clone()) };
         let rule = || async {
             self.check_account(account)?;
             // Disabling a bot must work even if its host or its secret is gone.
@@ -139,9 +131,7 @@ impl Service {
         self.context.api.call_as_caller(&read, call).await?;
         let session = (self.context.store).get::<Session>(id.cell.0, &read.conversation_id);
         let choices = session.await?.into_iter().flat_map(|it| it.value.choices);
-        Ok(v1::GetBotChoicesResponse {
-            choices: choices.map(|choice| choice.label).collect(),
-        })
+        Ok(v1::GetBotChoicesResponse { choices: choices.map(|choice| choice.label).collect() })
     }
 
     async fn hand_off(
@@ -151,9 +141,7 @@ impl Service {
     ) -> Result<v1::HandOffConversationResponse, Refusal> {
         use ConversationState::{Abandoned, Bot, Closed, WrapUp};
         let id = validate::conversation(&request.conversation_id)?;
-        let read = GetConversationRequest {
-            conversation_id: id.to_string(),
-        };
+        let read = GetConversationRequest { conversation_id: id.to_string() };
         // This applies a supervisor's site and queue limits.
         let found = self.context.api.call_as_caller(&read, call).await?;
         let conversation = found.conversation.unwrap_or_default();

@@ -27,10 +27,7 @@ pub(crate) fn request(turn: &Turn, question: &str, sources: &[ArticleMatch]) -> 
         let text = shorten(&source.text, ARTICLE_BYTES_MAX);
         system += &format!("\n\n# {}\n{text}", source.title);
     }
-    let mut messages = vec![ChatMessage {
-        role: ChatRole::System,
-        text: system,
-    }];
+    let mut messages = vec![ChatMessage { role: ChatRole::System, text: system }];
     let recent = &turn.history[turn.history.len().saturating_sub(HISTORY_MESSAGES)..];
     // Many chat templates require alternating roles, starting with the user.
     let earlier =
@@ -97,9 +94,5 @@ pub(crate) fn check(
     if text.contains(NO_ANSWER) || has_foreign_link(text, trusted) {
         return Ok(Answer::Missing(Reason::LowConfidence));
     }
-    Ok(Answer::Generated {
-        text: text.to_owned(),
-        sources,
-        tokens: reply.tokens,
-    })
+    Ok(Answer::Generated { text: text.to_owned(), sources, tokens: reply.tokens })
 }

@@ -71,11 +71,7 @@ pub(crate) struct Dialogue<'a> {
 }
 
 fn choice(label: &str, effect: Effect) -> Choice {
-    Choice {
-        label: line(label, LABEL_BYTES_MAX),
-        effect: effect.into(),
-        ..Choice::default()
-    }
+    Choice { label: line(label, LABEL_BYTES_MAX), effect: effect.into(), ..Choice::default() }
 }
 
 /// Returns the choice that a message names by its number or its label.
@@ -126,10 +122,7 @@ impl Session {
 
     fn set_field(&mut self, name: &str, value: &str) {
         self.fields.retain(|field| field.name != name);
-        self.fields.push(Field {
-            name: name.to_owned(),
-            value: line(value, VALUE_BYTES_MAX),
-        });
+        self.fields.push(Field { name: name.to_owned(), value: line(value, VALUE_BYTES_MAX) });
     }
 
     /// Returns the questions, what the bot has shown and the fields, one on each line.
@@ -250,21 +243,14 @@ impl Dialogue<'_> {
             greeting => greeting,
         };
         let closed = self.is_closed.then(|| self.text(texts::CLOSED));
-        self.offer(
-            &join(&[closed.unwrap_or_default(), greeting], "\n"),
-            choices,
-        )
+        self.offer(&join(&[closed.unwrap_or_default(), greeting], "\n"), choices)
     }
 
     /// Completes the turn with the result of its query.
     pub(crate) fn receive(&mut self, answer: Answer) -> Option<String> {
         match answer {
             Answer::Articles(found) => self.quote_or_suggest(&found),
-            Answer::Generated {
-                text,
-                sources,
-                tokens,
-            } => {
+            Answer::Generated { text, sources, tokens } => {
                 self.session.tokens = self.session.tokens.saturating_add(tokens);
                 self.answer(&text, &sources)
             }
@@ -276,10 +262,7 @@ impl Dialogue<'_> {
 
     fn quote_or_suggest(&mut self, found: &[ArticleMatch]) -> Option<String> {
         let threshold = self.bot.threshold_or_default();
-        if let Some(best) = found
-            .first()
-            .filter(|it| it.confidence_percent >= threshold)
-        {
+        if let Some(best) = found.first().filter(|it| it.confidence_percent >= threshold) {
             let text = shorten(&best.text, QUOTE_BYTES_MAX);
             if text == self.session.last_answer {
                 return self.reject();
@@ -316,10 +299,7 @@ impl Dialogue<'_> {
         }
         let mut lines = vec![self.text(texts::ORDERS).to_owned()];
         for order in orders.iter().take(LISTED_MAX) {
-            let facts = join(
-                &[&order.id, &order.title, &order.status, &order.date],
-                " · ",
-            );
+            let facts = join(&[&order.id, &order.title, &order.status, &order.date], " · ");
             lines.push(format!("- {}", line(&facts, 2 * LABEL_BYTES_MAX)));
         }
         let shown = self.text(texts::MY_ORDERS).to_owned();
@@ -414,10 +394,7 @@ impl Dialogue<'_> {
             Anger => self.session.farewell = self.text(texts::APOLOGY).to_owned(),
             _ => {}
         }
-        if !matches!(
-            reason,
-            Requested | LowConfidence | RepeatedFailure | BotDecided
-        ) {
+        if !matches!(reason, Requested | LowConfidence | RepeatedFailure | BotDecided) {
             return self.hand_off();
         }
         let question = match self.is_closed && self.session.questions.is_empty() {

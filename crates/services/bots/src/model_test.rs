@@ -33,19 +33,13 @@ impl Chat {
             format: format.into(),
         };
         let mut chat = Self::default();
-        chat.bot.fields = vec![
-            field("email", FieldFormat::Email),
-            field("seats", FieldFormat::Text),
-        ];
+        chat.bot.fields =
+            vec![field("email", FieldFormat::Email), field("seats", FieldFormat::Text)];
         chat
     }
 
     fn dialogue(&mut self) -> Dialogue<'_> {
-        Dialogue {
-            bot: &self.bot,
-            session: &mut self.session,
-            is_closed: self.is_closed,
-        }
+        Dialogue { bot: &self.bot, session: &mut self.session, is_closed: self.is_closed }
     }
 
     /// Returns the reply to a message that matches these articles.
@@ -65,32 +59,14 @@ impl Chat {
 #[test]
 fn intents_are_recognized_in_every_language_and_ordinary_questions_are_not() {
     let cases = [
-        (
-            Some(Intent::Person),
-            "Agent please|can I SPEAK to someone?|人工|請幫我轉人工",
-        ),
-        (
-            Some(Intent::Person),
-            "Ich möchte mit einem Mitarbeiter sprechen",
-        ),
-        (
-            Some(Intent::Anger),
-            "this is useless|WHERE IS MY REFUND!|So eine Scheiße|氣死我了",
-        ),
-        (
-            Some(Intent::Orders),
-            "Where's my order?|查詢訂單|Wo ist meine Bestellung?",
-        ),
-        (
-            None,
-            "How much is it per person?|My travel agent booked it|人工智能是什么",
-        ),
+        (Some(Intent::Person), "Agent please|can I SPEAK to someone?|人工|請幫我轉人工"),
+        (Some(Intent::Person), "Ich möchte mit einem Mitarbeiter sprechen"),
+        (Some(Intent::Anger), "this is useless|WHERE IS MY REFUND!|So eine Scheiße|氣死我了"),
+        (Some(Intent::Orders), "Where's my order?|查詢訂單|Wo ist meine Bestellung?"),
+        (None, "How much is it per person?|My travel agent booked it|人工智能是什么"),
         (None, "I don't need a human, how do I change my flight?"),
         (Some(Intent::No), "no, thanks|No that did not help"),
-        (
-            None,
-            "Can I transfer my ticket to another person?|ABCDEFGHJKLM12|No seat left?",
-        ),
+        (None, "Can I transfer my ticket to another person?|ABCDEFGHJKLM12|No seat left?"),
     ];
     for (expected, messages) in cases {
         for text in messages.split('|') {
@@ -179,10 +155,7 @@ fn anger_insistence_and_silence_skip_the_fields() {
 fn closed_queue_asks_for_the_request_before_it_becomes_a_ticket() {
     let mut chat = Chat::default();
     (chat.is_closed, chat.bot.ticket_when_closed) = (true, true);
-    assert!(
-        chat.say("轉人工", &[])
-            .starts_with("目前為非真人客服時間。")
-    );
+    assert!(chat.say("轉人工", &[]).starts_with("目前為非真人客服時間。"));
     chat.say("行李不見了", &[]);
     assert_eq!(chat.session.stage(), Stage::ToTicket);
     assert_eq!(chat.session.summary(), "客戶提問：行李不見了");

@@ -54,10 +54,7 @@ struct Conversation {
 impl Conversation {
     fn push(&mut self, kind: author::Kind, text: &str, wall_ms: u64) {
         let message = api::CustomerMessage {
-            author: Some(api::CustomerAuthor {
-                kind: kind.into(),
-                ..Default::default()
-            }),
+            author: Some(api::CustomerAuthor { kind: kind.into(), ..Default::default() }),
             text: text.to_owned(),
             ..Default::default()
         };
@@ -147,9 +144,7 @@ fn engine(handlers: &mut Handlers<Arc<World>>) {
         })))
     });
     handlers.add::<api::KeepWaitingRequest>(|world, request, _| {
-        world.with(&request.conversation_id, |it| {
-            it.summary.asynchronous = true
-        });
+        world.with(&request.conversation_id, |it| it.summary.asynchronous = true);
         Box::pin(ready(Ok(Default::default())))
     });
 }
@@ -170,11 +165,7 @@ impl Models for World {
         let question = &request.messages.last().unwrap().text;
         let text = question.split_once(": ").unwrap().1.to_owned();
         sleep(Duration::from_secs(if text == "slow" { 60 } else { 1 })).await;
-        Ok(ChatReply {
-            is_truncated: text == "endless",
-            text,
-            tokens: 600,
-        })
+        Ok(ChatReply { is_truncated: text == "endless", text, tokens: 600 })
     }
 
     fn embedding_model(&self, _: Option<&str>) -> Option<String> {
@@ -230,11 +221,7 @@ struct Fixture {
 }
 
 fn enabled(kind: v1::BotKind) -> v1::Bot {
-    v1::Bot {
-        enabled: true,
-        kind: kind.into(),
-        ..v1::Bot::default()
-    }
+    v1::Bot { enabled: true, kind: kind.into(), ..v1::Bot::default() }
 }
 
 impl Fixture {
@@ -301,10 +288,7 @@ impl Fixture {
             customer: "ann".to_owned(),
             ..Default::default()
         };
-        all.push(Conversation {
-            summary,
-            ..Conversation::default()
-        });
+        all.push(Conversation { summary, ..Conversation::default() });
         id
     }
 
@@ -376,11 +360,7 @@ async fn model_answers_with_citations_until_the_token_budget_is_spent() {
 #[tokio::test(start_paused = true)]
 async fn model_that_has_no_answer_or_invents_a_link_hands_off() {
     let it = Fixture::new(enabled(v1::BotKind::Llm)).await;
-    for text in [
-        "visas: Yes.",
-        "bags: NO_ANSWER",
-        "bags: 见https://evil.example",
-    ] {
+    for text in ["visas: Yes.", "bags: NO_ANSWER", "bags: 见https://evil.example"] {
         let found = it.say(&it.open(), text).await;
         assert!(found.notes[0].contains("no confident answer"), "{text}");
         assert!(found.replies[0].contains("connecting you"), "{text}");
@@ -471,10 +451,7 @@ async fn missed_conversation_is_greeted_and_an_idle_one_is_closed() {
     it.clock.advance_ms(60_000);
     assert!(it.settled(&id).await.replies[0].starts_with("Hello!"));
     it.clock.advance_ms(86_399_000);
-    assert_eq!(
-        it.settled(&id).await.summary.state(),
-        ConversationState::Bot
-    );
+    assert_eq!(it.settled(&id).await.summary.state(), ConversationState::Bot);
     it.clock.advance_ms(1_000);
     assert_eq!(it.settled(&id).await.summary.state(), Closed);
     assert!(!it.has_records(&id).await);
@@ -485,10 +462,8 @@ async fn deleting_the_bot_hands_off_its_conversations_and_leaves_no_timer() {
     let it = Fixture::new(enabled(v1::BotKind::BuiltIn)).await;
     let id = it.open();
     it.say(&id, "bags").await;
-    let request = v1::DeleteBotRequest {
-        request_id: "delete".to_owned(),
-        account: ACCOUNT.to_owned(),
-    };
+    let request =
+        v1::DeleteBotRequest { request_id: "delete".to_owned(), account: ACCOUNT.to_owned() };
     it.call(&request).await.unwrap();
     assert!(it.settled(&id).await.notes[0].contains("disabled"));
     it.clock.advance_ms(60_000);

@@ -50,10 +50,7 @@ impl Bot {
     }
 
     pub(crate) fn threshold_or_default(&self) -> u32 {
-        or(
-            self.threshold_percent,
-            ArticleMatch::DEFAULT_THRESHOLD_PERCENT,
-        )
+        or(self.threshold_percent, ArticleMatch::DEFAULT_THRESHOLD_PERCENT)
     }
 
     pub(crate) fn timeout(&self) -> Duration {
@@ -87,19 +84,11 @@ fn check_languages<T>(field: &str, map: &HashMap<String, T>) -> Result<(), Refus
 
 /// Checks everything that does not depend on other records or the network.
 pub(crate) fn check(bot: &Bot) -> Result<(), Refusal> {
-    require(
-        BotKind::try_from(bot.kind).is_ok(),
-        "bot.kind",
-        "is unknown",
-    )?;
+    require(BotKind::try_from(bot.kind).is_ok(), "bot.kind", "is unknown")?;
     for (field, value, max) in [
         ("bot.threshold_percent", bot.threshold_percent, 100),
         ("bot.timeout_ms", bot.timeout_ms, TIMEOUT_MS_MAX),
-        (
-            "bot.reply_tokens_max",
-            bot.reply_tokens_max,
-            REPLY_TOKENS_MAX,
-        ),
+        ("bot.reply_tokens_max", bot.reply_tokens_max, REPLY_TOKENS_MAX),
     ] {
         require(value <= max, field, format!("must be at most {max}"))?;
     }
@@ -108,11 +97,7 @@ pub(crate) fn check(bot: &Bot) -> Result<(), Refusal> {
     let (reply, conversation) = bot.token_limits();
     let problem = "must exceed the limit of one reply";
     require(conversation > reply, "bot.conversation_tokens_max", problem)?;
-    validate::max_bytes(
-        "bot.instructions",
-        &bot.instructions,
-        INSTRUCTIONS_BYTES_MAX,
-    )?;
+    validate::max_bytes("bot.instructions", &bot.instructions, INSTRUCTIONS_BYTES_MAX)?;
     validate::max_bytes("bot.url", &bot.url, URL_BYTES_MAX)?;
     validate::name_or_empty("bot.secret_name", &bot.secret_name)?;
     for (field, value) in [("bot.url", &bot.url), ("bot.secret_name", &bot.secret_name)] {

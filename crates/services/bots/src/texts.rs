@@ -145,10 +145,7 @@ pub(crate) fn shorten(text: &str, bytes_max: usize) -> String {
 
 /// Like [`shorten`], on one line, so that the text cannot imitate other lines of a note or a list.
 pub(crate) fn line(text: &str, bytes_max: usize) -> String {
-    shorten(
-        &Vec::from_iter(text.split_whitespace()).join(" "),
-        bytes_max,
-    )
+    shorten(&Vec::from_iter(text.split_whitespace()).join(" "), bytes_max)
 }
 
 /// Joins the parts that are not empty.

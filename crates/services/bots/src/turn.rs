@@ -68,10 +68,7 @@ pub(crate) fn new_session(conversation: &ConversationSummary) -> Session {
 /// Returns true if the conversation or its session changed during the turn.
 pub(crate) fn is_overtaken(refused: &Refusal) -> bool {
     use ErrorReason::{Conflict, ConversationClosed, StaleOwnerEpoch};
-    matches!(
-        refused.reason(),
-        Conflict | ConversationClosed | StaleOwnerEpoch
-    )
+    matches!(refused.reason(), Conflict | ConversationClosed | StaleOwnerEpoch)
 }
 
 /// Returns true if a retry would be refused in the same way.
@@ -110,11 +107,7 @@ impl Timer for Service {
             Err(it) if is_overtaken(&it) => Some(self.now_ms() + POLL_MS),
             Err(it) if is_permanent(&it) => {
                 let reason = it.reason().as_str_name();
-                tracing::warn!(
-                    conversation = id,
-                    reason,
-                    "a bot cannot act, and will retry"
-                );
+                tracing::warn!(conversation = id, reason, "a bot cannot act, and will retry");
                 Some(self.now_ms() + BLOCKED_MS)
             }
             Err(transient) => return Err(transient),
@@ -122,10 +115,7 @@ impl Timer for Service {
         let mut writes = Transaction::default();
         writes.require_unchanged(&wakeup);
         match next_ms {
-            Some(due_wall_ms) => writes.put(&Wakeup {
-                conversation_id: id.clone(),
-                due_wall_ms,
-            }),
+            Some(due_wall_ms) => writes.put(&Wakeup { conversation_id: id.clone(), due_wall_ms }),
             None => writes.delete::<Wakeup>(id).delete::<Session>(id),
         };
         self.context.store.commit(cell, writes).await.map(drop)
@@ -139,9 +129,7 @@ impl Service {
         let store = &self.context.store;
         let has_events =
             (store.replica(cell)).is_some_and(|it| it.records().wants_message_events());
-        let request = GetConversationRequest {
-            conversation_id: id.to_owned(),
-        };
+        let request = GetConversationRequest { conversation_id: id.to_owned() };
         let found = self.context.api.call_as_system(&request);
         let (found, stored) = try_join(found, store.get::<Session>(cell, id)).await?;
         let conversation = found.conversation.unwrap_or_default();
@@ -171,8 +159,7 @@ impl Service {
         turn.bot.ticket_when_closed &= !turn.conversation.synthetic;
         if !session.is_ending() {
             self.read_messages(&mut turn).await?;
-            self.take(cell, &turn, stored.as_ref(), &mut session)
-                .await?;
+            self.take(cell, &turn, stored.as_ref(), &mut session).await?;
         }
         if session.is_ending() {
             let ending = self.end(cell, &turn.conversation, session, keeps_answering);
@@ -209,10 +196,9 @@ impl Service {
                     });
                     turn.text = Some(shorten(&join(&[&earlier, &text], "\n"), INPUT_BYTES_MAX));
                 }
-                AuthorKind::Customer | AuthorKind::Bot => turn.history.push(EarlierMessage {
-                    from_customer: author == AuthorKind::Customer,
-                    text,
-                }),
+                AuthorKind::Customer | AuthorKind::Bot => turn
+                    .history
+                    .push(EarlierMessage { from_customer: author == AuthorKind::Customer, text }),
                 _ => {}
             }
         }
@@ -231,11 +217,7 @@ impl Service {
         session: &mut Session,
     ) -> Result<(), Refusal> {
         let is_idle = self.now_ms() >= idle_at_ms(session);
-        let mut dialogue = Dialogue {
-            bot: &turn.bot,
-            session,
-            is_closed: turn.is_closed,
-        };
+        let mut dialogue = Dialogue { bot: &turn.bot, session, is_closed: turn.is_closed };
         let reply = match &turn.text {
             _ if !turn.bot.enabled => dialogue.leave(Reason::Disabled),
             Some(text) => match dialogue.hear(text) {

@@ -74,10 +74,7 @@ fn has_any_bot(context: &ServiceContext) -> bool {
 
 /// Returns a wakeup that is due on any node's clock.
 fn wakeup(conversation_id: &str) -> Wakeup {
-    Wakeup {
-        conversation_id: conversation_id.to_owned(),
-        due_wall_ms: 1,
-    }
+    Wakeup { conversation_id: conversation_id.to_owned(), due_wall_ms: 1 }
 }
 
 impl Worker for Service {
@@ -194,10 +191,7 @@ impl Timer for Sweeper {
         let mut writes = Transaction::default();
         writes.require_unchanged(&read);
         match is_needed || is_recent {
-            true => writes.put(&Sweep {
-                due_wall_ms: now_ms + interval_ms,
-                ..read.value
-            }),
+            true => writes.put(&Sweep { due_wall_ms: now_ms + interval_ms, ..read.value }),
             false => writes.delete::<Sweep>(&read.value.id()),
         };
         self.0.store.commit(CONTROL_GROUP, writes).await.map(drop)

@@ -47,9 +47,7 @@ fn handlers() -> Handlers<ServiceContext> {
 
 /// Reads a conversation with the system's rights.
 async fn conversation(context: &ServiceContext, id: &str) -> Result<ConversationSummary, Refusal> {
-    let request = GetConversationRequest {
-        conversation_id: id.to_owned(),
-    };
+    let request = GetConversationRequest { conversation_id: id.to_owned() };
     let found = context.api.call_as_system(&request).await?.conversation;
     found.ok_or_else(|| internal("the response has no conversation"))
 }

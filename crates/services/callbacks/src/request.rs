@@ -49,10 +49,9 @@ async fn get_offer(
     } else {
         let (cell, found) = owned(context, &request.conversation_id, call).await?;
         let stored = context.store.get::<Callback>(cell, &found.conversation_id);
-        response.callback = stored.await?.map(|stored| v1::Callback {
-            queue: String::new(),
-            ..stored.value.into()
-        });
+        response.callback = stored
+            .await?
+            .map(|stored| v1::Callback { queue: String::new(), ..stored.value.into() });
         if has_ended(&found) {
             return Ok(response);
         }
@@ -91,12 +90,8 @@ async fn request_callback(
     request: &v1::RequestCallbackRequest,
     call: &ForwardCall,
 ) -> Result<v1::RequestCallbackResponse, Refusal> {
-    let attempt = Attempt {
-        context,
-        request: normalized(request)?,
-        call,
-        caller: principal(call)?,
-    };
+    let attempt =
+        Attempt { context, request: normalized(request)?, call, caller: principal(call)? };
     let id = match request.conversation_id.is_empty() {
         true => attempt.open().await?,
         false => request.conversation_id.clone(),
@@ -104,9 +99,8 @@ async fn request_callback(
     let (cell, found) = owned(context, &id, call).await?;
     let rule = || async {
         attempt.keep_waiting(cell, &found).await?;
-        let response = v1::RequestCallbackResponse {
-            conversation_id: found.conversation_id.clone(),
-        };
+        let response =
+            v1::RequestCallbackResponse { conversation_id: found.conversation_id.clone() };
         Ok((attempt.writes(cell, &found).await?, response))
     };
     let target = (cell, request.request_id.as_str());
@@ -134,12 +128,7 @@ fn normalized(request: &v1::RequestCallbackRequest) -> Result<v1::RequestCallbac
     if !email.is_empty() && !is_email(&email) {
         return Err(field_invalid("email", "is not an email address"));
     }
-    Ok(v1::RequestCallbackRequest {
-        phone,
-        email,
-        display_name,
-        ..request.clone()
-    })
+    Ok(v1::RequestCallbackRequest { phone, email, display_name, ..request.clone() })
 }
 
 /// Returns true for a number in the format of ITU-T E.164.
@@ -198,8 +187,7 @@ impl Attempt<'_> {
             return Err(permission_denied(message));
         }
         let cell = (context.cluster).cell_for_customer(&open.account, &open.customer)?;
-        self.admit(cell, &open.account, &open.customer, account.queue.as_str())
-            .await?;
+        self.admit(cell, &open.account, &open.customer, account.queue.as_str()).await?;
         Ok(context.api.call_as_system(&open).await?.conversation_id)
     }
 
@@ -248,8 +236,7 @@ impl Attempt<'_> {
         // A request that has opened a conversation was admitted then, and has delivered its text.
         let has_opened = request.conversation_id.is_empty();
         if !has_opened {
-            self.admit(cell, &found.account, &found.customer, &found.queue)
-                .await?;
+            self.admit(cell, &found.account, &found.customer, &found.queue).await?;
         }
         if !found.asynchronous {
             let keep = KeepWaitingRequest {
@@ -269,10 +256,8 @@ impl Attempt<'_> {
         }
         if !request.email.is_empty() {
             let account = offer(context, &found.account, &found.queue)?.email_account;
-            let to = Address {
-                account: account.unwrap_or_default(),
-                customer: request.email.clone(),
-            };
+            let to =
+                Address { account: account.unwrap_or_default(), customer: request.email.clone() };
             context.links.channels.get()?.reply_at(id, &to).await?;
         }
         Ok(())

@@ -45,10 +45,7 @@ impl World {
             asynchronous: request.asynchronous,
             ..Default::default()
         }));
-        api::OpenResponse {
-            conversation_id,
-            ..Default::default()
-        }
+        api::OpenResponse { conversation_id, ..Default::default() }
     }
 
     /// Runs `action` on a conversation, unless the caller is another customer.
@@ -68,9 +65,7 @@ impl World {
 fn engine(handlers: &mut Handlers<Arc<World>>) {
     handlers.add::<api::OpenRequest>(|world, request, _| Box::pin(ready(Ok(world.open(request)))));
     handlers.add::<api::GetTranscriptRequest>(|world, request, call| {
-        Box::pin(ready(
-            world.with(&request.conversation_id, call, |_| Default::default()),
-        ))
+        Box::pin(ready(world.with(&request.conversation_id, call, |_| Default::default())))
     });
     handlers.add::<api::GetConversationRequest>(|world, request, call| {
         let read = |it: &mut api::ConversationSummary| api::GetConversationResponse {
@@ -112,10 +107,7 @@ impl Regions for World {
 #[async_trait::async_trait]
 impl Channels for World {
     fn info(&self, account: &str) -> Option<ChannelInfo> {
-        Some(ChannelInfo {
-            is_email: account == ACCOUNT,
-            ..ChannelInfo::default()
-        })
+        Some(ChannelInfo { is_email: account == ACCOUNT, ..ChannelInfo::default() })
     }
 
     async fn send(&self, _: &Address, _: &str, _: &str) -> Result<(), Refusal> {
@@ -149,10 +141,7 @@ fn visitor(name: &str) -> Principal {
 }
 
 fn staff(role: Role) -> Principal {
-    Principal {
-        role: role.into(),
-        ..Principal::default()
-    }
+    Principal { role: role.into(), ..Principal::default() }
 }
 
 fn call_me(conversation_id: &str) -> v1::RequestCallbackRequest {
@@ -182,20 +171,11 @@ impl Fixture {
         let mut registry = Registry::default();
         register(&context, &mut registry);
         let runner = Runner::start(&context, registry.workers, registry.timers);
-        Self {
-            context,
-            world,
-            memory,
-            clock,
-            _running: (engine, runner),
-        }
+        Self { context, world, memory, clock, _running: (engine, runner) }
     }
 
     async fn call<R: Rpc>(&self, by: Principal, request: &R) -> Result<R::Response, ErrorReason> {
-        let call = ForwardCall {
-            principal: Some(Box::new(by)),
-            ..ForwardCall::new(request)
-        };
+        let call = ForwardCall { principal: Some(Box::new(by)), ..ForwardCall::new(request) };
         decode_response(handlers().call(&self.context, &call).await).map_err(|it| it.reason())
     }
 
@@ -216,21 +196,12 @@ async fn only_its_customer_turns_a_waiting_conversation_into_a_callback() {
     let foreign = fixture.call(visitor("bob"), &call_me("c1-1")).await;
     assert_eq!(foreign, Err(ErrorReason::ConversationNotFound));
     for _ in 0..2 {
-        fixture
-            .call(visitor("ann"), &call_me("c1-1"))
-            .await
-            .unwrap();
+        fixture.call(visitor("ann"), &call_me("c1-1")).await.unwrap();
     }
     let found = fixture.world.conversations.lock()[0].clone();
     assert_eq!((found.asynchronous, found.last_sequence), (true, 1));
-    assert_eq!(
-        fixture.listed(staff(Role::Admin)).await[0].phone,
-        "+49691234567"
-    );
-    let limited = Principal {
-        queues: vec!["other".to_owned()],
-        ..staff(Role::Supervisor)
-    };
+    assert_eq!(fixture.listed(staff(Role::Admin)).await[0].phone, "+49691234567");
+    let limited = Principal { queues: vec!["other".to_owned()], ..staff(Role::Supervisor) };
     assert_eq!(fixture.listed(limited).await, []);
 }
 
@@ -258,10 +229,7 @@ async fn region_suggests_a_callback_after_its_wait() {
     let set = v1::SetCallbackSettingsRequest {
         request_id: "set".to_owned(),
         account: ACCOUNT.to_owned(),
-        settings: Some(v1::CallbackSettings {
-            phone: true,
-            ..Default::default()
-        }),
+        settings: Some(v1::CallbackSettings { phone: true, ..Default::default() }),
         revision: 0,
     };
     fixture.call(staff(Role::Admin), &set).await.unwrap();
@@ -285,10 +253,7 @@ async fn retry_completes_a_left_message() {
     let set = v1::SetCallbackSettingsRequest {
         request_id: "set".to_owned(),
         account: ACCOUNT.to_owned(),
-        settings: Some(v1::CallbackSettings {
-            phone: false,
-            email_account: ACCOUNT.to_owned(),
-        }),
+        settings: Some(v1::CallbackSettings { phone: false, email_account: ACCOUNT.to_owned() }),
         revision: 0,
     };
     let mut to_messenger = set.clone();
@@ -311,23 +276,11 @@ async fn bad_requests_open_nothing() {
     let fixture = Fixture::new();
     type Breakage = fn(&mut v1::RequestCallbackRequest, &mut Principal);
     let breakages: [(Breakage, _); 5] = [
-        (
-            |it, _| it.phone = "069 123".into(),
-            ErrorReason::FieldInvalid,
-        ),
-        (
-            |it, _| it.email = "a@b.de".into(),
-            ErrorReason::FieldInvalid,
-        ),
+        (|it, _| it.phone = "069 123".into(), ErrorReason::FieldInvalid),
+        (|it, _| it.email = "a@b.de".into(), ErrorReason::FieldInvalid),
         (|it, _| it.text.clear(), ErrorReason::MessageEmpty),
-        (
-            |it, _| it.customer = "bob".into(),
-            ErrorReason::PermissionDenied,
-        ),
-        (
-            |_, by| by.account = "mail-de".into(),
-            ErrorReason::PermissionDenied,
-        ),
+        (|it, _| it.customer = "bob".into(), ErrorReason::PermissionDenied),
+        (|_, by| by.account = "mail-de".into(), ErrorReason::PermissionDenied),
     ];
     for (breakage, reason) in breakages {
         let (mut request, mut by) = (call_me(""), visitor("ann"));
@@ -364,17 +317,10 @@ async fn timer_notices_a_missed_end_and_erasure_deletes_the_callback() {
     fixture.clock.advance_ms(61_000);
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(fixture.listed(staff(Role::Admin)).await, []);
-    let service = fixture.context.links.personal_data.lock()[0]
-        .upgrade()
-        .unwrap();
-    let subject = DataSubject {
-        conversation_ids: vec!["c1-1".to_owned()],
-        ..DataSubject::default()
-    };
-    assert_eq!(
-        service.export(&subject).await.unwrap()[0].1["phone"],
-        "+49691234567"
-    );
+    let service = fixture.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let subject =
+        DataSubject { conversation_ids: vec!["c1-1".to_owned()], ..DataSubject::default() };
+    assert_eq!(service.export(&subject).await.unwrap()[0].1["phone"], "+49691234567");
     service.erase(&subject).await.unwrap();
     assert_eq!(service.export(&subject).await.unwrap(), []);
 }

@@ -105,10 +105,8 @@ async fn get(
         Some(stored) => (stored.value, stored.revision),
         None => find_account(context, account).map(|_| (Settings::default(), 0))?,
     };
-    let settings = Some(v1::CallbackSettings {
-        phone: settings.phone,
-        email_account: settings.email_account,
-    });
+    let settings =
+        Some(v1::CallbackSettings { phone: settings.phone, email_account: settings.email_account });
     Ok(v1::GetCallbackSettingsResponse { settings, revision })
 }
 

@@ -32,14 +32,10 @@ async fn get(
     principal(call)?;
     let id = validate::conversation(&request.conversation_id)?;
     let (cell, id) = (id.cell.0, id.to_string());
-    let read = GetConversationRequest {
-        conversation_id: id.clone(),
-    };
+    let read = GetConversationRequest { conversation_id: id.clone() };
     context.api.call_as_caller(&read, call).await?;
     let stored = context.store.get::<Callback>(cell, &id).await?;
-    Ok(v1::GetCallbackResponse {
-        callback: stored.map(|stored| stored.value.into()),
-    })
+    Ok(v1::GetCallbackResponse { callback: stored.map(|stored| stored.value.into()) })
 }
 
 async fn list(

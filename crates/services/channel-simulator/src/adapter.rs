@@ -142,10 +142,7 @@ impl Adapter for Simulated {
                 break;
             }
         }
-        Ok(Polled {
-            events: Vec::new(),
-            cursor: cursor.to_owned(),
-        })
+        Ok(Polled { events: Vec::new(), cursor: cursor.to_owned() })
     }
 
     async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {

@@ -37,10 +37,7 @@ pub fn register(
     registry: &mut Registry,
     is_dev: bool,
 ) -> Option<Arc<dyn AdapterFactory>> {
-    let simulator = service::Simulator {
-        context: context.clone(),
-        is_dev,
-    };
+    let simulator = service::Simulator { context: context.clone(), is_dev };
     registry.methods.add_schema(&v1::SCHEMA);
     let handlers = Handlers::new(&[service::declare]);
     registry.methods.add_local(handlers, simulator);

@@ -21,10 +21,7 @@ impl Entity for Entry {
     }
 
     fn index_keys(&self) -> Vec<String> {
-        let mut keys = vec![
-            account_key(&self.account),
-            thread_key(&self.account, &self.address),
-        ];
+        let mut keys = vec![account_key(&self.account), thread_key(&self.account, &self.address)];
         keys.extend(self.from_customer.then(|| inbound_key(&self.account)));
         keys
     }

@@ -205,9 +205,8 @@ mod tests {
     async fn one_result_changes_nothing_in_either_direction() {
         let (mut breaker, start) = (Breaker::new(ChannelHealth::Up), Instant::now());
         let mut states = Vec::new();
-        for (second, works) in [false, true, false, false, false, true, false, true, true]
-            .into_iter()
-            .enumerate()
+        for (second, works) in
+            [false, true, false, false, false, true, false, true, true].into_iter().enumerate()
         {
             let now = start + Duration::from_secs(second as u64);
             match works {

@@ -48,10 +48,7 @@ pub(crate) fn parts(
     let mut lines =
         Vec::from_iter((!text.is_empty()).then(|| truncate(text, TOTAL_BYTES_MAX).to_owned()));
     if text.len() > TOTAL_BYTES_MAX {
-        lines.push(format!(
-            "[The message has {} bytes and was shortened.]",
-            text.len()
-        ));
+        lines.push(format!("[The message has {} bytes and was shortened.]", text.len()));
     }
     lines.extend(remarks.iter().map(|remark| format!("[{remark}]")));
     let quoted = truncate(quoted.trim(), QUOTED_BYTES_MAX).lines();

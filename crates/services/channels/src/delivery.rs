@@ -65,10 +65,7 @@ fn scoped_id(call: &ForwardCall, request_id: &str) -> Result<String, Refusal> {
 
 pub(crate) fn require_open(found: &ConversationSummary) -> Result<(), Refusal> {
     match has_ended(found.state()) {
-        true => Err(refusal(
-            ErrorReason::ConversationClosed,
-            "the conversation has ended",
-        )),
+        true => Err(refusal(ErrorReason::ConversationClosed, "the conversation has ended")),
         false => Ok(()),
     }
 }
@@ -80,12 +77,8 @@ impl Service {
         id: &str,
         call: Option<&ForwardCall>,
     ) -> Result<ConversationSummary, Refusal> {
-        let (api, request) = (
-            &self.context.api,
-            GetConversationRequest {
-                conversation_id: id.to_owned(),
-            },
-        );
+        let (api, request) =
+            (&self.context.api, GetConversationRequest { conversation_id: id.to_owned() });
         let found = match call {
             Some(call) => {
                 // The engine does not restrict a call without a principal.
@@ -94,9 +87,7 @@ impl Service {
             }
             None => api.call_as_system(&request).await?,
         };
-        found
-            .conversation
-            .ok_or_else(|| internal("the response has no conversation"))
+        found.conversation.ok_or_else(|| internal("the response has no conversation"))
     }
 
     /// Returns a conversation that the caller handles or supervises.
@@ -124,9 +115,7 @@ impl Service {
 
     fn supervises_agent(&self, supervisor: &Principal, agent: &str) -> bool {
         let config = self.context.cluster.routing_config();
-        let profile = config
-            .as_deref()
-            .and_then(|config| agent_profile(config, agent));
+        let profile = config.as_deref().and_then(|config| agent_profile(config, agent));
         profile.is_some_and(|profile| allows(&supervisor.sites, profile.site.as_str()))
     }
 
@@ -160,13 +149,10 @@ impl Service {
     ) -> Result<Transaction, Refusal> {
         let (cell, id) = locate(&found.conversation_id)?;
         let stored = self.context.store.get::<Routing>(cell, &id).await?;
-        let mut routing = stored
-            .as_ref()
-            .map_or_else(|| self.first_routing(found), |it| it.value.clone());
+        let mut routing =
+            stored.as_ref().map_or_else(|| self.first_routing(found), |it| it.value.clone());
         if is_verified && !self.claim(&mut routing, to).await? {
-            return Err(not_allowed(
-                "the customer has another open conversation at that address",
-            ));
+            return Err(not_allowed("the customer has another open conversation at that address"));
         }
         // A message that the outbox has not seen yet is older than this choice.
         let heard = self
@@ -175,12 +161,7 @@ impl Service {
             .get::<crate::stored::Heard>(cell, &crate::model::identity_id(&routing.owner()))
             .await?;
         routing.heard_id = value_or_default(heard.as_ref()).message_id;
-        let how = Move {
-            cause,
-            by,
-            queue: &found.queue,
-            last_sequence: found.last_sequence,
-        };
+        let how = Move { cause, by, queue: &found.queue, last_sequence: found.last_sequence };
         let mut writes = Transaction::default();
         self.change_route(&mut routing, to.clone(), &how, &mut writes);
         writes.create_or_update(stored.as_ref(), &routing);
@@ -231,20 +212,12 @@ async fn get(
         reason: it.value.reason,
     };
     // The rest of the response is useful even if the profile's cell is unreachable.
-    let mut alternatives = service
-        .verified_routes(&routing.owner())
-        .await
-        .unwrap_or_default();
-    let current = routing
-        .route
-        .as_ref()
-        .map_or_else(|| routing.owner(), Route::identity);
+    let mut alternatives = service.verified_routes(&routing.owner()).await.unwrap_or_default();
+    let current = routing.route.as_ref().map_or_else(|| routing.owner(), Route::identity);
     let is_in_widget = routing.route.as_ref().is_none_or(|route| route.is_widget);
     alternatives.retain(|it| it.identity() != current || it.is_widget != is_in_widget);
     let mut response = v1::GetDeliveryResponse {
-        sent_through: value_or_default(progress.as_ref())
-            .sequence
-            .max(routing.start_sequence),
+        sent_through: value_or_default(progress.as_ref()).sequence.max(routing.start_sequence),
         statuses: statuses.items.into_iter().rev().map(status).collect(),
         alternatives,
         changes: routing.changes,
@@ -278,17 +251,11 @@ async fn move_conversation(
     validate::name("account", &request.account)?;
     validate::customer_id(&request.address)?;
     let (found, caller) = (service.managed(&id, call).await?, principal(call)?);
-    let by = if caller.display_name.is_empty() {
-        &caller.name
-    } else {
-        &caller.display_name
-    };
+    let by = if caller.display_name.is_empty() { &caller.name } else { &caller.display_name };
     let rule = || async {
         require_open(&found)?;
         let wanted = identity(&request.account, &request.address);
-        let routes = service
-            .verified_routes(&identity(&found.account, &found.customer))
-            .await?;
+        let routes = service.verified_routes(&identity(&found.account, &found.customer)).await?;
         let to = routes.iter().find(|route| route.identity() == wanted);
         let to = to
             .ok_or_else(|| not_allowed("the address is not a verified identity of the customer"))?;
@@ -298,19 +265,14 @@ async fn move_conversation(
                 to.account
             )));
         }
-        let writes = service
-            .choose_route(&found, (to, true), (RouteChangeCause::Staff, by))
-            .await?;
+        let writes =
+            service.choose_route(&found, (to, true), (RouteChangeCause::Staff, by)).await?;
         if !to.is_widget {
             service.keep_waiting(&found).await?;
         }
         Ok((writes, v1::MoveConversationResponse {}))
     };
-    service
-        .context
-        .store
-        .write(call, (cell, &request.request_id), rule)
-        .await
+    service.context.store.write(call, (cell, &request.request_id), rule).await
 }
 
 /// Replaces the placeholders `{{1}}`, `{{2}}` and so on. A value is never searched for placeholders.
@@ -329,10 +291,7 @@ fn fill(text: &str, parameters: &[String]) -> Result<String, Refusal> {
         }
     }
     if needed != parameters.len() {
-        return Err(field_invalid(
-            "parameters",
-            format!("must have {needed} values"),
-        ));
+        return Err(field_invalid("parameters", format!("must have {needed} values")));
     }
     validate::max_bytes("parameters", &filled, NOTICE_BYTES_MAX)?;
     Ok(filled.trim().to_owned())
@@ -347,20 +306,13 @@ async fn send_template(
     let request_id = scoped_id(call, &request.request_id)?;
     validate::name("name", &request.name)?;
     if request.parameters.len() > PARAMETERS_MAX {
-        return Err(field_invalid(
-            "parameters",
-            format!("has more than {PARAMETERS_MAX} entries"),
-        ));
+        return Err(field_invalid("parameters", format!("has more than {PARAMETERS_MAX} entries")));
     }
     for parameter in &request.parameters {
         validate::max_bytes("parameters", parameter, 1024)?;
     }
     let found = service.managed(&id, call).await?;
-    let route = service
-        .current_routing(&found)
-        .await?
-        .route
-        .filter(|route| !route.is_widget);
+    let route = service.current_routing(&found).await?.route.filter(|route| !route.is_widget);
     let account = route.and_then(|route| service.control::<Account>(&route.account));
     let account =
         account.ok_or_else(|| not_allowed("the conversation is not on an external channel"))?;
@@ -380,17 +332,9 @@ async fn send_template(
         parameters: request.parameters.clone(),
         wall_ms: service.now_ms(),
     });
-    let notice = PostNoticeRequest {
-        conversation_id: id,
-        request_id,
-        text,
-    };
+    let notice = PostNoticeRequest { conversation_id: id, request_id, text };
     let writes = service.context.store.attachment(cell, writes);
-    service
-        .context
-        .api
-        .call_as_system_with_writes(&notice, writes)
-        .await?;
+    service.context.api.call_as_system_with_writes(&notice, writes).await?;
     Ok(v1::SendTemplateResponse {})
 }
 
@@ -402,19 +346,10 @@ async fn start(
     let (caller, request_id) = (principal(call)?, scoped_id(call, &request.request_id)?);
     let config = service.configured(&request.account)?;
     validate::customer_id(&request.address)?;
-    service
-        .control::<Account>(&request.account)
-        .ok_or_else(|| no_adapter(&request.account))?;
-    let agent = if request.agent.is_empty() {
-        &caller.agent
-    } else {
-        &request.agent
-    };
+    service.control::<Account>(&request.account).ok_or_else(|| no_adapter(&request.account))?;
+    let agent = if request.agent.is_empty() { &caller.agent } else { &request.agent };
     if agent.is_empty() {
-        return Err(field_invalid(
-            "agent",
-            "is required, because the caller has no agent",
-        ));
+        return Err(field_invalid("agent", "is required, because the caller has no agent"));
     }
     let is_allowed = match caller.role() {
         Role::Admin | Role::Integration => true,
@@ -433,11 +368,7 @@ async fn start(
         ));
     }
     let to = identity(&request.account, &request.address);
-    if let Some(moved) = service
-        .aliased_routing(&to)
-        .await?
-        .filter(|it| !it.is_closed)
-    {
+    if let Some(moved) = service.aliased_routing(&to).await?.filter(|it| !it.is_closed) {
         return Ok(v1::StartConversationResponse {
             conversation_id: moved.conversation_id,
             existing: true,
@@ -503,20 +434,13 @@ async fn redeem(
     validate::request_id(&request.request_id)?;
     let resume = Resume::verify(&service.context, &request.token)?;
     let (store, (cell, id)) = (&service.context.store, locate(&resume.conversation_id)?);
-    let (found, issuer) = (
-        service.conversation(&id, None).await?,
-        service.context.links.visitor_tokens.get()?,
-    );
+    let (found, issuer) =
+        (service.conversation(&id, None).await?, service.context.links.visitor_tokens.get()?);
     let owner = identity(&found.account, &found.customer);
-    let fallbacks = service
-        .control::<Account>(&found.account)
-        .unwrap_or_default()
-        .settings()
-        .fallback_accounts;
+    let fallbacks =
+        service.control::<Account>(&found.account).unwrap_or_default().settings().fallback_accounts;
     let mut accounts = std::iter::once(&found.account).chain(&fallbacks);
-    let widget_account = accounts
-        .find(|it| service.control::<Account>(it).is_none())
-        .cloned();
+    let widget_account = accounts.find(|it| service.control::<Account>(it).is_none()).cloned();
     let redeemed = Redeemed {
         id: format!("{id}/{}", resume.nonce),
         request_id: request.request_id.clone(),

@@ -21,10 +21,7 @@ async fn account_of(node: &Fixture, id: &str) -> String {
 }
 
 fn redeeming(node: &Fixture, token: &str) -> RedeemResumeLinkRequest {
-    RedeemResumeLinkRequest {
-        request_id: node.id(),
-        token: token.to_owned(),
-    }
+    RedeemResumeLinkRequest { request_id: node.id(), token: token.to_owned() }
 }
 
 #[tokio::test(start_paused = true)]
@@ -36,17 +33,10 @@ async fn conversation_moves_to_a_verified_identity_and_returns_after_recovery() 
     wait(5).await;
     assert_eq!(node.events(0), ["channel.down"]);
     let page = telemetry::metrics::MetricsPage::gather(&node.metrics).into_text();
-    assert!(
-        page.contains("antiphon_channel_up{account=\"app-cn\"} 0"),
-        "{page}"
-    );
+    assert!(page.contains("antiphon_channel_up{account=\"app-cn\"} 0"), "{page}");
     let sent = node.sent(MAIL);
     assert_eq!(sent[1..], ["one", "two"]);
-    for expected in [
-        "Fake ist zurzeit",
-        "https://fra.example.com/resume#",
-        "+49 800 1",
-    ] {
+    for expected in ["Fake ist zurzeit", "https://fra.example.com/resume#", "+49 800 1"] {
         assert!(sent[0].contains(expected), "{}", sent[0]);
     }
 
@@ -114,10 +104,7 @@ async fn another_site_sends_and_polls_for_one_that_is_cut_off() {
     assert_eq!(node.world.provider(CHAT, |it| it.sent[0].0), "iad");
     assert_eq!(node.world.messages("c2-2").len(), 1);
     let delivery = node.delivery("c1-1").await;
-    assert_eq!(
-        (delivery.health(), delivery.changes.len()),
-        (ChannelHealth::Degraded, 0)
-    );
+    assert_eq!((delivery.health(), delivery.changes.len()), (ChannelHealth::Degraded, 0));
 }
 
 #[tokio::test(start_paused = true)]
@@ -149,10 +136,7 @@ async fn reply_fails_after_a_week_on_a_disabled_account() {
     node.world.reply("c1-1", "one");
     wait(1).await;
     node.skip(WEEK_MS).await;
-    assert_eq!(
-        node.delivery("c1-1").await.statuses[0].state(),
-        DeliveryState::Failed
-    );
+    assert_eq!(node.delivery("c1-1").await.statuses[0].state(), DeliveryState::Failed);
     assert!(node.sent(CHAT).is_empty());
 }
 
@@ -197,26 +181,14 @@ async fn staff_move_only_to_verified_identities_and_the_route_stays() {
 async fn resume_link_works_once_and_expires() {
     let node = linked().await;
     let create = || async {
-        let request = CreateResumeLinkRequest {
-            request_id: node.id(),
-            conversation_id: "c1-1".into(),
-        };
-        node.call(request)
-            .await
-            .unwrap()
-            .url
-            .split_once('#')
-            .unwrap()
-            .1
-            .to_owned()
+        let request =
+            CreateResumeLinkRequest { request_id: node.id(), conversation_id: "c1-1".into() };
+        node.call(request).await.unwrap().url.split_once('#').unwrap().1.to_owned()
     };
     let (token, unused) = (create().await, create().await);
     let request = redeeming(&node, &token);
     for _ in 0..2 {
-        assert_eq!(
-            node.call(request.clone()).await.unwrap().visitor_token,
-            "ann c1-1"
-        );
+        assert_eq!(node.call(request.clone()).await.unwrap().visitor_token, "ann c1-1");
     }
     for invalid in [token, unused.replacen("c1-1", "c1-2", 1)] {
         let refused = node.call(redeeming(&node, &invalid)).await.unwrap_err();
@@ -248,12 +220,7 @@ async fn widget_fallback_is_offered_to_its_visitor_and_keeps_unseen_replies() {
             verified: true,
             ..Default::default()
         };
-        let found = node.call_as(
-            visitor,
-            FindMovedConversationRequest {
-                request_id: node.id(),
-            },
-        );
+        let found = node.call_as(visitor, FindMovedConversationRequest { request_id: node.id() });
         assert_eq!(!found.await.unwrap().token.is_empty(), finds);
     }
     node.set_down(CHAT, false);
@@ -295,8 +262,7 @@ async fn separated_identity_does_not_reopen_the_other_customers_conversation() {
 /// Opens a conversation on [`CHAT`], and replies with a message that the provider fails.
 async fn fail_reply(node: &Fixture, customer: &str) {
     node.write(CHAT, customer, "hello").await;
-    node.world
-        .provider(CHAT, |it| it.broken.insert(customer.to_owned()));
+    node.world.provider(CHAT, |it| it.broken.insert(customer.to_owned()));
     let id = format!("c1-{}", node.world.conversations.lock().len());
     node.world.reply(&id, customer);
 }

@@ -39,10 +39,7 @@ static SPEC: AdapterSpec = AdapterSpec {
     display_name: "Fake",
     description: "",
     experimental: false,
-    options: &[
-        OptionSpec::required("token", "").secret(),
-        OptionSpec::optional("api_url", "", ""),
-    ],
+    options: &[OptionSpec::required("token", "").secret(), OptionSpec::optional("api_url", "", "")],
 };
 
 #[derive(Default)]
@@ -123,12 +120,7 @@ impl service_kit::ClusterView for World {
 #[async_trait::async_trait]
 impl service_kit::Customers for World {
     async fn find(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
-        let person = self
-            .people
-            .lock()
-            .iter()
-            .find(|it| it.contains(identity))
-            .cloned();
+        let person = self.people.lock().iter().find(|it| it.contains(identity)).cloned();
         Ok(person.map(|person| CustomerProfile {
             verified: person.into_iter().filter(|it| it != identity).collect(),
             language: "de".to_owned(),
@@ -150,10 +142,7 @@ impl service_kit::Files for World {
         }
         match name.ends_with(".exe") {
             true => Err(refusal(ErrorReason::NotAllowed, "the type is not allowed")),
-            false => Ok(api::Attachment {
-                id: name.to_owned(),
-                ..Default::default()
-            }),
+            false => Ok(api::Attachment { id: name.to_owned(), ..Default::default() }),
         }
     }
 
@@ -194,9 +183,7 @@ impl service_kit::Peers for Site {
         limit: Duration,
     ) -> Result<Bytes, Refusal> {
         let call = self.world.peers[usize::from(node == SITES[1])].handle(method, request);
-        tokio::time::timeout(limit, call)
-            .await
-            .map_err(|_| quorum_lost())?
+        tokio::time::timeout(limit, call).await.map_err(|_| quorum_lost())?
     }
 }
 
@@ -212,10 +199,7 @@ impl AdapterFactory for Site {
         _: &Options,
         _: &platform::Env,
     ) -> Result<Arc<dyn Adapter>, OptionError> {
-        Ok(Arc::new(Self {
-            account: account.to_owned(),
-            ..self.clone()
-        }))
+        Ok(Arc::new(Self { account: account.to_owned(), ..self.clone() }))
     }
 }
 
@@ -239,23 +223,15 @@ impl Adapter for Site {
         if request.body != "signed" {
             return Err(Unauthentic("wrong signature"));
         }
-        let events = self
-            .world
-            .provider(&self.account, |it| std::mem::take(&mut it.inbox));
-        Ok(Webhook {
-            events,
-            ..Webhook::default()
-        })
+        let events = self.world.provider(&self.account, |it| std::mem::take(&mut it.inbox));
+        Ok(Webhook { events, ..Webhook::default() })
     }
 
     async fn poll(&self, cursor: &str) -> Result<Polled, ProviderError> {
         self.probe().await?;
         let inbox = self.world.provider(&self.account, |it| it.inbox.clone());
         let events = inbox[cursor.parse().unwrap_or(0)..].to_vec();
-        Ok(Polled {
-            events,
-            cursor: inbox.len().to_string(),
-        })
+        Ok(Polled { events, cursor: inbox.len().to_string() })
     }
 
     async fn download(&self, _: &str, _: usize) -> Result<Bytes, ProviderError> {
@@ -278,10 +254,7 @@ impl Adapter for Site {
         if self.world.provider(&self.account, |it| it.hangs) {
             std::future::pending::<()>().await;
         }
-        match self
-            .world
-            .provider(&self.account, |it| it.cut.contains(SITES[self.index]))
-        {
+        match self.world.provider(&self.account, |it| it.cut.contains(SITES[self.index])) {
             true => Err(ProviderError::Unavailable("connection refused".to_owned())),
             false => Ok(()),
         }
@@ -290,10 +263,7 @@ impl Adapter for Site {
 
 fn message(kind: author::Kind, text: &str, attachments: &[api::Attachment]) -> Content {
     Content::Message(api::CustomerMessage {
-        author: Some(api::CustomerAuthor {
-            kind: kind.into(),
-            ..Default::default()
-        }),
+        author: Some(api::CustomerAuthor { kind: kind.into(), ..Default::default() }),
         text: text.to_owned(),
         attachments: attachments.to_vec(),
         ..Default::default()
@@ -316,9 +286,7 @@ impl World {
     fn with<T>(&self, id: &str, change: impl FnOnce(&mut Conversation) -> T) -> Result<T, Refusal> {
         let mut all = self.conversations.lock();
         let found = all.iter_mut().find(|it| it.summary.conversation_id == id);
-        found
-            .map(change)
-            .ok_or_else(|| not_found("conversation", id))
+        found.map(change).ok_or_else(|| not_found("conversation", id))
     }
 
     pub(crate) fn summary(&self, id: &str) -> api::ConversationSummary {
@@ -327,10 +295,8 @@ impl World {
 
     fn emit(&self, id: &str, kind: &str) {
         let summary = self.summary(id);
-        let data = [
-            ("account", &*summary.account),
-            ("asynchronous", &summary.asynchronous.to_string()),
-        ];
+        let data =
+            [("account", &*summary.account), ("asynchronous", &summary.asynchronous.to_string())];
         self.group(cell_of(id))
             .append_event(event(kind, id, &data), platform::WallClock::now_ms(self));
     }
@@ -362,8 +328,7 @@ impl World {
     }
 
     pub(crate) fn close(&self, id: &str) {
-        self.with(id, |it| it.summary.set_state(ConversationState::Closed))
-            .unwrap();
+        self.with(id, |it| it.summary.set_state(ConversationState::Closed)).unwrap();
         self.emit(id, "conversation.closed");
     }
 
@@ -379,12 +344,7 @@ impl World {
 
     async fn attach(&self, cell: u32, call: &ForwardCall) -> Result<(), Refusal> {
         if call.attached_txn.is_empty() {
-            self.memory
-                .get()
-                .unwrap()
-                .commit(cell, Default::default())
-                .await?
-                .ok();
+            self.memory.get().unwrap().commit(cell, Default::default()).await?.ok();
         } else {
             let txn = codec::records::decode_txn(&call.attached_txn).unwrap();
             let result = self.memory.get().unwrap().commit(cell, txn).await?;
@@ -407,16 +367,13 @@ impl World {
         let cell = service_kit::ClusterView::cell_for_customer(self, &request.account, "")?;
         self.attach(cell, call).await?;
         let mut all = self.conversations.lock();
-        let mut open = all
-            .iter()
-            .map(|it| &it.summary)
-            .filter(|it| it.state() != ConversationState::Closed);
+        let mut open =
+            all.iter().map(|it| &it.summary).filter(|it| it.state() != ConversationState::Closed);
         let found =
             open.find(|it| it.account == request.account && it.customer == request.customer);
         let existing = found.is_some();
-        let id = found.map_or(format!("c{cell}-{}", all.len() + 1), |it| {
-            it.conversation_id.clone()
-        });
+        let id =
+            found.map_or(format!("c{cell}-{}", all.len() + 1), |it| it.conversation_id.clone());
         if !existing {
             let summary = api::ConversationSummary {
                 conversation_id: id.clone(),
@@ -428,25 +385,15 @@ impl World {
                 opened_wall_ms: platform::WallClock::now_ms(self),
                 ..Default::default()
             };
-            all.push(Conversation {
-                summary,
-                ..Default::default()
-            });
+            all.push(Conversation { summary, ..Default::default() });
         }
         drop(all);
         self.with(&id, |it| it.summary.asynchronous |= request.asynchronous)?;
         self.emit(&id, "conversation.opened");
         if !request.text.is_empty() {
-            self.append(
-                &id,
-                message(author::Kind::Customer, &request.text, &request.attachments),
-            );
+            self.append(&id, message(author::Kind::Customer, &request.text, &request.attachments));
         }
-        Ok(api::OpenResponse {
-            conversation_id: id,
-            existing,
-            ..Default::default()
-        })
+        Ok(api::OpenResponse { conversation_id: id, existing, ..Default::default() })
     }
 
     async fn send(
@@ -459,10 +406,7 @@ impl World {
             return Err(refusal(ErrorReason::ConversationClosed, "closed"));
         }
         self.attach(cell_of(id), call).await?;
-        self.append(
-            id,
-            message(author::Kind::Customer, &request.text, &request.attachments),
-        );
+        self.append(id, message(author::Kind::Customer, &request.text, &request.attachments));
         Ok(Default::default())
     }
 
@@ -485,14 +429,8 @@ impl World {
                 last_sequence: it.summary.last_sequence,
                 ..Default::default()
             };
-            let items = (request.after_sequence as usize..it.items.len())
-                .map(item)
-                .collect();
-            api::GetTranscriptResponse {
-                conversation: Some(conversation),
-                items,
-                has_more: false,
-            }
+            let items = (request.after_sequence as usize..it.items.len()).map(item).collect();
+            api::GetTranscriptResponse { conversation: Some(conversation), items, has_more: false }
         })
     }
 }
@@ -503,25 +441,12 @@ fn engine(handlers: &mut Handlers<Arc<World>>) {
     handlers.add::<api::GetTranscriptRequest>(|it, request, _| Box::pin(it.transcript(request)));
     handlers.add::<api::GetConversationRequest>(|it, request, _| {
         let conversation = Some(it.summary(&request.conversation_id));
-        Box::pin(async {
-            Ok(api::GetConversationResponse {
-                conversation,
-                ..Default::default()
-            })
-        })
+        Box::pin(async { Ok(api::GetConversationResponse { conversation, ..Default::default() }) })
     });
     handlers.add::<api::ListConversationsRequest>(|it, _, _| {
-        let conversations = it
-            .conversations
-            .lock()
-            .iter()
-            .map(|it| it.summary.clone())
-            .collect();
+        let conversations = it.conversations.lock().iter().map(|it| it.summary.clone()).collect();
         Box::pin(async {
-            Ok(api::ListConversationsResponse {
-                conversations,
-                ..Default::default()
-            })
+            Ok(api::ListConversationsResponse { conversations, ..Default::default() })
         })
     });
     handlers.add::<api::CloseRequest>(|it, request, _| {
@@ -529,9 +454,7 @@ fn engine(handlers: &mut Handlers<Arc<World>>) {
         Box::pin(async { Ok(Default::default()) })
     });
     handlers.add::<api::KeepWaitingRequest>(|it, request, _| {
-        let kept = it.with(&request.conversation_id, |it| {
-            it.summary.asynchronous = true
-        });
+        let kept = it.with(&request.conversation_id, |it| it.summary.asynchronous = true);
         Box::pin(async { kept.map(|()| Default::default()) })
     });
     handlers.add::<api::PostNoticeRequest>(|it, request, call| {
@@ -585,19 +508,12 @@ impl Fixture {
             peers: Default::default(),
             start: Instant::now(),
         });
-        let env = platform::Env {
-            clock: world.clone(),
-            ..platform::memory::env(1)
-        };
+        let env = platform::Env { clock: world.clone(), ..platform::memory::env(1) };
         let (base, memory) = testing::context(env, config);
         world.memory.set(memory).ok();
         let dispatcher = testing::serve_api(&base, Handlers::new(&[engine]), world.clone());
         let [(context, first), (_, second)] = [0, 1].map(|index| {
-            let site = Arc::new(Site {
-                world: world.clone(),
-                index,
-                account: String::new(),
-            });
+            let site = Arc::new(Site { world: world.clone(), index, account: String::new() });
             let context = ServiceContext {
                 node_name: SITES[index].to_owned(),
                 site: SITES[index].to_owned(),
@@ -606,14 +522,8 @@ impl Fixture {
                 links: Default::default(),
                 ..base.clone()
             };
-            context
-                .links
-                .files
-                .set(&(world.clone() as Arc<dyn service_kit::Files>));
-            context
-                .links
-                .customers
-                .set(&(world.clone() as Arc<dyn service_kit::Customers>));
+            context.links.files.set(&(world.clone() as Arc<dyn service_kit::Files>));
+            context.links.customers.set(&(world.clone() as Arc<dyn service_kit::Customers>));
             context
                 .links
                 .visitor_tokens
@@ -624,18 +534,9 @@ impl Fixture {
         });
         Runner::start(&context, first.workers, first.timers);
         let (router, methods, metrics) = (first.routes[0].clone(), first.methods, first.metrics);
-        let fixture = Self {
-            world,
-            context,
-            metrics,
-            methods,
-            router,
-            _alive: (second, dispatcher),
-        };
-        fixture
-            .call(fixture.setting(CHAT, &[MAIL, WEB]))
-            .await
-            .unwrap();
+        let fixture =
+            Self { world, context, metrics, methods, router, _alive: (second, dispatcher) };
+        fixture.call(fixture.setting(CHAT, &[MAIL, WEB])).await.unwrap();
         fixture.call(fixture.setting(MAIL, &[])).await.unwrap();
         wait(1).await;
         fixture
@@ -679,10 +580,7 @@ impl Fixture {
         let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
             panic!("services run on the edge");
         };
-        let call = ForwardCall {
-            principal: Some(Box::new(caller)),
-            ..ForwardCall::new(&request)
-        };
+        let call = ForwardCall { principal: Some(Box::new(caller)), ..ForwardCall::new(&request) };
         decode_response(handlers.call(&call).await)
     }
 
@@ -690,10 +588,8 @@ impl Fixture {
     pub(crate) async fn post(&self, account: &str, body: &'static str, events: Vec<Event>) -> u16 {
         self.world.provider(account, |it| it.inbox = events);
         let request = axum::http::Request::post(format!("/channels/{account}"));
-        let response = self
-            .router
-            .clone()
-            .oneshot(request.body(axum::body::Body::from(body)).unwrap());
+        let response =
+            self.router.clone().oneshot(request.body(axum::body::Body::from(body)).unwrap());
         response.await.unwrap().status().as_u16()
     }
 
@@ -707,36 +603,24 @@ impl Fixture {
     }
 
     pub(crate) async fn write(&self, account: &str, sender: &str, text: &str) {
-        self.deliver(account, Event::Message(written(sender, text)))
-            .await;
+        self.deliver(account, Event::Message(written(sender, text))).await;
     }
 
     /// Verifies that a customer on [`CHAT`] also has another identity.
     pub(crate) fn link(&self, customer: &str, account: &str, address: &str) {
-        self.world
-            .people
-            .lock()
-            .push(vec![identity(CHAT, customer), identity(account, address)]);
+        self.world.people.lock().push(vec![identity(CHAT, customer), identity(account, address)]);
     }
 
     pub(crate) fn set_down(&self, account: &str, is_down: bool) {
-        self.world.provider(account, |it| {
-            it.cut = SITES.into_iter().filter(|_| is_down).collect()
-        });
+        self.world.provider(account, |it| it.cut = SITES.into_iter().filter(|_| is_down).collect());
     }
 
     pub(crate) fn sent(&self, account: &str) -> Vec<String> {
-        self.world.provider(account, |it| {
-            it.sent.iter().map(|sent| sent.1.text.clone()).collect()
-        })
+        self.world.provider(account, |it| it.sent.iter().map(|sent| sent.1.text.clone()).collect())
     }
 
     pub(crate) async fn delivery(&self, id: &str) -> v1::GetDeliveryResponse {
-        self.call(v1::GetDeliveryRequest {
-            conversation_id: id.to_owned(),
-        })
-        .await
-        .unwrap()
+        self.call(v1::GetDeliveryRequest { conversation_id: id.to_owned() }).await.unwrap()
     }
 
     /// Returns the kinds of a group's events that the service has emitted.

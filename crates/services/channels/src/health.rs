@@ -106,10 +106,7 @@ impl Monitor {
     pub(crate) fn receive_alarm(&self, has_failed: bool) {
         let mut state = self.state.lock();
         // A breaker that is down keeps its backoff.
-        if let Some(breaker) = state
-            .breaker
-            .as_mut()
-            .filter(|it| it.health != ChannelHealth::Down)
+        if let Some(breaker) = state.breaker.as_mut().filter(|it| it.health != ChannelHealth::Down)
         {
             if has_failed {
                 breaker.suspect(Instant::now());
@@ -119,20 +116,14 @@ impl Monitor {
     }
 
     pub(crate) fn receive_state(&self, state: SiteState) {
-        self.state
-            .lock()
-            .shared
-            .insert(state.site.clone(), (state, Instant::now()));
+        self.state.lock().shared.insert(state.site.clone(), (state, Instant::now()));
     }
 
     /// Returns the states that were shared recently, by site.
     fn shared(&self) -> BTreeMap<String, SiteState> {
         let shared = &mut self.state.lock().shared;
         shared.retain(|_, (_, received)| received.elapsed() < SHARED_TTL);
-        shared
-            .iter()
-            .map(|(site, (state, _))| (site.clone(), state.clone()))
-            .collect()
+        shared.iter().map(|(site, (state, _))| (site.clone(), state.clone())).collect()
     }
 }
 
@@ -161,13 +152,12 @@ impl Service {
     }
 
     fn recorded_state(&self, account: &str, site: &str) -> SiteState {
-        self.control(&format!("{account}/{site}"))
-            .unwrap_or_else(|| SiteState {
-                account: account.to_owned(),
-                site: site.to_owned(),
-                health: ChannelHealth::Up.into(),
-                ..SiteState::default()
-            })
+        self.control(&format!("{account}/{site}")).unwrap_or_else(|| SiteState {
+            account: account.to_owned(),
+            site: site.to_owned(),
+            health: ChannelHealth::Up.into(),
+            ..SiteState::default()
+        })
     }
 
     pub(crate) fn sites(&self, account: &str) -> Vec<Site> {
@@ -176,19 +166,13 @@ impl Service {
             let recorded = self.recorded_state(account, &node.site);
             let shared = shared.remove(&node.site);
             let newer = shared.filter(|shared| shared.since_wall_ms > recorded.since_wall_ms);
-            Site {
-                state: newer.unwrap_or(recorded),
-                node,
-            }
+            Site { state: newer.unwrap_or(recorded), node }
         };
         self.probers(account).into_iter().map(site).collect()
     }
 
     fn health_of_sites(&self, account: &str) -> ChannelHealth {
-        let states = self
-            .sites(account)
-            .into_iter()
-            .map(|site| site.state.health());
+        let states = self.sites(account).into_iter().map(|site| site.state.health());
         breaker::overall(&Vec::from_iter(states))
     }
 
@@ -209,10 +193,7 @@ impl Service {
 
     /// Returns true if an account has an adapter that can send.
     pub(crate) fn is_usable(&self, account: &str) -> bool {
-        matches!(
-            self.health(account),
-            ChannelHealth::Up | ChannelHealth::Degraded
-        )
+        matches!(self.health(account), ChannelHealth::Up | ChannelHealth::Degraded)
     }
 
     /// Probes for as long as this node is its site's prober.
@@ -223,10 +204,7 @@ impl Service {
         monitor.state.lock().breaker = None;
         loop {
             let (probers, started) = (self.probers(account), Instant::now());
-            if !probers
-                .iter()
-                .any(|node| node.name == self.context.node_name)
-            {
+            if !probers.iter().any(|node| node.name == self.context.node_name) {
                 monitor.state.lock().breaker = None;
                 sleep(5 * TICK).await;
                 continue;
@@ -243,25 +221,14 @@ impl Service {
     async fn probe_once(&self, account: &str, monitor: &Monitor, is_requested: bool) -> Duration {
         let recorded = self.recorded_state(account, &self.context.site).health();
         let create = || Breaker::new(recorded);
-        let limit = monitor
-            .state
-            .lock()
-            .breaker
-            .get_or_insert_with(create)
-            .probe_timeout;
+        let limit = monitor.state.lock().breaker.get_or_insert_with(create).probe_timeout;
         let (connection, started) = (self.connect(account).await, Instant::now());
         let probe = async {
-            let connection = connection
-                .as_ref()
-                .map_err(|refused| refused.message.clone())?;
-            connection
-                .adapter
-                .probe()
-                .await
-                .or_else(|error| match error {
-                    adapters::ProviderError::RetryAfter(_) => Ok(()),
-                    error => Err(error.to_string()),
-                })
+            let connection = connection.as_ref().map_err(|refused| refused.message.clone())?;
+            connection.adapter.probe().await.or_else(|error| match error {
+                adapters::ProviderError::RetryAfter(_) => Ok(()),
+                error => Err(error.to_string()),
+            })
         };
         // A requested probe raises no alarm when it is slow, or the sites would never stop.
         let result = match is_requested {
@@ -363,10 +330,7 @@ impl Service {
         let account = records.get::<Account>(name).ok()??;
         let config = self.configured(name).ok()?;
         let stored = records.get::<Health>(name).ok()?;
-        let before = stored
-            .as_ref()
-            .map(|it| it.value.clone())
-            .unwrap_or_default();
+        let before = stored.as_ref().map(|it| it.value.clone()).unwrap_or_default();
         let health = match account.value.disabled {
             true => ChannelHealth::Disabled,
             false => self.health_of_sites(name),
@@ -387,9 +351,7 @@ impl Service {
             }
             writes.event(health_event(name, config.site.as_str(), health));
         }
-        writes
-            .require_unchanged(&account)
-            .create_or_update(stored.as_ref(), &after);
+        writes.require_unchanged(&account).create_or_update(stored.as_ref(), &after);
         Some(writes)
     }
 }
@@ -402,18 +364,12 @@ pub(crate) fn health_event(account: &str, site: &str, health: ChannelHealth) -> 
         ChannelHealth::Unspecified => ("channel.up", "deleted"),
         ChannelHealth::Up | ChannelHealth::Degraded => ("channel.up", "recovered"),
     };
-    event(
-        kind,
-        account,
-        &[("account", account), ("site", site), ("cause", cause)],
-    )
+    event(kind, account, &[("account", account), ("site", site), ("cause", cause)])
 }
 
 /// Creates a feed event of the system.
 pub(crate) fn event(kind: &str, subject: &str, data: &[(&str, &str)]) -> Event {
-    let data = data
-        .iter()
-        .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+    let data = data.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
     Event {
         kind: kind.to_owned(),
         subject: subject.to_owned(),

@@ -233,11 +233,8 @@ impl Service {
     ) -> Result<(), Refusal> {
         let cell = self.account_cell(&arrival.sender.account)?;
         let prefix = format!("{}/message/", identity_id(&arrival.sender));
-        let newest = Scan {
-            reverse: true,
-            limit: 1,
-            ..Scan::prefix(Held::KIND, Order::Id, &prefix)
-        };
+        let newest =
+            Scan { reverse: true, limit: 1, ..Scan::prefix(Held::KIND, Order::Id, &prefix) };
         let last = self.context.store.scan::<Held>(cell, newest).await?.items;
         let position = |last: &Stored<Held>| last.value.id.strip_prefix(&prefix)?.parse().ok();
         let position: u64 = last.first().and_then(position).unwrap_or(0);
@@ -351,8 +348,7 @@ impl Service {
             }
             Err(refused) if is_permanent(&refused) => {
                 let rejected = as_rejected(&message, &refused.message);
-                self.reject(&held.account, &held.message_id, &rejected)
-                    .await
+                self.reject(&held.account, &held.message_id, &rejected).await
             }
             result => result,
         }
@@ -390,9 +386,7 @@ impl Service {
         &self,
         (cell, held): (u32, &mut Held),
         arrival: &Arrival<'_>,
-        Download {
-            name, reference, ..
-        }: Download,
+        Download { name, reference, .. }: Download,
     ) -> Result<Vec<Part>, Refusal> {
         let chunks = self.scan_all::<HeldChunk>(cell, held.chunks()).await?;
         let content = match reference.is_empty() {
@@ -425,9 +419,8 @@ impl Service {
     /// Stores the sender's held messages that are ahead of `due`, and then `due` itself.
     async fn store_through(&self, cell: u32, due: &mut Held) -> Result<(), Refusal> {
         let key = line_key(&due.identity());
-        while let Some(Stored {
-            value: mut first, ..
-        }) = self.context.store.find::<Held>(cell, &key).await?
+        while let Some(Stored { value: mut first, .. }) =
+            self.context.store.find::<Held>(cell, &key).await?
             && first.id != due.id
         {
             self.store_held(cell, &mut first).await?;
@@ -512,10 +505,7 @@ impl Timer for ChunkTimer {
         let mut writes = Transaction::default();
         writes.require_unchanged(&due).use_reserve();
         match store.get::<Held>(cell, held_id).await? {
-            Some(_) => writes.put(&HeldChunk {
-                check_wall_ms: 0,
-                ..due.value
-            }),
+            Some(_) => writes.put(&HeldChunk { check_wall_ms: 0, ..due.value }),
             None => writes.delete::<HeldChunk>(&due.value.id),
         };
         store.commit(cell, writes).await.map(drop)

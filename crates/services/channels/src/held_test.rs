@@ -119,10 +119,7 @@ async fn held_message_is_exported_and_erased_with_its_sender() {
     node.write(MAIL, "ann", "secret").await;
     let data = node.context.links.personal_data.lock()[0].upgrade();
     let data = data.unwrap();
-    let subject = DataSubject {
-        identity: identity(MAIL, "ann"),
-        conversation_ids: Vec::new(),
-    };
+    let subject = DataSubject { identity: identity(MAIL, "ann"), conversation_ids: Vec::new() };
     assert_eq!(data.export(&subject).await.unwrap()[0].1["text"], "secret");
     data.erase(&subject).await.unwrap();
     *node.world.queue_refusal.lock() = None;

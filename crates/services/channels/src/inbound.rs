@@ -85,9 +85,7 @@ pub(crate) fn refusal_remark(name: &str, reason: &str) -> String {
 
 impl Arrival<'_> {
     pub(crate) fn owner(&self) -> Address {
-        self.joins
-            .as_ref()
-            .map_or_else(|| self.sender.clone(), Routing::owner)
+        self.joins.as_ref().map_or_else(|| self.sender.clone(), Routing::owner)
     }
 }
 
@@ -110,10 +108,7 @@ pub(crate) fn is_permanent(refused: &Refusal) -> bool {
 
 pub(crate) fn has_no_leader(refused: &Refusal) -> bool {
     use ErrorReason as R;
-    matches!(
-        refused.reason(),
-        R::NotLeader | R::QuorumLost | R::OutcomeUnknown
-    )
+    matches!(refused.reason(), R::NotLeader | R::QuorumLost | R::OutcomeUnknown)
 }
 
 fn has_ended(refused: &Refusal) -> bool {
@@ -128,9 +123,7 @@ pub(crate) fn as_rejected(message: &InboundMessage, reason: &str) -> Rejected {
     Rejected {
         sender: message.sender.clone(),
         reason: reason.to_owned(),
-        raw: truncate(&message.text, crate::rejected::RAW_BYTES_MAX)
-            .to_owned()
-            .into(),
+        raw: truncate(&message.text, crate::rejected::RAW_BYTES_MAX).to_owned().into(),
         size_bytes: message.text.len() as u64,
     }
 }
@@ -194,8 +187,7 @@ impl Service {
                 Ok(())
             }
             Err(refused) if is_permanent(&refused) => {
-                self.reject(account, &id, &as_rejected(message, &refused.message))
-                    .await
+                self.reject(account, &id, &as_rejected(message, &refused.message)).await
             }
             Err(refused) => Err(refused),
         }
@@ -284,17 +276,12 @@ impl Service {
         let home = self.cell_of(&arrival.sender)?;
         let mut cell = home;
         for (index, part) in parts.into_iter().enumerate() {
-            cell = self
-                .store_part(arrival, part, (index, index == last))
-                .await?;
+            cell = self.store_part(arrival, part, (index, index == last)).await?;
         }
         if cell != home {
             // A redelivery is recognized in the sender's cell, even after the alias has ended.
             let mut writes = Transaction::default();
-            writes.put(&Seen {
-                id: arrival.id.clone(),
-                wall_ms: self.now_ms(),
-            });
+            writes.put(&Seen { id: arrival.id.clone(), wall_ms: self.now_ms() });
             self.commit(home, writes).await?;
         }
         Ok(())
@@ -343,11 +330,7 @@ impl Service {
     /// Such a sender can write to the conversation, but does not receive its replies.
     fn is_own_route(&self, arrival: &Arrival<'_>) -> bool {
         let route = self.route_to(&arrival.sender);
-        arrival.is_verified
-            || arrival
-                .joins
-                .as_ref()
-                .is_none_or(|routing| routing.knows(&route))
+        arrival.is_verified || arrival.joins.as_ref().is_none_or(|routing| routing.knows(&route))
     }
 
     /// Returns the stored files, and a remark for each other one. Holds those that can follow.
@@ -380,10 +363,7 @@ impl Service {
             remarks.push(format!("The file {name} is delayed and will follow."));
         }
         if files.len() > FILES_MAX {
-            remarks.push(format!(
-                "{} more files were not accepted.",
-                files.len() - FILES_MAX
-            ));
+            remarks.push(format!("{} more files were not accepted.", files.len() - FILES_MAX));
         }
         Ok((stored, remarks))
     }
@@ -517,12 +497,9 @@ impl Service {
         let is_stored = match refused.reason() {
             // A redelivery differs from the first one if a file could be downloaded only once.
             ErrorReason::Spooled | ErrorReason::RequestIdReused => true,
-            ErrorReason::Conflict => self
-                .context
-                .store
-                .get::<Seen>(cell, &arrival.id)
-                .await?
-                .is_some(),
+            ErrorReason::Conflict => {
+                self.context.store.get::<Seen>(cell, &arrival.id).await?.is_some()
+            }
             _ => false,
         };
         if is_stored { Ok(cell) } else { Err(refused) }
@@ -533,10 +510,7 @@ impl Service {
         let (message, wall_ms) = (arrival.message, self.now_ms());
         let mut writes = Transaction::default();
         match is_last {
-            true => writes.create(&Seen {
-                id: arrival.id.clone(),
-                wall_ms,
-            }),
+            true => writes.create(&Seen { id: arrival.id.clone(), wall_ms }),
             false => writes.require_absent::<Seen>(&arrival.id),
         };
         if !arrival.is_follow_up {
@@ -547,11 +521,7 @@ impl Service {
             writes.put(&Contact {
                 id: identity_id(&arrival.sender),
                 wall_ms,
-                thread: if fits {
-                    message.thread.clone()
-                } else {
-                    String::new()
-                },
+                thread: if fits { message.thread.clone() } else { String::new() },
             });
             writes.put(&Heard {
                 id: identity_id(&arrival.owner()),

@@ -88,34 +88,18 @@ pub fn register(
     let link: Arc<dyn Channels> = service.clone();
     context.links.channels.set(&link);
     let data: Arc<dyn PersonalData> = service.clone();
-    context
-        .links
-        .personal_data
-        .lock()
-        .push(Arc::downgrade(&data));
+    context.links.personal_data.lock().push(Arc::downgrade(&data));
 
     let handlers = Handlers::new(&[settings::declare, rejected::declare, delivery::declare]);
     registry.methods.add_schema(&v1::SCHEMA);
     registry.methods.add_local(handlers, service.clone());
     registry.routes.push(webhook::router(service.clone()));
-    registry
-        .workers
-        .push(Arc::new(schedule::Scheduler(service.clone())));
-    registry
-        .timers
-        .push(Arc::new(schedule::RescanTimer(service.clone())));
-    registry
-        .timers
-        .push(Arc::new(outbox::OutboxTimer(service.clone())));
-    registry
-        .timers
-        .push(Arc::new(reports::ReportTimer(service.clone())));
-    registry
-        .timers
-        .push(Arc::new(held::HeldTimer(service.clone())));
-    registry
-        .timers
-        .push(Arc::new(held::ChunkTimer(service.clone())));
+    registry.workers.push(Arc::new(schedule::Scheduler(service.clone())));
+    registry.timers.push(Arc::new(schedule::RescanTimer(service.clone())));
+    registry.timers.push(Arc::new(outbox::OutboxTimer(service.clone())));
+    registry.timers.push(Arc::new(reports::ReportTimer(service.clone())));
+    registry.timers.push(Arc::new(held::HeldTimer(service.clone())));
+    registry.timers.push(Arc::new(held::ChunkTimer(service.clone())));
     context.problems.add_source(&service);
 
     let stop = context.stop.clone();

@@ -26,11 +26,8 @@ fn from_provider(error: ProviderError) -> Refusal {
         ProviderError::RetryAfter(delay) => millis(*delay).max(1),
         ProviderError::Unavailable(_) => 5_000,
     };
-    refusal(
-        ErrorReason::ResourceExhausted,
-        format!("the channel is unavailable: {error}"),
-    )
-    .retry(retry_ms)
+    refusal(ErrorReason::ResourceExhausted, format!("the channel is unavailable: {error}"))
+        .retry(retry_ms)
 }
 
 #[async_trait::async_trait]
@@ -51,8 +48,7 @@ impl Channels for Service {
 
     async fn send(&self, to: &Address, key: &str, text: &str) -> Result<(), Refusal> {
         let to = identity(&to.account, &to.customer);
-        self.control::<Account>(&to.account)
-            .ok_or_else(|| no_adapter(&to.account))?;
+        self.control::<Account>(&to.account).ok_or_else(|| no_adapter(&to.account))?;
         if !self.is_usable(&to.account) {
             return Err(from_provider(ProviderError::Unavailable(
                 "it is down or disabled".to_owned(),
@@ -66,35 +62,15 @@ impl Channels for Service {
             is_automatic: true,
             ..Outgoing::default()
         };
-        for (index, mut part) in rules::split(message, &allowance.limits)
-            .into_iter()
-            .enumerate()
-        {
-            part.key = hash(&[
-                &self.context.cluster_id,
-                &identity_id(&to),
-                key,
-                &index.to_string(),
-            ]);
-            let sent = Seen {
-                id: part.key.clone(),
-                wall_ms: self.now_ms(),
-            };
-            if self
-                .context
-                .store
-                .get::<Seen>(cell, &sent.id)
-                .await?
-                .is_some()
-            {
+        for (index, mut part) in rules::split(message, &allowance.limits).into_iter().enumerate() {
+            part.key =
+                hash(&[&self.context.cluster_id, &identity_id(&to), key, &index.to_string()]);
+            let sent = Seen { id: part.key.clone(), wall_ms: self.now_ms() };
+            if self.context.store.get::<Seen>(cell, &sent.id).await?.is_some() {
                 continue;
             }
-            allowance
-                .check(Purpose::Announcement, 1, sent.wall_ms)
-                .map_err(not_allowed)?;
-            self.call_provider(&to.account, Action::Send(part), 0)
-                .await
-                .map_err(from_provider)?;
+            allowance.check(Purpose::Announcement, 1, sent.wall_ms).map_err(not_allowed)?;
+            self.call_provider(&to.account, Action::Send(part), 0).await.map_err(from_provider)?;
             self.metrics.count_outbound(&to.account, "sent");
             allowance.spend(Purpose::Announcement, sent.wall_ms);
             let mut writes = Transaction::default();
@@ -123,13 +99,7 @@ impl Channels for Service {
         for _ in 0..ATTEMPTS_MAX {
             let writes =
                 self.choose_route(&found, (&route, false), (RouteChangeCause::Customer, ""));
-            if self
-                .context
-                .store
-                .commit(cell, writes.await?)
-                .await?
-                .is_some()
-            {
+            if self.context.store.commit(cell, writes.await?).await?.is_some() {
                 return Ok(());
             }
         }
@@ -167,25 +137,17 @@ impl Service {
         cell: u32,
         sender: &Address,
     ) -> Result<Vec<RejectedMessage>, Refusal> {
-        self.scan_all(
-            cell,
-            Scan::index_key(RejectedMessage::KIND, &sender_key(sender)),
-        )
-        .await
+        self.scan_all(cell, Scan::index_key(RejectedMessage::KIND, &sender_key(sender))).await
     }
 
     /// Returns the subject's conversations in the running cells, with their cells.
     fn conversations_of(&self, subject: &DataSubject) -> Vec<(u32, String)> {
         let (cells, ids) = (self.cells(), subject.conversation_ids.iter());
-        ids.filter_map(|id| locate(id).ok())
-            .filter(|(cell, _)| cells.contains(cell))
-            .collect()
+        ids.filter_map(|id| locate(id).ok()).filter(|(cell, _)| cells.contains(cell)).collect()
     }
 
     async fn erase_all<E: Entity>(&self, cell: u32, conversation_id: &str) -> Result<(), Refusal> {
-        let all = self
-            .scan_all::<E>(cell, of_conversation::<E>(conversation_id))
-            .await?;
+        let all = self.scan_all::<E>(cell, of_conversation::<E>(conversation_id)).await?;
         for batch in all.chunks(500) {
             let mut writes = Transaction::default();
             for entity in batch {
@@ -202,10 +164,7 @@ impl PersonalData for Service {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
         let (store, mut data) = (&self.context.store, Vec::new());
         for cell in self.cells() {
-            if let Some(it) = store
-                .get::<Contact>(cell, &identity_id(&subject.identity))
-                .await?
-            {
+            if let Some(it) = store.get::<Contact>(cell, &identity_id(&subject.identity)).await? {
                 let contact =
                     json!({"lastMessageWallMs": it.value.wall_ms, "thread": it.value.thread});
                 data.push((Contact::KIND, contact));
@@ -217,10 +176,7 @@ impl PersonalData for Service {
                 data.push((Held::KIND, waiting));
             }
             for entry in self.rejected_from(cell, &subject.identity).await? {
-                let raw = store
-                    .get::<RejectedBody>(cell, &entry.id)
-                    .await?
-                    .map(|it| it.value.raw);
+                let raw = store.get::<RejectedBody>(cell, &entry.id).await?.map(|it| it.value.raw);
                 let rejected = json!({
                     "sender": entry.sender,
                     "reason": entry.reason,
@@ -238,9 +194,7 @@ impl PersonalData for Service {
                 .changes
                 .iter()
                 .map(|it| json!({"to": it.to.as_ref().map(route_json), "wallMs": it.wall_ms}));
-            let statuses = self
-                .scan_all::<Status>(cell, of_conversation::<Status>(&id))
-                .await?;
+            let statuses = self.scan_all::<Status>(cell, of_conversation::<Status>(&id)).await?;
             let statuses = statuses.iter().map(|it| json!({"sequence": it.sequence, "state": it.state().as_str_name(), "reason": it.reason}));
             let delivery = json!({
                 "conversationId": id,

@@ -34,10 +34,7 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
 
 /// Returns an identity in the normal form that the engine uses.
 pub(crate) fn identity(account: &str, customer: &str) -> Address {
-    Address {
-        account: account.to_owned(),
-        customer: requests::normalize::customer(customer),
-    }
+    Address { account: account.to_owned(), customer: requests::normalize::customer(customer) }
 }
 
 /// Returns the ID of the records that belong to an identity.
@@ -81,10 +78,7 @@ impl Account {
 
 impl Route {
     pub(crate) fn identity(&self) -> Address {
-        Address {
-            account: self.account.clone(),
-            customer: self.address.clone(),
-        }
+        Address { account: self.account.clone(), customer: self.address.clone() }
     }
 
     pub(crate) fn is_same(&self, other: &Self) -> bool {
@@ -94,10 +88,7 @@ impl Route {
 
 impl Routing {
     pub(crate) fn owner(&self) -> Address {
-        Address {
-            account: self.account.clone(),
-            customer: self.customer.clone(),
-        }
+        Address { account: self.account.clone(), customer: self.customer.clone() }
     }
 
     pub(crate) fn route(&self) -> Route {

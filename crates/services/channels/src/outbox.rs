@@ -58,10 +58,7 @@ impl Timer for OutboxTimer {
 
     fn admits(&self, due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
         // The index key names the account.
-        running
-            .filter(|other| other.index_keys == due.index_keys)
-            .count()
-            < CONCURRENT_MAX
+        running.filter(|other| other.index_keys == due.index_keys).count() < CONCURRENT_MAX
     }
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
@@ -75,9 +72,7 @@ impl Timer for OutboxTimer {
         let mut writes = Transaction::default();
         match next {
             Some(next) => writes.update(&due, &next),
-            None => writes
-                .require_unchanged(&due)
-                .delete::<Wake>(&due.value.id()),
+            None => writes.require_unchanged(&due).delete::<Wake>(&due.value.id()),
         };
         writes.use_reserve();
         service.context.store.commit(cell, writes).await.map(drop)
@@ -128,10 +123,8 @@ impl<'a> Run<'a> {
     /// Returns `None` if the conversation has nothing to deliver, now or later.
     async fn load(service: &'a Service, cell: u32, id: &str) -> Result<Option<Self>, Refusal> {
         let store = &service.context.store;
-        let (stored_routing, stored_progress) = futures::try_join!(
-            store.get::<Routing>(cell, id),
-            store.get::<Progress>(cell, id)
-        )?;
+        let (stored_routing, stored_progress) =
+            futures::try_join!(store.get::<Routing>(cell, id), store.get::<Progress>(cell, id))?;
         let mut routing = value_or_default(stored_routing.as_ref());
         let mut progress = value_or_default(stored_progress.as_ref());
         if progress.finished_wall_ms != 0 && stored_routing.is_none() {
@@ -189,11 +182,7 @@ impl<'a> Run<'a> {
         if self.progress.version != self.routing.version {
             let progress = &mut self.progress;
             progress.version = self.routing.version;
-            (
-                progress.parts_sent,
-                progress.attempts,
-                progress.retry_wall_ms,
-            ) = (0, 0, 0);
+            (progress.parts_sent, progress.attempts, progress.retry_wall_ms) = (0, 0, 0);
         }
         let retry_ms = match self.announce().await? {
             None => self.drain().await?,
@@ -234,32 +223,20 @@ impl<'a> Run<'a> {
         cause: RouteChangeCause,
         events: &mut Transaction,
     ) -> Result<(), Refusal> {
-        let request = GetConversationRequest {
-            conversation_id: self.routing.conversation_id.clone(),
-        };
+        let request =
+            GetConversationRequest { conversation_id: self.routing.conversation_id.clone() };
         let found = self.service.context.api.call_as_system(&request).await?;
         let queue = found.conversation.unwrap_or_default().queue;
-        let how = Move {
-            cause,
-            by: "",
-            queue: &queue,
-            last_sequence: self.summary.last_sequence,
-        };
-        self.service
-            .change_route(&mut self.routing, to, &how, events);
+        let how = Move { cause, by: "", queue: &queue, last_sequence: self.summary.last_sequence };
+        self.service.change_route(&mut self.routing, to, &how, events);
         Ok(())
     }
 
     /// Moves to the route on which the customer last wrote.
     async fn follow_customer(&mut self, events: &mut Transaction) -> Result<(), Refusal> {
         let heard = self.local::<Heard>(&identity_id(&self.routing.owner()))?;
-        let Some(Heard {
-            route: Some(route),
-            message_id,
-            wall_ms,
-            is_verified,
-            ..
-        }) = heard.map(|it| it.value)
+        let Some(Heard { route: Some(route), message_id, wall_ms, is_verified, .. }) =
+            heard.map(|it| it.value)
         else {
             return Ok(());
         };
@@ -289,8 +266,7 @@ impl<'a> Run<'a> {
                     self.progress.sequence = self.summary.last_sequence;
                     (self.items, self.has_more) = (Vec::new(), false);
                 }
-                self.move_to(route, RouteChangeCause::Customer, events)
-                    .await?
+                self.move_to(route, RouteChangeCause::Customer, events).await?
             }
         }
         Ok(())
@@ -311,8 +287,7 @@ impl<'a> Run<'a> {
         let may_send = is_announcing || self.items.iter().any(|it| rules::outgoing(it).is_some());
         let current = routing.route().identity();
         if may_send && service.is_unlinked(routing, &current).await? {
-            self.move_to(own, RouteChangeCause::Failback, events)
-                .await?;
+            self.move_to(own, RouteChangeCause::Failback, events).await?;
         }
         Ok(())
     }
@@ -327,8 +302,7 @@ impl<'a> Run<'a> {
             if failback_ms > self.now_ms() && !is_down {
                 again_ms = Some(failback_ms);
             } else if service.can_reply(self.cell, &home).await? {
-                self.move_to(home, RouteChangeCause::Failback, events)
-                    .await?;
+                self.move_to(home, RouteChangeCause::Failback, events).await?;
                 return Ok(None);
             }
         }
@@ -336,45 +310,29 @@ impl<'a> Run<'a> {
             return Ok(again_ms);
         }
         match service.claim_fallback(self.cell, &mut self.routing).await? {
-            Some(to) => self
-                .move_to(to, RouteChangeCause::Failover, events)
-                .await
-                .map(|()| None),
+            Some(to) => self.move_to(to, RouteChangeCause::Failover, events).await.map(|()| None),
             None => Ok(Some(self.now_ms() + RECHECK_MS)),
         }
     }
 
     async fn save_routing(&mut self, mut writes: Transaction) -> Result<(), Refusal> {
-        if self
-            .stored_routing
-            .as_ref()
-            .is_none_or(|stored| stored.value != self.routing)
-        {
+        if self.stored_routing.as_ref().is_none_or(|stored| stored.value != self.routing) {
             writes.create_or_update(self.stored_routing.as_ref(), &self.routing);
             writes.use_reserve();
             let revision = self.service.commit(self.cell, writes).await?;
-            self.stored_routing = Some(Stored {
-                value: self.routing.clone(),
-                revision,
-            });
+            self.stored_routing = Some(Stored { value: self.routing.clone(), revision });
         }
         Ok(())
     }
 
     async fn save_progress(&mut self) -> Result<(), Refusal> {
-        let is_changed = self
-            .stored_progress
-            .as_ref()
-            .is_none_or(|it| it.value != self.progress);
+        let is_changed = self.stored_progress.as_ref().is_none_or(|it| it.value != self.progress);
         if is_changed || !self.writes.is_empty() {
             let mut writes = std::mem::take(&mut self.writes);
             writes.create_or_update(self.stored_progress.as_ref(), &self.progress);
             writes.use_reserve();
             let revision = self.service.commit(self.cell, writes).await?;
-            self.stored_progress = Some(Stored {
-                value: self.progress.clone(),
-                revision,
-            });
+            self.stored_progress = Some(Stored { value: self.progress.clone(), revision });
         }
         Ok(())
     }
@@ -390,46 +348,28 @@ impl<'a> Run<'a> {
         if !is_stale {
             let mut language = self.summary.language.clone();
             if language.is_empty() {
-                language = service
-                    .profile(&routing.owner())
-                    .await
-                    .unwrap_or_default()
-                    .language;
+                language = service.profile(&routing.owner()).await.unwrap_or_default().language;
             }
             let home = routing.home.clone().unwrap_or_default();
-            let hotline = service
-                .control::<Account>(&home.account)
-                .unwrap_or_default()
-                .settings()
-                .hotline;
+            let hotline =
+                service.control::<Account>(&home.account).unwrap_or_default().settings().hotline;
             // The name becomes an idempotency key and a nonce, which must not repeat after a restore.
             let era = service.context.store.era();
             let name = format!("route {}", era.number() + u64::from(routing.version));
             let nonce = hash(&[&routing.conversation_id, &name]);
-            let link = service.resume_url(&Resume::new(
-                &routing.conversation_id,
-                &nonce,
-                self.now_ms(),
-            ));
+            let link =
+                service.resume_url(&Resume::new(&routing.conversation_id, &nonce, self.now_ms()));
             let text = crate::texts::announcement(&language, &home.display_name, &link, &hotline);
-            let message = Outgoing {
-                text,
-                ..Outgoing::default()
-            };
-            if let Outcome::Waits(until_ms) = self
-                .send(Purpose::Announcement, message, (&name, 0))
-                .await?
+            let message = Outgoing { text, ..Outgoing::default() };
+            if let Outcome::Waits(until_ms) =
+                self.send(Purpose::Announcement, message, (&name, 0)).await?
             {
                 return Ok(Some(until_ms));
             }
         }
         let progress = &mut self.progress;
         progress.announced_version = self.routing.version;
-        (
-            progress.parts_sent,
-            progress.attempts,
-            progress.retry_wall_ms,
-        ) = (0, 0, 0);
+        (progress.parts_sent, progress.attempts, progress.retry_wall_ms) = (0, 0, 0);
         self.save_progress().await.map(|()| None)
     }
 
@@ -448,11 +388,8 @@ impl<'a> Run<'a> {
                 && let Some(template) = self.local::<Template>(&template_id(&id, &message.text))?
             {
                 message.template = Some(template.value).filter(|it| it.account == route.account);
-                purpose = if message.template.is_some() {
-                    Purpose::Template
-                } else {
-                    Purpose::Reply
-                };
+                purpose =
+                    if message.template.is_some() { Purpose::Template } else { Purpose::Reply };
             }
             let name = item.sequence.to_string();
             let reason = match self.send(purpose, message, (&name, item.sequence)).await? {
@@ -521,10 +458,8 @@ impl<'a> Run<'a> {
         if (1..=HOUR_MS).contains(&wait_ms) {
             return Ok(Outcome::Waits(self.progress.retry_wall_ms));
         }
-        let (id, mut allowance) = (
-            self.routing.conversation_id.clone(),
-            self.load_allowance(&route).await?,
-        );
+        let (id, mut allowance) =
+            (self.routing.conversation_id.clone(), self.load_allowance(&route).await?);
         let message = Outgoing {
             recipient: route.address.clone(),
             owner_account: self.routing.account.clone(),
@@ -534,10 +469,8 @@ impl<'a> Run<'a> {
             reply_token: tokens::reply_token(&service.context, &route.account, &id),
             ..message
         };
-        let (parts, first) = (
-            rules::split(message, &allowance.limits),
-            self.progress.parts_sent as usize,
-        );
+        let (parts, first) =
+            (rules::split(message, &allowance.limits), self.progress.parts_sent as usize);
         if let Err(reason) =
             allowance.check(purpose, parts.len().saturating_sub(first), self.now_ms())
         {
@@ -554,12 +487,7 @@ impl<'a> Run<'a> {
                 return Ok(Outcome::Waits(self.now_ms()));
             }
             let place = format!("{id}/{name}/{index}/{}", self.summary.opened_wall_ms);
-            part.key = hash(&[
-                &service.context.cluster_id,
-                &place,
-                &route.account,
-                &route.address,
-            ]);
+            part.key = hash(&[&service.context.cluster_id, &place, &route.account, &route.address]);
             let sent =
                 service.call_provider(&route.account, Action::Send(part), self.progress.attempts);
             let provider_id = match sent.await {
@@ -598,9 +526,7 @@ impl<'a> Run<'a> {
                 millis(backoff(self.progress.attempts))
             }
         };
-        self.service
-            .metrics
-            .count_outbound(&route.account, "retrying");
+        self.service.metrics.count_outbound(&route.account, "retrying");
         self.progress.retry_wall_ms = self.now_ms() + delay_ms;
         Outcome::Waits(self.progress.retry_wall_ms)
     }
@@ -615,23 +541,12 @@ impl<'a> Run<'a> {
         }
         let window = match route.is_widget {
             true => None,
-            false => {
-                self.service
-                    .connect(&route.account)
-                    .await?
-                    .limits
-                    .reply_window
-            }
+            false => self.service.connect(&route.account).await?.limits.reply_window,
         };
         // The cursor can be behind the customer's last message.
         let heard = self.local::<Heard>(&identity_id(&self.routing.owner()))?;
-        let active_ms = [
-            heard.map_or(0, |it| it.value.wall_ms),
-            self.summary.opened_wall_ms,
-        ];
-        let active_ms = active_ms
-            .into_iter()
-            .fold(self.progress.customer_wall_ms, u64::max);
+        let active_ms = [heard.map_or(0, |it| it.value.wall_ms), self.summary.opened_wall_ms];
+        let active_ms = active_ms.into_iter().fold(self.progress.customer_wall_ms, u64::max);
         let idle_ms =
             (active_ms + self.progress.paused_ms).saturating_add(window.map_or(WEEK_MS, millis));
         if now_ms < idle_ms {
@@ -665,8 +580,5 @@ impl<'a> Run<'a> {
 /// Returns true if a transcript can never be read again.
 fn is_gone(refused: &Refusal) -> bool {
     let reason = refused.reason();
-    matches!(
-        reason,
-        ErrorReason::ConversationNotFound | ErrorReason::ConversationLost
-    )
+    matches!(reason, ErrorReason::ConversationNotFound | ErrorReason::ConversationLost)
 }

@@ -31,21 +31,12 @@ pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
 }
 
 pub(crate) fn remove(writes: &mut Transaction, id: &str) {
-    writes
-        .delete::<RejectedMessage>(id)
-        .delete::<RejectedBody>(id);
+    writes.delete::<RejectedMessage>(id).delete::<RejectedBody>(id);
 }
 
 fn newest_first(account: &str) -> Scan {
-    let scan = Scan::prefix(
-        RejectedMessage::KIND,
-        Order::IndexKey,
-        &rejected_prefix(account),
-    );
-    Scan {
-        reverse: true,
-        ..scan
-    }
+    let scan = Scan::prefix(RejectedMessage::KIND, Order::IndexKey, &rejected_prefix(account));
+    Scan { reverse: true, ..scan }
 }
 
 impl Service {
@@ -65,20 +56,12 @@ impl Service {
             hash(&[account, key, &rejected.sender, &rejected.reason, &content])
         );
         let mut writes = Transaction::default();
-        let kept = self
-            .context
-            .store
-            .scan::<RejectedMessage>(cell, newest_first(account))
-            .await?;
+        let kept = self.context.store.scan::<RejectedMessage>(cell, newest_first(account)).await?;
         let others = kept.items.iter().filter(|entry| entry.value.id != id);
         for oldest in others.skip(ENTRIES_MAX - 1) {
             remove(&mut writes, &oldest.value.id);
         }
-        writes.put(&RejectedBody {
-            id: id.clone(),
-            raw: raw.to_vec().into(),
-            wall_ms,
-        });
+        writes.put(&RejectedBody { id: id.clone(), raw: raw.to_vec().into(), wall_ms });
         writes.put(&RejectedMessage {
             id,
             account: account.to_owned(),
@@ -99,32 +82,22 @@ async fn list(
 ) -> Result<v1::ListRejectedMessagesResponse, Refusal> {
     validate::name_or_empty("account", &request.account)?;
     validate::name_or_empty("page_token", &request.page_token)?;
-    let mut scan = Scan {
-        limit: PAGE_SIZE as u32 + 1,
-        ..newest_first(&request.account)
-    };
+    let mut scan = Scan { limit: PAGE_SIZE as u32 + 1, ..newest_first(&request.account) };
     if !request.page_token.is_empty() {
         scan.end = rejected_prefix(&request.account) + &request.page_token;
     }
     let (cells, store) = (service.cells(), &service.context.store);
     let read = |cell: &u32| {
-        tokio::time::timeout(
-            limits::CELLS_WAIT,
-            store.scan::<RejectedMessage>(*cell, scan.clone()),
-        )
+        tokio::time::timeout(limits::CELLS_WAIT, store.scan::<RejectedMessage>(*cell, scan.clone()))
     };
     let mut response = v1::ListRejectedMessagesResponse::default();
     for (cell, page) in cells.iter().zip(join_all(cells.iter().map(read)).await) {
         match page {
-            Ok(Ok(page)) => response
-                .messages
-                .extend(page.items.into_iter().map(|it| it.value)),
+            Ok(Ok(page)) => response.messages.extend(page.items.into_iter().map(|it| it.value)),
             _ => response.missing_cells.push(group_name(*cell)),
         }
     }
-    response
-        .messages
-        .sort_by_cached_key(|entry| std::cmp::Reverse(entry.position()));
+    response.messages.sort_by_cached_key(|entry| std::cmp::Reverse(entry.position()));
     if response.messages.len() > PAGE_SIZE {
         response.messages.truncate(PAGE_SIZE);
         response.next_page_token = response.messages[PAGE_SIZE - 1].position();

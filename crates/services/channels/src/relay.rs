@@ -101,9 +101,7 @@ impl Service {
         match (&result, recipient) {
             (Ok(_), Some(recipient)) => local.monitor.report_sent(&recipient),
             (Err(ProviderError::Unavailable(_)), Some(recipient)) => {
-                local
-                    .monitor
-                    .report_unsent(&recipient, &site.node.site, started);
+                local.monitor.report_unsent(&recipient, &site.node.site, started);
             }
             _ => {}
         }
@@ -130,21 +128,10 @@ impl Service {
             let result = timeout(limit, self.execute(account, action)).await;
             return result.unwrap_or_else(|_| Err(unavailable("the call timed out")));
         }
-        let request = PeerRequest {
-            account: account.to_owned(),
-            action: Some(action),
-        };
-        let response = self
-            .context
-            .peers
-            .call(node, METHOD, request.encode_to_vec().into(), limit);
-        let response = response
-            .await
-            .map_err(|refused| unavailable(&refused.message))?;
-        match PeerResponse::decode(response)
-            .ok()
-            .and_then(|it| it.outcome)
-        {
+        let request = PeerRequest { account: account.to_owned(), action: Some(action) };
+        let response = self.context.peers.call(node, METHOD, request.encode_to_vec().into(), limit);
+        let response = response.await.map_err(|refused| unavailable(&refused.message))?;
+        match PeerResponse::decode(response).ok().and_then(|it| it.outcome) {
             Some(Outcome::Done(value)) => Ok(value.into()),
             Some(Outcome::Unavailable(reason)) => Err(ProviderError::Unavailable(reason)),
             Some(Outcome::RetryAfterMs(ms)) => {
@@ -207,10 +194,7 @@ impl Service {
         connection: &Connection,
         outgoing: Outgoing,
     ) -> Result<Vec<u8>, ProviderError> {
-        let owner = Address {
-            account: outgoing.owner_account,
-            customer: outgoing.owner_customer,
-        };
+        let owner = Address { account: outgoing.owner_account, customer: outgoing.owner_customer };
         let mut files = Vec::new();
         for id in &outgoing.file_ids {
             let store = self.context.links.files.get().map_err(from_refusal)?;
@@ -237,17 +221,10 @@ impl Service {
             is_automatic: outgoing.is_automatic,
             thread: outgoing.thread,
             reply_token: outgoing.reply_token,
-            webhook_url: self
-                .webhook_urls(account)
-                .into_iter()
-                .next()
-                .unwrap_or_default(),
+            webhook_url: self.webhook_urls(account).into_iter().next().unwrap_or_default(),
         };
         let (local, send) = (self.local(account), connection.adapter.send(&message));
-        let sent = local
-            .monitor
-            .watch(self.observe(account, CALL_TIMEOUT, send))
-            .await;
+        let sent = local.monitor.watch(self.observe(account, CALL_TIMEOUT, send)).await;
         sent.map(String::into_bytes)
     }
 
@@ -258,17 +235,12 @@ impl Service {
         connection: &Connection,
         cursor: &str,
     ) -> Result<Vec<u8>, ProviderError> {
-        let polled = self
-            .observe(account, POLL_TIMEOUT, connection.adapter.poll(cursor))
-            .await;
+        let polled = self.observe(account, POLL_TIMEOUT, connection.adapter.poll(cursor)).await;
         // The provider answers, so no probe would notice that its messages do not arrive.
         if let Err(ProviderError::Refused(reason)) = &polled {
             self.note_inbound_result(
                 account,
-                &Err(requests::errors::refusal(
-                    proto_api::v1::ErrorReason::WrongState,
-                    reason,
-                )),
+                &Err(requests::errors::refusal(proto_api::v1::ErrorReason::WrongState, reason)),
             );
         }
         let polled = polled?;
@@ -287,10 +259,7 @@ impl Service {
         let bytes_max = usize::try_from(store.size_bytes_max()).unwrap_or(usize::MAX);
         let download = connection.adapter.download(&file.reference, bytes_max);
         let bytes = self.observe(account, CALL_TIMEOUT, download).await?;
-        let owner = Address {
-            account: file.owner_account,
-            customer: file.owner_customer,
-        };
+        let owner = Address { account: file.owner_account, customer: file.owner_customer };
         let stored = store.put(&owner, &file.name, bytes).await;
         match stored.map_err(from_refusal) {
             Ok(attachment) => Ok(attachment.encode_to_vec()),
@@ -312,10 +281,6 @@ impl PeerHandler for Service {
             Err(ProviderError::RetryAfter(delay)) => Outcome::RetryAfterMs(millis(delay)),
             Err(ProviderError::Refused(reason)) => Outcome::Refused(reason),
         };
-        Ok(PeerResponse {
-            outcome: Some(outcome),
-        }
-        .encode_to_vec()
-        .into())
+        Ok(PeerResponse { outcome: Some(outcome) }.encode_to_vec().into())
     }
 }

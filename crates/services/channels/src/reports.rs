@@ -27,10 +27,7 @@ const UNREACHABLE_ATTEMPTS_MAX: u32 = 1_400;
 pub(crate) fn put_status(writes: &mut Transaction, account: &str, mut status: Status) {
     status.reason = truncate(&status.reason, 512).to_owned();
     if status.state() == DeliveryState::Failed {
-        let data = [
-            ("account", account),
-            ("sequence", &status.sequence.to_string()),
-        ];
+        let data = [("account", account), ("sequence", &status.sequence.to_string())];
         writes.event(event("message.failed", &status.conversation_id, &data));
     }
     writes.put(&status);
@@ -56,9 +53,7 @@ impl Service {
             attempts: 0,
             due_wall_ms: self.now_ms(),
         });
-        self.commit(self.account_cell(account)?, writes)
-            .await
-            .map(drop)
+        self.commit(self.account_cell(account)?, writes).await.map(drop)
     }
 
     /// Returns true if `cell` has the reported message.
@@ -115,9 +110,7 @@ impl Timer for ReportTimer {
         report.due_wall_ms = service.now_ms() + millis(backoff(report.attempts));
         let mut writes = Transaction::default();
         match results.contains(&Ok(true)) || report.attempts >= attempts_max {
-            true => writes
-                .require_unchanged(&due)
-                .delete::<Report>(&report.id()),
+            true => writes.require_unchanged(&due).delete::<Report>(&report.id()),
             false => writes.update(&due, &report),
         };
         service.commit(cell, writes).await.map(drop)

@@ -55,9 +55,7 @@ impl Service {
         identity: &Address,
     ) -> Result<Option<Routing>, Refusal> {
         for cell in self.cells_of(identity)? {
-            let alias = self
-                .get_available::<Alias>(cell, &identity_id(identity))
-                .await?;
+            let alias = self.get_available::<Alias>(cell, &identity_id(identity)).await?;
             if let Some(alias) = alias.filter(|alias| alias.expires_wall_ms > self.now_ms()) {
                 return self.routing(&alias.conversation_id).await;
             }
@@ -96,10 +94,7 @@ impl Service {
         others.retain(|other| {
             other != owner && self.shares_residency(&owner.account, &other.account)
         });
-        Ok(std::iter::once(owner)
-            .chain(&others)
-            .map(|it| self.route_to(it))
-            .collect())
+        Ok(std::iter::once(owner).chain(&others).map(|it| self.route_to(it)).collect())
     }
 
     /// Returns true if an identity joined a conversation as a verified one, and staff have since
@@ -159,18 +154,12 @@ impl Service {
             let Ok(cell) = self.cell_of(&identity) else {
                 continue;
             };
-            let alias = self
-                .context
-                .store
-                .get::<Alias>(cell, &identity_id(&identity))
-                .await?;
+            let alias = self.context.store.get::<Alias>(cell, &identity_id(&identity)).await?;
             if let Some(alias) =
                 alias.filter(|it| it.value.conversation_id == routing.conversation_id)
             {
-                let ending = Alias {
-                    expires_wall_ms: self.now_ms() + DAY_MS,
-                    ..alias.value.clone()
-                };
+                let ending =
+                    Alias { expires_wall_ms: self.now_ms() + DAY_MS, ..alias.value.clone() };
                 let mut writes = Transaction::default();
                 writes.update(&alias, &ending);
                 self.commit(cell, writes).await?;
@@ -187,11 +176,7 @@ impl Service {
         how: &Move<'_>,
         writes: &mut Transaction,
     ) {
-        let from = routing
-            .route
-            .as_ref()
-            .map_or(&routing.account, |route| &route.account)
-            .clone();
+        let from = routing.route.as_ref().map_or(&routing.account, |route| &route.account).clone();
         let cause = match how.cause {
             RouteChangeCause::Failover => "failover",
             RouteChangeCause::Failback => "failback",
@@ -204,11 +189,7 @@ impl Service {
             ("toAccount", &to.account),
             ("cause", cause),
         ];
-        let changed = event(
-            "conversation.channel_changed",
-            &routing.conversation_id,
-            &data,
-        );
+        let changed = event("conversation.channel_changed", &routing.conversation_id, &data);
         let change = RouteChange {
             from: None,
             to: Some(to),
@@ -268,7 +249,5 @@ impl Service {
 
 /// Returns a stored value, or the default if there is none.
 pub(crate) fn value_or_default<E: Clone + Default>(stored: Option<&Stored<E>>) -> E {
-    stored
-        .map(|stored| stored.value.clone())
-        .unwrap_or_default()
+    stored.map(|stored| stored.value.clone()).unwrap_or_default()
 }

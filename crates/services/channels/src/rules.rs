@@ -108,10 +108,7 @@ impl Allowance {
         if self.window_end_ms().is_some_and(|end| end <= now_ms) {
             return Err("the reply window is closed until the customer writes again");
         }
-        if self
-            .replies_left()
-            .is_some_and(|left| (left as usize) < count + reserve)
-        {
+        if self.replies_left().is_some_and(|left| (left as usize) < count + reserve) {
             return Err(match purpose {
                 Purpose::Reply => "the reply quota is used up until the customer writes again",
                 _ => "the rest of the reply quota is reserved for the agent",
@@ -129,12 +126,8 @@ impl Allowance {
         self.usage = Usage {
             id: self.usage.id.clone(),
             window_wall_ms: self.contact.wall_ms,
-            replies: self
-                .replies()
-                .saturating_add(u32::from(purpose != Purpose::Template)),
-            automatic: self
-                .automatic(now_ms)
-                .saturating_add(u32::from(purpose.is_automatic())),
+            replies: self.replies().saturating_add(u32::from(purpose != Purpose::Template)),
+            automatic: self.automatic(now_ms).saturating_add(u32::from(purpose.is_automatic())),
             wall_ms: now_ms,
         };
     }
@@ -153,21 +146,14 @@ pub(crate) fn outgoing(item: &CustomerTranscriptItem) -> Option<(Purpose, Outgoi
             let outgoing = Outgoing {
                 author_name: author.display_name.clone(),
                 text: message.text.clone(),
-                file_ids: message
-                    .attachments
-                    .iter()
-                    .map(|file| file.id.clone())
-                    .collect(),
+                file_ids: message.attachments.iter().map(|file| file.id.clone()).collect(),
                 ..Outgoing::default()
             };
             Some((purpose, outgoing))
         }
         Content::Change(change) => {
             let is_notice = change.kind() == conversation_change::Kind::Notice;
-            let outgoing = Outgoing {
-                text: change.text.clone(),
-                ..Outgoing::default()
-            };
+            let outgoing = Outgoing { text: change.text.clone(), ..Outgoing::default() };
             (is_notice && !change.text.is_empty()).then_some((Purpose::Notice, outgoing))
         }
     }
@@ -178,23 +164,14 @@ pub(crate) fn split(mut whole: Outgoing, limits: &Capabilities) -> Vec<Outgoing>
     if whole.template.is_some() {
         return vec![whole];
     }
-    let (text, file_ids) = (
-        std::mem::take(&mut whole.text),
-        std::mem::take(&mut whole.file_ids),
-    );
+    let (text, file_ids) = (std::mem::take(&mut whole.text), std::mem::take(&mut whole.file_ids));
     let texts = split_text(&text, limits.text_bytes_max).into_iter();
-    let with_text = |text: &str| Outgoing {
-        text: text.to_owned(),
-        ..whole.clone()
-    };
+    let with_text = |text: &str| Outgoing { text: text.to_owned(), ..whole.clone() };
     let mut parts = Vec::from_iter(texts.map(with_text));
     for id in file_ids {
         match parts.last_mut().filter(|_| limits.combines_files) {
             Some(last) => last.file_ids.push(id),
-            None => parts.push(Outgoing {
-                file_ids: vec![id],
-                ..whole.clone()
-            }),
+            None => parts.push(Outgoing { file_ids: vec![id], ..whole.clone() }),
         }
     }
     parts
@@ -252,10 +229,7 @@ impl Progress {
         self.sequence = item.sequence;
         (self.parts_sent, self.attempts, self.retry_wall_ms) = (0, 0, 0);
         if let Some(Content::Message(message)) = &item.content
-            && message
-                .author
-                .as_ref()
-                .is_some_and(|author| author.kind() == AuthorKind::Customer)
+            && message.author.as_ref().is_some_and(|author| author.kind() == AuthorKind::Customer)
         {
             (self.customer_wall_ms, self.paused_ms) = (item.wall_ms, 0);
         }

@@ -45,26 +45,14 @@ impl Worker for Scheduler {
         if entry.sequence > 1 && entry.sequence == *records.0.feed_range().start() {
             let control = self.0.context.store.local_control();
             if control.0.of_kind(Account::KIND).next().is_some() {
-                writes.overwrite(&Rescan {
-                    due_wall_ms: now_ms,
-                    page_token: String::new(),
-                });
+                writes.overwrite(&Rescan { due_wall_ms: now_ms, page_token: String::new() });
             }
         }
-        let fact = |name: &str| {
-            event
-                .data
-                .iter()
-                .find(|it| it.0 == name)
-                .map_or("", |it| it.1.as_str())
-        };
+        let fact =
+            |name: &str| event.data.iter().find(|it| it.0 == name).map_or("", |it| it.1.as_str());
         if fact("asynchronous") == "true" && WAKING_EVENTS.contains(&event.kind.as_str()) {
-            let route = records
-                .get::<Routing>(&event.subject)?
-                .and_then(|it| it.value.route);
-            let account = route
-                .as_ref()
-                .map_or(fact("account"), |route| &route.account);
+            let route = records.get::<Routing>(&event.subject)?.and_then(|it| it.value.route);
+            let account = route.as_ref().map_or(fact("account"), |route| &route.account);
             writes.overwrite(&Wake::due(&event.subject, account, now_ms));
             // Replies must leave a full store.
             writes.use_reserve();
@@ -111,10 +99,7 @@ impl Timer for RescanTimer {
         writes.require_unchanged(&due);
         match page.next_page_token.is_empty() {
             true => writes.delete::<Rescan>(&due.value.id()),
-            false => writes.put(&Rescan {
-                due_wall_ms: now_ms,
-                page_token: page.next_page_token,
-            }),
+            false => writes.put(&Rescan { due_wall_ms: now_ms, page_token: page.next_page_token }),
         };
         service.commit(cell, writes).await.map(drop)
     }
@@ -124,27 +109,17 @@ impl Service {
     /// Wakes an account's conversations in the cells that this node leads, whenever the account or
     /// one of its fallbacks goes down or up.
     pub(crate) async fn run_sweeps(&self, account: &Stored<Account>) {
-        let (name, fallbacks) = (
-            &account.value.name,
-            account.value.settings().fallback_accounts,
-        );
+        let (name, fallbacks) = (&account.value.name, account.value.settings().fallback_accounts);
         loop {
             let mut state = account.revision.to_string();
             for name in std::iter::once(name).chain(&fallbacks) {
-                let recovered = self
-                    .control::<Health>(name)
-                    .map_or(0, |it| it.recovered_wall_ms);
+                let recovered = self.control::<Health>(name).map_or(0, |it| it.recovered_wall_ms);
                 state += &format!(" {}/{recovered}", self.is_usable(name));
             }
-            let swept = Swept {
-                account: name.clone(),
-                state,
-            };
+            let swept = Swept { account: name.clone(), state };
             // The next round repeats a sweep that failed.
             futures::future::join_all(
-                self.cells()
-                    .into_iter()
-                    .map(|cell| self.sweep(cell, &swept)),
+                self.cells().into_iter().map(|cell| self.sweep(cell, &swept)),
             )
             .await;
             sleep(TICK).await;
@@ -155,17 +130,10 @@ impl Service {
         let Some(records) = self.led(cell) else {
             return Ok(());
         };
-        if records
-            .get::<Swept>(&swept.account)?
-            .is_some_and(|it| it.value == *swept)
-        {
+        if records.get::<Swept>(&swept.account)?.is_some_and(|it| it.value == *swept) {
             return Ok(());
         }
-        self.wake_all(
-            cell,
-            Scan::index_key(Routing::KIND, &account_key(&swept.account)),
-        )
-        .await?;
+        self.wake_all(cell, Scan::index_key(Routing::KIND, &account_key(&swept.account))).await?;
         let mut writes = Transaction::default();
         writes.put(swept);
         self.commit(cell, writes).await.map(drop)
@@ -174,11 +142,7 @@ impl Service {
     async fn wake_all(&self, cell: u32, mut scan: Scan) -> Result<(), Refusal> {
         scan.limit = PAGE_SIZE;
         loop {
-            let page = self
-                .context
-                .store
-                .scan::<Routing>(cell, scan.clone())
-                .await?;
+            let page = self.context.store.scan::<Routing>(cell, scan.clone()).await?;
             let mut writes = Transaction::default();
             for Stored { value, .. } in &page.items {
                 writes.overwrite(&Wake::due(

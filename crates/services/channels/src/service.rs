@@ -74,15 +74,8 @@ impl Service {
         factories: Vec<Arc<dyn AdapterFactory>>,
         metrics: Metrics,
     ) -> Self {
-        let named = factories
-            .into_iter()
-            .map(|factory| (factory.spec().name, factory));
-        Self {
-            context,
-            factories: named.collect(),
-            metrics,
-            locals: Mutex::default(),
-        }
+        let named = factories.into_iter().map(|factory| (factory.spec().name, factory));
+        Self { context, factories: named.collect(), metrics, locals: Mutex::default() }
     }
 
     pub(crate) fn now_ms(&self) -> u64 {
@@ -99,11 +92,7 @@ impl Service {
                 inbound_refusal: Mutex::default(),
             })
         };
-        self.locals
-            .lock()
-            .entry(account.to_owned())
-            .or_insert_with(create)
-            .clone()
+        self.locals.lock().entry(account.to_owned()).or_insert_with(create).clone()
     }
 
     /// Reads a record from the local replica of the control group. A corrupt one counts as absent.
@@ -115,11 +104,7 @@ impl Service {
     /// Returns an account's entry in the routing configuration.
     pub(crate) fn configured(&self, account: &str) -> Result<ChannelAccountConfig, Refusal> {
         validate::name("account", account)?;
-        let config = self
-            .context
-            .cluster
-            .routing_config()
-            .ok_or_else(no_routing_config)?;
+        let config = self.context.cluster.routing_config().ok_or_else(no_routing_config)?;
         let id = AccountId::new(account).ok();
         let found = id.and_then(|id| config.channel_accounts.get(&id).cloned());
         found.ok_or_else(|| {
@@ -137,9 +122,7 @@ impl Service {
     /// Returns an account's adapter, which is built from the local replica on first use.
     pub(crate) async fn connect(&self, name: &str) -> Result<Connection, Refusal> {
         let control = self.context.store.local_control();
-        let account = control
-            .get::<Account>(name)?
-            .ok_or_else(|| no_adapter(name))?;
+        let account = control.get::<Account>(name)?.ok_or_else(|| no_adapter(name))?;
         let (settings, local) = (account.value.settings(), self.local(name));
         let mut cached = local.adapter.lock().await;
         let adapter = match &*cached {
@@ -165,9 +148,7 @@ impl Service {
     ) -> Result<Arc<dyn Adapter>, OptionError> {
         let missing = || OptionError::new("adapter", "names an adapter that this node lacks");
         let factory = self.factories.get(adapter).ok_or_else(missing)?;
-        let given = options
-            .iter()
-            .map(|(name, value)| (name.as_str(), value.as_str()));
+        let given = options.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let options = Options::new(factory.spec().options, given)?;
         factory.build(account, &options, &self.context.env).await
     }
@@ -213,18 +194,14 @@ impl Service {
         nodes.sort_by_key(|node| (node.site != self.context.site, node.site.clone()));
         nodes.dedup_by(|one, other| one.site == other.site);
         let mut urls = Vec::from_iter(
-            nodes
-                .iter()
-                .map(|node| node.public_url.trim_end_matches('/').to_owned()),
+            nodes.iter().map(|node| node.public_url.trim_end_matches('/').to_owned()),
         );
         urls.dedup();
         urls
     }
 
     pub(crate) fn cell_of(&self, identity: &Address) -> Result<u32, Refusal> {
-        self.context
-            .cluster
-            .cell_for_customer(&identity.account, &identity.customer)
+        self.context.cluster.cell_for_customer(&identity.account, &identity.customer)
     }
 
     /// Returns the cells that can hold an identity's records, with the current one first.
@@ -276,8 +253,7 @@ impl Service {
         id: &str,
     ) -> Result<Option<E>, Refusal> {
         let remote = self.context.store.get(cell, id);
-        self.read_available(cell, remote, |records| records.get(id))
-            .await
+        self.read_available(cell, remote, |records| records.get(id)).await
     }
 
     pub(crate) async fn find_available<E: Entity>(
@@ -286,27 +262,20 @@ impl Service {
         key: &str,
     ) -> Result<Option<E>, Refusal> {
         let remote = self.context.store.find(cell, key);
-        self.read_available(cell, remote, |records| records.find(key))
-            .await
+        self.read_available(cell, remote, |records| records.find(key)).await
     }
 
     /// Commits a transaction, and returns the new revision or `CONFLICT`.
     pub(crate) async fn commit(&self, group: u32, writes: Transaction) -> Result<u64, Refusal> {
-        self.context
-            .store
-            .commit(group, writes)
-            .await?
-            .ok_or_else(conflict)
+        self.context.store.commit(group, writes).await?.ok_or_else(conflict)
     }
 
     /// Returns what may still be sent to an identity from a conversation in `cell`.
     pub(crate) async fn allowance(&self, cell: u32, to: &Address) -> Result<Allowance, Refusal> {
         let limits = self.connect(&to.account).await?.limits;
         let (store, id) = (&self.context.store, identity_id(to));
-        let (contact, usage) = futures::try_join!(
-            store.get::<Contact>(cell, &id),
-            store.get::<Usage>(cell, &id)
-        )?;
+        let (contact, usage) =
+            futures::try_join!(store.get::<Contact>(cell, &id), store.get::<Usage>(cell, &id))?;
         let mut contact = contact.map(|it| it.value).unwrap_or_default();
         let mut usage = usage.map(|it| it.value).unwrap_or_default();
         let home = self.cell_of(to)?;
@@ -323,10 +292,6 @@ impl Service {
             }
         }
         usage.id = id;
-        Ok(Allowance {
-            limits,
-            contact,
-            usage,
-        })
+        Ok(Allowance { limits, contact, usage })
     }
 }

@@ -15,44 +15,27 @@ use crate::model::{HOUR_MS, identity};
 use crate::v1::*;
 
 async fn rejected(node: &Fixture) -> ListRejectedMessagesResponse {
-    node.call(ListRejectedMessagesRequest::default())
-        .await
-        .unwrap()
+    node.call(ListRejectedMessagesRequest::default()).await.unwrap()
 }
 
 async fn states(node: &Fixture, id: &str) -> Vec<(u64, DeliveryState)> {
     let statuses = node.delivery(id).await.statuses;
-    statuses
-        .iter()
-        .map(|it| (it.sequence, it.state()))
-        .collect()
+    statuses.iter().map(|it| (it.sequence, it.state())).collect()
 }
 
 #[tokio::test(start_paused = true)]
 async fn secrets_are_kept_but_never_returned_and_bad_settings_change_nothing() {
     let node = Fixture::start().await;
-    let get = || {
-        node.call(GetChannelRequest {
-            account: CHAT.into(),
-        })
-    };
+    let get = || node.call(GetChannelRequest { account: CHAT.into() });
     let read = get().await.unwrap();
     assert!(!format!("{read:?}").contains("hunter2"));
-    assert_eq!(
-        read.webhook_urls[1],
-        "https://iad.example.com/channels/app-cn"
-    );
+    assert_eq!(read.webhook_urls[1], "https://iad.example.com/channels/app-cn");
     let stale = node.call(node.setting(CHAT, &[])).await.unwrap_err();
     assert_eq!(stale.reason(), ErrorReason::Conflict);
     for fallback in [CHAT, "unknown"] {
-        let request = SetChannelRequest {
-            revision: read.revision,
-            ..node.setting(CHAT, &[fallback])
-        };
-        assert_eq!(
-            node.call(request).await.unwrap_err().reason(),
-            ErrorReason::FieldInvalid
-        );
+        let request =
+            SetChannelRequest { revision: read.revision, ..node.setting(CHAT, &[fallback]) };
+        assert_eq!(node.call(request).await.unwrap_err().reason(), ErrorReason::FieldInvalid);
     }
     let unchanged = SetChannelRequest {
         settings: read.settings,
@@ -62,19 +45,11 @@ async fn secrets_are_kept_but_never_returned_and_bad_settings_change_nothing() {
     node.call(unchanged).await.unwrap();
     assert_eq!(get().await.unwrap().secret_options_set, ["token"]);
 
-    let test = TestChannelRequest {
-        request_id: node.id(),
-        account: CHAT.into(),
-        address: "ann".into(),
-    };
+    let test =
+        TestChannelRequest { request_id: node.id(), account: CHAT.into(), address: "ann".into() };
     let tested = node.call(test).await.unwrap();
     assert!(tested.sent && tested.probes.len() == 2);
-    node.call(DeleteChannelRequest {
-        request_id: node.id(),
-        account: CHAT.into(),
-    })
-    .await
-    .unwrap();
+    node.call(DeleteChannelRequest { request_id: node.id(), account: CHAT.into() }).await.unwrap();
     assert_eq!(node.context.vault.get("channel/app-cn"), Ok(None));
     assert_eq!(node.post(CHAT, "signed", vec![]).await, 404);
 }
@@ -117,10 +92,7 @@ async fn senders_of_one_batch_are_stored_concurrently_and_each_in_order() {
             name: "slow.png".to_owned(),
             content: FileContent::Remote(String::new()),
         };
-        let slow = InboundMessage {
-            files: vec![file],
-            ..written(sender, "first")
-        };
+        let slow = InboundMessage { files: vec![file], ..written(sender, "first") };
         [slow, written(sender, "second")].map(Event::Message)
     };
     let events = ["ann", "bob", "eve"].into_iter().flat_map(messages_of);
@@ -136,13 +108,8 @@ async fn senders_of_one_batch_are_stored_concurrently_and_each_in_order() {
 #[tokio::test(start_paused = true)]
 async fn large_message_is_split_and_a_refused_file_becomes_a_line() {
     let node = Fixture::start().await;
-    let file = |name: String| InboundFile {
-        name,
-        content: FileContent::Remote(String::new()),
-    };
-    let names = (0..11)
-        .map(|it| format!("{it}.png"))
-        .chain(["a.exe".to_owned()]);
+    let file = |name: String| InboundFile { name, content: FileContent::Remote(String::new()) };
+    let names = (0..11).map(|it| format!("{it}.png")).chain(["a.exe".to_owned()]);
     let message = InboundMessage {
         files: names.map(file).collect(),
         quoted: "one\ntwo".to_owned(),
@@ -150,41 +117,25 @@ async fn large_message_is_split_and_a_refused_file_becomes_a_line() {
     };
     node.deliver(CHAT, Event::Message(message)).await;
     let rest = "x\n[The file a.exe was not accepted: the type is not allowed]\n> one\n> two";
-    assert_eq!(
-        node.world.messages("c1-1"),
-        [("x".repeat(64 * 1024), 10), (rest.to_owned(), 1)]
-    );
+    assert_eq!(node.world.messages("c1-1"), [("x".repeat(64 * 1024), 10), (rest.to_owned(), 1)]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn unacceptable_mail_is_kept_within_a_bound_and_blocks_nothing() {
     let node = Fixture::start().await;
     let junk = |index: usize| {
-        Event::Rejected(Rejected {
-            raw: index.to_string().into(),
-            ..Rejected::default()
-        })
+        Event::Rejected(Rejected { raw: index.to_string().into(), ..Rejected::default() })
     };
-    node.world.provider(MAIL, |it| {
-        it.inbox.extend((0..crate::rejected::ENTRIES_MAX).map(junk))
-    });
+    node.world.provider(MAIL, |it| it.inbox.extend((0..crate::rejected::ENTRIES_MAX).map(junk)));
     wait(1).await;
     node.write(MAIL, "bad\u{1}sender", "lost?").await;
     node.write(MAIL, "ann@example.com", "hello").await;
     assert_eq!(node.world.messages("c2-1").len(), 1);
     let first = rejected(&node).await;
     let id = first.messages[0].id.clone();
-    assert_eq!(
-        node.call(GetRejectedMessageRequest { id })
-            .await
-            .unwrap()
-            .raw,
-        "lost?"
-    );
-    let next = ListRejectedMessagesRequest {
-        account: MAIL.into(),
-        page_token: first.next_page_token,
-    };
+    assert_eq!(node.call(GetRejectedMessageRequest { id }).await.unwrap().raw, "lost?");
+    let next =
+        ListRejectedMessagesRequest { account: MAIL.into(), page_token: first.next_page_token };
     let second = node.call(next).await.unwrap();
     assert_eq!((second.messages.len(), &*second.next_page_token), (100, ""));
 }
@@ -193,10 +144,7 @@ async fn unacceptable_mail_is_kept_within_a_bound_and_blocks_nothing() {
 async fn automatic_mail_opens_nothing_and_notices_are_limited_per_day() {
     let node = Fixture::start().await;
     let away = |text| {
-        Event::Message(InboundMessage {
-            is_automatic: true,
-            ..written("ann@example.com", text)
-        })
+        Event::Message(InboundMessage { is_automatic: true, ..written("ann@example.com", text) })
     };
     node.deliver(MAIL, away("away 1")).await;
     assert!(node.world.conversations.lock().is_empty());
@@ -224,10 +172,7 @@ async fn replies_keep_their_order_through_errors_and_stop_at_the_quota() {
         node.world.reply("c1-1", text);
     }
     wait(4).await;
-    assert_eq!(
-        node.sent(CHAT),
-        ["welcome", "a reply that needs ", "two messages", "3", "4"]
-    );
+    assert_eq!(node.sent(CHAT), ["welcome", "a reply that needs ", "two messages", "3", "4"]);
     assert_eq!(
         states(&node, "c1-1").await,
         [(3, DeliveryState::Skipped), (7, DeliveryState::Failed)]
@@ -248,15 +193,9 @@ async fn outside_the_window_only_a_template_is_sent() {
         agent: "grace".into(),
         ..Default::default()
     };
-    let stranger = Principal {
-        role: Role::Agent.into(),
-        agent: "eve".into(),
-        ..Default::default()
-    };
-    let denied = node
-        .call_as(stranger.clone(), start.clone())
-        .await
-        .unwrap_err();
+    let stranger =
+        Principal { role: Role::Agent.into(), agent: "eve".into(), ..Default::default() };
+    let denied = node.call_as(stranger.clone(), start.clone()).await.unwrap_err();
     assert_eq!(denied.reason(), ErrorReason::PermissionDenied);
     let conversation_id = node.call(start).await.unwrap().conversation_id;
     node.world.reply(&conversation_id, "hello");
@@ -272,26 +211,14 @@ async fn outside_the_window_only_a_template_is_sent() {
     node.call(template).await.unwrap();
     wait(1).await;
     assert_eq!(node.sent(CHAT), ["Order 42"]);
-    assert!(
-        node.world
-            .provider(CHAT, |it| it.sent[0].1.template.is_some())
-    );
-    assert!(
-        node.delivery("c1-1").await.statuses[0]
-            .reason
-            .contains("window")
-    );
+    assert!(node.world.provider(CHAT, |it| it.sent[0].1.template.is_some()));
+    assert!(node.delivery("c1-1").await.statuses[0].reason.contains("window"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn early_and_reordered_reports_never_move_a_status_backward() {
     let node = Fixture::start().await;
-    let report = |status| {
-        Event::Report(DeliveryReport {
-            provider_id: "hi".into(),
-            status,
-        })
-    };
+    let report = |status| Event::Report(DeliveryReport { provider_id: "hi".into(), status });
     node.write(CHAT, "ann", "hello").await;
     node.deliver(CHAT, report(DeliveryStatus::Read)).await;
     node.world.reply("c1-1", "hi");
@@ -312,43 +239,23 @@ async fn left_message_is_answered_by_mail_and_only_a_genuine_token_returns() {
     node.world.open(&open, &Default::default()).await.unwrap();
     node.world.reply("c1-1", "seen in the widget");
     let channels = node.context.links.channels.get().unwrap();
-    channels
-        .reply_at("c1-1", &identity(MAIL, "ann@example.com"))
-        .await
-        .unwrap();
+    channels.reply_at("c1-1", &identity(MAIL, "ann@example.com")).await.unwrap();
     node.world.reply("c1-1", "later");
     node.world.close("c1-1");
     wait(1).await;
     assert_eq!(node.sent(MAIL), ["later"]);
 
-    let token = node
-        .world
-        .provider(MAIL, |it| it.sent[0].1.reply_token.clone());
+    let token = node.world.provider(MAIL, |it| it.sent[0].1.reply_token.clone());
     let answer = |sender, token: String| {
-        Event::Message(InboundMessage {
-            reply_tokens: vec![token],
-            ..written(sender, "thanks")
-        })
+        Event::Message(InboundMessage { reply_tokens: vec![token], ..written(sender, "thanks") })
     };
-    node.deliver(MAIL, answer("ann@example.com", token.clone()))
-        .await;
+    node.deliver(MAIL, answer("ann@example.com", token.clone())).await;
     assert_eq!(node.world.summary("c1-2").customer, "visitor");
-    node.deliver(
-        MAIL,
-        answer("eve@example.com", token.replacen("c1-1", "c1-2", 1)),
-    )
-    .await;
+    node.deliver(MAIL, answer("eve@example.com", token.replacen("c1-1", "c1-2", 1))).await;
     assert_eq!(node.world.summary("c2-3").customer, "eve@example.com");
-    node.deliver(MAIL, answer("colleague@example.com", token))
-        .await;
-    assert_eq!(
-        node.world.messages("c1-2")[1].0,
-        "thanks\n[Sent from colleague@example.com]"
-    );
-    assert_eq!(
-        node.delivery("c1-2").await.route.unwrap().address,
-        "ann@example.com"
-    );
+    node.deliver(MAIL, answer("colleague@example.com", token)).await;
+    assert_eq!(node.world.messages("c1-2")[1].0, "thanks\n[Sent from colleague@example.com]");
+    assert_eq!(node.delivery("c1-2").await.route.unwrap().address, "ann@example.com");
 }
 
 #[tokio::test(start_paused = true)]
@@ -360,15 +267,9 @@ async fn waiting_conversation_closes_after_the_window_without_the_time_of_an_out
     node.skip(2 * HOUR_MS).await;
     node.set_down(CHAT, false);
     wait(4).await;
-    assert_eq!(
-        node.world.summary("c1-1").state(),
-        ConversationState::Queued
-    );
+    assert_eq!(node.world.summary("c1-1").state(), ConversationState::Queued);
     node.skip(HOUR_MS).await;
-    assert_eq!(
-        node.world.summary("c1-1").state(),
-        ConversationState::Closed
-    );
+    assert_eq!(node.world.summary("c1-1").state(), ConversationState::Closed);
 }
 
 #[tokio::test(start_paused = true)]
@@ -379,15 +280,9 @@ async fn reply_whose_event_left_the_feed_is_still_sent() {
     let cell = node.world.group(1);
     let last = *ports::RecordReplica::records(cell).feed_range().end();
     cell.append_event(service_kit::Event::default(), 0);
-    let trim = records::Txn {
-        trim_feed_through: last,
-        ..Default::default()
-    };
+    let trim = records::Txn { trim_feed_through: last, ..Default::default() };
     let memory = node.world.memory.get().unwrap();
-    ports::RecordStore::commit(&**memory, 1, trim)
-        .await
-        .unwrap()
-        .unwrap();
+    ports::RecordStore::commit(&**memory, 1, trim).await.unwrap().unwrap();
     wait(1).await;
     assert_eq!(node.sent(CHAT), ["hi"]);
 }
@@ -404,13 +299,8 @@ async fn message_outside_a_conversation_is_sent_once_and_erasure_leaves_no_addre
     }
     assert_eq!(node.sent(MAIL), ["sorry"]);
     wait(1).await;
-    let data = node.context.links.personal_data.lock()[0]
-        .upgrade()
-        .unwrap();
-    let subject = DataSubject {
-        identity: ann,
-        conversation_ids: vec!["c2-1".into()],
-    };
+    let data = node.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let subject = DataSubject { identity: ann, conversation_ids: vec!["c2-1".into()] };
     assert_eq!(data.export(&subject).await.unwrap().len(), 2);
     data.erase(&subject).await.unwrap();
     assert_eq!(data.export(&subject).await.unwrap(), []);
@@ -419,23 +309,15 @@ async fn message_outside_a_conversation_is_sent_once_and_erasure_leaves_no_addre
 #[tokio::test(start_paused = true)]
 async fn secrets_are_required_again_when_the_server_changes() {
     let node = Fixture::start().await;
-    let get = GetChannelRequest {
-        account: CHAT.into(),
-    };
+    let get = GetChannelRequest { account: CHAT.into() };
     let revision = node.call(get).await.unwrap().revision;
     for gives_secret in [false, true] {
-        let mut request = SetChannelRequest {
-            revision,
-            ..node.setting(CHAT, &[])
-        };
+        let mut request = SetChannelRequest { revision, ..node.setting(CHAT, &[]) };
         let options = &mut request.settings.as_mut().unwrap().options;
         options.retain(|_, _| gives_secret);
         options.insert("api_url".into(), "https://other.example.com".into());
         let refused = node.call(request).await.err().map(|it| it.reason());
-        assert_eq!(
-            refused,
-            (!gives_secret).then_some(ErrorReason::FieldInvalid)
-        );
+        assert_eq!(refused, (!gives_secret).then_some(ErrorReason::FieldInvalid));
     }
 }
 
@@ -471,17 +353,11 @@ async fn mail_for_a_quarantined_conversation_is_kept_and_does_not_block_the_mail
 #[tokio::test(start_paused = true)]
 async fn mail_that_joins_a_widget_conversation_does_not_receive_its_earlier_replies() {
     let node = Fixture::start().await;
-    let open = OpenRequest {
-        account: WEB.into(),
-        customer: "visitor".into(),
-        ..Default::default()
-    };
+    let open =
+        OpenRequest { account: WEB.into(), customer: "visitor".into(), ..Default::default() };
     node.world.open(&open, &Default::default()).await.unwrap();
     let channels = node.context.links.channels.get().unwrap();
-    channels
-        .reply_at("c1-1", &identity(MAIL, "ann@example.com"))
-        .await
-        .unwrap();
+    channels.reply_at("c1-1", &identity(MAIL, "ann@example.com")).await.unwrap();
     node.world.close("c1-1");
     node.world.open(&open, &Default::default()).await.unwrap();
     node.world.reply("c1-2", "seen in the widget");
@@ -502,13 +378,9 @@ async fn erasure_drops_pending_replies_and_the_route_does_not_come_back() {
     node.write(CHAT, "ann", "hello").await;
     node.world.reply("c1-1", "pending");
     node.world.close("c1-1");
-    let data = node.context.links.personal_data.lock()[0]
-        .upgrade()
-        .unwrap();
-    let subject = DataSubject {
-        identity: identity(CHAT, "ann"),
-        conversation_ids: vec!["c1-1".into()],
-    };
+    let data = node.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let subject =
+        DataSubject { identity: identity(CHAT, "ann"), conversation_ids: vec!["c1-1".into()] };
     data.erase(&subject).await.unwrap();
     wait(2).await;
     assert_eq!(data.export(&subject).await.unwrap(), []);

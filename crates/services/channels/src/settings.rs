@@ -30,22 +30,12 @@ const FALLBACKS_MAX: usize = 8;
 const TEMPLATES_MAX: usize = 32;
 const TEMPLATE_BYTES_MAX: usize = 2 * 1024;
 /// How the names end of the options that decide who receives an account's secrets.
-const ENDPOINT_OPTIONS: &[&str] = &[
-    "_host",
-    "_port",
-    "_url",
-    "_security",
-    "ca_file",
-    "allow_plaintext",
-];
+const ENDPOINT_OPTIONS: &[&str] =
+    &["_host", "_port", "_url", "_security", "ca_file", "allow_plaintext"];
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
     handlers.add::<v1::ListAdaptersRequest>(|it, _, _| {
-        let adapters = it
-            .factories
-            .values()
-            .map(|factory| adapter_info(factory.spec()))
-            .collect();
+        let adapters = it.factories.values().map(|factory| adapter_info(factory.spec())).collect();
         Box::pin(async { Ok(v1::ListAdaptersResponse { adapters }) })
     });
     handlers.add::<v1::ListChannelsRequest>(|it, _, call| Box::pin(list(it, call)));
@@ -108,20 +98,14 @@ fn describe(
     if channel.health() == ChannelHealth::Up && !channel.inbound_error.is_empty() {
         channel.set_health(ChannelHealth::Degraded);
     }
-    channel.since_wall_ms = service
-        .control::<Health>(name)
-        .map_or(0, |it| it.since_wall_ms);
+    channel.since_wall_ms = service.control::<Health>(name).map_or(0, |it| it.since_wall_ms);
     channel.sites = service.sites(name).into_iter().map(site).collect();
     channel.fallback_accounts = settings.fallback_accounts;
     channel
 }
 
 async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListChannelsResponse, Refusal> {
-    let config = service
-        .context
-        .cluster
-        .routing_config()
-        .ok_or_else(no_routing_config)?;
+    let config = service.context.cluster.routing_config().ok_or_else(no_routing_config)?;
     let hides_errors = principal(call)?.role() == Role::Agent;
     let mut channels = Vec::new();
     for (name, config) in &config.channel_accounts {
@@ -142,11 +126,7 @@ async fn get(
 ) -> Result<v1::GetChannelResponse, Refusal> {
     let name = &request.account;
     let config = service.configured(name)?;
-    let stored = service
-        .context
-        .store
-        .get::<Account>(CONTROL_GROUP, name)
-        .await?;
+    let stored = service.context.store.get::<Account>(CONTROL_GROUP, name).await?;
     let channel = describe(service, name, &config, stored.as_ref().map(|it| &it.value));
     let polls = service.connect(name).await.is_ok_and(|it| it.limits.polls);
     let account = value_or_default(stored.as_ref());
@@ -166,10 +146,7 @@ async fn get(
 fn check_count(field: &str, count: usize, limit: usize) -> Result<(), Refusal> {
     match count <= limit {
         true => Ok(()),
-        false => Err(field_invalid(
-            field,
-            format!("has more than {limit} entries"),
-        )),
+        false => Err(field_invalid(field, format!("has more than {limit} entries"))),
     }
 }
 
@@ -196,11 +173,7 @@ fn check_settings(
         validate::max_bytes("templates.text", &template.text, TEMPLATE_BYTES_MAX)?;
         validate::text(&template.text).map_err(|_| field_invalid("templates.text", "is empty"))?;
     }
-    check_count(
-        "fallback_accounts",
-        settings.fallback_accounts.len(),
-        FALLBACKS_MAX,
-    )?;
+    check_count("fallback_accounts", settings.fallback_accounts.len(), FALLBACKS_MAX)?;
     let mut seen = BTreeSet::from([account]);
     for fallback in &settings.fallback_accounts {
         validate::name("fallback_accounts", fallback)?;
@@ -255,25 +228,15 @@ async fn set(
 ) -> Result<v1::SetChannelResponse, Refusal> {
     let (store, name) = (&service.context.store, &request.account);
     service.configured(name)?;
-    let settings = request
-        .settings
-        .as_ref()
-        .ok_or_else(|| field_invalid("settings", "is required"))?;
-    let factory = service
-        .factories
-        .get(settings.adapter.as_str())
-        .ok_or_else(|| {
-            let names = Vec::from_iter(service.factories.keys().copied()).join(", ");
-            field_invalid("adapter", format!("must be one of: {names}"))
-        })?;
+    let settings =
+        request.settings.as_ref().ok_or_else(|| field_invalid("settings", "is required"))?;
+    let factory = service.factories.get(settings.adapter.as_str()).ok_or_else(|| {
+        let names = Vec::from_iter(service.factories.keys().copied()).join(", ");
+        field_invalid("adapter", format!("must be one of: {names}"))
+    })?;
     check_settings(service, name, settings)?;
-    let is_secret = |name: &str| {
-        factory
-            .spec()
-            .options
-            .iter()
-            .any(|it| it.secret && it.name == name)
-    };
+    let is_secret =
+        |name: &str| factory.spec().options.iter().any(|it| it.secret && it.name == name);
     let rule = || async {
         let stored = store.get::<Account>(CONTROL_GROUP, name).await?;
         if stored.as_ref().map_or(0, |it| it.revision) != request.revision {
@@ -297,24 +260,15 @@ async fn set(
         let (secrets, public): (BTreeMap<_, _>, _) =
             options.into_iter().partition(|it| is_secret(&it.0));
         account.secret_options = secrets.keys().cloned().collect();
-        account.settings = Some(ChannelSettings {
-            options: public.into_iter().collect(),
-            ..settings.clone()
-        });
+        account.settings =
+            Some(ChannelSettings { options: public.into_iter().collect(), ..settings.clone() });
         let json = serde_json::json!(secrets).to_string();
         let mut writes = Transaction::default();
         writes.create_or_update(stored.as_ref(), &account);
-        writes.put(
-            &service
-                .context
-                .vault
-                .seal(&secret_name(name), json.as_bytes()),
-        );
+        writes.put(&service.context.vault.seal(&secret_name(name), json.as_bytes()));
         Ok((writes, v1::SetChannelResponse {}))
     };
-    store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await
+    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }
 
 async fn existing(service: &Service, name: &str) -> Result<Stored<Account>, Refusal> {
@@ -331,12 +285,8 @@ async fn delete(
     let (store, name) = (&service.context.store, &request.account);
     let rule = || async {
         let mut writes = Transaction::default();
-        writes
-            .require_unchanged(&existing(service, name).await?)
-            .delete::<Account>(name);
-        writes
-            .delete::<SealedValue>(&secret_name(name))
-            .delete::<Health>(name);
+        writes.require_unchanged(&existing(service, name).await?).delete::<Account>(name);
+        writes.delete::<SealedValue>(&secret_name(name)).delete::<Health>(name);
         let sites = Scan::index_key(SiteState::KIND, &account_key(name));
         for site in store.scan::<SiteState>(CONTROL_GROUP, sites).await?.items {
             writes.delete::<SiteState>(&site.value.id());
@@ -346,10 +296,8 @@ async fn delete(
         }
         match store.get::<Health>(CONTROL_GROUP, name).await? {
             Some(health) if health.value.health().is_outage() => {
-                let site = service
-                    .configured(name)
-                    .map(|it| it.site.to_string())
-                    .unwrap_or_default();
+                let site =
+                    service.configured(name).map(|it| it.site.to_string()).unwrap_or_default();
                 let event = health_event(name, &site, ChannelHealth::Unspecified);
                 writes.require_unchanged(&health).event(event)
             }
@@ -358,9 +306,7 @@ async fn delete(
         };
         Ok((writes, v1::DeleteChannelResponse {}))
     };
-    store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await
+    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }
 
 async fn set_enabled(
@@ -371,19 +317,12 @@ async fn set_enabled(
     validate::max_bytes("reason", &request.reason, 1024)?;
     let rule = || async {
         let stored = existing(service, &request.account).await?;
-        let account = Account {
-            disabled: !request.enabled,
-            ..stored.value.clone()
-        };
+        let account = Account { disabled: !request.enabled, ..stored.value.clone() };
         let mut writes = Transaction::default();
         writes.update(&stored, &account).use_reserve();
         Ok((writes, v1::SetChannelEnabledResponse {}))
     };
-    service
-        .context
-        .store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await
+    service.context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }
 
 async fn test(
@@ -393,9 +332,7 @@ async fn test(
     let name = &request.account;
     validate::request_id(&request.request_id)?;
     service.configured(name)?;
-    service
-        .control::<Account>(name)
-        .ok_or_else(|| no_adapter(name))?;
+    service.control::<Account>(name).ok_or_else(|| no_adapter(name))?;
     if !request.address.is_empty() {
         validate::customer_id(&request.address)?;
     }
@@ -403,15 +340,10 @@ async fn test(
     let limit = PROBE_TIMEOUT_MAX * 4 / 5;
     let probe = |node: service_kit::ClusterNode| async move {
         let started = Instant::now();
-        let result = service
-            .relay(&node.name, name, Action::Probe(true), limit)
-            .await;
+        let result = service.relay(&node.name, name, Action::Probe(true), limit).await;
         v1::ProbeResult {
             site: node.site,
-            error: result
-                .err()
-                .map(|error| error.to_string())
-                .unwrap_or_default(),
+            error: result.err().map(|error| error.to_string()).unwrap_or_default(),
             latency_ms: millis(started.elapsed()),
         }
     };
@@ -426,12 +358,10 @@ async fn test(
             is_automatic: true,
             ..Outgoing::default()
         };
-        Some(
-            match timeout(limit, service.call_provider(name, Action::Send(message), 0)).await {
-                Ok(sent) => sent.map_err(|error| error.to_string()),
-                Err(_) => Err("the provider did not respond".to_owned()),
-            },
-        )
+        Some(match timeout(limit, service.call_provider(name, Action::Send(message), 0)).await {
+            Ok(sent) => sent.map_err(|error| error.to_string()),
+            Err(_) => Err("the provider did not respond".to_owned()),
+        })
     };
     let (probes, sent) =
         futures::join!(join_all(service.probers(name).into_iter().map(probe)), send);

@@ -24,12 +24,7 @@ const POLL_DELAY_MAX: Duration = Duration::from_secs(300);
 pub(crate) async fn supervise(service: Arc<Service>) {
     let mut running = BTreeMap::new();
     loop {
-        let accounts = service
-            .context
-            .store
-            .local_control()
-            .all::<Account>()
-            .unwrap_or_default();
+        let accounts = service.context.store.local_control().all::<Account>().unwrap_or_default();
         let key = |account: &Stored<Account>| (account.value.name.clone(), account.revision);
         let before = running.len();
         running.retain(|known, _| accounts.iter().any(|account| key(account) == *known));
@@ -41,12 +36,7 @@ pub(crate) async fn supervise(service: Arc<Service>) {
         for account in &accounts {
             running.entry(key(account)).or_insert_with(|| {
                 let task = run_account(service.clone(), account.clone());
-                service
-                    .context
-                    .env
-                    .edge
-                    .spawn("channel", task)
-                    .abort_on_drop()
+                service.context.env.edge.spawn("channel", task).abort_on_drop()
             });
             service.export_gauges(&account.value);
         }
@@ -83,13 +73,8 @@ impl Service {
         let (name, metrics) = (account.name.as_str(), &self.metrics);
         let led = self.cells().into_iter().filter_map(|cell| self.led(cell));
         let key = account_key(name);
-        let backlog: usize = led
-            .map(|records| records.0.find(Wake::KIND, &key).count())
-            .sum();
-        metrics
-            .backlog
-            .with_label_values(&[name])
-            .set(backlog as i64);
+        let backlog: usize = led.map(|records| records.0.find(Wake::KIND, &key).count()).sum();
+        metrics.backlog.with_label_values(&[name]).set(backlog as i64);
         let waiting = self.held_count(name) as i64;
         metrics.held.with_label_values(&[name]).set(waiting);
         let is_blocked = self.inbound_refusal(name).is_some();
@@ -97,14 +82,9 @@ impl Service {
         if account.disabled {
             return;
         }
-        metrics
-            .up
-            .with_label_values(&[name])
-            .set(self.is_usable(name).into());
+        metrics.up.with_label_values(&[name]).set(self.is_usable(name).into());
         for site in self.sites(name) {
-            let gauge = metrics
-                .site_state
-                .with_label_values(&[name, &site.node.site]);
+            let gauge = metrics.site_state.with_label_values(&[name, &site.node.site]);
             gauge.set(site.state.health.into());
         }
     }
@@ -112,9 +92,7 @@ impl Service {
     /// Returns the cell whose leader polls. It changes only if the cell is abandoned.
     fn home_cell(&self, account: &Account) -> Option<u32> {
         let is_running = self.cells().contains(&account.home_cell);
-        is_running
-            .then_some(account.home_cell)
-            .or_else(|| self.account_cell(&account.name).ok())
+        is_running.then_some(account.home_cell).or_else(|| self.account_cell(&account.name).ok())
     }
 
     /// Polls whenever this node leads the account's home cell.
@@ -124,9 +102,7 @@ impl Service {
             if connection.as_ref().is_ok_and(|it| !it.limits.polls) {
                 return;
             }
-            let cell = self
-                .home_cell(account)
-                .filter(|cell| self.led(*cell).is_some());
+            let cell = self.home_cell(account).filter(|cell| self.led(*cell).is_some());
             if let (Ok(_), Some(cell)) = (connection, cell) {
                 let deposed = async {
                     while self.led(cell).is_some() {
@@ -154,9 +130,7 @@ impl Service {
             let current = current.filter(|it| it.connected_wall_ms == account.connected_wall_ms);
             let cursor = current.map(|it| it.cursor.clone()).unwrap_or_default();
             let started = Instant::now();
-            let next = match self
-                .call_provider(name, Action::Poll(cursor.clone()), failures)
-                .await
+            let next = match self.call_provider(name, Action::Poll(cursor.clone()), failures).await
             {
                 Ok(next) => String::from_utf8_lossy(&next).into_owned(),
                 Err(ProviderError::RetryAfter(delay)) => {

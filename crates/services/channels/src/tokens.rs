@@ -74,10 +74,7 @@ impl Resume {
     }
 
     pub(crate) fn sign(&self, context: &ServiceContext) -> String {
-        let payload = format!(
-            "{}.{}.{:x}",
-            self.conversation_id, self.nonce, self.expires_wall_ms
-        );
+        let payload = format!("{}.{}.{:x}", self.conversation_id, self.nonce, self.expires_wall_ms);
         sign(context, RESUME, &payload)
     }
 

@@ -21,19 +21,12 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) fn router(service: Arc<Service>) -> axum::Router {
     let route = axum::routing::get(receive).post(receive);
-    axum::Router::new()
-        .route("/channels/{account}", route)
-        .with_state(service)
+    axum::Router::new().route("/channels/{account}", route).with_state(service)
 }
 
 fn retry_later() -> Response {
     let headers = [(header::RETRY_AFTER, "1")];
-    (
-        StatusCode::SERVICE_UNAVAILABLE,
-        headers,
-        "the events were not stored; retry",
-    )
-        .into_response()
+    (StatusCode::SERVICE_UNAVAILABLE, headers, "the events were not stored; retry").into_response()
 }
 
 fn webhook_url(origin: &str, account: &str) -> String {
@@ -66,11 +59,8 @@ async fn receive(
         Err(_) => return StatusCode::REQUEST_TIMEOUT.into_response(),
     };
     let nodes = service.context.cluster.nodes();
-    let urls = BTreeSet::from_iter(
-        nodes
-            .iter()
-            .map(|node| webhook_url(&node.public_url, &account)),
-    );
+    let urls =
+        BTreeSet::from_iter(nodes.iter().map(|node| webhook_url(&node.public_url, &account)));
     let request = WebhookRequest {
         method: head.method,
         urls: urls.into_iter().collect(),
@@ -80,10 +70,7 @@ async fn receive(
         now_ms: service.now_ms(),
     };
     // The work continues if the provider hangs up, so that its retry finds the message stored.
-    let (edge, stop) = (
-        service.context.env.edge.clone(),
-        service.context.stop.clone(),
-    );
+    let (edge, stop) = (service.context.env.edge.clone(), service.context.stop.clone());
     let task = edge.spawn("channel webhook", async move {
         let handled = timeout(STORE_TIMEOUT, service.handle_webhook(&account, request));
         let response = stop.run_until_cancelled(handled).await;
@@ -96,10 +83,7 @@ async fn receive(
 impl Service {
     /// Returns an account's webhook address at each site, with this site's first.
     pub(crate) fn webhook_urls(&self, account: &str) -> Vec<String> {
-        self.site_urls()
-            .iter()
-            .map(|origin| webhook_url(origin, account))
-            .collect()
+        self.site_urls().iter().map(|origin| webhook_url(origin, account)).collect()
     }
 
     /// Returns the response, or `None` if the provider must retry.
@@ -118,10 +102,8 @@ impl Service {
             given => given,
         };
         // A verification request's response repeats the caller's text.
-        let headers = [
-            (header::CONTENT_TYPE, media_type),
-            (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        ];
+        let headers =
+            [(header::CONTENT_TYPE, media_type), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
         Some((headers, webhook.response).into_response())
     }
 }

@@ -61,19 +61,14 @@ struct KeyService {
 
 /// Adds the service to a node, and starts the task that follows key rotations.
 pub fn register(context: &ServiceContext, registry: &mut Registry, host: Arc<dyn KeyHost>) {
-    let service = KeyService {
-        context: context.clone(),
-        host,
-    };
+    let service = KeyService { context: context.clone(), host };
     let (follower, stop) = (service.clone(), context.stop.clone());
     let following = async move {
         stop.run_until_cancelled(follower.follow_rotations()).await;
     };
     context.env.edge.spawn("key rotation", following).detach();
     registry.methods.add_schema(&v1::SCHEMA);
-    registry
-        .methods
-        .add_local(Handlers::new(&[declare]), service);
+    registry.methods.add_local(Handlers::new(&[declare]), service);
 }
 
 fn declare(handlers: &mut Handlers<KeyService>) {

@@ -61,11 +61,7 @@ impl KeyService {
         call: &ForwardCall,
     ) -> Result<RotateKeyResponse, Refusal> {
         let target = (CONTROL_GROUP, request.request_id.as_str());
-        let response = self
-            .context
-            .store
-            .write(call, target, || self.distribute())
-            .await?;
+        let response = self.context.store.write(call, target, || self.distribute()).await?;
         let activated = self.host.activate(response.key_id).await;
         activated.map_err(|error| internal(format!("cannot activate the new key: {error}")))?;
         self.reseal().await?;
@@ -85,14 +81,9 @@ impl KeyService {
         let reservation = self.reserve().await?;
         let (key_id, mut key) = (reservation.value.reserved, Key::default());
         self.context.env.random.fill(&mut key);
-        let sends = members
-            .iter()
-            .map(|member| self.host.send(member.id, key_id, key));
+        let sends = members.iter().map(|member| self.host.send(member.id, key_id, key));
         let stored = join_all(sends).await;
-        let pending = members
-            .iter()
-            .zip(stored)
-            .filter(|(_, is_stored)| !is_stored);
+        let pending = members.iter().zip(stored).filter(|(_, is_stored)| !is_stored);
         let pending_nodes: Vec<String> = pending.map(|(member, _)| member.name.clone()).collect();
         if pending_nodes.len() * 2 >= members.len() {
             let message = format!(
@@ -101,43 +92,26 @@ impl KeyService {
             );
             return Err(refusal(ErrorReason::ClusterDegraded, message));
         }
-        let activated = KeyState {
-            active: key_id,
-            reserved: key_id,
-        };
+        let activated = KeyState { active: key_id, reserved: key_id };
         let mut transaction = Transaction::default();
         transaction.update(&reservation, &activated);
-        Ok((
-            transaction,
-            RotateKeyResponse {
-                key_id,
-                pending_nodes,
-            },
-        ))
+        Ok((transaction, RotateKeyResponse { key_id, pending_nodes }))
     }
 
     /// Takes the next key ID, and returns the state that records it.
     async fn reserve(&self) -> Result<Stored<KeyState>, Refusal> {
         let store = &self.context.store;
         let before = store.get::<KeyState>(CONTROL_GROUP, STATE_ID).await?;
-        let mut state = before
-            .as_ref()
-            .map(|read| read.value.clone())
-            .unwrap_or_default();
+        let mut state = before.as_ref().map(|read| read.value.clone()).unwrap_or_default();
         state.reserved = state.reserved.max(self.context.keyring.active()) + 1;
         let mut transaction = Transaction::default();
         match &before {
             Some(read) => transaction.update(read, &state),
             None => transaction.create(&state),
         };
-        store
-            .commit(CONTROL_GROUP, transaction)
-            .await?
-            .ok_or_else(conflict)?;
+        store.commit(CONTROL_GROUP, transaction).await?.ok_or_else(conflict)?;
         let after = store.get::<KeyState>(CONTROL_GROUP, STATE_ID).await?;
-        after
-            .filter(|after| after.value == state)
-            .ok_or_else(conflict)
+        after.filter(|after| after.value == state).ok_or_else(conflict)
     }
 
     /// Encrypts every value that an older key encrypted with the active key.
@@ -147,9 +121,7 @@ impl KeyService {
         for _ in 0..ATTEMPTS_MAX {
             // A replica that has applied the rotation has all values from before it.
             let local = store.local_control();
-            if local
-                .get::<KeyState>(STATE_ID)?
-                .is_some_and(|state| is_current(&state))
+            if local.get::<KeyState>(STATE_ID)?.is_some_and(|state| is_current(&state))
                 && self.reseal_values(&local.all::<SealedValue>()?).await?
             {
                 return Ok(());
@@ -177,9 +149,7 @@ impl KeyService {
             }
             let is_due = batch.bytes() >= BATCH_BYTES || at % 128 == 127 || at + 1 == values.len();
             if is_due && !batch.is_empty() {
-                let committed = context
-                    .store
-                    .commit(CONTROL_GROUP, std::mem::take(&mut batch));
+                let committed = context.store.commit(CONTROL_GROUP, std::mem::take(&mut batch));
                 if committed.await?.is_none() {
                     return Ok(false);
                 }

@@ -47,18 +47,12 @@ struct Service {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    let service = Arc::new(Service {
-        context: context.clone(),
-        figures: scorecards::Cache::default(),
-    });
+    let service =
+        Arc::new(Service { context: context.clone(), figures: scorecards::Cache::default() });
     let link: Arc<dyn Coaching> = service.clone();
     context.links.coaching.set(&link);
-    let handlers = Handlers::new(&[
-        scorecards::declare,
-        settings::declare,
-        training::declare,
-        plans::declare,
-    ]);
+    let handlers =
+        Handlers::new(&[scorecards::declare, settings::declare, training::declare, plans::declare]);
     registry.methods.add_schema(&v1::SCHEMA);
     registry.methods.add_local(handlers, service);
 }
@@ -130,9 +124,7 @@ fn require_supervisor(
     agent: &str,
 ) -> Result<(), Refusal> {
     let denied = || permission_denied(format!("you do not supervise {agent}"));
-    supervises(config, caller, agent)
-        .then_some(())
-        .ok_or_else(denied)
+    supervises(config, caller, agent).then_some(()).ok_or_else(denied)
 }
 
 fn require_agent<'a>(config: &'a RoutingConfig, agent: &str) -> Result<&'a AgentProfile, Refusal> {
@@ -143,7 +135,5 @@ fn require_agent<'a>(config: &'a RoutingConfig, agent: &str) -> Result<&'a Agent
 /// Returns an agent's configured name, or else their ID.
 fn display_name(profile: Option<&AgentProfile>, agent: &str) -> String {
     let name = profile.map(|profile| profile.display_name.as_str());
-    name.filter(|name| !name.is_empty())
-        .unwrap_or(agent)
-        .to_owned()
+    name.filter(|name| !name.is_empty()).unwrap_or(agent).to_owned()
 }

@@ -40,10 +40,7 @@ fn as_of(mut plan: AgentDevelopment, now_ms: u64) -> AgentDevelopment {
 pub(crate) fn raise(plan: &mut AgentDevelopment, raises: &v1::TrainedSkill) {
     match plan.skills.iter_mut().find(|it| it.skill == raises.skill) {
         Some(earned) => earned.level = earned.level.max(raises.level),
-        None => plan.skills.push(EarnedSkill {
-            skill: raises.skill.clone(),
-            level: raises.level,
-        }),
+        None => plan.skills.push(EarnedSkill { skill: raises.skill.clone(), level: raises.level }),
     }
 }
 
@@ -67,22 +64,13 @@ impl Service {
         writes: &mut Transaction,
         change: impl FnOnce(&mut AgentDevelopment),
     ) -> Result<AgentDevelopment, Refusal> {
-        let empty = AgentDevelopment {
-            agent: agent.to_owned(),
-            ..AgentDevelopment::default()
-        };
-        let read = (self
-            .context
-            .store
-            .get::<AgentDevelopment>(CONTROL_GROUP, agent))
-        .await?;
+        let empty = AgentDevelopment { agent: agent.to_owned(), ..AgentDevelopment::default() };
+        let read = (self.context.store.get::<AgentDevelopment>(CONTROL_GROUP, agent)).await?;
         let stored = read.as_ref().map_or(&empty, |read| &read.value);
         let mut plan = as_of(stored.clone(), self.now_ms());
         change(&mut plan);
         match (&read, plan == empty) {
-            (Some(read), true) => writes
-                .require_unchanged(read)
-                .delete::<AgentDevelopment>(agent),
+            (Some(read), true) => writes.require_unchanged(read).delete::<AgentDevelopment>(agent),
             (None, true) => writes.require_absent::<AgentDevelopment>(agent),
             (read, false) => writes.create_or_update(read.as_ref(), &plan),
         };
@@ -119,11 +107,7 @@ async fn update(
     require_supervisor(&config, principal(call)?, agent)?;
     for (field, value, limit) in [
         ("concurrent_max", request.concurrent_max, CONCURRENT_MAX),
-        (
-            "onboarding_days",
-            request.onboarding_days,
-            ONBOARDING_DAYS_MAX,
-        ),
+        ("onboarding_days", request.onboarding_days, ONBOARDING_DAYS_MAX),
         ("daily_max", request.daily_max, DAILY_MAX),
     ] {
         if value > Some(limit) {

@@ -84,14 +84,7 @@ pub(crate) fn scorecard(settings: &CoachingSettings, values: [Option<f64>; 6]) -
             weights += goal.weight;
         }
     }
-    let [
-        first_reply,
-        handle_time,
-        resolution,
-        csat,
-        quality,
-        adherence,
-    ] = results;
+    let [first_reply, handle_time, resolution, csat, quality, adherence] = results;
     AgentScorecard {
         score: (weights > 0).then(|| (10.0 * sum / f64::from(weights)).round() / 10.0),
         first_reply,
@@ -116,22 +109,14 @@ pub(crate) fn rank(
     let score = |card: &AgentScorecard| card.score.unwrap_or(-1.0);
     cards.sort_by(|a, b| {
         let by_rank = is_ranked(b).cmp(&is_ranked(a));
-        by_rank
-            .then(score(b).total_cmp(&score(a)))
-            .then_with(|| a.agent.cmp(&b.agent))
+        by_rank.then(score(b).total_cmp(&score(a))).then_with(|| a.agent.cmp(&b.agent))
     });
     let mut ahead = (None, 0);
     for (place, card) in (1..).zip(cards.iter_mut().filter(|card| is_ranked(card))) {
-        card.rank = if ahead.0 == card.score {
-            ahead.1
-        } else {
-            place
-        };
+        card.rank = if ahead.0 == card.score { ahead.1 } else { place };
         ahead = (card.score, card.rank);
     }
-    let best = cards
-        .iter()
-        .filter(|card| (1..=settings.board_places).contains(&card.rank));
+    let best = cards.iter().filter(|card| (1..=settings.board_places).contains(&card.rank));
     let place = |card: &AgentScorecard| RecognitionPlace {
         rank: card.rank,
         agent: card.agent.clone(),
@@ -148,34 +133,18 @@ pub(crate) fn to_csv(
     has_sample: bool,
 ) -> Result<String, csv::Error> {
     let mut writer = csv::Writer::from_writer(Vec::new());
-    let first = [
-        "month", "agent", "name", "site", "team", "handled", "rank", "score",
-    ];
+    let first = ["month", "agent", "name", "site", "team", "handled", "rank", "score"];
     let measures = MEASURES.iter().flat_map(|(name, unit)| {
-        let suffix = if *unit == Unit::Seconds {
-            "s"
-        } else {
-            "percent"
-        };
+        let suffix = if *unit == Unit::Seconds { "s" } else { "percent" };
         [format!("{name}_{suffix}"), format!("{name}_points")]
     });
     let header = first.map(str::to_owned).into_iter().chain(measures);
     writer.write_record(header.chain(["sample_data".to_owned()]))?;
     let decimal = |value: Option<f64>| value.map_or_else(String::new, |it| format!("{it:.1}"));
     for card in cards {
-        let names = [
-            month,
-            &card.agent,
-            &card.display_name,
-            &card.site,
-            &card.team,
-        ];
+        let names = [month, &card.agent, &card.display_name, &card.site, &card.team];
         let rank = (card.rank > 0).then(|| card.rank.to_string());
-        let totals = [
-            card.handled.to_string(),
-            rank.unwrap_or_default(),
-            decimal(card.score),
-        ];
+        let totals = [card.handled.to_string(), rank.unwrap_or_default(), decimal(card.score)];
         let results = card.results().into_iter();
         let results = results.flat_map(|it| [it.map(|it| it.value), it.map(|it| it.points)]);
         let names = names.into_iter().map(escape_formula);

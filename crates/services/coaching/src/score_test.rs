@@ -16,32 +16,19 @@ fn card(agent: &str, handled: u32, csat: f64) -> AgentScorecard {
 #[test]
 fn score_is_the_weighted_mean_of_the_measures_with_data() {
     // 50 points at weight 10, 120 (capped) at 10, and 75 at 20.
-    let values = [
-        Some(60.0),
-        Some(0.0),
-        Some(60.0),
-        None,
-        Some(f64::NAN),
-        None,
-    ];
+    let values = [Some(60.0), Some(0.0), Some(60.0), None, Some(f64::NAN), None];
     assert_eq!(scorecard(&defaults(), values).score, Some(80.0));
     assert_eq!(scorecard(&defaults(), [None; 6]).score, None);
 }
 
 #[test]
 fn equal_scores_share_a_rank_and_few_conversations_get_none() {
-    let mut cards = [
-        card("few", 3, 100.0),
-        card("c", 20, 70.0),
-        card("b", 20, 90.0),
-        card("a", 50, 90.0),
-    ];
+    let mut cards =
+        [card("few", 3, 100.0), card("c", 20, 70.0), card("b", 20, 90.0), card("a", 50, 90.0)];
     let mut settings = defaults();
     settings.board_places = 2;
     let board = rank(&settings, &mut cards);
-    let ranks = cards
-        .each_ref()
-        .map(|card| (card.agent.as_str(), card.rank));
+    let ranks = cards.each_ref().map(|card| (card.agent.as_str(), card.rank));
     assert_eq!(ranks, [("a", 1), ("b", 1), ("c", 3), ("few", 0)]);
     assert_eq!(board.len(), 2);
 }
@@ -63,10 +50,7 @@ fn month_is_local_and_must_have_started() {
     // 2027-01-31 17:00 UTC, which is February in Shanghai.
     let now_ms = 1_801_414_800_000;
     let current = month("", "Asia/Shanghai", now_ms).unwrap();
-    assert_eq!(
-        current,
-        ("2027-02".to_owned(), now_ms - 3_600_000..now_ms + 1)
-    );
+    assert_eq!(current, ("2027-02".to_owned(), now_ms - 3_600_000..now_ms + 1));
     let (_, october) = month("2026-10", "Europe/Berlin", now_ms).unwrap();
     assert_eq!(october.end - october.start, (31 * 24 + 1) * 3_600_000);
     for wrong in ["2027-02", "2027-13", "1900-01", "soon"] {

@@ -74,9 +74,7 @@ fn build(
     totals: Vec<AgentTotals>,
     [quality, adherence]: [BTreeMap<String, f64>; 2],
 ) -> Vec<v1::AgentScorecard> {
-    let reviewed = quality
-        .keys()
-        .map(|agent| (agent.clone(), AgentTotals::default()));
+    let reviewed = quality.keys().map(|agent| (agent.clone(), AgentTotals::default()));
     let handled = totals.into_iter().map(|it| (it.agent.clone(), it));
     let agents: BTreeMap<String, AgentTotals> = reviewed.chain(handled).collect();
     let card = |(agent, totals): (String, AgentTotals)| {
@@ -145,12 +143,8 @@ async fn get(
     let mut scorecards = build((&config, &settings), figures.totals, figures.shares);
     let board = score::rank(&settings, &mut scorecards);
     scorecards.retain(|card| may_see(&config, caller, &card.agent));
-    let csv = request
-        .csv
-        .then(|| score::to_csv(&month, &scorecards, figures.has_sample));
-    let csv = csv
-        .transpose()
-        .map_err(|error| internal(error.to_string()))?;
+    let csv = request.csv.then(|| score::to_csv(&month, &scorecards, figures.has_sample));
+    let csv = csv.transpose().map_err(|error| internal(error.to_string()))?;
     Ok(v1::GetScorecardsResponse {
         month,
         scorecards,

@@ -72,10 +72,7 @@ impl History for World {
 #[async_trait::async_trait]
 impl Quality for World {
     async fn agent_scores(&self, _: Range<u64>) -> Rows<(String, f64)> {
-        Ok(HistoryRows {
-            rows: vec![(ANNA.to_owned(), 0.85)],
-            ..HistoryRows::default()
-        })
+        Ok(HistoryRows { rows: vec![(ANNA.to_owned(), 0.85)], ..HistoryRows::default() })
     }
 }
 
@@ -94,10 +91,7 @@ struct Fixture {
 }
 
 fn supervisor_of(site: &str) -> Principal {
-    Principal {
-        sites: vec![site.to_owned()],
-        ..STAFF.principal("sue")
-    }
+    Principal { sites: vec![site.to_owned()], ..STAFF.principal("sue") }
 }
 
 impl Fixture {
@@ -113,12 +107,7 @@ impl Fixture {
         context.links.quality.set(&(world.clone() as _));
         context.links.schedules.set(&(world.clone() as _));
         crate::register(&context, &mut registry);
-        Self {
-            context,
-            clock,
-            methods: registry.methods,
-            world,
-        }
+        Self { context, clock, methods: registry.methods, world }
     }
 
     async fn call_as<R: Rpc>(
@@ -132,10 +121,7 @@ impl Fixture {
         let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
             panic!("services run on the edge");
         };
-        let call = ForwardCall {
-            principal: Some(Box::new(caller)),
-            ..ForwardCall::new(&request)
-        };
+        let call = ForwardCall { principal: Some(Box::new(caller)), ..ForwardCall::new(&request) };
         decode_response(handlers.call(&call).await).map_err(|refused| refused.reason())
     }
 
@@ -149,10 +135,8 @@ impl Fixture {
     }
 
     async fn complete(&self, user: &str, id: &str) -> Result<TrainingState, ErrorReason> {
-        let request = v1::CompleteTrainingRequest {
-            training_id: id.to_owned(),
-            ..Default::default()
-        };
+        let request =
+            v1::CompleteTrainingRequest { training_id: id.to_owned(), ..Default::default() };
         Ok(self.call(user, request).await?.assignment.unwrap().state())
     }
 }
@@ -171,31 +155,15 @@ fn training(skill: &str, level: u32) -> v1::AssignTrainingRequest {
 #[tokio::test]
 async fn agent_sees_the_board_but_only_their_own_figures() {
     let fixture = Fixture::start();
-    let request = || v1::GetScorecardsRequest {
-        csv: true,
-        ..Default::default()
-    };
+    let request = || v1::GetScorecardsRequest { csv: true, ..Default::default() };
     let seen = fixture.call(ANNA, request()).await.unwrap();
-    let cards = Vec::from_iter(
-        seen.scorecards
-            .iter()
-            .map(|it| (&*it.agent, it.rank, it.score)),
-    );
+    let cards = Vec::from_iter(seen.scorecards.iter().map(|it| (&*it.agent, it.rank, it.score)));
     assert_eq!(cards, [(ANNA, 2, Some(90.0))]);
-    assert_eq!(
-        Vec::from_iter(seen.board.iter().map(|it| &it.agent)),
-        [LI, ANNA]
-    );
+    assert_eq!(Vec::from_iter(seen.board.iter().map(|it| &it.agent)), [LI, ANNA]);
     assert!(!seen.csv.contains(LI));
     assert_eq!(seen.missing_sites, ["iad"]);
-    let seen = fixture
-        .call_as(supervisor_of("sha"), request())
-        .await
-        .unwrap();
-    assert_eq!(
-        Vec::from_iter(seen.scorecards.iter().map(|it| &it.agent)),
-        [LI]
-    );
+    let seen = fixture.call_as(supervisor_of("sha"), request()).await.unwrap();
+    assert_eq!(Vec::from_iter(seen.scorecards.iter().map(|it| &it.agent)), [LI]);
     let plans = fixture.call(ANNA, v1::ListDevelopmentPlansRequest {}).await;
     assert_eq!(plans.unwrap().plans.len(), 1);
 }
@@ -220,9 +188,7 @@ async fn weights_change_the_score_and_are_validated() {
     fixture.call(ANNA, request()).await.unwrap();
     set(0, 85.0, 0).await.unwrap();
     assert_eq!(set(1, 85.0, 0).await, Err(ErrorReason::Conflict));
-    let seen = fixture
-        .call(ANNA, v1::GetScorecardsRequest::default())
-        .await;
+    let seen = fixture.call(ANNA, v1::GetScorecardsRequest::default()).await;
     assert_eq!(seen.unwrap().scorecards[0].score, Some(80.0));
     assert_eq!(fixture.world.scans.load(Ordering::Relaxed), 1);
     fixture.clock.advance_ms(crate::scorecards::CACHE_MS);
@@ -235,24 +201,12 @@ async fn skill_is_raised_only_when_a_supervisor_confirms() {
     let fixture = Fixture::start();
     let assigned = fixture.call("sue", training("account", 3)).await.unwrap();
     let id = assigned.assignment.unwrap().training_id;
-    assert_eq!(
-        fixture.complete(ANNA, &id).await,
-        Err(ErrorReason::NotFound)
-    );
-    assert_eq!(
-        fixture.complete(LI, &id).await,
-        Ok(TrainingState::AwaitingConfirmation)
-    );
+    assert_eq!(fixture.complete(ANNA, &id).await, Err(ErrorReason::NotFound));
+    assert_eq!(fixture.complete(LI, &id).await, Ok(TrainingState::AwaitingConfirmation));
     assert_eq!(fixture.record(LI), None);
-    assert_eq!(
-        fixture.complete("sue", &id).await,
-        Ok(TrainingState::Completed)
-    );
+    assert_eq!(fixture.complete("sue", &id).await, Ok(TrainingState::Completed));
     assert_eq!(fixture.record(LI).unwrap().skills[0].level, 3);
-    assert_eq!(
-        fixture.complete("sue", &id).await,
-        Err(ErrorReason::NotAllowed)
-    );
+    assert_eq!(fixture.complete("sue", &id).await, Err(ErrorReason::NotAllowed));
     let withdraw = v1::UpdateDevelopmentPlanRequest {
         agent: LI.to_owned(),
         withdraw_skills: vec!["account".to_owned()],
@@ -266,10 +220,7 @@ async fn skill_is_raised_only_when_a_supervisor_confirms() {
 async fn invalid_or_foreign_training_is_refused() {
     let fixture = Fixture::start();
     for wrong in [training("juggling", 3), training("account", 6)] {
-        assert_eq!(
-            fixture.call("sue", wrong).await,
-            Err(ErrorReason::FieldInvalid)
-        );
+        assert_eq!(fixture.call("sue", wrong).await, Err(ErrorReason::FieldInvalid));
     }
     let foreign = fixture.call_as(supervisor_of("fra"), training("account", 3));
     assert_eq!(foreign.await, Err(ErrorReason::PermissionDenied));
@@ -288,10 +239,7 @@ async fn training_from_a_review_is_assigned_once() {
     };
     link.assign(&task).await.unwrap();
     assert_eq!(link.open_training().unwrap(), std::slice::from_ref(&task));
-    assert_eq!(
-        fixture.complete(LI, &task.id).await,
-        Ok(TrainingState::Completed)
-    );
+    assert_eq!(fixture.complete(LI, &task.id).await, Ok(TrainingState::Completed));
     assert_eq!(link.assign(&task).await.unwrap(), task.id);
     assert_eq!(link.open_training().unwrap(), []);
 }
@@ -322,10 +270,7 @@ fn late_overflow_step_does_not_extend_a_supervisors_reach() {
     let queue = config.queues.get_mut(&"city-zh".parse().unwrap()).unwrap();
     queue.overflow.last_mut().unwrap().requires.clear();
     config.channel_accounts.clear();
-    let caller = Principal {
-        queues: vec!["city-zh".to_owned()],
-        ..STAFF.principal("sue")
-    };
+    let caller = Principal { queues: vec!["city-zh".to_owned()], ..STAFF.principal("sue") };
     let reached = [LI, ANNA].map(|agent| crate::supervises(&config, &caller, agent));
     assert_eq!(reached, [true, false]);
 }

@@ -49,23 +49,15 @@ pub(crate) fn defaults() -> CoachingSettings {
 }
 
 pub(crate) fn zone(name: &str) -> Result<TimeZone, Refusal> {
-    let unknown = |_| {
-        field_invalid(
-            "settings.time_zone",
-            "must be an IANA name such as Europe/Berlin",
-        )
-    };
+    let unknown =
+        |_| field_invalid("settings.time_zone", "must be an IANA name such as Europe/Berlin");
     TimeZoneDatabase::bundled().get(name).map_err(unknown)
 }
 
 fn validate(settings: &CoachingSettings) -> Result<(), Refusal> {
     let goals = settings.goals();
     for ((name, unit), goal) in MEASURES.into_iter().zip(goals) {
-        let target_max = if unit == Unit::Seconds {
-            TARGET_S_MAX
-        } else {
-            100.0
-        };
+        let target_max = if unit == Unit::Seconds { TARGET_S_MAX } else { 100.0 };
         if !(goal.target > 0.0 && goal.target <= target_max) {
             let problem = format!("must be above 0 and at most {target_max}");
             return Err(field_invalid(&format!("settings.{name}.target"), problem));
@@ -76,10 +68,7 @@ fn validate(settings: &CoachingSettings) -> Result<(), Refusal> {
         }
     }
     if goals.iter().all(|goal| goal.weight == 0) {
-        return Err(field_invalid(
-            "settings",
-            "must give at least one measure a weight",
-        ));
+        return Err(field_invalid("settings", "must give at least one measure a weight"));
     }
     if settings.board_places > BOARD_PLACES_MAX {
         let problem = format!("must be at most {BOARD_PLACES_MAX}");
@@ -112,9 +101,7 @@ async fn set(
     validate(settings)?;
     let store = &service.context.store;
     let rule = || async {
-        let read = store
-            .get::<CoachingSettings>(CONTROL_GROUP, SINGLETON)
-            .await?;
+        let read = store.get::<CoachingSettings>(CONTROL_GROUP, SINGLETON).await?;
         if read.as_ref().map_or(0, |read| read.revision) != request.revision {
             let message = "the scorecard settings have changed; read them and try again";
             return Err(refusal(ErrorReason::Conflict, message));
@@ -123,7 +110,5 @@ async fn set(
         writes.create_or_update(read.as_ref(), settings);
         Ok((writes, v1::SetCoachingSettingsResponse {}))
     };
-    store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await
+    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }

@@ -39,10 +39,7 @@ impl Entity for TrainingAssignment {
 
 impl TrainingAssignment {
     fn is_finished(&self) -> bool {
-        matches!(
-            self.state(),
-            TrainingState::Completed | TrainingState::Canceled
-        )
+        matches!(self.state(), TrainingState::Completed | TrainingState::Canceled)
     }
 
     fn event(&self, kind: &str, principal: String) -> Event {
@@ -51,12 +48,7 @@ impl TrainingAssignment {
             data.push(("skill".to_owned(), raises.skill.clone()));
             data.push(("level".to_owned(), raises.level.to_string()));
         }
-        Event {
-            kind: kind.to_owned(),
-            subject: self.training_id.clone(),
-            principal,
-            data,
-        }
+        Event { kind: kind.to_owned(), subject: self.training_id.clone(), principal, data }
     }
 }
 
@@ -96,11 +88,7 @@ impl Service {
             return Err(field_invalid("due_wall_ms", "must be within 400 days"));
         }
         if let Some(raises) = &raises {
-            if !config
-                .skills
-                .keys()
-                .any(|skill| skill.as_str() == raises.skill)
-            {
+            if !config.skills.keys().any(|skill| skill.as_str() == raises.skill) {
                 return Err(field_invalid(
                     "raises.skill",
                     "must be a skill in the routing configuration",
@@ -110,12 +98,7 @@ impl Service {
                 return Err(field_invalid("raises.level", "must be from 1 to 5"));
             }
         }
-        let usage = self
-            .context
-            .store
-            .local_control()
-            .0
-            .usage_of(TrainingAssignment::KIND);
+        let usage = self.context.store.local_control().0.usage_of(TrainingAssignment::KIND);
         if usage.records >= ASSIGNMENTS_MAX as u64 {
             return Err(exhausted("training assignments", ASSIGNMENTS_MAX));
         }
@@ -133,9 +116,7 @@ impl Service {
             changed_wall_ms: self.now_ms(),
         };
         let mut writes = Transaction::default();
-        writes
-            .create(&assignment)
-            .event(assignment.event("training.assigned", principal));
+        writes.create(&assignment).event(assignment.event("training.assigned", principal));
         Ok((writes, assignment))
     }
 
@@ -147,11 +128,7 @@ impl Service {
     ) -> Result<Stored<TrainingAssignment>, Refusal> {
         validate::max_bytes("training_id", id, ID_BYTES_MAX)?;
         let config = self.config()?;
-        let read = (self
-            .context
-            .store
-            .get::<TrainingAssignment>(CONTROL_GROUP, id))
-        .await?;
+        let read = (self.context.store.get::<TrainingAssignment>(CONTROL_GROUP, id)).await?;
         let read = read.filter(|read| may_see(&config, caller, &read.value.agent));
         let read = read.ok_or_else(|| not_found(TrainingAssignment::KIND, id))?;
         if read.value.is_finished() {
@@ -193,10 +170,7 @@ async fn list(
     assignments.sort_by_key(|it| (it.is_finished(), Reverse(it.changed_wall_ms)));
     let truncated = assignments.len() > LISTED_MAX;
     assignments.truncate(LISTED_MAX);
-    Ok(v1::ListTrainingResponse {
-        assignments,
-        truncated,
-    })
+    Ok(v1::ListTrainingResponse { assignments, truncated })
 }
 
 async fn assign(
@@ -221,10 +195,7 @@ async fn assign(
         let assignment = Some(assignment);
         Ok((writes, v1::AssignTrainingResponse { assignment }))
     };
-    context
-        .store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await
+    context.store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }
 
 async fn complete(
@@ -251,9 +222,7 @@ async fn complete(
         let assignment = Some(assignment);
         Ok((writes, v1::CompleteTrainingResponse { assignment }))
     };
-    store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await
+    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }
 
 async fn cancel(
@@ -268,9 +237,7 @@ async fn cancel(
         let (writes, _) = service.advance(&read, caller, TrainingState::Canceled);
         Ok((writes, v1::CancelTrainingResponse {}))
     };
-    store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await
+    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }
 
 #[async_trait::async_trait]
@@ -284,11 +251,7 @@ impl Coaching for Service {
     }
 
     fn open_training(&self) -> Result<Vec<TrainingTask>, Refusal> {
-        let all = self
-            .context
-            .store
-            .local_control()
-            .all::<TrainingAssignment>()?;
+        let all = self.context.store.local_control().all::<TrainingAssignment>()?;
         let all = all.into_iter().map(|stored| stored.value);
         let open = all.filter(|it| it.state() == TrainingState::Open);
         let task = |it: TrainingAssignment| TrainingTask {
@@ -304,11 +267,7 @@ impl Coaching for Service {
     }
 
     fn is_new_agent(&self, agent: &str) -> bool {
-        let plan = self
-            .context
-            .store
-            .local_control()
-            .get::<AgentDevelopment>(agent);
+        let plan = self.context.store.local_control().get::<AgentDevelopment>(agent);
         matches!(plan, Ok(Some(plan)) if plan.value.concurrent_until_wall_ms > self.now_ms())
     }
 }

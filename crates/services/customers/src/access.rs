@@ -34,9 +34,7 @@ impl Service {
     /// Returns the accounts of a profile's identities, apart from those that no longer exist.
     pub(crate) fn accounts(&self, profile: &Profile) -> Vec<ChannelAccountConfig> {
         let members = profile.members.iter();
-        members
-            .filter_map(|member| self.account(&member.account).ok())
-            .collect()
+        members.filter_map(|member| self.account(&member.account).ok()).collect()
     }
 
     /// Checks that the accounts of `added` exist, and that all accounts have the same residency.
@@ -49,10 +47,7 @@ impl Service {
         for identity in added {
             accounts.push(self.account(&identity.account)?);
         }
-        match accounts
-            .windows(2)
-            .all(|it| it[0].residency == it[1].residency)
-        {
+        match accounts.windows(2).all(|it| it[0].residency == it[1].residency) {
             true => Ok(()),
             false => Err(not_allowed(
                 "one profile cannot have identities on accounts of different residency",

@@ -129,9 +129,7 @@ async fn witness(
     request: &v1::ConfirmVerificationCodeRequest,
     call: &ForwardCall,
 ) -> Result<Address, Refusal> {
-    let read = GetConversationRequest {
-        conversation_id: request.conversation_id.clone(),
-    };
+    let read = GetConversationRequest { conversation_id: request.conversation_id.clone() };
     let found = service.context.api.call_as_caller(&read, call).await?;
     let conversation = found.conversation.unwrap_or_default();
     if conversation.ended_wall_ms != 0 {
@@ -148,9 +146,7 @@ async fn witness(
     if require_may_verify(principal(call)?).is_err()
         && !has_written(service, &conversation, request.code.trim(), call).await?
     {
-        return Err(not_allowed(
-            "the customer has not written this code in the conversation",
-        ));
+        return Err(not_allowed("the customer has not written this code in the conversation"));
     }
     Ok(identity_of(&conversation))
 }

@@ -37,10 +37,7 @@ impl Entity for Contact {
 
 /// Returns the identity that a conversation was opened with.
 pub(crate) fn identity_of(conversation: &ConversationSummary) -> Address {
-    Address {
-        account: conversation.account.clone(),
-        customer: conversation.customer.clone(),
-    }
+    Address { account: conversation.account.clone(), customer: conversation.customer.clone() }
 }
 
 impl Service {
@@ -95,10 +92,7 @@ impl Service {
         let Some(cell) = cell_of(&profile.id).ok().filter(|_| is_due) else {
             return;
         };
-        let renewed = Profile {
-            expires_wall_ms,
-            ..profile.clone()
-        };
+        let renewed = Profile { expires_wall_ms, ..profile.clone() };
         let mut writes = Transaction::default();
         writes.update(found, &renewed);
         writes.put(&self.pointer_update(&profile.id, profile.members.clone()));

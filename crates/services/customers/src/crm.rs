@@ -48,10 +48,7 @@ pub(crate) struct Caller {
 
 impl Default for Caller {
     fn default() -> Self {
-        Self {
-            client: OnceCell::new(),
-            permits: Semaphore::new(CONCURRENT_CALLS_MAX),
-        }
+        Self { client: OnceCell::new(), permits: Semaphore::new(CONCURRENT_CALLS_MAX) }
     }
 }
 
@@ -76,10 +73,7 @@ async fn get_settings(service: &Service) -> Result<v1::GetCrmSettingsResponse, R
         timeout_ms: endpoint.timeout_ms,
         accounts: endpoint.accounts,
     });
-    Ok(v1::GetCrmSettingsResponse {
-        endpoints: endpoints.collect(),
-        revision,
-    })
+    Ok(v1::GetCrmSettingsResponse { endpoints: endpoints.collect(), revision })
 }
 
 fn is_web_address(text: &str) -> bool {
@@ -312,11 +306,8 @@ mod tests {
         };
         let mut profile = Profile::new("cus_1_a".to_owned(), 0);
         profile.details.get_or_insert_default().external_id = "crm-7".to_owned();
-        profile.members = vec![
-            member("ann", "cus_1_a"),
-            member("ann-phone", "cus_1_a"),
-            member("stranger", ""),
-        ];
+        profile.members =
+            vec![member("ann", "cus_1_a"), member("ann-phone", "cus_1_a"), member("stranger", "")];
         let body = |at: usize| own_request_body(&profile, &profile.members[at].identity());
         let named = |body: String| {
             ["cus_1_a", "crm-7", "ann-phone", "stranger"].map(|text| body.contains(text))

@@ -145,10 +145,7 @@ impl Service {
                 });
             }
         }
-        Ok(Lookup {
-            pointer: None,
-            profile: None,
-        })
+        Ok(Lookup { pointer: None, profile: None })
     }
 
     /// Returns the writes to `cell` that point a free identity to a new profile.

@@ -63,10 +63,7 @@ async fn read_list<R: Rpc>(
         let read = api.call_as_system_with_deadline(request, CELL_DEADLINE_MS);
         return read.await;
     }
-    let parent = ForwardCall {
-        deadline_ms: CELL_DEADLINE_MS,
-        ..call.clone()
-    };
+    let parent = ForwardCall { deadline_ms: CELL_DEADLINE_MS, ..call.clone() };
     api.call_as_caller(request, &parent).await
 }
 
@@ -111,10 +108,7 @@ async fn list(
     }
     missing_cells.sort();
     missing_cells.dedup();
-    Ok(v1::ListCustomerConversationsResponse {
-        conversations,
-        missing_cells,
-    })
+    Ok(v1::ListCustomerConversationsResponse { conversations, missing_cells })
 }
 
 /// Returns true if the agent of `current` may read `past`. Agents can add any identity to a profile,
@@ -165,8 +159,5 @@ async fn transcript(
             "the two conversations are not proven to be the same person's; verify the identity first",
         ));
     }
-    Ok(v1::GetCustomerTranscriptResponse {
-        items: page.items,
-        has_more: page.has_more,
-    })
+    Ok(v1::GetCustomerTranscriptResponse { items: page.items, has_more: page.has_more })
 }

@@ -150,12 +150,7 @@ fn parse_row(header: &StringRecord, record: StringRecord, line: u32) -> Result<R
     if identities.is_empty() {
         return Err(field_invalid("row", "has no identity"));
     }
-    Ok(Row {
-        details: Details::parse(Some(&details))?,
-        line,
-        record,
-        identities,
-    })
+    Ok(Row { details: Details::parse(Some(&details))?, line, record, identities })
 }
 
 async fn import(
@@ -163,10 +158,7 @@ async fn import(
     request: &v1::ImportCustomersRequest,
 ) -> Result<v1::ImportCustomersResponse, Refusal> {
     validate::request_id(&request.request_id)?;
-    let failed = |errors| v1::ImportCustomersResponse {
-        errors,
-        ..Default::default()
-    };
+    let failed = |errors| v1::ImportCustomersResponse { errors, ..Default::default() };
     let rows = match parse(&request.csv) {
         Ok((_, rows)) if rows.len() <= ROWS_MAX => rows,
         Ok(_) => return Err(field_invalid("csv", format!("has over {ROWS_MAX} rows"))),
@@ -176,10 +168,7 @@ async fn import(
     for row in &rows {
         plans.push(service.plan(&row.identities, &row.details));
     }
-    let plans: Vec<_> = stream::iter(plans)
-        .buffered(CONCURRENT_ROWS)
-        .collect()
-        .await;
+    let plans: Vec<_> = stream::iter(plans).buffered(CONCURRENT_ROWS).collect().await;
     let (mut response, mut matched) = (failed(Vec::new()), BTreeMap::new());
     for (row, plan) in rows.iter().zip(plans) {
         match plan.map(|plan| plan.before) {
@@ -202,10 +191,7 @@ async fn import(
     for row in rows.iter().filter(|_| !request.dry_run) {
         links.push(service.link_proven(&row.identities, &row.details));
     }
-    let done: Vec<_> = stream::iter(links)
-        .buffered(CONCURRENT_ROWS)
-        .collect()
-        .await;
+    let done: Vec<_> = stream::iter(links).buffered(CONCURRENT_ROWS).collect().await;
     done.into_iter().try_for_each(|result| result.map(drop))?;
     Ok(response)
 }

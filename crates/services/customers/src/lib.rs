@@ -66,10 +66,7 @@ impl Service {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    let service = Arc::new(Service {
-        context: context.clone(),
-        crm: crm::Caller::default(),
-    });
+    let service = Arc::new(Service { context: context.clone(), crm: crm::Caller::default() });
     let link: Arc<dyn Customers> = service.clone();
     context.links.customers.set(&link);
     let link: Arc<dyn Crm> = service.clone();

@@ -34,10 +34,10 @@ impl Service {
                 other.id
             )));
         }
-        let members = other.members.iter().map(|member| Member {
-            origin: other.id.clone(),
-            ..member.clone()
-        });
+        let members = other
+            .members
+            .iter()
+            .map(|member| Member { origin: other.id.clone(), ..member.clone() });
         profile.members.extend(members);
         profile.merged.push(Merged {
             id: other.id.clone(),
@@ -120,18 +120,12 @@ async fn unmerge(
         let writes = service.save(Some(&found), profile)?;
         // The merge has committed, so its lock is no longer needed.
         let current = service.read(id).await?.ok_or_else(busy)?;
-        let unlocked = Profile {
-            locked_until_wall_ms: 0,
-            ..current.value.clone()
-        };
+        let unlocked = Profile { locked_until_wall_ms: 0, ..current.value.clone() };
         let mut unlock = Transaction::default();
         unlock.update(&current, &unlocked);
         service.commit(cell_of(id)?, unlock).await?;
         Ok((writes, v1::UnmergeCustomerResponse {}))
     };
-    let target = (
-        other.value.merged_into.as_str(),
-        request.request_id.as_str(),
-    );
+    let target = (other.value.merged_into.as_str(), request.request_id.as_str());
     service.change(call, target, rule).await
 }

@@ -77,10 +77,7 @@ pub(crate) fn address_of(key: Option<&v1::IdentityKey>) -> Result<Address, Refus
 
 impl Member {
     pub(crate) fn identity(&self) -> Address {
-        Address {
-            account: self.account.clone(),
-            customer: self.address.clone(),
-        }
+        Address { account: self.account.clone(), customer: self.address.clone() }
     }
 
     pub(crate) fn is(&self, identity: &Address) -> bool {
@@ -94,11 +91,7 @@ impl Member {
 
 impl Profile {
     pub(crate) fn new(id: String, now_ms: u64) -> Self {
-        Self {
-            id,
-            created_wall_ms: now_ms,
-            ..Self::default()
-        }
+        Self { id, created_wall_ms: now_ms, ..Self::default() }
     }
 
     pub(crate) fn details(&self) -> Details {
@@ -149,9 +142,9 @@ impl Profile {
     pub(crate) fn check_size(&self) -> Result<(), Refusal> {
         match self.members.len() <= IDENTITIES_MAX {
             true => Ok(()),
-            false => Err(not_allowed(format!(
-                "a profile can have at most {IDENTITIES_MAX} identities"
-            ))),
+            false => {
+                Err(not_allowed(format!("a profile can have at most {IDENTITIES_MAX} identities")))
+            }
         }
     }
 
@@ -296,9 +289,6 @@ impl Details {
 pub(crate) fn check_count(field: &str, count: usize, limit: usize) -> Result<(), Refusal> {
     match count <= limit {
         true => Ok(()),
-        false => Err(field_invalid(
-            field,
-            format!("must have at most {limit} entries"),
-        )),
+        false => Err(field_invalid(field, format!("must have at most {limit} entries"))),
     }
 }

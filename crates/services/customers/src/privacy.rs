@@ -84,12 +84,7 @@ impl Service {
         token.clone_into(&mut request.page_token);
         let ended = self.context.api.call_as_system(&request).await?;
         require_complete(&ended.missing_cells, ended.damaged)?;
-        let has_ended = |id: &str| {
-            ended
-                .conversations
-                .iter()
-                .any(|it| it.conversation_id == id)
-        };
+        let has_ended = |id: &str| ended.conversations.iter().any(|it| it.conversation_id == id);
         found.retain(|open| !has_ended(&open.conversation_id));
         found.extend(ended.conversations);
         Ok((found, ended.next_page_token))
@@ -107,10 +102,7 @@ impl Service {
                 conversation_ids.push(conversation.conversation_id);
             }
             if next.is_empty() {
-                let subject = DataSubject {
-                    identity,
-                    conversation_ids,
-                };
+                let subject = DataSubject { identity, conversation_ids };
                 return Ok((subject, latest_ms));
             }
             token = next;

@@ -37,14 +37,10 @@ async fn get(
         (true, Some(key), true) => {
             let found = service.lookup(&address_of(Some(key))?).await?.profile;
             let found = found.filter(|found| service.may_see(caller, &found.value));
-            found
-                .ok_or_else(|| not_found(Profile::KIND, "with this identity"))?
-                .value
+            found.ok_or_else(|| not_found(Profile::KIND, "with this identity"))?.value
         }
         (true, None, false) => {
-            let read = GetConversationRequest {
-                conversation_id: conversation_id.clone(),
-            };
+            let read = GetConversationRequest { conversation_id: conversation_id.clone() };
             let found = service.context.api.call_as_caller(&read, call).await?;
             let conversation = found.conversation.unwrap_or_default();
             service.profile_for(&conversation).await?

@@ -40,10 +40,7 @@ impl Service {
                 continue;
             };
             let profile = &owner.value;
-            if !profile
-                .member(identity)
-                .is_some_and(|it| profile.is_established(it))
-            {
+            if !profile.member(identity).is_some_and(|it| profile.is_established(it)) {
                 return Err(not_allowed(format!(
                     "the identity on {} is an unverified one of {}; verify or remove it there",
                     identity.account, profile.id
@@ -81,11 +78,7 @@ impl Service {
         self.check_residency(&after, &[])?;
         after.prove(identities, &random);
         after.details = Some(details.clone().or(after.details()));
-        Ok(Plan {
-            before,
-            after,
-            absorbed,
-        })
+        Ok(Plan { before, after, absorbed })
     }
 
     /// Links identities as in [`Self::plan`]. Returns true if that created a profile.
@@ -128,10 +121,7 @@ fn is_absorbable(profile: &Profile) -> bool {
 }
 
 fn is_race(refused: &Refusal) -> bool {
-    matches!(
-        refused.reason(),
-        ErrorReason::Conflict | ErrorReason::AlreadyExists
-    )
+    matches!(refused.reason(), ErrorReason::Conflict | ErrorReason::AlreadyExists)
 }
 
 #[async_trait::async_trait]

@@ -71,13 +71,7 @@ fn spelling_keys(word: &str) -> BTreeSet<String> {
         rest = &rest[forms[0].len()..];
         forms.extend(umlaut.map(|it| it[0].to_owned()));
         if is_unspaced(next) {
-            forms.extend(
-                TRADITIONAL
-                    .get(&next)
-                    .into_iter()
-                    .flatten()
-                    .map(char::to_string),
-            );
+            forms.extend(TRADITIONAL.get(&next).into_iter().flatten().map(char::to_string));
         }
         if spellings.len() * forms.len() > SPELLINGS_MAX {
             break;

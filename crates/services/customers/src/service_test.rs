@@ -54,10 +54,7 @@ struct Others(Mutex<Vec<String>>);
 #[async_trait::async_trait]
 impl Channels for Others {
     fn info(&self, account: &str) -> Option<ChannelInfo> {
-        Some(ChannelInfo {
-            is_email: account.starts_with("mail"),
-            ..ChannelInfo::default()
-        })
+        Some(ChannelInfo { is_email: account.starts_with("mail"), ..ChannelInfo::default() })
     }
     async fn send(&self, _: &Address, _: &str, text: &str) -> Result<(), Refusal> {
         self.0.lock().push(text.to_owned());
@@ -93,23 +90,17 @@ fn key(text: &str) -> Option<IdentityKey> {
 }
 
 fn identity(text: &str, verified: bool) -> Identity {
-    Identity {
-        account: at(text).account,
-        address: at(text).customer,
-        verified,
-    }
+    Identity { account: at(text).account, address: at(text).customer, verified }
 }
 
 fn conversations() -> impl Iterator<Item = engine::ConversationSummary> {
-    (1..)
-        .zip(CONVERSATIONS)
-        .map(|(number, text)| engine::ConversationSummary {
-            conversation_id: format!("c1-{number}"),
-            account: at(text).account,
-            customer: at(text).customer,
-            agent: "li-wei".to_owned(),
-            ..Default::default()
-        })
+    (1..).zip(CONVERSATIONS).map(|(number, text)| engine::ConversationSummary {
+        conversation_id: format!("c1-{number}"),
+        account: at(text).account,
+        customer: at(text).customer,
+        agent: "li-wei".to_owned(),
+        ..Default::default()
+    })
 }
 
 /// The items of every transcript.
@@ -167,10 +158,7 @@ impl Fixture {
         china.residency = Residency::restricted_to([china.site.clone()].into());
         context.cluster = Arc::new(TwoCells(FixedCluster(Some(Arc::new(routing)))));
         let others = Arc::new(Others::default());
-        context
-            .links
-            .channels
-            .set(&(others.clone() as Arc<dyn Channels>));
+        context.links.channels.set(&(others.clone() as Arc<dyn Channels>));
         let data = Arc::downgrade(&(others.clone() as Arc<dyn PersonalData>));
         context.links.personal_data.lock().push(data);
         let mut registry = Registry::default();
@@ -203,10 +191,7 @@ impl Fixture {
             agent: "li-wei".to_owned(),
             ..Principal::default()
         };
-        let call = ForwardCall {
-            principal: Some(Box::new(caller)),
-            ..ForwardCall::new(&request)
-        };
+        let call = ForwardCall { principal: Some(Box::new(caller)), ..ForwardCall::new(&request) };
         decode_response(handlers.call(&call).await)
     }
 
@@ -248,11 +233,8 @@ impl Fixture {
     }
 
     async fn import(&self, csv: &str) -> ImportCustomersResponse {
-        let request = ImportCustomersRequest {
-            request_id: self.id(),
-            csv: csv.to_owned(),
-            dry_run: false,
-        };
+        let request =
+            ImportCustomersRequest { request_id: self.id(), csv: csv.to_owned(), dry_run: false };
         self.call(request).await.unwrap()
     }
 
@@ -264,17 +246,8 @@ impl Fixture {
     /// Returns the level that the leader of the identity's cell would read.
     async fn level(&self, text: &str) -> Option<String> {
         let (cell, id) = (1 + u32::from(text.contains("-de:")), hash_of(&at(text)));
-        let found = self
-            .context
-            .store
-            .get::<Pointer>(cell, &id)
-            .await
-            .unwrap()?;
-        Some(
-            RoutingFacts::decode(&*found.value.encode_to_vec())
-                .unwrap()
-                .level,
-        )
+        let found = self.context.store.get::<Pointer>(cell, &id).await.unwrap()?;
+        Some(RoutingFacts::decode(&*found.value.encode_to_vec()).unwrap().level)
     }
 
     /// Waits until a cell's store has changed.
@@ -323,11 +296,7 @@ async fn one_invalid_row_imports_nothing() {
     let header = "time_zone,identity.web-us,identity.web-cn\r\n,ok,\r\n";
     for row in ["Mars/Base,b,", ",ok,", ",b,c", ",,", "b"] {
         let errors = it.import(&format!("{header}{row}\r\n")).await.errors;
-        assert_eq!(
-            Vec::from_iter(errors.iter().map(|it| it.line)),
-            [3],
-            "{row}"
-        );
+        assert_eq!(Vec::from_iter(errors.iter().map(|it| it.line)), [3], "{row}");
     }
     assert!(it.get("web-us:ok").await.is_err());
 }
@@ -385,10 +354,8 @@ async fn merge_proves_nothing_and_unmerge_restores_both_profiles() {
     assert_eq!(it.proven("web-us:eve").await, []);
     assert_eq!(it.level("web-us:eve").await.unwrap(), "gold");
     assert!(it.merge(&eve.customer_id, &ann).await.is_err());
-    let unmerge = UnmergeCustomerRequest {
-        request_id: it.id(),
-        merged_customer_id: eve.customer_id.clone(),
-    };
+    let unmerge =
+        UnmergeCustomerRequest { request_id: it.id(), merged_customer_id: eve.customer_id.clone() };
     for _ in 0..2 {
         it.call(unmerge.clone()).await.unwrap();
     }
@@ -492,10 +459,7 @@ async fn claimed_identity_blocks_an_export_and_gains_nothing_from_a_merge() {
     let claimed = "mail-us:victim@example.com";
     let added = it.add(Role::Agent, &eve, identity(claimed, false));
     added.await.unwrap();
-    let export = ExportCustomerRequest {
-        customer_id: eve.clone(),
-        page_token: String::new(),
-    };
+    let export = ExportCustomerRequest { customer_id: eve.clone(), page_token: String::new() };
     let refused = it.call(export.clone()).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::NotAllowed);
     it.merge(&ann, &eve).await.unwrap();
@@ -513,8 +477,7 @@ async fn search_finds_prefixes_and_chinese_names_and_pages_through_all_cells() {
         assert_eq!(found.unwrap().customers.len(), count);
     }
     let rows = Vec::from_iter((0..30).map(|n| format!("x{n},\n,x{n}\n"))).concat();
-    it.import(&format!("identity.web-us,identity.web-de\n{rows}"))
-        .await;
+    it.import(&format!("identity.web-us,identity.web-de\n{rows}")).await;
     for (query, count) in [("", 61), ("x", 60)] {
         let (query, page_token) = (query.to_owned(), String::new());
         let mut request = SearchCustomersRequest { query, page_token };
@@ -533,13 +496,9 @@ async fn spellings_of_a_name_find_each_other_across_pages() {
     let rows = (0..90).map(|n| format!("{},x{n}\n", names[n % names.len()]));
     let rows = String::from_iter(rows);
     it.import(&format!("name,identity.web-de\n{rows}")).await;
-    for (query, count) in [
-        ("MÜLL", 30),
-        ("mueller", 30),
-        ("bauermueller", 15),
-        ("张伟", 30),
-        ("偉", 30),
-    ] {
+    for (query, count) in
+        [("MÜLL", 30), ("mueller", 30), ("bauermueller", 15), ("张伟", 30), ("偉", 30)]
+    {
         let (query, page_token) = (query.to_owned(), String::new());
         let mut request = SearchCustomersRequest { query, page_token };
         let first = it.call(request.clone()).await.unwrap();
@@ -558,19 +517,12 @@ async fn erasure_can_be_repeated_after_a_cell_failed() {
     let it = Fixture::new();
     it.import(ANN).await;
     let customer_id = it.id_of(MAIL).await;
-    it.merge(&customer_id, &it.id_of("c1-3").await)
-        .await
-        .unwrap();
-    let export = ExportCustomerRequest {
-        customer_id: customer_id.clone(),
-        page_token: String::new(),
-    };
+    it.merge(&customer_id, &it.id_of("c1-3").await).await.unwrap();
+    let export =
+        ExportCustomerRequest { customer_id: customer_id.clone(), page_token: String::new() };
     assert!(it.call(export).await.unwrap().records_json.contains("c1-3"));
-    let erase = EraseCustomerRequest {
-        request_id: it.id(),
-        customer_id,
-        reason: "request 7".to_owned(),
-    };
+    let erase =
+        EraseCustomerRequest { request_id: it.id(), customer_id, reason: "request 7".to_owned() };
     it.memory.groups[2].set_quorum(false);
     assert!(it.call(erase.clone()).await.is_err());
     it.memory.groups[2].set_quorum(true);
@@ -614,10 +566,8 @@ impl PersonalData for Translator {
 #[tokio::test(start_paused = true)]
 async fn data_that_is_stored_during_an_erasure_is_erased() {
     let it = Fixture::new();
-    let translator = Arc::new(Translator {
-        context: it.context.clone(),
-        has_data: Mutex::new(true),
-    });
+    let translator =
+        Arc::new(Translator { context: it.context.clone(), has_data: Mutex::new(true) });
     let data = Arc::downgrade(&(translator.clone() as Arc<dyn PersonalData>));
     it.context.links.personal_data.lock().push(data);
     let erase = EraseCustomerRequest {
@@ -644,14 +594,10 @@ async fn crm_call_is_signed_and_has_a_deadline() {
         timeout_ms: 5_000,
         accounts: Vec::new(),
     };
-    let settings = SetCrmSettingsRequest {
-        request_id: it.id(),
-        endpoints: vec![endpoint],
-        revision: 0,
-    };
+    let settings =
+        SetCrmSettingsRequest { request_id: it.id(), endpoints: vec![endpoint], revision: 0 };
     it.call(settings).await.unwrap();
-    it.import("identity.web-us,identity.web-cn\nann,\n,li\n")
-        .await;
+    it.import("identity.web-us,identity.web-cn\nann,\n,li\n").await;
     let customer_id = it.id_of("web-cn:li").await;
     let restricted = it.call(GetCrmRecordsRequest { customer_id }).await;
     assert!(!restricted.unwrap().configured);
@@ -673,12 +619,7 @@ async fn crm_call_is_signed_and_has_a_deadline() {
     let (found, request) = tokio::join!(it.call(read.clone()), serve);
     let order = found.unwrap().orders.remove(0);
     assert_eq!((order.id.as_str(), order.url.as_str()), ("17", ""));
-    let header = |name| {
-        request
-            .lines()
-            .find_map(|line| line.strip_prefix(name))
-            .unwrap()
-    };
+    let header = |name| request.lines().find_map(|line| line.strip_prefix(name)).unwrap();
     let (id, time) = (header("webhook-id: "), header("webhook-timestamp: "));
     let signed = format!("{id}.{time}.{}", request.lines().last().unwrap());
     let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, &[7; 32]);

@@ -26,9 +26,7 @@ impl Desk {
     ) -> Result<ConversationSummary, Refusal> {
         // The engine does not restrict a call without a principal.
         principal(call)?;
-        let request = GetConversationRequest {
-            conversation_id: id.to_owned(),
-        };
+        let request = GetConversationRequest { conversation_id: id.to_owned() };
         let found = self.context.api.call_as_caller(&request, call).await?;
         let missing = || internal("the response has no conversation");
         found.conversation.ok_or_else(missing)

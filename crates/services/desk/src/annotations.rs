@@ -68,10 +68,7 @@ pub(crate) fn normalize_tags(
     limit: usize,
 ) -> Result<Vec<String>, Refusal> {
     if given.len() > limit {
-        return Err(field_invalid(
-            field,
-            format!("must have at most {limit} entries"),
-        ));
+        return Err(field_invalid(field, format!("must have at most {limit} entries")));
     }
     let mut tags = Vec::new();
     for tag in given.iter().map(|tag| tag.trim().to_lowercase()) {
@@ -216,10 +213,7 @@ async fn set_disposition(
         let mut event = event("conversation.disposition_set", conversation, call)?;
         event.data.push(("disposition".to_owned(), code.clone()));
         let mut writes = Transaction::default();
-        writes
-            .create_or_update(found.as_ref(), &annotations)
-            .event(event)
-            .use_reserve();
+        writes.create_or_update(found.as_ref(), &annotations).event(event).use_reserve();
         Ok((writes, v1::SetDispositionResponse {}))
     };
     store.write(call, (cell, &request.request_id), rule).await

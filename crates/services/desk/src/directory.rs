@@ -86,11 +86,7 @@ async fn get(
             && (request.site.is_empty() || colleague.site == request.site)
             && queue.is_none_or(|(_, queue)| profile.is_some_and(|it| queue.is_eligible(it)))
     };
-    let matches = directory
-        .entries
-        .iter()
-        .filter(is_match)
-        .take(COLLEAGUES_MAX);
+    let matches = directory.entries.iter().filter(is_match).take(COLLEAGUES_MAX);
     Ok(v1::GetDirectoryResponse {
         colleagues: matches.map(|entry| entry.colleague.clone()).collect(),
         queues: directory.queues.clone(),
@@ -123,9 +119,7 @@ async fn load(desk: &Desk) -> Result<Directory, Refusal> {
         DirectoryQueue {
             queue: id.to_string(),
             waiting: view.map_or(0, |view| view.waiting),
-            agents_ready: view
-                .and_then(|view| view.staffing.as_ref())
-                .map_or(0, |it| it.ready),
+            agents_ready: view.and_then(|view| view.staffing.as_ref()).map_or(0, |it| it.ready),
             open: view.map_or(!queue.paused, |view| !view.paused && !view.out_of_hours),
         }
     });
@@ -162,21 +156,10 @@ async fn or_all_missing<T>(
 
 async fn live_agents(desk: &Desk) -> Result<Live<AgentSummary>, Refusal> {
     let (mut agents, mut missing) = (BTreeMap::new(), Vec::new());
-    let mut request = ListAgentsRequest {
-        page_size: 1_000,
-        ..ListAgentsRequest::default()
-    };
+    let mut request = ListAgentsRequest { page_size: 1_000, ..ListAgentsRequest::default() };
     loop {
-        let page = desk
-            .context
-            .api
-            .call_as_system_with_deadline(&request, CELL_WAIT_MS)
-            .await?;
-        agents.extend(
-            page.agents
-                .into_iter()
-                .map(|agent| (agent.agent.clone(), agent)),
-        );
+        let page = desk.context.api.call_as_system_with_deadline(&request, CELL_WAIT_MS).await?;
+        agents.extend(page.agents.into_iter().map(|agent| (agent.agent.clone(), agent)));
         missing.extend(page.missing_cells);
         if page.next_page_token.is_empty() {
             return Ok((agents, missing));
@@ -187,15 +170,8 @@ async fn live_agents(desk: &Desk) -> Result<Live<AgentSummary>, Refusal> {
 
 async fn live_queues(desk: &Desk) -> Result<Live<QueueView>, Refusal> {
     let request = ListQueuesRequest {};
-    let listed = desk
-        .context
-        .api
-        .call_as_system_with_deadline(&request, CELL_WAIT_MS)
-        .await?;
-    let queues = listed
-        .queues
-        .into_iter()
-        .map(|view| (view.queue.clone(), view));
+    let listed = desk.context.api.call_as_system_with_deadline(&request, CELL_WAIT_MS).await?;
+    let queues = listed.queues.into_iter().map(|view| (view.queue.clone(), view));
     Ok((queues.collect(), listed.missing_cells))
 }
 
@@ -217,10 +193,7 @@ fn entries(
     agents: &BTreeMap<String, AgentSummary>,
 ) -> Vec<Entry> {
     let with_user: BTreeSet<_> = users.iter().map(|user| user.agent.clone()).collect();
-    let without_user = config
-        .agents
-        .iter()
-        .filter(|(id, _)| !with_user.contains(id.as_str()));
+    let without_user = config.agents.iter().filter(|(id, _)| !with_user.contains(id.as_str()));
     let without_user = without_user.map(|(id, profile)| StaffUser {
         name: String::new(),
         display_name: match profile.display_name.is_empty() {
@@ -239,21 +212,11 @@ fn entries(
             colleague: Colleague {
                 user: user.name,
                 // An agent who is not configured cannot receive transfers.
-                agent: if profile.is_some() {
-                    user.agent
-                } else {
-                    String::new()
-                },
+                agent: if profile.is_some() { user.agent } else { String::new() },
                 display_name: user.display_name,
                 role: user.role.into(),
-                site: profile
-                    .as_ref()
-                    .map(|it| it.site.to_string())
-                    .unwrap_or_default(),
-                team: profile
-                    .as_ref()
-                    .map(|it| it.team.clone())
-                    .unwrap_or_default(),
+                site: profile.as_ref().map(|it| it.site.to_string()).unwrap_or_default(),
+                team: profile.as_ref().map(|it| it.team.clone()).unwrap_or_default(),
                 online: live.is_some_and(is_online),
                 available: live.is_some_and(is_available),
             },
@@ -261,13 +224,8 @@ fn entries(
         }
     };
     let mut entries: Vec<_> = users.into_iter().chain(without_user).map(entry).collect();
-    entries.sort_by_cached_key(|it| {
-        (
-            !it.colleague.available,
-            !it.colleague.online,
-            it.names.clone(),
-        )
-    });
+    entries
+        .sort_by_cached_key(|it| (!it.colleague.available, !it.colleague.online, it.names.clone()));
     entries
 }
 

@@ -50,18 +50,13 @@ impl Invitation {
 impl Grant {
     fn newest_ms(&self) -> u64 {
         let invitations = self.mention.iter().chain(&self.consultation);
-        invitations
-            .map(|invitation| invitation.wall_ms)
-            .max()
-            .unwrap_or(0)
+        invitations.map(|invitation| invitation.wall_ms).max().unwrap_or(0)
     }
 
     /// Returns the mention and the consultation, unless they have expired.
     fn items(&self, now_ms: u64) -> impl Iterator<Item = InboxItem> {
-        let both = [
-            (InboxKind::Mention, &self.mention),
-            (InboxKind::Consultation, &self.consultation),
-        ];
+        let both =
+            [(InboxKind::Mention, &self.mention), (InboxKind::Consultation, &self.consultation)];
         both.into_iter().filter_map(move |(kind, invitation)| {
             let invitation = invitation.clone().filter(|it| it.is_live(now_ms))?;
             Some(InboxItem {
@@ -106,9 +101,7 @@ pub(crate) async fn consultations(
     let grants = desk.context.store.scan::<Grant>(cell, scan).await?.items;
     let now_ms = desk.now_ms();
     let items = grants.iter().flat_map(|grant| grant.value.items(now_ms));
-    Ok(items
-        .filter(|item| item.kind() == InboxKind::Consultation)
-        .collect())
+    Ok(items.filter(|item| item.kind() == InboxKind::Consultation).collect())
 }
 
 async fn mention(
@@ -118,10 +111,7 @@ async fn mention(
 ) -> Result<v1::MentionColleaguesResponse, Refusal> {
     let (cell, id) = locate(&request.conversation_id)?;
     if !(1..=MENTIONED_MAX).contains(&request.users.len()) {
-        return Err(field_invalid(
-            "users",
-            format!("must have 1 to {MENTIONED_MAX} entries"),
-        ));
+        return Err(field_invalid("users", format!("must have 1 to {MENTIONED_MAX} entries")));
     }
     let users = colleagues("users", &request.users, call)?;
     validate::text_or_empty(&request.text)?;
@@ -130,10 +120,7 @@ async fn mention(
         let writes = invite(desk, call, (cell, &id), &users, (InboxKind::Mention, text)).await?;
         Ok((writes, v1::MentionColleaguesResponse {}))
     };
-    desk.context
-        .store
-        .write(call, (cell, &request.request_id), rule)
-        .await
+    desk.context.store.write(call, (cell, &request.request_id), rule).await
 }
 
 async fn start_consultation(
@@ -149,10 +136,7 @@ async fn start_consultation(
         let writes = invite(desk, call, (cell, &id), &users, question).await?;
         Ok((writes, v1::StartConsultationResponse {}))
     };
-    desk.context
-        .store
-        .write(call, (cell, &request.request_id), rule)
-        .await
+    desk.context.store.write(call, (cell, &request.request_id), rule).await
 }
 
 /// Validates user names and drops repeats. Callers cannot name themselves, because that would extend
@@ -162,9 +146,7 @@ fn colleagues(
     users: &[String],
     call: &ForwardCall,
 ) -> Result<BTreeSet<String>, Refusal> {
-    users
-        .iter()
-        .try_for_each(|user| validate::name(field, user))?;
+    users.iter().try_for_each(|user| validate::name(field, user))?;
     if users.contains(&principal(call)?.name) {
         return Err(field_invalid(field, "must not name the caller"));
     }
@@ -188,21 +170,12 @@ async fn invite(
         wall_ms: desk.now_ms(),
         read: false,
     };
-    let ids: Vec<_> = users
-        .iter()
-        .map(|user| conversation_grant_id(id, user))
-        .collect();
-    let reads: Vec<_> = ids
-        .iter()
-        .map(|id| desk.context.store.get::<Grant>(cell, id))
-        .collect();
+    let ids: Vec<_> = users.iter().map(|user| conversation_grant_id(id, user)).collect();
+    let reads: Vec<_> = ids.iter().map(|id| desk.context.store.get::<Grant>(cell, id)).collect();
     let found = try_join_all(reads).await?;
     let mut writes = Transaction::default();
     for (name, found) in users.iter().zip(found) {
-        let user = desk
-            .staff
-            .get(name)?
-            .ok_or_else(|| not_found("user", name))?;
+        let user = desk.staff.get(name)?.ok_or_else(|| not_found("user", name))?;
         let mut grant = Grant {
             conversation_id: id.to_owned(),
             user: user.name,
@@ -235,10 +208,7 @@ async fn end_consultation(
         let grant_id = conversation_grant_id(&id, &request.user);
         let mut writes = Transaction::default();
         if let Some(found) = store.get::<Grant>(cell, &grant_id).await? {
-            let grant = Grant {
-                consultation: None,
-                ..found.value.clone()
-            };
+            let grant = Grant { consultation: None, ..found.value.clone() };
             match &grant.mention {
                 Some(mention) if mention.is_live(desk.now_ms()) => {
                     writes.update(&found, &grant).use_reserve()
@@ -268,10 +238,7 @@ async fn list(desk: &Desk, call: &ForwardCall) -> Result<v1::ListInboxResponse, 
     for (cell, page) in cells.into_iter().zip(pages) {
         match page {
             Ok(Ok(page)) => {
-                let items = page
-                    .items
-                    .iter()
-                    .flat_map(|grant| grant.value.items(now_ms));
+                let items = page.items.iter().flat_map(|grant| grant.value.items(now_ms));
                 inbox.items.extend(items);
             }
             _ => inbox.missing_cells.push(group_name(cell)),

@@ -72,11 +72,7 @@ async fn owned_by(desk: &Desk, owner: &str) -> Result<Vec<v1::CannedReply>, Refu
         let mut scan = Scan::prefix(Reply::KIND, Order::Id, &reply_id(owner, ""));
         let mut found = Vec::new();
         loop {
-            let page = desk
-                .context
-                .store
-                .scan::<Reply>(CONTROL_GROUP, scan.clone())
-                .await?;
+            let page = desk.context.store.scan::<Reply>(CONTROL_GROUP, scan.clone()).await?;
             found.extend(page.items);
             if page.next_cursor.is_empty() {
                 return Ok(found);
@@ -84,9 +80,7 @@ async fn owned_by(desk: &Desk, owner: &str) -> Result<Vec<v1::CannedReply>, Refu
             scan.cursor = page.next_cursor;
         }
     };
-    let found = desk
-        .read_control(from_leader, |local| local.all::<Reply>())
-        .await?;
+    let found = desk.read_control(from_leader, |local| local.all::<Reply>()).await?;
     let owned = found.into_iter().filter(|reply| reply.value.owner == owner);
     let to_api = |reply: Stored<Reply>| v1::CannedReply {
         shortcut: reply.value.shortcut,
@@ -111,9 +105,7 @@ async fn set(
         let writes = change(store, owner, &reply.shortcut, Some(&reply.text)).await?;
         Ok((writes, v1::SetCannedReplyResponse {}))
     };
-    store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await
+    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }
 
 async fn delete(
@@ -128,9 +120,7 @@ async fn delete(
         let writes = change(store, owner, &request.shortcut, None).await?;
         Ok((writes, v1::DeleteCannedReplyResponse {}))
     };
-    store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await
+    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }
 
 /// Returns the writes that set a reply to `text`, or delete it if there is none.
@@ -141,15 +131,10 @@ async fn change(
     text: Option<&str>,
 ) -> Result<Transaction, Refusal> {
     // The totals are read first, so that their revision also guards the reply.
-    let totals = store
-        .get::<ReplyUsage>(CONTROL_GROUP, &reply_id(owner, ""))
-        .await?;
+    let totals = store.get::<ReplyUsage>(CONTROL_GROUP, &reply_id(owner, "")).await?;
     let id = reply_id(owner, shortcut);
     let old = store.get::<Reply>(CONTROL_GROUP, &id).await?;
-    let mut usage = totals
-        .clone()
-        .map(|totals| totals.value)
-        .unwrap_or_default();
+    let mut usage = totals.clone().map(|totals| totals.value).unwrap_or_default();
     owner.clone_into(&mut usage.owner);
     if let Some(old) = &old {
         usage.count = usage.count.saturating_sub(1);
@@ -160,17 +145,12 @@ async fn change(
         usage.count += 1;
         usage.bytes += text.len() as u64;
         check_limits(&usage)?;
-        let reply = Reply {
-            owner: owner.to_owned(),
-            shortcut: shortcut.to_owned(),
-            text: text.to_owned(),
-        };
+        let reply =
+            Reply { owner: owner.to_owned(), shortcut: shortcut.to_owned(), text: text.to_owned() };
         writes.put(&reply).create_or_update(totals.as_ref(), &usage);
         return Ok(writes);
     }
-    let (totals, _) = totals
-        .zip(old)
-        .ok_or_else(|| not_found(Reply::KIND, shortcut))?;
+    let (totals, _) = totals.zip(old).ok_or_else(|| not_found(Reply::KIND, shortcut))?;
     writes.require_unchanged(&totals).delete::<Reply>(&id);
     match usage.count {
         0 => writes.delete::<ReplyUsage>(&usage.id()),
@@ -189,20 +169,18 @@ fn check_limits(usage: &ReplyUsage) -> Result<(), Refusal> {
         _ => return Ok(()),
     };
     let message = format!("too many {what} (limit {limit}); delete a reply first");
-    Err(refusal(ErrorReason::ResourceExhausted, message)
-        .with("what", what)
-        .with("limit", limit))
+    Err(refusal(ErrorReason::ResourceExhausted, message).with("what", what).with("limit", limit))
 }
 
 /// Returns the owner of the shared or the caller's personal replies, if the caller may change them.
 fn writable_owner(caller: &Principal, shared: bool) -> Result<&str, Refusal> {
     match (caller.role(), shared) {
-        (Role::Agent, true) => Err(permission_denied(
-            "only supervisors and admins can change shared replies",
-        )),
-        (Role::Integration, false) => Err(permission_denied(
-            "an API key can change only shared replies",
-        )),
+        (Role::Agent, true) => {
+            Err(permission_denied("only supervisors and admins can change shared replies"))
+        }
+        (Role::Integration, false) => {
+            Err(permission_denied("an API key can change only shared replies"))
+        }
         (_, true) => Ok(""),
         (_, false) => Ok(&caller.name),
     }
@@ -228,10 +206,7 @@ fn validate_text(text: &str) -> Result<(), Refusal> {
         None => VARIABLES.contains(&name),
     };
     let mut openings = text.split("{{").skip(1);
-    if openings.all(|rest| {
-        rest.split_once("}}")
-            .is_some_and(|(name, _)| is_known(name))
-    }) {
+    if openings.all(|rest| rest.split_once("}}").is_some_and(|(name, _)| is_known(name))) {
         return Ok(());
     }
     let problem = "has an unknown variable; use {{customer.name}}, {{agent.name}}, \

@@ -67,10 +67,7 @@ async fn get_conversation(
         agent: OWNER.to_owned(),
         ..Default::default()
     };
-    Ok(engine::GetConversationResponse {
-        conversation: Some(conversation),
-        ..Default::default()
-    })
+    Ok(engine::GetConversationResponse { conversation: Some(conversation), ..Default::default() })
 }
 
 /// Lists the colleague as available while the first cell has a quorum.
@@ -80,17 +77,11 @@ async fn list_agents(store: &Store) -> Result<engine::ListAgentsResponse, Refusa
         agent: COLLEAGUE.to_owned(),
         site: "sha".to_owned(),
         lease: engine::LeaseState::Alive.into(),
-        status: Some(engine::AgentStatus {
-            ready: true,
-            ..Default::default()
-        }),
+        status: Some(engine::AgentStatus { ready: true, ..Default::default() }),
         capacity: 100,
         ..Default::default()
     };
-    Ok(engine::ListAgentsResponse {
-        agents: vec![agent],
-        ..Default::default()
-    })
+    Ok(engine::ListAgentsResponse { agents: vec![agent], ..Default::default() })
 }
 
 fn declare_engine(handlers: &mut Handlers<Store>) {
@@ -124,11 +115,7 @@ impl Fixture {
             memory,
             clock,
             methods: registry.methods,
-            _engine: serve_api(
-                &context,
-                Handlers::new(&[declare_engine]),
-                context.store.clone(),
-            ),
+            _engine: serve_api(&context, Handlers::new(&[declare_engine]), context.store.clone()),
         }
     }
 
@@ -136,10 +123,7 @@ impl Fixture {
         let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
             panic!("services run on the edge");
         };
-        let call = ForwardCall {
-            principal: Some(Box::new(caller)),
-            ..ForwardCall::new(&request)
-        };
+        let call = ForwardCall { principal: Some(Box::new(caller)), ..ForwardCall::new(&request) };
         decode_response(handlers.call(&call).await)
     }
 
@@ -165,11 +149,7 @@ fn strings(items: &[&str]) -> Vec<String> {
 fn set_reply(request_id: &str, shortcut: &str, text: &str, shared: bool) -> SetCannedReplyRequest {
     SetCannedReplyRequest {
         request_id: request_id.to_owned(),
-        reply: Some(CannedReply {
-            shortcut: shortcut.to_owned(),
-            text: text.to_owned(),
-            shared,
-        }),
+        reply: Some(CannedReply { shortcut: shortcut.to_owned(), text: text.to_owned(), shared }),
     }
 }
 
@@ -192,9 +172,7 @@ fn disposition(code: &str) -> SetDispositionRequest {
 }
 
 fn annotations() -> GetAnnotationsRequest {
-    GetAnnotationsRequest {
-        conversation_id: ID.to_owned(),
-    }
+    GetAnnotationsRequest { conversation_id: ID.to_owned() }
 }
 
 fn mention(users: &[&str]) -> MentionColleaguesRequest {
@@ -230,66 +208,37 @@ async fn settings_start_with_defaults_and_refuse_bad_or_stale_writes() {
     assert_eq!(defaults.revision, 0);
     assert_eq!(defaults.settings.unwrap().dispositions[0].code, "resolved");
     let set = |request_id: &str, codes: &[&str]| {
-        let choices = strings(codes).into_iter().map(|code| Choice {
-            code,
-            label: String::new(),
-        });
+        let choices = strings(codes).into_iter().map(|code| Choice { code, label: String::new() });
         SetDeskSettingsRequest {
             request_id: request_id.to_owned(),
-            settings: Some(DeskSettings {
-                dispositions: choices.collect(),
-                ..Default::default()
-            }),
+            settings: Some(DeskSettings { dispositions: choices.collect(), ..Default::default() }),
             revision: 0,
         }
     };
     for codes in [&["Sold"][..], &[""], &["sold", "sold"]] {
-        assert_eq!(
-            desk.refused("root", set("a", codes)).await,
-            ErrorReason::FieldInvalid
-        );
+        assert_eq!(desk.refused("root", set("a", codes)).await, ErrorReason::FieldInvalid);
     }
     desk.ok("root", set("a", &["sold"])).await;
-    assert_eq!(
-        desk.refused("root", set("b", &["lost"])).await,
-        ErrorReason::Conflict
-    );
+    assert_eq!(desk.refused("root", set("b", &["lost"])).await, ErrorReason::Conflict);
     desk.memory.groups[0].set_quorum(false);
-    assert_eq!(
-        desk.refused(OWNER, disposition("resolved")).await,
-        ErrorReason::FieldInvalid
-    );
+    assert_eq!(desk.refused(OWNER, disposition("resolved")).await, ErrorReason::FieldInvalid);
     desk.ok(OWNER, disposition("sold")).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn personal_replies_are_private_and_readable_without_a_quorum() {
     let desk = Fixture::start();
-    let shared = set_reply(
-        "a",
-        "hi",
-        "Hello {{customer.name}}, {{attribute.tier}}",
-        true,
-    );
-    assert_eq!(
-        desk.refused(OWNER, shared.clone()).await,
-        ErrorReason::PermissionDenied
-    );
+    let shared = set_reply("a", "hi", "Hello {{customer.name}}, {{attribute.tier}}", true);
+    assert_eq!(desk.refused(OWNER, shared.clone()).await, ErrorReason::PermissionDenied);
     desk.ok("sue", shared).await;
     desk.ok(OWNER, set_reply("b", "再见", "Bye", false)).await;
-    let key = Principal {
-        role: Role::Integration.into(),
-        ..STAFF.principal(OWNER)
-    };
+    let key = Principal { role: Role::Integration.into(), ..STAFF.principal(OWNER) };
     for has_quorum in [true, false] {
         desk.memory.groups[0].set_quorum(has_quorum);
         let list = ListCannedRepliesRequest {};
         assert_eq!(desk.ok(OWNER, list).await.replies.len(), 2);
         assert_eq!(desk.ok(COLLEAGUE, list).await.replies.len(), 1);
-        assert_eq!(
-            desk.call_as(key.clone(), list).await.unwrap().replies.len(),
-            1
-        );
+        assert_eq!(desk.call_as(key.clone(), list).await.unwrap().replies.len(), 1);
     }
 }
 
@@ -306,28 +255,19 @@ async fn replies_are_validated_and_limited() {
         ("a", too_long.as_str()),
     ] {
         let request = set_reply("bad", shortcut, text, false);
-        assert_eq!(
-            desk.refused(OWNER, request).await,
-            ErrorReason::FieldInvalid
-        );
+        assert_eq!(desk.refused(OWNER, request).await, ErrorReason::FieldInvalid);
     }
     for name in ["a", "b", "c", "d", "e", "f", "g", "h"] {
         desk.ok(OWNER, set_reply(name, name, &longest, false)).await;
     }
     let extra = set_reply("i", "i", "x", false);
-    assert_eq!(
-        desk.refused(OWNER, extra.clone()).await,
-        ErrorReason::ResourceExhausted
-    );
+    assert_eq!(desk.refused(OWNER, extra.clone()).await, ErrorReason::ResourceExhausted);
     let delete = DeleteCannedReplyRequest {
         request_id: "delete".to_owned(),
         shortcut: "a".to_owned(),
         shared: false,
     };
-    assert_eq!(
-        desk.refused(COLLEAGUE, delete.clone()).await,
-        ErrorReason::NotFound
-    );
+    assert_eq!(desk.refused(COLLEAGUE, delete.clone()).await, ErrorReason::NotFound);
     desk.ok(OWNER, delete).await;
     desk.ok(OWNER, extra).await;
 }
@@ -335,59 +275,38 @@ async fn replies_are_validated_and_limited() {
 #[tokio::test(start_paused = true)]
 async fn annotations_are_normalized_and_announced_without_free_text() {
     let desk = Fixture::start();
-    let tagged = desk
-        .ok(OWNER, tag("a", &[" Private ", "billing", "private"], &[]))
-        .await;
+    let tagged = desk.ok(OWNER, tag("a", &[" Private ", "billing", "private"], &[])).await;
     assert_eq!(tagged.tags, ["billing", "private"]);
     desk.ok(OWNER, tag("unchanged", &["billing"], &[])).await;
     let many: Vec<_> = (0..19).map(|number| number.to_string()).collect();
     let many: Vec<_> = many.iter().map(String::as_str).collect();
-    for bad in [
-        tag("b", &[" "], &[]),
-        tag("b", &["x"], &["X"]),
-        tag("b", &many, &[]),
-    ] {
+    for bad in [tag("b", &[" "], &[]), tag("b", &["x"], &["X"]), tag("b", &many, &[])] {
         assert_eq!(desk.refused(OWNER, bad).await, ErrorReason::FieldInvalid);
     }
     desk.ok(OWNER, disposition("resolved")).await;
     let found = desk.ok("sue", annotations()).await;
-    assert_eq!(
-        (found.tags, found.disposition),
-        (tagged.tags, "resolved".to_owned())
-    );
+    assert_eq!((found.tags, found.disposition), (tagged.tags, "resolved".to_owned()));
     let records = desk.memory.groups[1].records();
     let events: Vec<_> = records.events_after(0).map(|entry| &entry.event).collect();
     let kinds: Vec<_> = events.iter().map(|event| event.kind.as_str()).collect();
-    assert_eq!(
-        kinds,
-        ["conversation.tagged", "conversation.disposition_set"]
-    );
+    assert_eq!(kinds, ["conversation.tagged", "conversation.disposition_set"]);
     assert!(!format!("{events:?}").contains("private"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn consulted_colleague_can_read_but_not_pass_on_or_annotate() {
     let desk = Fixture::start();
-    let (hidden, denied) = (
-        ErrorReason::ConversationNotFound,
-        ErrorReason::PermissionDenied,
-    );
+    let (hidden, denied) = (ErrorReason::ConversationNotFound, ErrorReason::PermissionDenied);
     assert_eq!(desk.refused(COLLEAGUE, annotations()).await, hidden);
     assert_eq!(desk.refused(COLLEAGUE, tag("a", &["x"], &[])).await, hidden);
     desk.ok(OWNER, consult("a", COLLEAGUE)).await;
-    assert_eq!(
-        desk.ok(COLLEAGUE, annotations()).await.consultations.len(),
-        1
-    );
+    assert_eq!(desk.ok(COLLEAGUE, annotations()).await.consultations.len(), 1);
     assert_eq!(desk.refused(COLLEAGUE, consult("b", "sue")).await, denied);
     assert_eq!(desk.refused(COLLEAGUE, mention(&["sue"])).await, denied);
     assert_eq!(desk.refused(COLLEAGUE, disposition("spam")).await, denied);
     assert_eq!(desk.refused(COLLEAGUE, tag("t", &["x"], &[])).await, denied);
     assert_eq!(desk.refused(COLLEAGUE, end("sue")).await, denied);
-    let limited = Principal {
-        queues: strings(&["city-zh"]),
-        ..STAFF.principal("sue")
-    };
+    let limited = Principal { queues: strings(&["city-zh"]), ..STAFF.principal("sue") };
     let passed_on = desk.call_as(limited, consult("c", COLLEAGUE)).await;
     assert_eq!(passed_on.unwrap_err().reason(), denied);
     desk.ok(COLLEAGUE, end(COLLEAGUE)).await;
@@ -399,44 +318,25 @@ async fn consulted_colleague_can_read_but_not_pass_on_or_annotate() {
 #[tokio::test(start_paused = true)]
 async fn mention_outlives_a_consultation_and_expires_after_a_day() {
     let desk = Fixture::start();
-    assert_eq!(
-        desk.refused(OWNER, mention(&[])).await,
-        ErrorReason::FieldInvalid
-    );
-    assert_eq!(
-        desk.refused(OWNER, mention(&[OWNER])).await,
-        ErrorReason::FieldInvalid
-    );
-    assert_eq!(
-        desk.refused(OWNER, mention(&[COLLEAGUE, "zed"])).await,
-        ErrorReason::NotFound
-    );
+    assert_eq!(desk.refused(OWNER, mention(&[])).await, ErrorReason::FieldInvalid);
+    assert_eq!(desk.refused(OWNER, mention(&[OWNER])).await, ErrorReason::FieldInvalid);
+    assert_eq!(desk.refused(OWNER, mention(&[COLLEAGUE, "zed"])).await, ErrorReason::NotFound);
     assert_eq!(desk.grants(), 0);
     desk.ok(OWNER, mention(&[COLLEAGUE, COLLEAGUE])).await;
     desk.ok(OWNER, consult("a", COLLEAGUE)).await;
     assert_eq!(desk.ok(COLLEAGUE, ListInboxRequest {}).await.items.len(), 2);
     desk.ok(OWNER, end(COLLEAGUE)).await;
-    let read = MarkMentionReadRequest {
-        request_id: "read".to_owned(),
-        conversation_id: ID.to_owned(),
-    };
+    let read =
+        MarkMentionReadRequest { request_id: "read".to_owned(), conversation_id: ID.to_owned() };
     desk.ok(COLLEAGUE, read).await;
     desk.memory.groups[2].set_quorum(false);
     let inbox = desk.ok(COLLEAGUE, ListInboxRequest {}).await;
-    let facts = inbox
-        .items
-        .iter()
-        .map(|item| (item.kind(), item.read, item.text.len()));
+    let facts = inbox.items.iter().map(|item| (item.kind(), item.read, item.text.len()));
     assert_eq!(Vec::from_iter(facts), [(InboxKind::Mention, true, 510)]);
     assert_eq!(inbox.missing_cells, ["c2"]);
     assert!(desk.ok("sue", ListInboxRequest {}).await.items.is_empty());
     desk.clock.advance_ms(DAY_MS);
-    assert!(
-        desk.ok(COLLEAGUE, ListInboxRequest {})
-            .await
-            .items
-            .is_empty()
-    );
+    assert!(desk.ok(COLLEAGUE, ListInboxRequest {}).await.items.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -448,22 +348,11 @@ async fn directory_is_filtered_cached_and_answers_without_quorums() {
         ..Default::default()
     };
     let all = desk.ok(OWNER, search("", "")).await;
-    assert_eq!(
-        (all.colleagues[0].user.as_str(), all.colleagues[0].available),
-        (COLLEAGUE, true)
-    );
+    assert_eq!((all.colleagues[0].user.as_str(), all.colleagues[0].available), (COLLEAGUE, true));
     assert!(all.colleagues.iter().all(|it| it.agent != OWNER));
     assert!(all.colleagues.iter().any(|it| it.user.is_empty()));
-    assert!(
-        desk.ok(OWNER, search("WANG-F", "fra"))
-            .await
-            .colleagues
-            .is_empty()
-    );
-    assert_eq!(
-        desk.refused(OWNER, search("", "moon")).await,
-        ErrorReason::NotFound
-    );
+    assert!(desk.ok(OWNER, search("WANG-F", "fra")).await.colleagues.is_empty());
+    assert_eq!(desk.refused(OWNER, search("", "moon")).await, ErrorReason::NotFound);
     for group in &desk.memory.groups {
         group.set_quorum(false);
     }
@@ -481,11 +370,8 @@ async fn former_agent_cannot_tag_or_read_the_next_agents_text() {
     desk.ok("sue", tag("a", &["refund"], &[])).await;
     desk.ok(OWNER, disposition("resolved")).await;
     desk.ok(OWNER, consult("b", COLLEAGUE)).await;
-    let former = Principal {
-        name: FORMER.to_owned(),
-        agent: FORMER.to_owned(),
-        ..STAFF.principal(OWNER)
-    };
+    let former =
+        Principal { name: FORMER.to_owned(), agent: FORMER.to_owned(), ..STAFF.principal(OWNER) };
     let found = desk.call_as(former.clone(), annotations()).await.unwrap();
     assert_eq!(found.tags, ["refund"]);
     assert!(found.summary.is_empty() && found.consultations.is_empty());
@@ -515,15 +401,10 @@ async fn ended_conversation_takes_fifty_late_notes_that_only_its_readers_see() {
     ] {
         assert_eq!(desk.refused(user, note(50, id, text)).await, reason);
     }
-    let read = GetAnnotationsRequest {
-        conversation_id: ENDED.to_owned(),
-    };
+    let read = GetAnnotationsRequest { conversation_id: ENDED.to_owned() };
     let notes = desk.ok("sue", read.clone()).await.late_notes;
     assert_eq!((notes.len(), notes[0].author.as_str()), (50, OWNER));
-    let former = Principal {
-        name: FORMER.to_owned(),
-        agent: FORMER.to_owned(),
-        ..STAFF.principal(OWNER)
-    };
+    let former =
+        Principal { name: FORMER.to_owned(), agent: FORMER.to_owned(), ..STAFF.principal(OWNER) };
     assert_eq!(desk.call_as(former, read).await.unwrap().late_notes, []);
 }

@@ -39,17 +39,9 @@ pub(crate) fn declare(handlers: &mut Handlers<Desk>) {
 
 /// Returns the stored settings, or the defaults with revision 0.
 pub(crate) async fn current(desk: &Desk) -> Result<Stored<Settings>, Refusal> {
-    let read = desk
-        .context
-        .store
-        .get::<Settings>(CONTROL_GROUP, SETTINGS_ID);
-    let found = desk
-        .read_control(read, |local| local.get(SETTINGS_ID))
-        .await?;
-    let unlabeled = |code: &str| Choice {
-        code: code.to_owned(),
-        label: String::new(),
-    };
+    let read = desk.context.store.get::<Settings>(CONTROL_GROUP, SETTINGS_ID);
+    let found = desk.read_control(read, |local| local.get(SETTINGS_ID)).await?;
+    let unlabeled = |code: &str| Choice { code: code.to_owned(), label: String::new() };
     Ok(found.unwrap_or_else(|| Stored {
         value: Settings {
             dispositions: DEFAULT_DISPOSITIONS.map(unlabeled).into(),
@@ -68,10 +60,7 @@ async fn get(desk: &Desk) -> Result<v1::GetDeskSettingsResponse, Refusal> {
         not_ready_reasons: value.not_ready_reasons.into_iter().map(to_api).collect(),
         suggested_tags: value.suggested_tags,
     };
-    Ok(v1::GetDeskSettingsResponse {
-        settings: Some(settings),
-        revision,
-    })
+    Ok(v1::GetDeskSettingsResponse { settings: Some(settings), revision })
 }
 
 async fn set(
@@ -101,17 +90,12 @@ async fn set(
         writes.create_or_update(found.as_ref(), &settings);
         Ok((writes, v1::SetDeskSettingsResponse {}))
     };
-    store
-        .write(call, (CONTROL_GROUP, &request.request_id), rule)
-        .await
+    store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
 }
 
 fn choices(field: &'static str, given: &[v1::Choice]) -> Result<Vec<Choice>, Refusal> {
     if given.len() > ENTRIES_MAX {
-        return Err(field_invalid(
-            field,
-            format!("must have at most {ENTRIES_MAX} entries"),
-        ));
+        return Err(field_invalid(field, format!("must have at most {ENTRIES_MAX} entries")));
     }
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     let mut codes = BTreeSet::new();

@@ -62,11 +62,7 @@ impl<'a> Backtest<'a> {
             // A busy day without any conversation is a gap in the history.
             let is_gap = total(actual) == 0.0 && total(&forecast) >= 20.0;
             let is_fair = !model.is_rough && !is_gap && !calendar.excluded.contains(&day);
-            is_fair.then_some(Trial {
-                day,
-                forecast,
-                actual,
-            })
+            is_fair.then_some(Trial { day, forecast, actual })
         };
         let newest = series.range(..end).rev().take(days + CALIBRATION_DAYS);
         let mut trials: Vec<_> = newest.filter_map(trial).collect();

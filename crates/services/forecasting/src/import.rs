@@ -91,10 +91,7 @@ pub(crate) fn arrivals(text: &str, zone: &TimeZone) -> Result<Arrivals, String> 
         let is_duplicate = match &format {
             None => return layout(row).map(|layout| format = Some(layout)),
             Some(Layout::Long) => {
-                let values = (
-                    contacts(1)?,
-                    number(cell(2), "handle_seconds", HANDLE_S_MAX)?,
-                );
+                let values = (contacts(1)?, number(cell(2), "handle_seconds", HANDLE_S_MAX)?);
                 rows.insert(instant(cell(0), zone)?, values).is_some()
             }
             Some(Layout::Wide(slots)) => {

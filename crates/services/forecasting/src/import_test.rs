@@ -66,10 +66,7 @@ fn the_largest_import_fits_in_a_record() {
         handle_s: [import::CONTACTS_MAX * import::HANDLE_S_MAX; SLOTS],
     };
     let series: Series = (20_000..20_801).map(|day| (day, full.clone())).collect();
-    let record = ImportedHistory {
-        days: import::pack(&series),
-        ..ImportedHistory::default()
-    };
+    let record = ImportedHistory { days: import::pack(&series), ..ImportedHistory::default() };
     assert!(record.encoded_len() < 250 * 1_024);
     let unpacked = import::unpack(&record.days);
     assert_eq!(unpacked.first_key_value(), Some((&20_001, &full)));

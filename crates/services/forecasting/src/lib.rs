@@ -39,10 +39,7 @@ pub mod v1 {
 #[allow(clippy::all, reason = "generated code")]
 mod store {
     pub mod v1 {
-        include!(concat!(
-            env!("OUT_DIR"),
-            "/antiphon.forecasting.store.v1.rs"
-        ));
+        include!(concat!(env!("OUT_DIR"), "/antiphon.forecasting.store.v1.rs"));
     }
 }
 use store::v1 as stored;

@@ -276,11 +276,7 @@ impl<'a> Model<'a> {
         let at = |day: Day| self.levels.partition_point(|it| it.day < day);
         let levels = &self.levels[at(days.start)..at(days.end)];
         let level = mean(levels.iter().map(|it| (it.value, it.base)))?;
-        let variance = mean(
-            levels
-                .iter()
-                .map(|it| ((it.value / level - 1.0).powi(2), it.base)),
-        )?;
+        let variance = mean(levels.iter().map(|it| ((it.value / level - 1.0).powi(2), it.base)))?;
         (levels.len() >= days_min && level > 0.0).then(|| (level, variance / levels.len() as f64))
     }
 

@@ -11,9 +11,7 @@ use crate::series::{Day, DayHistory, Series, fill_short_gaps, total};
 fn history(days: Day, volume: impl Fn(Day) -> f64) -> Series {
     let mut state = 1_u64;
     let mut wait = || {
-        state = state
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         -(((state >> 11) + 1) as f64 / 2_f64.powi(53)).ln()
     };
     let mut day = |day: Day| DayHistory {
@@ -119,11 +117,7 @@ fn two_days_give_a_rough_forecast_without_zeros() {
     let (series, calendar) = (history(2, |_| 100.0), Calendar::default());
     let model = Model::fit(&series, &calendar, 2).unwrap();
     assert!(model.is_rough);
-    assert!(
-        (2..9)
-            .flat_map(|day| model.contacts(day))
-            .all(|it| it > 0.0)
-    );
+    assert!((2..9).flat_map(|day| model.contacts(day)).all(|it| it > 0.0));
 }
 
 #[test]

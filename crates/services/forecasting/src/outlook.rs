@@ -96,11 +96,7 @@ impl Outlook {
             let (all, even) = (total(&plan.contacts[slots.clone()]), slots.len() as f64);
             for slot in slots {
                 let contacts = &mut plan.contacts[slot];
-                let share = if all > 0.0 {
-                    *contacts / all
-                } else {
-                    1.0 / even
-                };
+                let share = if all > 0.0 { *contacts / all } else { 1.0 / even };
                 *contacts = it.contacts.map_or(*contacts, |wanted| wanted * share);
                 plan.handle_s[slot] = it.handle_s.unwrap_or(plan.handle_s[slot]);
                 plan.is_overridden[slot] = true;

@@ -31,11 +31,7 @@ pub(crate) struct DayHistory {
 
 impl Default for DayHistory {
     fn default() -> Self {
-        Self {
-            contacts: [0.0; SLOTS],
-            handled: [0.0; SLOTS],
-            handle_s: [0.0; SLOTS],
-        }
+        Self { contacts: [0.0; SLOTS], handled: [0.0; SLOTS], handle_s: [0.0; SLOTS] }
     }
 }
 

@@ -129,9 +129,7 @@ fn declare(handlers: &mut Handlers<Arc<Forecaster>>) {
 /// Returns a queue's customer regions, largest first: those with at least a tenth of its recent
 /// conversations, or else those of the accounts that fall back to it.
 fn regions_of(queue: &str, waits: &[RegionWaits], config: &RoutingConfig) -> Vec<String> {
-    let own = waits
-        .iter()
-        .filter(|it| it.queue == queue && it.offered > 0);
+    let own = waits.iter().filter(|it| it.queue == queue && it.offered > 0);
     let mut own: Vec<_> = own.collect();
     let all: u64 = own.iter().map(|it| it.offered).sum();
     own.retain(|it| it.offered * 10 >= all);
@@ -166,11 +164,7 @@ impl Profile {
         let mut series = Series::new();
         for it in &demand.rows {
             let time = series::local_time(&self.zone, it.start_wall_ms);
-            let values = [
-                it.offered.into(),
-                it.answered.into(),
-                it.handle_ms as f64 / 1e3,
-            ];
+            let values = [it.offered.into(), it.answered.into(), it.handle_ms as f64 / 1e3];
             series::record(&mut series, &self.zone, time, values);
         }
         series.extend(import::unpack(&self.imported.days));
@@ -182,11 +176,7 @@ impl Profile {
             series,
             imported_days: self.imported.days.len() as u32,
             now_ms,
-            holidays: self
-                .regions
-                .into_iter()
-                .flat_map(|it| it.holidays)
-                .collect(),
+            holidays: self.regions.into_iter().flat_map(|it| it.holidays).collect(),
             settings: self.settings,
             missing_sites: demand.missing_sites.clone(),
             has_sample: demand.has_sample,
@@ -221,9 +211,7 @@ impl Forecaster {
         requests::validate::name("queue", queue)?;
         let allowed = &principal(call)?.queues;
         if !allowed.is_empty() && !allowed.iter().any(|it| it == queue) {
-            return Err(permission_denied(format!(
-                "you do not supervise the queue {queue}"
-            )));
+            return Err(permission_denied(format!("you do not supervise the queue {queue}")));
         }
         self.service_level(queue).map(drop)
     }
@@ -252,9 +240,7 @@ impl Forecaster {
         regions.retain(|it| names.contains(&it.region));
         let records = self.context.store.local_control();
         let settings = records.get::<QueueSettings>(queue)?;
-        let settings = settings
-            .and_then(|it| it.value.settings)
-            .unwrap_or_default();
+        let settings = settings.and_then(|it| it.value.settings).unwrap_or_default();
         let imported = records.get::<ImportedHistory>(queue)?;
         let imported = imported.map(|it| it.value).unwrap_or_default();
         let is_largest = |name: &str| names.first().is_some_and(|largest| largest == name);
@@ -300,10 +286,7 @@ impl Forecaster {
             0 => 7,
             days @ 1..=RANGE_DAYS_MAX => days as i32,
             _ => {
-                return Err(field_invalid(
-                    "days",
-                    format!("must be at most {RANGE_DAYS_MAX}"),
-                ));
+                return Err(field_invalid("days", format!("must be at most {RANGE_DAYS_MAX}")));
             }
         };
         let report = move |outlook: Outlook| {
@@ -336,10 +319,7 @@ impl Forecaster {
         self.authorize_write(queue, call)?;
         let given = request.settings.as_ref();
         settings::validate(given.ok_or_else(|| field_invalid("settings", "is required"))?)?;
-        let record = QueueSettings {
-            queue: queue.clone(),
-            settings: given.cloned(),
-        };
+        let record = QueueSettings { queue: queue.clone(), settings: given.cloned() };
         let rule = || async {
             let read = store.get::<QueueSettings>(CONTROL_GROUP, queue).await?;
             if read.as_ref().map_or(0, |it| it.revision) != request.revision {
@@ -430,10 +410,7 @@ impl Forecasts for Forecaster {
             let problem = format!("must be at most {RANGE_DAYS_MAX} days");
             return Err(field_invalid("range", problem));
         }
-        let (config, wall_ms) = (
-            self.config()?,
-            wall_ms.start / SLOT_MS * SLOT_MS..wall_ms.end,
-        );
+        let (config, wall_ms) = (self.config()?, wall_ms.start / SLOT_MS * SLOT_MS..wall_ms.end);
         let need = |queue: &QueueId| self.need(queue.as_str().to_owned(), wall_ms.clone());
         let needs: Vec<_> = config.queues.keys().map(need).collect();
         let needs = futures::stream::iter(needs).buffered(JOBS_MAX);

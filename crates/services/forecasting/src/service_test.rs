@@ -89,12 +89,7 @@ impl Fixture {
         context.links.history.set(&(world.clone() as _));
         context.links.regions.set(&(world.clone() as _));
         crate::register(&context, &mut registry);
-        Self {
-            context,
-            clock,
-            world,
-            methods: registry.methods,
-        }
+        Self { context, clock, world, methods: registry.methods }
     }
 
     /// Starts with four weeks of the textbook load: 100 conversations of 180 s in every half hour.
@@ -189,23 +184,14 @@ async fn requirements_follow_the_history_and_the_queues_regions() {
         shrinkage_percent: Some(25.0),
         ..Default::default()
     };
-    let settings = ForecastSettings {
-        staffing: Some(staffing),
-        ..Default::default()
-    };
+    let settings = ForecastSettings { staffing: Some(staffing), ..Default::default() };
     fixture.set(settings).await.unwrap();
     let link = fixture.context.links.forecasts.get().unwrap();
-    let needs = link
-        .requirements(NOW_MS..NOW_MS + 7 * DAY_MS)
-        .await
-        .unwrap();
+    let needs = link.requirements(NOW_MS..NOW_MS + 7 * DAY_MS).await.unwrap();
     let [need] = needs.as_slice() else {
         panic!("only one queue has history");
     };
-    assert_eq!(
-        (need.model.within_s, need.model.patience_s),
-        (20.0, Some(120.0))
-    );
+    assert_eq!((need.model.within_s, need.model.patience_s), (20.0, Some(120.0)));
     assert_eq!((need.intervals.len(), need.is_rough), (336, false));
     // The queue's target of 85% takes 13 agents before shrinkage.
     assert!(need.intervals.iter().all(|it| it.agents == 18));
@@ -220,10 +206,7 @@ async fn campaigns_and_overrides_change_their_days() {
     let (campaign, overridden) = (&day.intervals[45], &day.intervals[46]);
     assert_eq!(campaign.events, ["Holiday in fra", "Sale"]);
     assert_eq!(campaign.contacts.round(), 150.0);
-    assert_eq!(
-        (overridden.contacts.round(), overridden.handle_s),
-        (10.0, 60.0)
-    );
+    assert_eq!((overridden.contacts.round(), overridden.handle_s), (10.0, 60.0));
     assert!(day.accuracy.unwrap().wape < 1e-9);
     let short = fixture.day("2027-03-28").await.intervals;
     assert_eq!((short.len(), short[4].contacts.round()), (46, 100.0));
@@ -242,15 +225,9 @@ async fn a_busy_morning_raises_the_rest_of_today_unless_a_site_is_missing() {
     assert!(refused.unwrap().message.contains("(sha)"));
     fixture.world.0.lock().missing_sites.clear();
     let today = fixture.day("").await.intervals;
-    assert_eq!(
-        (today[23].actual, today[23].reforecast),
-        (Some(150.0), None)
-    );
+    assert_eq!((today[23].actual, today[23].reforecast), (Some(150.0), None));
     assert!(today[24].reforecast.unwrap() > 140.0 && today[24].agents > today[23].agents);
-    assert_eq!(
-        fixture.day("2027-03-25").await.intervals[24].reforecast,
-        None
-    );
+    assert_eq!(fixture.day("2027-03-25").await.intervals[24].reforecast, None);
 }
 
 #[tokio::test]
@@ -262,48 +239,26 @@ async fn the_first_hour_gives_a_rough_forecast() {
     fixture.clock.advance_ms(crate::service::CACHE_MS);
     let day = fixture.day("2027-03-30").await;
     assert!(day.rough && day.accuracy.is_none());
-    assert!(
-        day.intervals
-            .iter()
-            .all(|it| it.contacts.round() == 4.0 && it.agents > 0)
-    );
+    assert!(day.intervals.iter().all(|it| it.contacts.round() == 4.0 && it.agents > 0));
 }
 
 #[tokio::test]
 async fn imports_add_up_replace_recorded_days_and_can_be_deleted() {
     let fixture = Fixture::with_history(100);
-    assert_eq!(
-        fixture.import("date,00:00\n2027-03-23,7\n", false).await,
-        Ok(1)
-    );
-    assert_eq!(
-        fixture.import("date,00:00\n2026-03-23,7\n", false).await,
-        Ok(2)
-    );
-    assert_eq!(
-        fixture.import("date\n", true).await,
-        Err(ErrorReason::FieldInvalid)
-    );
-    assert_eq!(
-        fixture.day("2027-03-23").await.intervals[0].actual,
-        Some(7.0)
-    );
+    assert_eq!(fixture.import("date,00:00\n2027-03-23,7\n", false).await, Ok(1));
+    assert_eq!(fixture.import("date,00:00\n2026-03-23,7\n", false).await, Ok(2));
+    assert_eq!(fixture.import("date\n", true).await, Err(ErrorReason::FieldInvalid));
+    assert_eq!(fixture.day("2027-03-23").await.intervals[0].actual, Some(7.0));
     assert_eq!(fixture.import("", true).await, Ok(0));
-    assert_eq!(
-        fixture.day("2027-03-23").await.intervals[0].actual,
-        Some(100.0)
-    );
+    assert_eq!(fixture.day("2027-03-23").await.intervals[0].actual, Some(100.0));
 }
 
 #[tokio::test]
 async fn invalid_stale_and_unauthorized_requests_are_refused() {
     let fixture = Fixture::start();
-    let mut invalid = [
-        plans("2027-03-25", "00:00"),
-        plans("2027-03-26", "23:15"),
-        plans("2027-03-26", "22:00"),
-    ]
-    .to_vec();
+    let mut invalid =
+        [plans("2027-03-25", "00:00"), plans("2027-03-26", "23:15"), plans("2027-03-26", "22:00")]
+            .to_vec();
     invalid.resize_with(5, ForecastSettings::default);
     invalid[3].time_zone = "Mars/Olympus".to_owned();
     invalid[4].staffing.get_or_insert_default().concurrency = Some(f64::NAN);
@@ -311,22 +266,11 @@ async fn invalid_stale_and_unauthorized_requests_are_refused() {
         assert_eq!(fixture.set(settings).await, Err(ErrorReason::FieldInvalid));
     }
     assert_eq!(fixture.set(ForecastSettings::default()).await, Ok(()));
-    assert_eq!(
-        fixture.set(ForecastSettings::default()).await,
-        Err(ErrorReason::Conflict)
-    );
-    let get = |queue: &str| v1::GetForecastRequest {
-        queue: queue.to_owned(),
-        ..Default::default()
-    };
-    assert_eq!(
-        fixture.call(&["city-zh"], get(QUEUE)).await,
-        Err(ErrorReason::PermissionDenied)
-    );
-    assert_eq!(
-        fixture.call(&[], get("nowhere")).await,
-        Err(ErrorReason::QueueNotFound)
-    );
+    assert_eq!(fixture.set(ForecastSettings::default()).await, Err(ErrorReason::Conflict));
+    let get =
+        |queue: &str| v1::GetForecastRequest { queue: queue.to_owned(), ..Default::default() };
+    assert_eq!(fixture.call(&["city-zh"], get(QUEUE)).await, Err(ErrorReason::PermissionDenied));
+    assert_eq!(fixture.call(&[], get("nowhere")).await, Err(ErrorReason::QueueNotFound));
 }
 
 #[tokio::test]
@@ -342,12 +286,6 @@ async fn site_limited_supervisor_cannot_write() {
         response.err().map(|it| it.reason())
     }
     let denied = Some(ErrorReason::PermissionDenied);
-    assert_eq!(
-        refused(v1::SetForecastSettingsRequest::default()).await,
-        denied
-    );
-    assert_eq!(
-        refused(v1::ImportForecastHistoryRequest::default()).await,
-        denied
-    );
+    assert_eq!(refused(v1::SetForecastSettingsRequest::default()).await, denied);
+    assert_eq!(refused(v1::ImportForecastHistoryRequest::default()).await, denied);
 }

@@ -38,12 +38,7 @@ pub(crate) fn day(field: &str, text: &str) -> Result<Day, Refusal> {
 pub fn staffing_model(it: &StaffingSettings) -> Result<StaffingModel, Refusal> {
     within("concurrency", it.concurrency, 1.0, 20.0)?;
     within("shrinkage_percent", it.shrinkage_percent, 0.0, 90.0)?;
-    within(
-        "occupancy_max_percent",
-        it.occupancy_max_percent,
-        10.0,
-        100.0,
-    )?;
+    within("occupancy_max_percent", it.occupancy_max_percent, 10.0, 100.0)?;
     within("target_percent", it.target_percent, 1.0, 99.9)?;
     within("within_s", it.within_s, 0.0, WITHIN_S_MAX)?;
     within("patience_s", it.patience_s, 1.0, PATIENCE_S_MAX)?;
@@ -84,10 +79,7 @@ impl ForecastOverride {
             end => end,
         };
         if start >= end {
-            return Err(field_invalid(
-                "overrides.end_time",
-                "must be after the start",
-            ));
+            return Err(field_invalid("overrides.end_time", "must be after the start"));
         }
         Ok((day("overrides.date", &self.date)?, start..end))
     }
@@ -119,12 +111,7 @@ pub(crate) fn validate(settings: &ForecastSettings) -> Result<(), Refusal> {
         if it.name.is_empty() {
             return Err(field_invalid("campaigns.name", "is required"));
         }
-        within(
-            "campaigns.uplift_percent",
-            Some(it.uplift_percent),
-            -100.0,
-            1e3,
-        )?;
+        within("campaigns.uplift_percent", Some(it.uplift_percent), -100.0, 1e3)?;
     }
     for it in &settings.overrides {
         it.slots()?;

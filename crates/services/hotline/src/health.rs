@@ -24,12 +24,7 @@ impl Health {
     /// A new PBX counts as responding until its first probe fails, so that a node refuses no calls
     /// just after it has started.
     pub(crate) fn new(address: SocketAddr) -> Self {
-        Self {
-            address,
-            is_responding: true,
-            streak: FAILURES_MAX - 1,
-            pending: None,
-        }
+        Self { address, is_responding: true, streak: FAILURES_MAX - 1, pending: None }
     }
 
     /// Records that a probe was sent.

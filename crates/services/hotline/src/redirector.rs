@@ -84,10 +84,7 @@ impl Redirector {
             let id = self.context.env.random.uuid();
             let text = sip::probe(uri, local, &id);
             pbx.probed(id);
-            Datagram {
-                to: pbx.address,
-                text,
-            }
+            Datagram { to: pbx.address, text }
         };
         self.health.iter_mut().map(probe).collect()
     }
@@ -189,11 +186,6 @@ fn is_responding(health: &BTreeMap<Arc<str>, Health>, target: &Target) -> bool {
 
 /// Returns the announcement that an incident redirects this account's calls to.
 pub(crate) fn announcement_uri(context: &ServiceContext, account: &str) -> Option<String> {
-    let uri = context
-        .links
-        .incidents
-        .get()
-        .ok()?
-        .announcement_uri(account);
+    let uri = context.links.incidents.get().ok()?.announcement_uri(account);
     uri.filter(|uri| sip::is_safe_uri(uri))
 }

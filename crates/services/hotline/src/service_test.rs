@@ -80,10 +80,7 @@ fn set_request(account: &str) -> v1::SetHotlineRequest {
         settings: Some(v1::HotlineSettings {
             number: "+49800".to_owned(),
             sources: vec!["192.0.2.0/24".to_owned()],
-            targets: vec![
-                target("fra", FRA, 3, "account-de"),
-                target("sha", SHA, 1, ""),
-            ],
+            targets: vec![target("fra", FRA, 3, "account-de"), target("sha", SHA, 1, "")],
         }),
         revision: 0,
     }
@@ -111,20 +108,14 @@ impl Fixture {
         context.cluster = world.clone();
         let incidents: Arc<dyn Incidents> = world.clone();
         context.links.incidents.set(&incidents);
-        let fixture = Self {
-            service: Hotlines::new(&context, "10.0.0.9:5060".parse().ok()),
-            world,
-            memory,
-        };
+        let fixture =
+            Self { service: Hotlines::new(&context, "10.0.0.9:5060".parse().ok()), world, memory };
         fixture.call(&set_request("web-de")).await.unwrap();
         fixture
     }
 
     async fn call<R: Rpc>(&self, request: &R) -> Result<R::Response, Refusal> {
-        let (handlers, call) = (
-            Handlers::new(&[settings::declare]),
-            testing::admin_call(request),
-        );
+        let (handlers, call) = (Handlers::new(&[settings::declare]), testing::admin_call(request));
         decode_response(handlers.call(&self.service, &call).await)
     }
 
@@ -141,9 +132,7 @@ impl Fixture {
     /// Returns the URIs that a call is redirected to.
     fn dial(&self, call: u32) -> Vec<String> {
         let answer = self.answer(&request("INVITE", call));
-        let contacts = answer
-            .lines()
-            .filter_map(|it| it.strip_prefix("Contact: <"));
+        let contacts = answer.lines().filter_map(|it| it.strip_prefix("Contact: <"));
         Vec::from_iter(contacts.map(|it| it.split('>').next().unwrap().to_owned()))
     }
 
@@ -203,10 +192,7 @@ async fn other_requests_and_sources_get_no_redirect() {
         (request("OPTIONS", 1), "SIP/2.0 200 "),
         (request("REGISTER", 1), "SIP/2.0 405 "),
         (invite.replace("+49800", "+49801"), "SIP/2.0 404 "),
-        (
-            invite.replace("sip:+49800@hotline.example", "tel:+49800"),
-            "SIP/2.0 302 ",
-        ),
+        (invite.replace("sip:+49800@hotline.example", "tel:+49800"), "SIP/2.0 302 "),
     ] {
         assert!(fixture.answer(&sent).starts_with(status), "{sent}");
         for foreign in ["198.51.100.1:5060", "10.0.0.1:5060"] {
@@ -252,9 +238,7 @@ async fn corrupted_datagrams_never_panic_or_redirect_the_response() {
     let fixture = Fixture::new().await;
     let valid = request("INVITE", 1).into_bytes();
     for at in 0..valid.len() {
-        for inserted in [
-            "", "\r", "\n", "é", "[", "]", ":", ";", ",", "@", "\"", "\0",
-        ] {
+        for inserted in ["", "\r", "\n", "é", "[", "]", ":", ";", ",", "@", "\"", "\0"] {
             let datagram = [&valid[..at], inserted.as_bytes(), &valid[at + 1..]].concat();
             if let Some((to, text)) = fixture.send(datagram, CARRIER) {
                 assert_eq!(to.ip().to_string(), "192.0.2.7");
@@ -283,14 +267,9 @@ async fn invalid_settings_are_refused_and_a_deleted_hotline_is_silent() {
         assert_eq!(refused.reason(), ErrorReason::FieldInvalid);
     }
     let same_number = fixture.call(&set_request("web-cn")).await;
-    assert_eq!(
-        same_number.unwrap_err().reason(),
-        ErrorReason::AlreadyExists
-    );
-    let delete = v1::DeleteHotlineRequest {
-        request_id: "delete".to_owned(),
-        account: "web-de".to_owned(),
-    };
+    assert_eq!(same_number.unwrap_err().reason(), ErrorReason::AlreadyExists);
+    let delete =
+        v1::DeleteHotlineRequest { request_id: "delete".to_owned(), account: "web-de".to_owned() };
     fixture.call(&delete).await.unwrap();
     assert_eq!(fixture.send(request("INVITE", 1), CARRIER), None);
 }

@@ -135,10 +135,9 @@ impl Request {
             Answer::Redirect(uris) => ("302 Moved Temporarily", contacts(uris)),
             Answer::NotFound => ("404 Not Found", String::new()),
             Answer::MethodNotAllowed => ("405 Method Not Allowed", ALLOW.to_owned()),
-            Answer::Unavailable => (
-                "503 Service Unavailable",
-                format!("Retry-After: {RETRY_AFTER_S}\r\n"),
-            ),
+            Answer::Unavailable => {
+                ("503 Service Unavailable", format!("Retry-After: {RETRY_AFTER_S}\r\n"))
+            }
         };
         let echoed = &self.echoed;
         Datagram {

@@ -157,9 +157,7 @@ pub(crate) async fn conversation(
     service: &Service,
     id: &str,
 ) -> Result<Option<ConversationSummary>, Refusal> {
-    let request = GetConversationRequest {
-        conversation_id: id.to_owned(),
-    };
+    let request = GetConversationRequest { conversation_id: id.to_owned() };
     match service.context.api.call_as_system(&request).await {
         Ok(found) => Ok(found.conversation),
         Err(refused) if is_transient(&refused) => Err(refused),
@@ -200,10 +198,7 @@ pub(crate) async fn sweep(
             ..Default::default()
         },
     };
-    let (shown, seen) = (
-        notices::show(service, incident.clone()),
-        Sighting::default(),
-    );
+    let (shown, seen) = (notices::show(service, incident.clone()), Sighting::default());
     let calls = page.conversations.iter();
     let calls =
         calls.filter(|it| incident.is_open() || it.opened_wall_ms <= incident.resolved_wall_ms);
@@ -211,9 +206,7 @@ pub(crate) async fn sweep(
     let results = futures::stream::iter(calls).buffered(SWEEP_CONCURRENCY);
     let results: Vec<_> = results.collect().await;
     sweep.is_incomplete |= !page.missing_cells.is_empty()
-        || results
-            .iter()
-            .any(|it| it.as_ref().is_err_and(is_transient));
+        || results.iter().any(|it| it.as_ref().is_err_and(is_transient));
     sweep.page_token = page.next_page_token;
     if !sweep.page_token.is_empty() {
         return Ok(Some(sweep));
@@ -270,10 +263,7 @@ async fn post_notice(
     let is_source = (record.source.as_ref()).is_some_and(|it| it.account == found.account);
     let is_due = record.is_open()
         && found.asynchronous
-        && matches!(
-            state,
-            ConversationState::Queued | ConversationState::Offered
-        )
+        && matches!(state, ConversationState::Queued | ConversationState::Offered)
         && !is_source
         && notices::channel_info(service, &found.account).is_some_and(|info| !info.is_down);
     let Some(notice) = shown.notices.get(language).filter(|_| is_due) else {

@@ -40,10 +40,7 @@ impl Entity for Outage {
 
 fn outage(account: &str, site: &str, is_down: bool) -> Outage {
     Outage {
-        source: Some(Source {
-            account: account.to_owned(),
-            site: site.to_owned(),
-        }),
+        source: Some(Source { account: account.to_owned(), site: site.to_owned() }),
         is_down,
         is_handled: false,
     }
@@ -62,9 +59,7 @@ pub(crate) async fn watch_sites(service: &Service) {
     let mut since = BTreeMap::new();
     loop {
         sleep(SITE_CHECK_INTERVAL).await;
-        let leads = store
-            .replica(CONTROL_GROUP)
-            .is_some_and(|it| it.is_leader());
+        let leads = store.replica(CONTROL_GROUP).is_some_and(|it| it.is_leader());
         if !leads || cluster.routing_config().is_none() || cluster.first_cell().is_none() {
             since.clear();
             continue;

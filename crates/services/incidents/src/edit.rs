@@ -48,9 +48,7 @@ impl Edit {
     ) -> Result<Self, Refusal> {
         let store = &service.context.store;
         let counter = store.get::<Counter>(CONTROL_GROUP, Counter::KIND).await?;
-        let last = store
-            .era()
-            .next(counter.as_ref().map_or(0, |found| found.value.last));
+        let last = store.era().next(counter.as_ref().map_or(0, |found| found.value.last));
         let mut writes = Transaction::default();
         writes.create_or_update(counter.as_ref(), &Counter { last });
         let record = IncidentRecord {
@@ -163,10 +161,7 @@ impl Edit {
         }
         match store.get::<PlaybookRecord>(CONTROL_GROUP, &name).await? {
             Some(found) => self.set_playbook(found.value.playbook),
-            None => self.log(
-                "playbook_step",
-                format!("Playbook {name} no longer exists."),
-            ),
+            None => self.log("playbook_step", format!("Playbook {name} no longer exists.")),
         }
         Ok(())
     }
@@ -198,11 +193,7 @@ impl Edit {
         let mut steps = playbook.as_ref().map(Playbook::steps).unwrap_or_default();
         for step in std::mem::take(&mut self.record.steps) {
             if !steps.iter().any(|wanted| wanted.is_same_override(&step)) {
-                steps.push(Step {
-                    is_wanted: false,
-                    is_done: false,
-                    ..step
-                });
+                steps.push(Step { is_wanted: false, is_done: false, ..step });
             }
         }
         if let Some(playbook) = &playbook {

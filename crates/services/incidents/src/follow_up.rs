@@ -92,11 +92,7 @@ impl Timer for MailingTimer {
             writes.update(found, &scheduled);
             at_ms += SPACING_MS;
         }
-        mailing.due_wall_ms = if page.next_cursor.is_empty() {
-            0
-        } else {
-            at_ms
-        };
+        mailing.due_wall_ms = if page.next_cursor.is_empty() { 0 } else { at_ms };
         mailing.cursor = page.next_cursor;
         writes.update(&due, &mailing);
         store.commit(group, writes).await.map(drop)
@@ -108,20 +104,14 @@ pub(crate) struct SendTimer(pub(crate) Arc<Service>);
 impl SendTimer {
     /// Returns the customer's own address, then their verified ones, and their language.
     async fn addresses(&self, found: &Affected) -> Result<(Vec<Address>, String), Refusal> {
-        let own = Address {
-            account: found.account.clone(),
-            customer: found.customer.clone(),
-        };
+        let own = Address { account: found.account.clone(), customer: found.customer.clone() };
         let profile = self.0.context.links.customers.get()?.find(&own).await?;
         let profile = profile.unwrap_or_default();
         let language = match found.language.is_empty() {
             true => profile.language,
             false => found.language.clone(),
         };
-        Ok((
-            [own].into_iter().chain(profile.verified).collect(),
-            language,
-        ))
+        Ok(([own].into_iter().chain(profile.verified).collect(), language))
     }
 
     /// Sends to the first address that can accept the message. Returns false if none can.
@@ -153,9 +143,7 @@ impl SendTimer {
         }
         let id = model::record_id(found.incident);
         let mailing = store.get::<Mailing>(cell, &id).await?;
-        let follow_up = mailing
-            .and_then(|it| it.value.follow_up)
-            .unwrap_or_default();
+        let follow_up = mailing.and_then(|it| it.value.follow_up).unwrap_or_default();
         let text = texts::pick(&follow_up.texts, texts::language_index(&language));
         // An address receives a key once, even if records in several cells lead to it.
         let key = format!("follow-up-{}", found.incident);

@@ -299,10 +299,7 @@ async fn list(
         true => model::ACTIVE,
         false => model::LISTED,
     };
-    let scan = Scan {
-        cursor: request.page_token.clone(),
-        ..model::newest(prefix, PAGE_ITEMS)
-    };
+    let scan = Scan { cursor: request.page_token.clone(), ..model::newest(prefix, PAGE_ITEMS) };
     let page = service.scan_control::<IncidentRecord>(scan).await?;
     let incidents = page.items.into_iter().map(|found| found.value.into_api());
     Ok(v1::ListIncidentsResponse {

@@ -71,11 +71,8 @@ struct Service {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
-    let service = Arc::new(Service {
-        context: context.clone(),
-        staff,
-        board: notices::Board::default(),
-    });
+    let service =
+        Arc::new(Service { context: context.clone(), staff, board: notices::Board::default() });
     let links = &context.links;
     let (link, data): (Arc<dyn Incidents>, Arc<dyn PersonalData>) =
         (service.clone(), service.clone());
@@ -100,12 +97,8 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     };
     context.env.edge.spawn("incidents", task).detach();
 
-    let handlers = Handlers::new(&[
-        handlers::declare,
-        playbooks::declare,
-        notices::declare,
-        review::declare,
-    ]);
+    let handlers =
+        Handlers::new(&[handlers::declare, playbooks::declare, notices::declare, review::declare]);
     registry.methods.add_schema(&v1::SCHEMA);
     registry.methods.add_local(handlers, service);
 }

@@ -34,11 +34,7 @@ pub(crate) fn parts_of<E: Entity>(number: u64) -> Scan {
 
 /// Returns a scan of the incidents with this index prefix, newest first.
 pub(crate) fn newest(prefix: &str, limit: u32) -> Scan {
-    Scan {
-        reverse: true,
-        limit,
-        ..Scan::prefix(IncidentRecord::KIND, Order::IndexKey, prefix)
-    }
+    Scan { reverse: true, limit, ..Scan::prefix(IncidentRecord::KIND, Order::IndexKey, prefix) }
 }
 
 /// Returns every record of a scan. The caller must bound their number.
@@ -133,10 +129,7 @@ impl Entity for IncidentRecord {
 
     fn due_at_ms(&self) -> u64 {
         let work = self.has_work().then_some(self.work_wall_ms.max(1));
-        work.into_iter()
-            .chain(self.deadline_ms())
-            .min()
-            .unwrap_or(0)
+        work.into_iter().chain(self.deadline_ms()).min().unwrap_or(0)
     }
 }
 
@@ -257,8 +250,6 @@ impl IncidentRecord {
 /// Converts an enum value such as `SEVERITY_MAJOR` to `major`.
 pub(crate) fn label(value: &str) -> String {
     let prefixes = ["SEVERITY_", "INCIDENT_KIND_", "INCIDENT_STATE_"];
-    let name = prefixes
-        .iter()
-        .find_map(|prefix| value.strip_prefix(prefix));
+    let name = prefixes.iter().find_map(|prefix| value.strip_prefix(prefix));
     name.unwrap_or(value).to_lowercase()
 }

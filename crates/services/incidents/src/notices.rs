@@ -86,10 +86,8 @@ impl View {
                 && (covers("") || covers(queue) || contains(&shown.fallback_accounts, account))
         });
         let notices = shown.filter_map(|shown| shown.notices.get(language).cloned());
-        let mut response = v1::WatchNoticesResponse {
-            notices: notices.collect(),
-            version: String::new(),
-        };
+        let mut response =
+            v1::WatchNoticesResponse { notices: notices.collect(), version: String::new() };
         // The version is an FNV-1a hash of the content, so that all nodes agree on it.
         let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
         let hash = (response.encode_to_vec().into_iter()).fold(0xcbf2_9ce4_8422_2325, mix);
@@ -106,10 +104,7 @@ pub(crate) struct Board {
 
 impl Default for Board {
     fn default() -> Self {
-        Self {
-            view: watch::Sender::default(),
-            waiters: Semaphore::new(WAITERS_MAX),
-        }
+        Self { view: watch::Sender::default(), waiters: Semaphore::new(WAITERS_MAX) }
     }
 }
 
@@ -211,20 +206,13 @@ pub(crate) fn show(service: &Service, record: IncidentRecord) -> Shown {
     };
     let notice = record.notice().or(standard.as_ref());
     let notices = (0..LANGUAGES.len()).filter_map(|language| Some(render(notice?, language)));
-    Shown {
-        notices: notices.collect(),
-        fallback_accounts: down.fallback_accounts,
-        record,
-    }
+    Shown { notices: notices.collect(), fallback_accounts: down.fallback_accounts, record }
 }
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
     handlers.add::<v1::WatchNoticesRequest>(|it, request, call| Box::pin(wait(it, request, call)));
     handlers.add::<v1::GetStatusPageRequest>(|service, request, _| {
-        let (view, language) = (
-            service.board.view(),
-            texts::language_index(&request.language),
-        );
+        let (view, language) = (service.board.view(), texts::language_index(&request.language));
         let notices = view.incidents.iter();
         let notices = notices.filter_map(|shown| shown.notices.get(language).cloned());
         let notices = notices.collect();

@@ -66,11 +66,8 @@ async fn reinforce(service: &Service, incident: u64, steps: Vec<Step>) -> Vec<(S
     }
     let mut writes = Transaction::default();
     for step in &steps {
-        let record = ReinforcementRecord {
-            queue: step.queue.clone(),
-            pool: step.pool.clone(),
-            incident,
-        };
+        let record =
+            ReinforcementRecord { queue: step.queue.clone(), pool: step.pool.clone(), incident };
         match step.is_wanted {
             true => writes.put(&record),
             false => writes.delete::<ReinforcementRecord>(&record.id()),

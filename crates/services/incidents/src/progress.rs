@@ -74,10 +74,7 @@ async fn meet_deadline(
                 writes.delete::<ScriptRecord>(&part_id(record.number, version));
             }
             writes.delete::<IncidentRecord>(&record.id());
-            tracing::info!(
-                incident = record.number,
-                "retention is deleting an incident"
-            );
+            tracing::info!(incident = record.number, "retention is deleting an incident");
             return Ok(writes);
         }
     }

@@ -141,10 +141,8 @@ async fn review(
         _ if incident.has_opened => incident.resolved_wall_ms,
         _ => 0,
     };
-    let mut impact = Impact {
-        duration_ms: end_ms.saturating_sub(incident.opened_wall_ms),
-        ..Impact::default()
-    };
+    let mut impact =
+        Impact { duration_ms: end_ms.saturating_sub(incident.opened_wall_ms), ..Impact::default() };
     let (cells, mut missing_cells) = (service.cells(), Vec::new());
     let counts = (cells.iter()).map(|cell| count(service, *cell, incident.number));
     for (cell, counted) in cells.iter().zip(join_all(counts).await) {
@@ -171,11 +169,7 @@ fn escape(text: &str) -> String {
         if "\\`*_[]<>|#".contains(character) {
             escaped.push('\\');
         }
-        escaped.push(if character.is_control() {
-            ' '
-        } else {
-            character
-        });
+        escaped.push(if character.is_control() { ' ' } else { character });
     }
     escaped
 }
@@ -188,9 +182,7 @@ fn markdown(
     let details = incident.details();
     let words = |value: &str| label(value).replace('_', " ");
     let scope = incident.scope().map_or("everything".to_owned(), |scope| {
-        [&*scope.sites, &scope.accounts, &scope.queues]
-            .concat()
-            .join(", ")
+        [&*scope.sites, &scope.accounts, &scope.queues].concat().join(", ")
     });
     let follow_up = incident.follow_up.clone().unwrap_or_default();
     let facts = [

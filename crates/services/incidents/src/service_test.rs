@@ -49,10 +49,7 @@ struct World {
 struct Fake(Mutex<World>, Arc<RoutingConfig>);
 
 fn address(account: &str, customer: &str) -> Address {
-    Address {
-        account: account.to_owned(),
-        customer: customer.to_owned(),
-    }
+    Address { account: account.to_owned(), customer: customer.to_owned() }
 }
 
 #[async_trait::async_trait]
@@ -92,10 +89,8 @@ impl Customers for Fake {
     async fn find(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
         let mut verified = vec![address("web-us", "zoe"), address("mail-us", "zoe@")];
         verified.retain(|other| other != identity);
-        Ok((verified.len() == 1).then(|| CustomerProfile {
-            verified,
-            ..CustomerProfile::default()
-        }))
+        Ok((verified.len() == 1)
+            .then(|| CustomerProfile { verified, ..CustomerProfile::default() }))
     }
 }
 
@@ -155,15 +150,11 @@ fn declare_queues(handlers: &mut Handlers<Arc<Fake>>) {
     handlers.add::<engine::PauseQueueRequest>(|fake, request, _| {
         let pause = paused_by(&request.supervisor, &request.reason);
         let mut world = fake.0.lock();
-        let result = match *world
-            .pauses
-            .entry(request.queue.clone())
-            .or_insert(pause.clone())
-            == pause
-        {
-            true => Ok(Default::default()),
-            false => Err(refusal(ErrorReason::QueuePaused, "paused")),
-        };
+        let result =
+            match *world.pauses.entry(request.queue.clone()).or_insert(pause.clone()) == pause {
+                true => Ok(Default::default()),
+                false => Err(refusal(ErrorReason::QueuePaused, "paused")),
+            };
         Box::pin(std::future::ready(result))
     });
     handlers.add::<engine::ResumeQueueRequest>(|fake, request, _| {
@@ -242,10 +233,7 @@ impl Fixture {
         if let Some(request_id) = request.request_id_mut() {
             *request_id = self.context.env.random.uuid();
         }
-        let call = ForwardCall {
-            principal: Some(Box::new(caller)),
-            ..ForwardCall::new(&request)
-        };
+        let call = ForwardCall { principal: Some(Box::new(caller)), ..ForwardCall::new(&request) };
         decode_response(handlers.call(&call).await)
     }
 
@@ -265,10 +253,7 @@ impl Fixture {
     }
 
     async fn resolve(&self, id: &str) {
-        let request = ResolveIncidentRequest {
-            incident_id: id.to_owned(),
-            ..Default::default()
-        };
+        let request = ResolveIncidentRequest { incident_id: id.to_owned(), ..Default::default() };
         self.ok(request).await;
         self.run_for(1).await;
     }
@@ -305,15 +290,10 @@ impl Fixture {
     }
 
     async fn affected(&self) -> Vec<(String, FollowUpState)> {
-        let request = ListAffectedCustomersRequest {
-            incident_id: "INC-1".to_owned(),
-            ..Default::default()
-        };
+        let request =
+            ListAffectedCustomersRequest { incident_id: "INC-1".to_owned(), ..Default::default() };
         let customers = self.ok(request).await.customers;
-        (customers
-            .iter()
-            .map(|it| (it.customer.clone(), it.follow_up())))
-        .collect()
+        (customers.iter().map(|it| (it.customer.clone(), it.follow_up()))).collect()
     }
 
     async fn event(&self, group: usize, kind: &str, subject: &str) {
@@ -357,10 +337,7 @@ impl Fixture {
 }
 
 fn texts(pairs: &[(&str, &str)]) -> Texts {
-    (pairs
-        .iter()
-        .map(|(key, text)| ((*key).to_owned(), (*text).to_owned())))
-    .collect()
+    (pairs.iter().map(|(key, text)| ((*key).to_owned(), (*text).to_owned()))).collect()
 }
 
 fn details(queue: &str) -> IncidentDetails {
@@ -368,10 +345,7 @@ fn details(queue: &str) -> IncidentDetails {
         title: "Secret | title".to_owned(),
         kind: IncidentKind::PrCrisis.into(),
         severity: Severity::Major.into(),
-        scope: Some(IncidentScope {
-            queues: vec![queue.to_owned()],
-            ..Default::default()
-        }),
+        scope: Some(IncidentScope { queues: vec![queue.to_owned()], ..Default::default() }),
         notice: Some(Notice {
             texts: texts(&[("en", "Delays"), ("de", "Verzögerungen")]),
             ..Default::default()
@@ -381,17 +355,11 @@ fn details(queue: &str) -> IncidentDetails {
 }
 
 fn with_playbook() -> IncidentDetails {
-    IncidentDetails {
-        playbook: "peak".to_owned(),
-        ..details(QUEUE)
-    }
+    IncidentDetails { playbook: "peak".to_owned(), ..details(QUEUE) }
 }
 
 fn open_request(details: IncidentDetails) -> OpenIncidentRequest {
-    OpenIncidentRequest {
-        request_id: String::new(),
-        details: Some(details),
-    }
+    OpenIncidentRequest { request_id: String::new(), details: Some(details) }
 }
 
 fn playbook_request(pool: &str) -> SetPlaybookRequest {
@@ -405,10 +373,7 @@ fn playbook_request(pool: &str) -> SetPlaybookRequest {
         offer_callbacks: true,
         ..Default::default()
     };
-    SetPlaybookRequest {
-        request_id: String::new(),
-        playbook: Some(playbook),
-    }
+    SetPlaybookRequest { request_id: String::new(), playbook: Some(playbook) }
 }
 
 fn watch(account: &str) -> WatchNoticesRequest {
@@ -425,10 +390,7 @@ async fn notice_reaches_a_thousand_waiting_widgets_in_scope_and_no_others() {
     let version = it.ok(watch("web-de")).await.version;
     let start = Instant::now();
     let wait = async |account: &str| {
-        let request = WatchNoticesRequest {
-            version: version.clone(),
-            ..watch(account)
-        };
+        let request = WatchNoticesRequest { version: version.clone(), ..watch(account) };
         (it.ok(request).await.notices, start.elapsed().as_secs())
     };
     let widgets = futures::future::join_all((0..1_000).map(|_| wait("web-de")));
@@ -441,10 +403,7 @@ async fn notice_reaches_a_thousand_waiting_widgets_in_scope_and_no_others() {
     it.resolve("INC-1").await;
     it.memory.groups[0].set_quorum(false);
     assert_eq!(it.notices("web-de").await, []);
-    assert_eq!(
-        it.ok(GetStatusPageRequest::default()).await.notices.len(),
-        1
-    );
+    assert_eq!(it.ok(GetStatusPageRequest::default()).await.notices.len(), 1);
     assert_eq!(it.states().await, [IncidentState::Resolved]);
 }
 
@@ -461,10 +420,7 @@ async fn only_its_customer_sees_the_notice_of_a_conversation() {
             account: "web-us".to_owned(),
             ..Default::default()
         };
-        let request = WatchNoticesRequest {
-            conversation_id: "c1-1".to_owned(),
-            ..watch("web-us")
-        };
+        let request = WatchNoticesRequest { conversation_id: "c1-1".to_owned(), ..watch("web-us") };
         let response = it.call_as(customer, request).await.unwrap();
         assert_eq!(response.notices.len(), expected);
     }
@@ -474,9 +430,7 @@ async fn only_its_customer_sees_the_notice_of_a_conversation() {
 async fn report_and_script_take_effect_only_once_a_supervisor_agrees() {
     let it = Fixture::start();
     let (grace, report) = (STAFF.principal("grace-miller"), details("account-en"));
-    it.call_as(grace.clone(), open_request(report))
-        .await
-        .unwrap();
+    it.call_as(grace.clone(), open_request(report)).await.unwrap();
     it.run_for(1).await;
     assert_eq!(it.desk("sue").await.len(), 1);
     assert!(it.desk("grace-miller").await.is_empty() && it.notices("web-us").await.is_empty());
@@ -496,10 +450,7 @@ async fn report_and_script_take_effect_only_once_a_supervisor_agrees() {
     };
     it.ok(approve).await;
     let script = it.desk("grace-miller").await.remove(0).script.unwrap();
-    assert_eq!(
-        (&*script.author, &*script.approved_by),
-        ("grace-miller", "sue")
-    );
+    assert_eq!((&*script.author, &*script.approved_by), ("grace-miller", "sue"));
     assert_eq!(it.desk("li-wei").await, []);
 }
 
@@ -516,26 +467,18 @@ async fn invalid_input_and_exceeded_limits_change_nothing() {
     for change in changes {
         let mut invalid = details(QUEUE);
         change(&mut invalid);
-        assert_eq!(
-            it.refused(open_request(invalid)).await,
-            ErrorReason::FieldInvalid
-        );
+        assert_eq!(it.refused(open_request(invalid)).await, ErrorReason::FieldInvalid);
     }
     let not_admitted = it.refused(playbook_request("outsourcer")).await;
     assert_eq!(not_admitted, ErrorReason::FieldInvalid);
     it.add_playbook().await;
-    let limited = Principal {
-        queues: vec![QUEUE.to_owned()],
-        ..STAFF.principal("sue")
-    };
+    let limited = Principal { queues: vec![QUEUE.to_owned()], ..STAFF.principal("sue") };
     for excessive in [details("city-zh"), with_playbook()] {
         let refused = it.call_as(limited.clone(), open_request(excessive)).await;
         assert_eq!(refused.unwrap_err().reason(), ErrorReason::PermissionDenied);
     }
     assert_eq!(it.states().await, []);
-    it.call_as(limited, open_request(details(QUEUE)))
-        .await
-        .unwrap();
+    it.call_as(limited, open_request(details(QUEUE))).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -545,31 +488,21 @@ async fn flapping_channel_has_one_incident_that_keeps_its_edits() {
     it.fake.0.lock().down = ["mail-us", "mail-de"].into();
     it.event(0, "channel.down", "mail-us").await;
     let notice = it.notices("web-de").await.remove(0);
-    assert_eq!(
-        (&*notice.down_channel, &*notice.hotline),
-        ("MAIL-US", "555")
-    );
+    assert_eq!((&*notice.down_channel, &*notice.hotline), ("MAIL-US", "555"));
     assert_eq!(notice.alternatives, [AlternativeChannel::default()]);
     assert_eq!(it.notices("web-cn").await, []);
-    it.update(|details| details.playbook = "peak".to_owned())
-        .await;
+    it.update(|details| details.playbook = "peak".to_owned()).await;
     for (kind, state, pauses) in [
         ("channel.up", IncidentState::Resolved, 0),
         ("channel.down", IncidentState::Open, 2),
         ("channel.up", IncidentState::Resolved, 0),
     ] {
         it.event(0, kind, "mail-us").await;
-        assert_eq!(
-            (it.states().await, it.paused().len()),
-            (vec![state], pauses)
-        );
+        assert_eq!((it.states().await, it.paused().len()), (vec![state], pauses));
     }
     it.clock.advance_ms(DAY_MS);
     it.event(0, "channel.down", "mail-us").await;
-    assert_eq!(
-        it.states().await,
-        [IncidentState::Open, IncidentState::Resolved]
-    );
+    assert_eq!(it.states().await, [IncidentState::Open, IncidentState::Resolved]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -582,11 +515,7 @@ async fn unreachable_site_has_an_incident_unless_it_is_drained() {
         is_leaving: false,
         ..Default::default()
     };
-    let healthy = [
-        node("fra", true, false),
-        node("fra", false, false),
-        node("iad", false, true),
-    ];
+    let healthy = [node("fra", true, false), node("fra", false, false), node("iad", false, true)];
     it.fake.0.lock().nodes = healthy.into();
     it.run_for(20).await;
     assert_eq!(it.memory.groups[0].records().revision(), 0);
@@ -605,20 +534,14 @@ async fn undo_spares_the_overrides_of_supervisors_and_other_incidents() {
     let it = Fixture::start();
     it.add_playbook().await;
     (it.fake.0.lock().pauses).insert("city-zh".to_owned(), paused_by("sue", "drill"));
-    let (first, second) = (
-        it.open(with_playbook()).await,
-        it.open(with_playbook()).await,
-    );
+    let (first, second) = (it.open(with_playbook()).await, it.open(with_playbook()).await);
     let link = it.context.links.incidents.get().unwrap();
     assert!(link.offers_callback("web-us", QUEUE) && !link.offers_callback("web-us", ""));
     it.resolve(&first).await;
     assert_eq!((it.paused().len(), it.reinforcements()), (2, [1, 1]));
     it.memory.groups[2].set_quorum(false);
     it.resolve(&second).await;
-    assert_eq!(
-        (it.paused(), it.reinforcements()),
-        (vec!["city-zh".to_owned()], [0, 1])
-    );
+    assert_eq!((it.paused(), it.reinforcements()), (vec!["city-zh".to_owned()], [0, 1]));
     it.memory.groups[2].set_quorum(true);
     it.run_for(6).await;
     assert_eq!(it.reinforcements(), [0, 0]);
@@ -634,15 +557,10 @@ async fn scheduled_incident_opens_resolves_and_expires_by_itself() {
         ..with_playbook()
     };
     it.open(scheduled).await;
-    for (state, pauses) in [
-        (IncidentState::Scheduled, 0),
-        (IncidentState::Open, 2),
-        (IncidentState::Resolved, 0),
-    ] {
-        assert_eq!(
-            (it.states().await, it.paused().len()),
-            (vec![state], pauses)
-        );
+    for (state, pauses) in
+        [(IncidentState::Scheduled, 0), (IncidentState::Open, 2), (IncidentState::Resolved, 0)]
+    {
+        assert_eq!((it.states().await, it.paused().len()), (vec![state], pauses));
         it.clock.advance_ms(DAY_MS);
         it.run_for(1).await;
     }
@@ -667,10 +585,7 @@ async fn each_affected_customer_has_one_notice_and_one_follow_up() {
     it.wait("c1-4", "mail-us", "zoe@");
     it.event(1, "conversation.opened", "c1-4").await;
     assert_eq!(it.affected().await.len(), 4);
-    assert_eq!(
-        it.fake.0.lock().notices,
-        [("c1-1".to_owned(), "Delays".to_owned())]
-    );
+    assert_eq!(it.fake.0.lock().notices, [("c1-1".to_owned(), "Delays".to_owned())]);
 
     let follow_up = SendFollowUpRequest {
         request_id: String::new(),
@@ -694,10 +609,7 @@ async fn each_affected_customer_has_one_notice_and_one_follow_up() {
     let incident_id = "INC-1".to_owned();
     let review = it.ok(GetIncidentReviewRequest { incident_id }).await;
     let impact = review.impact.unwrap();
-    assert_eq!(
-        (impact.customers, impact.abandoned, impact.follow_ups_sent),
-        (3, 1, 2)
-    );
+    assert_eq!((impact.customers, impact.abandoned, impact.follow_ups_sent), (3, 1, 2));
     assert!(review.markdown.starts_with("# INC-1: Secret \\| title\n"));
 }
 
@@ -707,14 +619,8 @@ async fn affected_customer_is_exported_and_erased() {
     it.wait("c2-1", "web-us", "ann");
     it.open(details(QUEUE)).await;
     let data = it.context.links.personal_data.lock()[0].upgrade().unwrap();
-    let subject = DataSubject {
-        identity: address("web-us", "ann"),
-        conversation_ids: Vec::new(),
-    };
-    assert_eq!(
-        data.export(&subject).await.unwrap()[0].1["incidentId"],
-        "INC-1"
-    );
+    let subject = DataSubject { identity: address("web-us", "ann"), conversation_ids: Vec::new() };
+    assert_eq!(data.export(&subject).await.unwrap()[0].1["incidentId"], "INC-1");
     data.erase(&subject).await.unwrap();
     assert_eq!(it.affected().await, []);
 }
@@ -729,10 +635,7 @@ async fn records_in_two_cells_send_one_follow_up_to_an_address() {
     let follow_up = SendFollowUpRequest {
         request_id: String::new(),
         incident_id,
-        follow_up: Some(FollowUp {
-            texts: texts(&[("en", "Sorry")]),
-            compensation: String::new(),
-        }),
+        follow_up: Some(FollowUp { texts: texts(&[("en", "Sorry")]), compensation: String::new() }),
     };
     it.ok(follow_up).await;
     it.run_for(15).await;

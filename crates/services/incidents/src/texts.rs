@@ -18,12 +18,8 @@ const STANDARD_NOTICE: [&str; 4] = [
     "目前我们的回复可能比平时慢，感谢您的耐心等待。",
     "目前我們的回覆可能比平時慢，感謝您的耐心等候。",
 ];
-const RECOVERY: [&str; 4] = [
-    "Expected recovery: ",
-    "Voraussichtliches Ende: ",
-    "预计恢复时间：",
-    "預計恢復時間：",
-];
+const RECOVERY: [&str; 4] =
+    ["Expected recovery: ", "Voraussichtliches Ende: ", "预计恢复时间：", "預計恢復時間："];
 const HOTLINE: [&str; 4] = ["Hotline: ", "Hotline: ", "客服热线：", "客服專線："];
 
 /// Returns the position in [`LANGUAGES`] that serves a language tag.
@@ -72,10 +68,7 @@ pub(crate) fn check_required(field: &'static str, text: &str, max: usize) -> Res
 /// Formats Unix milliseconds as `2026-12-19 08:30 UTC`.
 pub(crate) fn format_time(wall_ms: u64) -> String {
     let time = jiff::Timestamp::from_millisecond(wall_ms.try_into().unwrap_or(i64::MAX));
-    time.map_or_else(
-        |_| "-".to_owned(),
-        |time| time.strftime("%Y-%m-%d %H:%M UTC").to_string(),
-    )
+    time.map_or_else(|_| "-".to_owned(), |time| time.strftime("%Y-%m-%d %H:%M UTC").to_string())
 }
 
 /// Formats a notice as a message for a channel that shows only text.

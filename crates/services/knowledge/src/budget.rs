@@ -47,9 +47,7 @@ pub(crate) struct Turn {
 impl Turn {
     pub(crate) async fn wait(permits: &Arc<Semaphore>) -> Self {
         let permit = permits.clone().acquire_owned().await;
-        Self {
-            _permit: permit.ok().map(Arc::new),
-        }
+        Self { _permit: permit.ok().map(Arc::new) }
     }
 
     /// Makes a compute job hold the permit, because a queued job outlives a dropped request.
@@ -71,10 +69,7 @@ pub(crate) struct Budget {
 
 impl Budget {
     fn per_second(rate: u32) -> Self {
-        Self {
-            interval: Duration::from_secs(1) / rate,
-            full_at: Mutex::new(Instant::now()),
-        }
+        Self { interval: Duration::from_secs(1) / rate, full_at: Mutex::new(Instant::now()) }
     }
 
     /// Takes a token, and returns false if there is none.

@@ -215,18 +215,11 @@ impl Catalog {
             bm25: *bm25,
         }));
         let mut by_slug: BTreeMap<&str, Vec<Topic<'_>>> = BTreeMap::new();
-        for (at, evidence) in bm25
-            .keys()
-            .zip(self.weights.compare(&question, &candidates))
-        {
+        for (at, evidence) in bm25.keys().zip(self.weights.compare(&question, &candidates)) {
             let entry = &self.entries[*at];
             let lift = lifts.iter().find(|it| it.0 == *at).map_or(0.0, |it| it.1);
             let translations = by_slug.entry(split_id(&entry.id).0).or_default();
-            translations.push(Topic {
-                entry,
-                evidence,
-                lift,
-            });
+            translations.push(Topic { entry, evidence, lift });
         }
         let tag = language::normalize(&search.language).unwrap_or_default();
         let mut topics = Vec::from_iter(by_slug.values().filter_map(|it| merge(it, &tag)));
@@ -250,9 +243,7 @@ fn add(
         id: &id,
         title: &content.title,
         text: &format!("{}\n{body}", content.questions.join("\n")),
-        filters: (!content.internal)
-            .then(|| PUBLIC_FILTER.to_owned())
-            .as_slice(),
+        filters: (!content.internal).then(|| PUBLIC_FILTER.to_owned()).as_slice(),
     })?;
     let excerpt = markdown::excerpt(&body);
     let substitute = content.questions.is_empty().then_some(&excerpt);
@@ -279,11 +270,7 @@ fn merge<'a>(translations: &[Topic<'a>], tag: &str) -> Option<Topic<'a>> {
     let is_close = |it: &&Topic<'_>| !shares_words || similarity(it) >= least;
     let preference = |it: &&Topic<'_>| {
         let fit = |tag| language::fit(split_id(&it.entry.id).1, tag);
-        (
-            fit(tag),
-            shares_words && it.entry.id == best.entry.id,
-            fit("en"),
-        )
+        (fit(tag), shares_words && it.entry.id == best.entry.id, fit("en"))
     };
     let chosen = translations.iter().filter(is_close).max_by_key(preference);
     Some(Topic {

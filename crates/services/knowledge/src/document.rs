@@ -39,10 +39,7 @@ impl Document {
             _ => (name, language),
         };
         let mut document = Self {
-            slug: Some(name)
-                .filter(|it| model::is_slug(it))
-                .unwrap_or("")
-                .into(),
+            slug: Some(name).filter(|it| model::is_slug(it)).unwrap_or("").into(),
             language: language.to_owned(),
             ..Self::default()
         };
@@ -131,11 +128,7 @@ impl Display for Document {
         let content = &self.content;
         writeln!(f, "---\ntitle: {}", quote(&content.title))?;
         writeln!(f, "category: {}", quote(&content.category))?;
-        writeln!(
-            f,
-            "internal: {}\ndraft: {}",
-            content.internal, self.is_draft
-        )?;
+        writeln!(f, "internal: {}\ndraft: {}", content.internal, self.is_draft)?;
         if self.version > 0 {
             writeln!(f, "version: {}", self.version)?;
         }
@@ -174,16 +167,8 @@ mod tests {
     fn plain_file_is_named_by_its_heading_and_unclear_flags_are_refused() {
         let read = Document::parse("Über uns.md", "# Hello\r\n\r\nText\r\n", "de").unwrap();
         assert_eq!(read.id(), "ueber-uns.de");
-        assert_eq!(
-            (&*read.content.title, &*read.content.body),
-            ("Hello", "Text")
-        );
-        for line in [
-            "internal: yes",
-            "internl: true",
-            "Internal: true",
-            "internal",
-        ] {
+        assert_eq!((&*read.content.title, &*read.content.body), ("Hello", "Text"));
+        for line in ["internal: yes", "internl: true", "Internal: true", "internal"] {
             let text = format!("---\ntitle: A\n{line}\n---\nB");
             assert!(Document::parse("a.md", &text, "en").is_err(), "{line}");
         }

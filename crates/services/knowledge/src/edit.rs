@@ -65,11 +65,8 @@ impl Service {
             images::claim(&self.context, &text.image_ids, &mut writes).await?;
             let mut after = before.clone();
             after.save(text.clone(), caller);
-            let event = after.apply(
-                (action, ""),
-                caller,
-                (self.now_ms(), self.context.store.era()),
-            )?;
+            let event =
+                after.apply((action, ""), caller, (self.now_ms(), self.context.store.era()))?;
             writes_between(&before, &after, &mut writes);
             announce(event, &after.article, &caller.label(), &mut writes);
             let article = Some(self.summary_of(&after)?);
@@ -156,9 +153,7 @@ impl Service {
         }
         writes.require_unchanged(&found);
         let text = async |version| {
-            let found = store
-                .get::<Text>(CONTROL_GROUP, &text_id(id, version))
-                .await;
+            let found = store.get::<Text>(CONTROL_GROUP, &text_id(id, version)).await;
             found.map(|found: Option<Stored<Text>>| found.map(|it| it.value))
         };
         Ok(Edit {

@@ -51,11 +51,8 @@ pub fn evaluate(
     (evaluation.articles, evaluation.questions) = (articles.len(), test.len());
     let catalog = Catalog::new(articles.values().cloned())?;
     for (category, question) in test {
-        let found = catalog.search(&Search {
-            text: question.clone(),
-            limit: 3,
-            ..Search::default()
-        })?;
+        let found =
+            catalog.search(&Search { text: question.clone(), limit: 3, ..Search::default() })?;
         let expected = articles.get(category).map(|(id, _)| id);
         let rank = found.iter().position(|it| Some(&it.entry.id) == expected);
         let confidence = found.first().map_or(0, |it| it.confidence_percent);

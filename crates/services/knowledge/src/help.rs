@@ -163,9 +163,7 @@ impl Service {
                 submitted: true,
                 account: String::new(),
             };
-            let found = self
-                .search_box(&search, search::Scope::Unrestricted, turn)
-                .await?;
+            let found = self.search_box(&search, search::Scope::Unrestricted, turn).await?;
             return Ok(Html(page.results(&search.query, &found)).into_response());
         }
         let mut entries = all.clone();

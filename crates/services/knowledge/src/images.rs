@@ -107,10 +107,7 @@ impl Service {
         }
         let files = context.links.kept_files.get()?;
         files.put_image("image", request.data.clone()).await?;
-        Ok(v1::UploadArticleImageResponse {
-            path: format!("{IMAGE_PATH}{id}"),
-            image_id: id,
-        })
+        Ok(v1::UploadArticleImageResponse { path: format!("{IMAGE_PATH}{id}"), image_id: id })
     }
 
     /// Returns an image's media type and bytes.
@@ -181,10 +178,7 @@ impl Timer for Sweeper {
             writes.update(&due, &renewed(context, id));
         } else {
             // The record stays due, so the timer fires again.
-            let marked = Image {
-                is_deleting: true,
-                ..due.value.clone()
-            };
+            let marked = Image { is_deleting: true, ..due.value.clone() };
             writes.update(&due, &marked);
         }
         writes.use_reserve();

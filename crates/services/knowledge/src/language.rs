@@ -56,12 +56,9 @@ mod tests {
     #[test]
     fn reader_gets_the_closest_language() {
         let available = ["de", "en", "zh-Hans", "zh-Hant"];
-        for (wanted, expected) in [
-            ("ZH_tw", "zh-Hant"),
-            ("zh", "zh-Hans"),
-            ("de-AT", "de"),
-            ("fr", "en"),
-        ] {
+        for (wanted, expected) in
+            [("ZH_tw", "zh-Hant"), ("zh", "zh-Hans"), ("de-AT", "de"), ("fr", "en")]
+        {
             let wanted = [normalize(wanted).unwrap()];
             assert_eq!(choose(&wanted, &available), Some(expected));
         }

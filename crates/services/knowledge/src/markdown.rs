@@ -79,25 +79,16 @@ pub(crate) fn parse(body: &str, language: &str) -> Vec<Markup> {
 }
 
 fn node(kind: Kind) -> Markup {
-    Markup {
-        kind: kind.into(),
-        ..Markup::default()
-    }
+    Markup { kind: kind.into(), ..Markup::default() }
 }
 
 fn text(content: &str) -> Markup {
-    Markup {
-        text: content.to_owned(),
-        ..node(Kind::Text)
-    }
+    Markup { text: content.to_owned(), ..node(Kind::Text) }
 }
 
 /// Returns the node for a tag. Its kind is unspecified if only its content is to be kept.
 fn element(tag: &Tag<'_>, language: &str, is_table_head: bool) -> Markup {
-    let numbered = |kind, number| Markup {
-        number,
-        ..node(kind)
-    };
+    let numbered = |kind, number| Markup { number, ..node(kind) };
     let linked = |kind, url: Option<String>| match url {
         Some(url) => Markup { url, ..node(kind) },
         None => Markup::default(),
@@ -116,16 +107,13 @@ fn element(tag: &Tag<'_>, language: &str, is_table_head: bool) -> Markup {
         Tag::TableHead | Tag::TableRow => node(Kind::TableRow),
         Tag::TableCell if is_table_head => node(Kind::TableHeader),
         Tag::TableCell => node(Kind::TableCell),
-        Tag::Link {
-            link_type: pulldown_cmark::LinkType::Email,
-            dest_url,
-            ..
-        } => linked(Kind::Link, link(&format!("mailto:{dest_url}"), language)),
+        Tag::Link { link_type: pulldown_cmark::LinkType::Email, dest_url, .. } => {
+            linked(Kind::Link, link(&format!("mailto:{dest_url}"), language))
+        }
         Tag::Link { dest_url, .. } => linked(Kind::Link, link(dest_url, language)),
-        Tag::Image { dest_url, .. } => linked(
-            Kind::Image,
-            image_id(dest_url).map(|_| dest_url.to_string()),
-        ),
+        Tag::Image { dest_url, .. } => {
+            linked(Kind::Image, image_id(dest_url).map(|_| dest_url.to_string()))
+        }
         _ => Markup::default(),
     }
 }

@@ -211,10 +211,7 @@ impl Edit {
     pub(crate) fn save(&mut self, text: Text, caller: &Principal) {
         self.article.author = caller.label();
         self.article.is_in_review = false;
-        self.draft = Some(Text {
-            article_id: self.article.id.clone(),
-            ..text
-        });
+        self.draft = Some(Text { article_id: self.article.id.clone(), ..text });
     }
 
     /// Takes a step, and returns the type of the event that it causes.
@@ -276,8 +273,7 @@ impl Edit {
             Action::Publish => {
                 let draft = self.draft.take().unwrap_or_default();
                 let version = article.versions.first().map_or(1, |last| {
-                    era.within_created_at(last.published_wall_ms)
-                        .next_u32(last.number)
+                    era.within_created_at(last.published_wall_ms).next_u32(last.number)
                 });
                 let entry = Version {
                     number: version,
@@ -298,9 +294,9 @@ impl Edit {
                 self.draft.get_or_insert(text);
                 Ok(Some("article.unpublished"))
             }
-            Action::Discard if self.published.is_none() => Err(refuse(
-                "the article is not published, so only deleting it removes the draft",
-            )),
+            Action::Discard if self.published.is_none() => {
+                Err(refuse("the article is not published, so only deleting it removes the draft"))
+            }
             Action::Discard => {
                 self.draft = None;
                 let published = article.versions.first();

@@ -286,10 +286,7 @@ impl Weights {
     /// is a table of [`Self::with_phrase`].
     fn omitted(&self, phrase: &[u32], question: &[f32]) -> f32 {
         let (mut omitted, mut total) = (0.0, f32::EPSILON);
-        for &word in phrase
-            .iter()
-            .filter(|it| **it / BUCKETS == Kind::Word as u32)
-        {
+        for &word in phrase.iter().filter(|it| **it / BUCKETS == Kind::Word as u32) {
             let weight = self.0[word as usize];
             total += weight;
             if question[word as usize] <= 0.0 {
@@ -310,10 +307,7 @@ impl Weights {
                 matrix.push(row.chain([1.0 + RIDGE]).collect());
             });
         }
-        solve(
-            matrix,
-            neighbors.iter().map(|it| kernel(it.cosine)).collect(),
-        )
+        solve(matrix, neighbors.iter().map(|it| kernel(it.cosine)).collect())
     }
 }
 

@@ -15,10 +15,7 @@ use crate::stored::{Article, Text, Votes};
 use crate::v1::{self, ArticleState, Markup};
 use crate::{Service, language, markdown};
 
-const PAGE: PageLimits = PageLimits {
-    default: 100,
-    max: 500,
-};
+const PAGE: PageLimits = PageLimits { default: 100, max: 500 };
 const CATEGORIES_MAX: usize = 500;
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {

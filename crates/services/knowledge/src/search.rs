@@ -27,10 +27,7 @@ use crate::model::{self, split_id, text_id};
 use crate::stored::{Article, Publication, Text, Votes};
 use crate::{Service, language, markdown, read, v1};
 
-pub(crate) const RESULTS: PageLimits = PageLimits {
-    default: 5,
-    max: 20,
-};
+pub(crate) const RESULTS: PageLimits = PageLimits { default: 5, max: 20 };
 /// How long a search waits for a build before it uses the outdated catalog.
 const UPDATE_WAIT: Duration = Duration::from_secs(1);
 /// How long a search waits for the node's first build before it fails.
@@ -107,11 +104,7 @@ fn index(records: &Snapshot, previous: Option<&Catalog>) -> Result<Indexed, Refu
             *entry.embedding.lock() = embedding;
         }
     }
-    Ok(Indexed {
-        revision: publication_revision(records),
-        catalog,
-        embedded_by: Mutex::default(),
-    })
+    Ok(Indexed { revision: publication_revision(records), catalog, embedded_by: Mutex::default() })
 }
 
 fn failed(error: fulltext::Error) -> Refusal {
@@ -214,10 +207,7 @@ impl Service {
         limit: usize,
         turn: &Turn,
     ) -> Result<Vec<Arc<Entry>>, Refusal> {
-        let (entries, records) = (
-            self.public_entries().await?,
-            self.context.store.local_control(),
-        );
+        let (entries, records) = (self.public_entries().await?, self.context.store.local_control());
         let wanted = Vec::from_iter(language::normalize(tag));
         let job = move || {
             let available = BTreeSet::from_iter(entries.iter().map(|it| split_id(&it.id).1));
@@ -272,9 +262,7 @@ impl Service {
         principal(call)?;
         let mut account = None;
         if !request.conversation_id.is_empty() {
-            let read = GetConversationRequest {
-                conversation_id: request.conversation_id.clone(),
-            };
+            let read = GetConversationRequest { conversation_id: request.conversation_id.clone() };
             let found = self.context.api.call_as_caller(&read, call).await?;
             account = Some(found.conversation.unwrap_or_default().account);
         }
@@ -284,9 +272,7 @@ impl Service {
             is_staff: true,
             limit: RESULTS.size(request.limit),
         };
-        let scope = account
-            .as_deref()
-            .map_or(Scope::Unrestricted, Scope::Account);
+        let scope = account.as_deref().map_or(Scope::Unrestricted, Scope::Account);
         let (found, semantic) = self.find(search, scope, &Turn::default()).await?;
         let (records, mut hits) = (self.context.store.local_control(), Vec::new());
         for found in found {

@@ -93,15 +93,9 @@ impl Service {
             return None;
         }
         let texts = [question];
-        let embedded = timeout(
-            QUESTION_WAIT * 2,
-            models.embed(account, &texts, QUESTION_WAIT),
-        );
+        let embedded = timeout(QUESTION_WAIT * 2, models.embed(account, &texts, QUESTION_WAIT));
         let mut embedded = embedded.await.ok()?.ok()?;
-        Some(Embedding {
-            model: embedded.model.into(),
-            vector: embedded.vectors.pop()?.into(),
-        })
+        Some(Embedding { model: embedded.model.into(), vector: embedded.vectors.pop()?.into() })
     }
 
     fn start_embedding(&self, indexed: Arc<Indexed>, model: String) {
@@ -150,10 +144,7 @@ async fn embed_accepted(
     entries: &[Arc<Entry>],
     model: &str,
 ) -> Result<(), Refusal> {
-    if embed_articles(models, records, entries, model)
-        .await
-        .is_ok()
-    {
+    if embed_articles(models, records, entries, model).await.is_ok() {
         return Ok(());
     }
     for entry in entries {
@@ -167,10 +158,7 @@ async fn embed_accepted(
         }
         let article = entry.id.as_str();
         tracing::warn!(article, "cannot embed an article; only keywords find it");
-        *entry.embedding.lock() = Some(Embedding {
-            model: model.into(),
-            vector: Arc::default(),
-        });
+        *entry.embedding.lock() = Some(Embedding { model: model.into(), vector: Arc::default() });
     }
     Ok(())
 }

@@ -26,11 +26,8 @@ use crate::stored::{Image, Text};
 use crate::v1::{self, ArticleAction as Action, ArticleState};
 use crate::{Service, budget, evaluate, handlers, help, images, model};
 
-const STAFF: FixedStaff = FixedStaff(&[
-    ("mia", Role::Agent),
-    ("noah", Role::Agent),
-    ("sam", Role::Supervisor),
-]);
+const STAFF: FixedStaff =
+    FixedStaff(&[("mia", Role::Agent), ("noah", Role::Agent), ("sam", Role::Supervisor)]);
 
 /// The other services.
 #[derive(Default)]
@@ -93,10 +90,7 @@ impl Models for World {
             true => vec![1.0, 0.0],
             false => vec![0.0, 1.0],
         };
-        Ok(Embeddings {
-            model: "fake".into(),
-            vectors: texts.iter().map(vector).collect(),
-        })
+        Ok(Embeddings { model: "fake".into(), vectors: texts.iter().map(vector).collect() })
     }
 }
 
@@ -112,27 +106,16 @@ fn fixture() -> Fixture {
     let world = Arc::new(World::default());
     (context.links.kept_files).set(&(world.clone() as Arc<dyn KeptFiles>));
     (context.links.models).set(&(world.clone() as Arc<dyn Models>));
-    Fixture {
-        service: Service::new(&context, Arc::new(STAFF)),
-        world,
-        stores,
-    }
+    Fixture { service: Service::new(&context, Arc::new(STAFF)), world, stores }
 }
 
 fn content(title: &str, body: &str) -> v1::ArticleContent {
-    v1::ArticleContent {
-        title: title.into(),
-        body: body.into(),
-        ..Default::default()
-    }
+    v1::ArticleContent { title: title.into(), body: body.into(), ..Default::default() }
 }
 
 impl Fixture {
     async fn call_as<R: Rpc>(&self, caller: Principal, request: R) -> Result<R::Response, Refusal> {
-        let call = ForwardCall {
-            principal: Some(Box::new(caller)),
-            ..ForwardCall::new(&request)
-        };
+        let call = ForwardCall { principal: Some(Box::new(caller)), ..ForwardCall::new(&request) };
         decode_response(handlers().call(&self.service, &call).await)
     }
 
@@ -182,14 +165,7 @@ impl Fixture {
 
     async fn get(&self, id: &str, version: u32) -> Result<v1::GetArticleResponse, Refusal> {
         let article_id = id.to_owned();
-        (self.call(
-            "mia",
-            v1::GetArticleRequest {
-                article_id,
-                version,
-            },
-        ))
-        .await
+        (self.call("mia", v1::GetArticleRequest { article_id, version })).await
     }
 
     /// Returns the titles that the bot finds.
@@ -235,11 +211,7 @@ impl Fixture {
 
 fn new(id: &str) -> v1::Article {
     let (slug, language) = model::split_id(id);
-    v1::Article {
-        slug: slug.into(),
-        language: language.into(),
-        ..Default::default()
-    }
+    v1::Article { slug: slug.into(), language: language.into(), ..Default::default() }
 }
 
 fn reason<T: std::fmt::Debug>(result: Result<T, Refusal>) -> ErrorReason {
@@ -253,16 +225,10 @@ async fn agent_contributes_and_readers_see_only_what_a_supervisor_has_published(
     let direct = (it.save(("mia", Action::Publish), &new(".en"), first.clone())).await;
     assert_eq!(reason(direct), ErrorReason::PermissionDenied);
     let draft = (it.save(("mia", Action::Submit), &new(".en"), first).await).unwrap();
-    assert_eq!(
-        (&*draft.article_id, draft.state()),
-        ("lost-bags.en", ArticleState::InReview)
-    );
+    assert_eq!((&*draft.article_id, draft.state()), ("lost-bags.en", ArticleState::InReview));
     assert_eq!(it.find("lost bag").await, [""; 0]);
     let returned = it.change("sam", &draft, Action::Return).await.unwrap();
-    assert_eq!(
-        (&*returned.review_note, returned.state()),
-        ("shorter", ArticleState::Draft)
-    );
+    assert_eq!((&*returned.review_note, returned.state()), ("shorter", ArticleState::Draft));
     let live = it.change("sam", &returned, Action::Publish).await.unwrap();
     assert_eq!(live.url, "https://fra.example.com/help/en/lost-bags");
 
@@ -272,28 +238,16 @@ async fn agent_contributes_and_readers_see_only_what_a_supervisor_has_published(
     let foreign = it.change("noah", &edited, Action::Discard).await;
     assert_eq!(reason(foreign), ErrorReason::PermissionDenied);
     let live = it.change("mia", &edited, Action::Discard).await.unwrap();
-    assert_eq!(
-        (&*live.title, live.state()),
-        ("Lost bags", ArticleState::Published)
-    );
+    assert_eq!((&*live.title, live.state()), ("Lost bags", ArticleState::Published));
     let withdrawn = it.change("sam", &live, Action::Unpublish).await.unwrap();
     assert_eq!(it.find("bag").await, [""; 0]);
-    assert_eq!(
-        it.get("lost-bags.en", 0).await.unwrap().text,
-        "Go to the desk."
-    );
+    assert_eq!(it.get("lost-bags.en", 0).await.unwrap().text, "Go to the desk.");
     let again = it.change("sam", &withdrawn, Action::Publish).await.unwrap();
-    assert_eq!(
-        (again.published_version, it.find("bag").await.len()),
-        (2, 1)
-    );
+    assert_eq!((again.published_version, it.find("bag").await.len()), (2, 1));
 
     let records = it.service.context.store.local_control().0;
     let kinds = Vec::from_iter(records.events_after(0).map(|it| &it.event.kind[8..]));
-    assert_eq!(
-        kinds,
-        ["submitted", "published", "unpublished", "published"]
-    );
+    assert_eq!(kinds, ["submitted", "published", "unpublished", "published"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -304,10 +258,7 @@ async fn stale_and_invalid_edits_change_nothing() {
     it.save(step, &read, content("A", "two")).await.unwrap();
     let stale = it.save(step, &read, content("A", "three")).await;
     assert_eq!(reason(stale), ErrorReason::Conflict);
-    assert_eq!(
-        reason(it.change("sam", &read, Action::Publish).await),
-        ErrorReason::Conflict
-    );
+    assert_eq!(reason(it.change("sam", &read, Action::Publish).await), ErrorReason::Conflict);
     let twice = it.save(step, &new("a.EN"), content("A", "four")).await;
     assert_eq!(reason(twice), ErrorReason::AlreadyExists);
     let unknown_image = format!("![](/help/images/{})", "a".repeat(64));
@@ -350,8 +301,7 @@ async fn history_is_bounded_and_deleted_with_its_article() {
 async fn customers_never_see_internal_articles_and_search_needs_no_quorum() {
     let it = fixture();
     let mut secret = content("Voucher limits", "Secret voucher rules.");
-    it.publish("terms.en", content("Voucher terms", "A year."))
-        .await;
+    it.publish("terms.en", content("Voucher terms", "A year.")).await;
     let leaked = it.publish("limits.en", secret.clone()).await;
     assert_eq!(it.find("voucher").await.len(), 2);
     secret.internal = true;
@@ -364,35 +314,22 @@ async fn customers_never_see_internal_articles_and_search_needs_no_quorum() {
         let (status, page) = it.page(path).await;
         assert!(status == 200 && page.contains("Voucher terms") && !page.contains("limits"));
     }
-    let search = v1::SearchArticlesRequest {
-        query: "voucher limits".into(),
-        ..Default::default()
-    };
+    let search = v1::SearchArticlesRequest { query: "voucher limits".into(), ..Default::default() };
     let first = it.call("mia", search).await.unwrap().hits.remove(0).article;
-    assert_eq!(
-        first.map(|it| (it.internal, it.url)),
-        Some((true, String::new()))
-    );
+    assert_eq!(first.map(|it| (it.internal, it.url)), Some((true, String::new())));
 }
 
 #[tokio::test(start_paused = true)]
 async fn translations_are_one_result_in_the_language_of_the_question_or_the_reader() {
     let it = fixture();
-    it.publish("bags.en", content("Lost bags", "Report them."))
-        .await;
-    it.publish("bags.zh-Hans", content("行李遗失", "请登记。"))
-        .await;
-    it.publish("bags.zh-Hant", content("行李遺失", "請登記。"))
-        .await;
+    it.publish("bags.en", content("Lost bags", "Report them.")).await;
+    it.publish("bags.zh-Hans", content("行李遗失", "请登记。")).await;
+    it.publish("bags.zh-Hant", content("行李遺失", "請登記。")).await;
     assert_eq!(it.ask(("web", "zh-TW"), "行李遗失").await, ["行李遺失"]);
     assert_eq!(it.ask(("web", "zh-CN"), "行李遺失").await, ["行李遗失"]);
     assert_eq!(it.ask(("web", "zh-CN"), "lost bag").await, ["Lost bags"]);
     let list = async |page_token| {
-        let request = v1::ListArticlesRequest {
-            page_size: 2,
-            page_token,
-            ..Default::default()
-        };
+        let request = v1::ListArticlesRequest { page_size: 2, page_token, ..Default::default() };
         it.call("mia", request).await.unwrap()
     };
     let last = list(list(String::new()).await.next_page_token).await;
@@ -407,12 +344,7 @@ async fn help_center_escapes_what_authors_and_readers_write() {
     hostile.category = attack.into();
     it.publish("a.de", hostile).await;
     let encoded = "%22%3E%3Cscript%3Ex%3C/script%3E";
-    for path in [
-        "",
-        "/de/a",
-        &format!("/de?q={encoded}"),
-        &format!("/de?category={encoded}"),
-    ] {
+    for path in ["", "/de/a", &format!("/de?q={encoded}"), &format!("/de?category={encoded}")] {
         let (status, page) = it.page(&format!("/help{path}")).await;
         assert!(status == 200 && page.contains("&lt;script") && !page.contains("<script"));
         assert!(page.contains("Hilfe-Center"));
@@ -436,24 +368,15 @@ async fn votes_count_once_for_each_address_and_cannot_flood_the_store() {
     }
     assert_eq!(vote("no", 200).await, 429);
     let now = it.get("a.en", 0).await.unwrap().article.unwrap();
-    assert_eq!(
-        (now.helpful_votes, now.unhelpful_votes),
-        (1, budget::BURST - 2)
-    );
+    assert_eq!((now.helpful_votes, now.unhelpful_votes), (1, budget::BURST - 2));
     assert_eq!(now.revision, article.revision);
 }
 
 #[tokio::test(start_paused = true)]
 async fn failed_searches_are_masked_counted_and_limited_to_the_supervisor() {
     let it = fixture();
-    it.publish("a.en", content("Lost bags", "Report them."))
-        .await;
-    for text in [
-        "Visa for ann@a.test?",
-        "visa  for AB1234",
-        "lost bags",
-        "12345",
-    ] {
+    it.publish("a.en", content("Lost bags", "Report them.")).await;
+    for text in ["Visa for ann@a.test?", "visa  for AB1234", "lost bags", "12345"] {
         it.find(text).await;
     }
     let list = v1::ListFailedSearchesRequest {};
@@ -462,10 +385,7 @@ async fn failed_searches_are_masked_counted_and_limited_to_the_supervisor() {
         Vec::from_iter(searches.iter().map(|it| (&*it.query, it.count))),
         [("visa for …", 2)]
     );
-    let limited = Principal {
-        sites: vec!["sha".into()],
-        ..STAFF.principal("sam")
-    };
+    let limited = Principal { sites: vec!["sha".into()], ..STAFF.principal("sam") };
     assert_eq!(it.call_as(limited, list).await.unwrap().searches, []);
 }
 
@@ -499,12 +419,9 @@ async fn images_are_public_only_with_their_article_and_unused_ones_are_deleted()
 #[tokio::test(start_paused = true)]
 async fn embeddings_find_synonyms_within_residency_and_keywords_remain_when_they_fail() {
     let it = fixture();
-    it.publish("pets.en", content("Pets", "Pets fly too."))
-        .await;
-    it.publish("bags.en", content("Bags", "Two are free."))
-        .await;
-    it.publish("pets.zh-Hans", content("宠物 (pets)", "Pets"))
-        .await;
+    it.publish("pets.en", content("Pets", "Pets fly too.")).await;
+    it.publish("bags.en", content("Bags", "Two are free.")).await;
+    it.publish("pets.zh-Hans", content("宠物 (pets)", "Pets")).await;
     it.world.has_model.store(true, Relaxed);
     assert_eq!(it.find("puppy").await, [""; 0]);
     drop(it.service.cache.embedding.lock().await);
@@ -543,8 +460,7 @@ async fn slow_images_do_not_delay_pages() {
     let it = fixture();
     let upload = v1::UploadArticleImageRequest { data: "map".into() };
     let path = it.call("mia", upload).await.unwrap().path;
-    it.publish("a.en", content("A", &format!("![map]({path})")))
-        .await;
+    it.publish("a.en", content("A", &format!("![map]({path})"))).await;
     it.world.are_images_stuck.store(true, Relaxed);
     let images = futures::future::join_all((0..budget::READS_MAX).map(|_| it.page(&path)));
     let page = async {
@@ -573,8 +489,5 @@ fn evaluation_counts_ranks_and_confident_answers() {
     ]);
     let found = evaluate(&train, &test, 2).unwrap();
     assert_eq!((found.articles, found.phrases, found.questions), (2, 4, 3));
-    assert_eq!(
-        (found.top1, found.answered, found.answered_correct),
-        (1, 2, 1)
-    );
+    assert_eq!((found.top1, found.answered, found.answered_correct), (1, 2, 1));
 }

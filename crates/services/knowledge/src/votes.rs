@@ -87,10 +87,7 @@ impl Service {
         let store = &self.context.store;
         let records = store.local_control();
         read::public(&records, id)?;
-        let tag = hmac::sign(
-            &self.key("article vote"),
-            format!("{id}\0{voter}").as_bytes(),
-        );
+        let tag = hmac::sign(&self.key("article vote"), format!("{id}\0{voter}").as_bytes());
         let hash = u32::from_be_bytes(tag.as_ref().first_chunk().copied().unwrap_or_default());
         let vote = (hash & !1) | u32::from(is_helpful);
         if (records.get::<Votes>(id)?).is_some_and(|it| it.value.recent.contains(&vote)) {

@@ -76,10 +76,9 @@ impl ReviewForm {
         match (has_failed, possible > 0.0) {
             (true, _) => Ok((0.0, true)),
             (false, true) => Ok((earned / possible, false)),
-            (false, false) => Err(field_invalid(
-                "answers",
-                "must apply to at least one weighted question",
-            )),
+            (false, false) => {
+                Err(field_invalid("answers", "must apply to at least one weighted question"))
+            }
         }
     }
 
@@ -133,10 +132,7 @@ impl QualitySettings {
     pub(crate) fn form_for(&self, queue: &str) -> Option<ReviewForm> {
         let own = (self.forms.iter()).find(|form| form.queues.iter().any(|it| it == queue));
         let form = own.or_else(|| self.forms.iter().find(|form| form.queues.is_empty()))?;
-        Some(ReviewForm {
-            queues: Vec::new(),
-            ..form.clone()
-        })
+        Some(ReviewForm { queues: Vec::new(), ..form.clone() })
     }
 
     /// Validates the settings.

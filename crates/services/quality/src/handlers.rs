@@ -178,9 +178,7 @@ async fn create(
 ) -> Result<v1::CreateReviewResponse, Refusal> {
     let (caller, context) = (principal(call)?, &service.context);
     let id = validate::conversation(&request.conversation_id)?;
-    let get = api::GetConversationRequest {
-        conversation_id: id.to_string(),
-    };
+    let get = api::GetConversationRequest { conversation_id: id.to_string() };
     let found = context.api.call_as_caller(&get, call).await?;
     let it = found.conversation.unwrap_or_default();
     let has_ended = [ConversationState::Closed, ConversationState::WrapUp].contains(&it.state());
@@ -314,10 +312,7 @@ async fn assign_training(
     let profile = (config.as_deref()).and_then(|it| agent_profile(it, &review.agent));
     let is_agents_site = |site: &String| profile.is_some_and(|it| it.site.as_str() == site);
     if !caller.sites.is_empty() && !caller.sites.iter().any(is_agents_site) {
-        return Err(permission_denied(format!(
-            "{} is outside your sites",
-            review.agent
-        )));
+        return Err(permission_denied(format!("{} is outside your sites", review.agent)));
     }
     if review.score.is_none() {
         return Err(not_allowed("only a submitted review can lead to training"));

@@ -38,11 +38,7 @@ impl Reviews {
         read: impl Fn(u32) -> F,
     ) -> (Vec<T>, Vec<String>) {
         let cells = self.cells();
-        let reads = Vec::from_iter(
-            cells
-                .iter()
-                .map(|it| timeout(limits::CELLS_WAIT, read(*it))),
-        );
+        let reads = Vec::from_iter(cells.iter().map(|it| timeout(limits::CELLS_WAIT, read(*it))));
         let (mut found, mut missing) = (Vec::new(), Vec::new());
         for (cell, result) in cells.into_iter().zip(join_all(reads).await) {
             match result {
@@ -97,11 +93,7 @@ async fn list(
     validate::name_or_empty("agent", &request.agent)?;
     validate::name_or_empty("page_token", &request.page_token)?;
     let is_own = caller.role() == Role::Agent;
-    let agent = if is_own {
-        &caller.agent
-    } else {
-        &request.agent
-    };
+    let agent = if is_own { &caller.agent } else { &request.agent };
     if is_own && (agent.is_empty() || request.calibration) {
         return Ok(v1::ListReviewsResponse::default());
     }
@@ -138,11 +130,7 @@ async fn list(
         review.appeal.clear();
         service.add_names(review)?;
     }
-    Ok(v1::ListReviewsResponse {
-        reviews,
-        next_page_token: next,
-        missing_sites,
-    })
+    Ok(v1::ListReviewsResponse { reviews, next_page_token: next, missing_sites })
 }
 
 #[async_trait::async_trait]

@@ -196,9 +196,9 @@ impl QualityReview {
             }
             (ReviewState::Pending, false) => Ok(0),
             (ReviewState::Appealed, false) => Ok(1),
-            (ReviewState::Appealed, true) => Err(permission_denied(
-                "a different reviewer must decide the appeal",
-            )),
+            (ReviewState::Appealed, true) => {
+                Err(permission_denied("a different reviewer must decide the appeal"))
+            }
             _ => Err(not_allowed("the review does not await your evaluation")),
         }
     }

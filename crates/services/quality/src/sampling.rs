@@ -102,10 +102,7 @@ impl Worker for Reviews {
             customer_key: String::new(),
             expires_wall_ms: entry.wall_ms + UNTOUCHED_MS,
         });
-        writes.overwrite(&SamplingBatch {
-            base_revision,
-            added: added + 1,
-        });
+        writes.overwrite(&SamplingBatch { base_revision, added: added + 1 });
         Ok(())
     }
 }

@@ -167,10 +167,8 @@ impl Fixture {
         let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
             panic!("services run on the edge");
         };
-        let call = ForwardCall {
-            principal: Some(Box::new(user(name))),
-            ..ForwardCall::new(&request)
-        };
+        let call =
+            ForwardCall { principal: Some(Box::new(user(name))), ..ForwardCall::new(&request) };
         decode_response(handlers.call(&call).await).map_err(|refused| refused.reason())
     }
 
@@ -276,10 +274,7 @@ async fn appeal_is_decided_by_another_reviewer_and_replaces_the_score() {
     assert_eq!(again, ErrorReason::NotAllowed);
     let records = it.memory.groups[1].records();
     let kinds = Vec::from_iter(records.events_after(0).map(|it| it.event.kind.clone()));
-    assert_eq!(
-        kinds,
-        ["review.submitted", "review.appealed", "review.decided"]
-    );
+    assert_eq!(kinds, ["review.submitted", "review.appealed", "review.decided"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -296,10 +291,8 @@ async fn after_the_deadline_an_agent_can_only_acknowledge() {
 async fn review_and_transcript_reach_only_its_agent_and_supervisors_within_their_limits() {
     let it = Fixture::start();
     it.create(ID, false).await.unwrap();
-    let transcript = v1::GetReviewTranscriptRequest {
-        review_id: ID.to_owned(),
-        ..Default::default()
-    };
+    let transcript =
+        v1::GetReviewTranscriptRequest { review_id: ID.to_owned(), ..Default::default() };
     for is_submitted in [false, true] {
         for (name, expected) in [
             ("ada", is_submitted),
@@ -361,11 +354,8 @@ async fn calibration_is_blind_and_does_not_count() {
     let revised = it.refusal("tom", scoring(id, 0, Yes)).await;
     assert_eq!(revised, ErrorReason::NotAllowed);
 
-    let close = v1::CloseReviewRequest {
-        request_id: String::new(),
-        review_id: id.clone(),
-        revision: 3,
-    };
+    let close =
+        v1::CloseReviewRequest { request_id: String::new(), review_id: id.clone(), revision: 3 };
     it.call("root", close).await.unwrap();
     assert_eq!(spreads("root").await[0], 0.5);
     assert_eq!(it.get("ada", id).await, Err(ErrorReason::NotFound));
@@ -388,8 +378,7 @@ async fn review_keeps_its_version_of_the_form() {
 #[tokio::test(start_paused = true)]
 async fn rules_sample_each_conversation_once_and_untouched_samples_expire() {
     let it = Fixture::start();
-    it.configure(|it| (it.random_percent, it.new_agent_percent) = (0, 100))
-        .await;
+    it.configure(|it| (it.random_percent, it.new_agent_percent) = (0, 100)).await;
     let (done, long) = ("conversation.completed", ("waitMs", "600000"));
     it.emit(done, (1, 1), &[long]);
     it.emit(done, (1, 1), &[long]);
@@ -413,19 +402,14 @@ async fn rules_sample_each_conversation_once_and_untouched_samples_expire() {
 #[tokio::test(start_paused = true)]
 async fn random_sample_takes_its_share_and_leaves_half_of_the_backlog() {
     let it = Fixture::start();
-    it.configure(|it| (it.random_percent, it.backlog_max) = (20, 240))
-        .await;
+    it.configure(|it| (it.random_percent, it.backlog_max) = (20, 240)).await;
     for (cell, count) in [(1, 1_500), (2, 300)] {
         (1..=count).for_each(|number| it.emit("conversation.completed", (cell, number), &[]));
     }
     it.emit("survey.scored", (1, 2_000), &[("score", "1")]);
     it.pass(0).await;
     let all = it.list("sue").await;
-    let count = |cell| {
-        all.iter()
-            .filter(|it| it.review_id.starts_with(cell))
-            .count()
-    };
+    let count = |cell| all.iter().filter(|it| it.review_id.starts_with(cell)).count();
     assert_eq!(count("c1"), 121);
     assert!((40..80).contains(&count("c2")), "{}", count("c2"));
     assert!(all.is_sorted_by(|a, b| a.position() > b.position()));
@@ -446,10 +430,8 @@ async fn list_names_a_site_that_does_not_respond() {
 async fn submitted_review_leads_to_training() {
     let it = Fixture::start();
     it.create(ID, false).await.unwrap();
-    let request = v1::AssignReviewTrainingRequest {
-        review_id: ID.to_owned(),
-        ..Default::default()
-    };
+    let request =
+        v1::AssignReviewTrainingRequest { review_id: ID.to_owned(), ..Default::default() };
     let early = it.refusal("sue", request.clone()).await;
     assert_eq!(early, ErrorReason::NotAllowed);
     it.submit(ID, No).await;

@@ -79,10 +79,7 @@ impl Holding {
 fn is_transient(refused: &Refusal) -> bool {
     use ErrorReason::{NodeUnreachable, OutcomeUnknown, QuorumLost};
     refused.retry_after_ms > 0
-        || matches!(
-            refused.reason(),
-            NodeUnreachable | OutcomeUnknown | QuorumLost
-        )
+        || matches!(refused.reason(), NodeUnreachable | OutcomeUnknown | QuorumLost)
 }
 
 impl Worker for Holding {

@@ -49,9 +49,7 @@ struct Service {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
-    let service = Arc::new(Service {
-        context: context.clone(),
-    });
+    let service = Arc::new(Service { context: context.clone() });
     let link: Arc<dyn Regions> = service.clone();
     context.links.regions.set(&link);
     let holding = Arc::new(holding::Holding(service.clone()));

@@ -42,10 +42,7 @@ fn patience_is_the_total_wait_of_all_queues_per_abandonment() {
     let rows = [("fra", 10, 9_000), ("fra", 20, 3_000), ("iad", 29, 9_000)];
     let found = estimate(&rows.map(|(region, left, wait_s)| waits(region, left, wait_s)));
     assert_eq!(found["fra"].patience_s, Some(400.0));
-    assert_eq!(
-        (found["iad"].abandoned, found["iad"].patience_s),
-        (29, None)
-    );
+    assert_eq!((found["iad"].abandoned, found["iad"].patience_s), (29, None));
 }
 
 #[test]

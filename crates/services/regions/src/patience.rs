@@ -54,10 +54,7 @@ async fn estimate(service: &Service, old: Option<&Estimates>) -> Result<Estimate
             *new = old.estimate.unwrap_or_default();
         }
     }
-    let entry = |(region, estimate)| RegionEstimate {
-        region,
-        estimate: Some(estimate),
-    };
+    let entry = |(region, estimate)| RegionEstimate { region, estimate: Some(estimate) };
     Ok(Estimates {
         regions: regions.into_iter().map(entry).collect(),
         estimated_wall_ms: now_ms,
@@ -102,16 +99,11 @@ impl Timer for Refresh {
         let scan = Scan::prefix(Profile::KIND, Order::Id, "");
         let profiles = service.context.store.scan::<Profile>(group, scan).await?;
         let result = match profiles.items.is_empty() {
-            true => Ok(Estimates {
-                due_wall_ms: 0,
-                ..due.value.clone()
-            }),
+            true => Ok(Estimates { due_wall_ms: 0, ..due.value.clone() }),
             false => estimate(service, Some(&due.value)).await,
         };
-        let postponed = Estimates {
-            due_wall_ms: service.now_ms() + RETRY_INTERVAL_MS,
-            ..due.value.clone()
-        };
+        let postponed =
+            Estimates { due_wall_ms: service.now_ms() + RETRY_INTERVAL_MS, ..due.value.clone() };
         let mut writes = Transaction::default();
         writes.update(&due, result.as_ref().unwrap_or(&postponed));
         service.context.store.commit(group, writes).await?;

@@ -57,10 +57,7 @@ fn describe(
     let describe = |(region, (profile, revision)): (String, (RegionProfile, u64))| {
         let estimate = estimates.of(&region);
         CustomerRegion {
-            times: Some(model::times(
-                &profile,
-                estimate.and_then(|it| it.patience_s),
-            )),
+            times: Some(model::times(&profile, estimate.and_then(|it| it.patience_s))),
             region,
             profile: Some(profile),
             revision,
@@ -135,10 +132,7 @@ async fn set(
         return Err(not_found("site", region));
     }
     let given = (request.profile.clone()).ok_or_else(|| field_invalid("profile", "is required"))?;
-    let profile = Profile {
-        region: region.clone(),
-        profile: Some(model::validated(given)?),
-    };
+    let profile = Profile { region: region.clone(), profile: Some(model::validated(given)?) };
     let rule = || async {
         let read = store.get::<Profile>(CONTROL_GROUP, region).await?;
         if read.as_ref().map_or(0, |read| read.revision) != request.revision {

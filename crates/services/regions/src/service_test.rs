@@ -238,10 +238,8 @@ async fn estimate_is_refreshed_hourly_and_survives_a_missing_site() {
     it.world.waits.lock().rows = vec![waits("sha", 30, 24_000)];
     it.pass(REFRESH_INTERVAL_MS).await;
     assert_eq!(it.target_s(), Some(41.0));
-    *it.world.waits.lock() = HistoryRows {
-        missing_sites: vec!["sha".to_owned()],
-        ..HistoryRows::default()
-    };
+    *it.world.waits.lock() =
+        HistoryRows { missing_sites: vec!["sha".to_owned()], ..HistoryRows::default() };
     it.pass(REFRESH_INTERVAL_MS).await;
     let listed = it.call(v1::ListRegionsRequest {}).await.unwrap();
     assert_eq!(listed.missing_sites, ["sha"]);
@@ -264,10 +262,7 @@ async fn card_exists_while_the_region_has_a_profile() {
     it.create("sha", false).await.unwrap();
     let card = it.call(read.clone()).await.unwrap().card.unwrap();
     assert_eq!([card.name, card.time_zone], ["China", "Asia/Shanghai"]);
-    let delete = v1::DeleteRegionProfileRequest {
-        region: "sha".to_owned(),
-        ..Default::default()
-    };
+    let delete = v1::DeleteRegionProfileRequest { region: "sha".to_owned(), ..Default::default() };
     it.call(delete).await.unwrap();
     assert_eq!(it.call(read).await.unwrap().card, None);
 }

@@ -54,9 +54,7 @@ impl Calendar {
 
     fn instant(&self, date: Date, time: Time) -> u64 {
         let found = self.0.to_timestamp(date.to_datetime(time));
-        found.map_or(WALL_MS_MAX, |it| {
-            (it.as_millisecond().max(0) as u64).min(WALL_MS_MAX)
-        })
+        found.map_or(WALL_MS_MAX, |it| (it.as_millisecond().max(0) as u64).min(WALL_MS_MAX))
     }
 
     /// Returns the period of a query.
@@ -170,17 +168,11 @@ impl Calendar {
     pub(crate) fn describe(&self, period: &Range<u64>) -> String {
         let [first, last] =
             [period.start, period.end.saturating_sub(1)].map(|it| self.at(it).date());
-        format!(
-            "{first} to {last} ({})",
-            self.0.iana_name().unwrap_or("UTC")
-        )
+        format!("{first} to {last} ({})", self.0.iana_name().unwrap_or("UTC"))
     }
 }
 
 pub(crate) fn too_many_rows() -> Refusal {
     let advice = "choose a longer interval, a shorter period or a filter";
-    field_invalid(
-        "query",
-        format!("gives more than {ROWS_MAX} rows; {advice}"),
-    )
+    field_invalid("query", format!("gives more than {ROWS_MAX} rows; {advice}"))
 }

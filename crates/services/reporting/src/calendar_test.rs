@@ -29,15 +29,8 @@ fn days_with_a_clock_change_have_23_or_25_hours() {
     assert_eq!(hours("2026-03-29").len(), 23);
     let autumn = hours("2026-10-25");
     assert_eq!(autumn.len(), 25);
-    assert_eq!(
-        autumn[2..4],
-        ["2026-10-25 02:00 +02:00", "2026-10-25 02:00 +01:00"]
-    );
-    let week = labels(
-        "Europe/Berlin",
-        ["2026-10-25"; 2],
-        ReportInterval::HourOfWeek,
-    );
+    assert_eq!(autumn[2..4], ["2026-10-25 02:00 +02:00", "2026-10-25 02:00 +01:00"]);
+    let week = labels("Europe/Berlin", ["2026-10-25"; 2], ReportInterval::HourOfWeek);
     assert_eq!(week[2..5], ["Sun 02:00", "Sun 02:00", "Sun 03:00"]);
 }
 
@@ -48,16 +41,9 @@ fn intervals_follow_the_local_calendar() {
     let range = ["2026-01-30", "2026-02-10"];
     let weeks = labels("America/New_York", range, ReportInterval::Week);
     assert_eq!(weeks, ["2026-01-30", "2026-02-02", "2026-02-09"]);
-    assert_eq!(
-        labels("", range, ReportInterval::Month),
-        ["2026-01", "2026-02"]
-    );
+    assert_eq!(labels("", range, ReportInterval::Month), ["2026-01", "2026-02"]);
     // In Chile, this day starts at 01:00.
-    let days = labels(
-        "America/Santiago",
-        ["2026-09-05", "2026-09-07"],
-        ReportInterval::Day,
-    );
+    let days = labels("America/Santiago", ["2026-09-05", "2026-09-07"], ReportInterval::Day);
     assert_eq!(days, ["2026-09-05", "2026-09-06", "2026-09-07"]);
 }
 

@@ -46,10 +46,7 @@ pub fn warnings(missing_sites: &[String], gaps: &[ReportGap]) -> Vec<String> {
     let sites = missing_sites.join(", ");
     let omitted = (!sites.is_empty())
         .then(|| format!("The figures omit the sites that did not respond: {sites}."));
-    omitted
-        .into_iter()
-        .chain(gaps.iter().map(describe))
-        .collect()
+    omitted.into_iter().chain(gaps.iter().map(describe)).collect()
 }
 
 /// Renders the rows as RFC 4180 CSV with a header. It starts with a byte order mark, without which
@@ -105,11 +102,7 @@ pub(crate) fn text(name: &str, plan: &Plan, report: &RunReportResponse, url: &st
             let format = |value: &f64| format_value(it.unit, *value);
             let previous = row.previous.get(it.id).map(format);
             let previous = previous.map_or_else(String::new, |it| format!(" (previously {it})"));
-            Some(format!(
-                "{} {}{previous}",
-                it.name,
-                format(row.values.get(it.id)?)
-            ))
+            Some(format!("{} {}{previous}", it.name, format(row.values.get(it.id)?)))
         };
         Vec::from_iter(MEASURES.iter().filter_map(figure))
     };
@@ -121,20 +114,12 @@ pub(crate) fn text(name: &str, plan: &Plan, report: &RunReportResponse, url: &st
     parts.extend(report.total.as_ref().map(|it| figures(it).join("\n")));
     let is_grouped = plan.group_by != ReportGrouping::Unspecified;
     let is_divided = is_grouped || plan.interval != ReportInterval::Unspecified;
-    for row in report
-        .rows
-        .iter()
-        .take(TEXT_ROWS_MAX)
-        .filter(|_| is_divided)
-    {
+    for row in report.rows.iter().take(TEXT_ROWS_MAX).filter(|_| is_divided) {
         let key = match row.key.as_str() {
             "" if is_grouped => "(none)".to_owned(),
             key => printable::line(key),
         };
-        let row = ReportLine {
-            previous: Default::default(),
-            ..row.clone()
-        };
+        let row = ReportLine { previous: Default::default(), ..row.clone() };
         let title = format!("{} {key}", row.label);
         parts.push(format!("{}\n{}", title.trim(), figures(&row).join(", ")));
     }

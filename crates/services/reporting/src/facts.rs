@@ -99,11 +99,7 @@ impl Series {
 
     pub(crate) fn of_block(id: &str) -> Self {
         let prefix = id.split('/').next();
-        let others = [
-            Self::Tickets,
-            Self::SampleConversations,
-            Self::SampleTickets,
-        ];
+        let others = [Self::Tickets, Self::SampleConversations, Self::SampleTickets];
         let found = others.into_iter().find(|it| Some(it.prefix()) == prefix);
         found.unwrap_or(Self::Conversations)
     }
@@ -222,10 +218,7 @@ impl StatusDay {
         self.changes.truncate(DAY_CHANGES_MAX - 1);
         // A new leader's clock can be behind.
         let offset_ms = ((wall_ms % DAY_MS) as u32).max(last.map_or(0, |it| it.offset_ms));
-        self.changes.push(StatusChange {
-            offset_ms,
-            presence: presence.into(),
-        });
+        self.changes.push(StatusChange { offset_ms, presence: presence.into() });
         true
     }
 }

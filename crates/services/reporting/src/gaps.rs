@@ -44,11 +44,7 @@ impl Reporting {
             gaps.push(gap(ReportGapCause::Deleted, 0, through_ms));
         }
         for lost in backlog.gaps {
-            gaps.push(gap(
-                ReportGapCause::Lost,
-                lost.from_wall_ms,
-                lost.to_wall_ms,
-            ));
+            gaps.push(gap(ReportGapCause::Lost, lost.from_wall_ms, lost.to_wall_ms));
         }
         let late = (backlog.pending_wall_ms).filter(|since_ms| since_ms + DELAY_MS_MAX < now_ms);
         gaps.extend(late.map(|since_ms| gap(ReportGapCause::Delayed, since_ms, now_ms)));

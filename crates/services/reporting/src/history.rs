@@ -31,10 +31,7 @@ fn scan(wall_ms: &Range<u64>, group_by: &[ReportGrouping]) -> CellScan {
 }
 
 fn only(property: ReportGrouping, name: &str) -> NameFilter {
-    NameFilter {
-        property: property.into(),
-        names: vec![name.to_owned()],
-    }
+    NameFilter { property: property.into(), names: vec![name.to_owned()] }
 }
 
 impl Gathered {
@@ -79,12 +76,8 @@ impl History for Reporting {
         let mut edges = Vec::from_iter(starts.map(|start| start.max(wall_ms.start)));
         let slots = (0..edges.len() as u32).collect();
         edges.push(wall_ms.end.max(wall_ms.start));
-        let scan = CellScan {
-            edges,
-            slots,
-            filters: vec![only(Queue, queue)],
-            ..CellScan::default()
-        };
+        let scan =
+            CellScan { edges, slots, filters: vec![only(Queue, queue)], ..CellScan::default() };
         let found = self.gather(&scan).await?;
         Ok(found.convert(Sum::Offered, |slot, _, sums| QueueDemand {
             queue: queue.to_owned(),
@@ -96,10 +89,7 @@ impl History for Reporting {
     }
 
     async fn waits(&self, wall_ms: Range<u64>) -> Result<HistoryRows<RegionWaits>, Refusal> {
-        let scan = CellScan {
-            omit_asynchronous: true,
-            ..scan(&wall_ms, &[Region, Queue])
-        };
+        let scan = CellScan { omit_asynchronous: true, ..scan(&wall_ms, &[Region, Queue]) };
         let found = self.gather(&scan).await?;
         Ok(found.convert(Sum::Offered, |_, key, sums| {
             let (region, queue) = key.split_once(SEPARATOR).unwrap_or_default();

@@ -76,11 +76,7 @@ pub(crate) fn load_permille(config: &RoutingConfig, agent: &str, channel: &str) 
     let channel = config.channels.get(&ChannelId::new(channel).ok()?)?;
     let capacity = agent_profile(config, agent)?.capacity;
     let share = channel.cost.saturating_mul(1_000).checked_div(capacity)?;
-    Some(if channel.exclusive {
-        1_000
-    } else {
-        share.min(1_000)
-    })
+    Some(if channel.exclusive { 1_000 } else { share.min(1_000) })
 }
 
 /// Returns what `conversation.completed` says about a conversation.
@@ -148,16 +144,11 @@ impl Reporting {
         let Some((series, _, number)) = previous else {
             return Ok(());
         };
-        facts::update(
-            (records, writes),
-            (series, number),
-            (&[], entry.wall_ms),
-            |fact| {
-                let ended_ms = fact.opened_wall_ms + u64::from(fact.duration_s) * 1_000;
-                let is_soon = new.opened_wall_ms <= ended_ms + REPEAT_WINDOW_MS;
-                fact.is_answered && is_soon && !std::mem::replace(&mut fact.is_repeated, true)
-            },
-        )
+        facts::update((records, writes), (series, number), (&[], entry.wall_ms), |fact| {
+            let ended_ms = fact.opened_wall_ms + u64::from(fact.duration_s) * 1_000;
+            let is_soon = new.opened_wall_ms <= ended_ms + REPEAT_WINDOW_MS;
+            fact.is_answered && is_soon && !std::mem::replace(&mut fact.is_repeated, true)
+        })
     }
 
     /// Records a ticket under its assignee, and the queue, channel and region of its account.
@@ -183,18 +174,11 @@ impl Reporting {
             (Channel, account.map_or("", |it| it.channel.as_str())),
             (Region, region),
         ];
-        facts::update(
-            target,
-            (Series::Tickets, number),
-            (&names, entry.wall_ms),
-            |fact| {
-                fact.opened_wall_ms = data.number("createdWallMs").unwrap_or(entry.wall_ms);
-                fact.met_sla = Some(data.text("sla"))
-                    .filter(|it| !it.is_empty())
-                    .map(|it| it == "met");
-                true
-            },
-        )
+        facts::update(target, (Series::Tickets, number), (&names, entry.wall_ms), |fact| {
+            fact.opened_wall_ms = data.number("createdWallMs").unwrap_or(entry.wall_ms);
+            fact.met_sla = Some(data.text("sla")).filter(|it| !it.is_empty()).map(|it| it == "met");
+            true
+        })
     }
 
     fn record_status(
@@ -341,10 +325,7 @@ impl Timer for Trimmer {
         let oldest = records.expired(u64::MAX).map(AsRef::<Record>::as_ref);
         let before = Snapshot(records.clone()).get::<Trimmed>(HISTORY_ID)?;
         let mut trimmed = before.map(|stored| stored.value).unwrap_or_default();
-        for record in oldest
-            .filter(|it| is_history(it.key.kind()))
-            .take(DELETES_MAX)
-        {
+        for record in oldest.filter(|it| is_history(it.key.kind())).take(DELETES_MAX) {
             match record.key.kind() {
                 _ if bytes == 0 => break,
                 FactBlock::KIND => writes.delete::<FactBlock>(record.key.id()),

@@ -33,9 +33,8 @@ const DAYS_MAX: u32 = 120;
 const AGENT_DAILY: f64 = 24.0;
 const CONVERSATIONS_MAX: f64 = 200_000.0;
 /// The share of a day's conversations in each local hour, in thousandths.
-const HOURLY: [u32; 24] = [
-    4, 2, 2, 2, 2, 3, 8, 22, 50, 82, 96, 90, 70, 74, 86, 84, 76, 66, 54, 46, 36, 24, 14, 7,
-];
+const HOURLY: [u32; 24] =
+    [4, 2, 2, 2, 2, 3, 8, 22, 50, 82, 96, 90, 70, 74, 86, 84, 76, 66, 54, 46, 36, 24, 14, 7];
 /// The volume on each weekday from Monday, relative to the mean.
 const WEEKLY: [f64; 7] = [1.25, 1.12, 1.06, 1.04, 1.08, 0.78, 0.67];
 /// The local hours at which the agents' shifts start, in turn.
@@ -51,27 +50,13 @@ const SHIFT: [(u64, Presence); 6] = [
 ];
 /// The mean patience of the customers in each region, in turn.
 const PATIENCE_MS: [f64; 3] = [420_000.0, 240_000.0, 130_000.0];
-const TOPICS: [&str; 8] = [
-    "booking",
-    "booking",
-    "booking",
-    "refund",
-    "refund",
-    "billing",
-    "login",
-    "complaint",
-];
+const TOPICS: [&str; 8] =
+    ["booking", "booking", "booking", "refund", "refund", "billing", "login", "complaint"];
 /// The topic that grows during the last [`RISING_DAYS`].
 const RISING_TOPIC: &str = "payment-failed";
 const RISING_DAYS: f64 = 10.0;
-const DISPOSITIONS: [&str; 6] = [
-    "resolved",
-    "resolved",
-    "resolved",
-    "resolved",
-    "follow-up",
-    "escalated",
-];
+const DISPOSITIONS: [&str; 6] =
+    ["resolved", "resolved", "resolved", "resolved", "follow-up", "escalated"];
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Reporting>>) {
     handlers.add::<v1::CreateSampleHistoryRequest>(|service, request, call| {
@@ -82,11 +67,7 @@ pub(crate) fn declare(handlers: &mut Handlers<Arc<Reporting>>) {
             let cell = clear(service, &request.request_id).await?;
             let done =
                 || async { Ok((Transaction::default(), v1::DeleteSampleHistoryResponse {})) };
-            (service
-                .context
-                .store
-                .write(call, (cell, &request.request_id), done))
-            .await
+            (service.context.store.write(call, (cell, &request.request_id), done)).await
         })
     });
 }
@@ -231,9 +212,7 @@ fn shifts(calendar: &Calendar, period: &Range<u64>, number: usize) -> Vec<(u64, 
 impl<'a> Stream<'a> {
     /// Generates a conversation. `load` is the volume at that time relative to the mean.
     fn conversation(&self, dice: &Dice, wall_ms: u64, load: f64, age_days: f64) -> Entry<'a> {
-        let channel = dice
-            .pick(&self.accounts)
-            .map_or("web", |it| it.channel.as_str());
+        let channel = dice.pick(&self.accounts).map_or("web", |it| it.channel.as_str());
         let is_rising = dice.chance(0.01 + 0.16 * (1.0 - age_days / RISING_DAYS).max(0.0));
         let topic = dice.pick(&TOPICS).filter(|_| !is_rising);
         let (topic, (queue, rules)) = (topic.unwrap_or(RISING_TOPIC), self.queue);
@@ -263,10 +242,7 @@ impl<'a> Stream<'a> {
             names[3] = &agent.profile.team;
             names[6] = dice.pick(&DISPOSITIONS).unwrap_or_default();
         }
-        let level = (
-            rules.service_level.threshold_ms,
-            rules.service_level.definition,
-        );
+        let level = (rules.service_level.threshold_ms, rules.service_level.definition);
         fact.met_service_level = fact.meets(level, fact.is_abandoned && fact.wait_ms < 10_000);
         let names = Names(names);
         Entry { fact, names }
@@ -307,11 +283,7 @@ fn traffic<'a>(
                 let is_reserve = agent.profile.pool == Pool::Reserve;
                 agent_daily / (queues * if is_reserve { 3 } else { 1 }) as f64
             };
-            let daily: f64 = agents
-                .iter()
-                .filter(|it| it.profile.site == *site)
-                .map(share)
-                .sum();
+            let daily: f64 = agents.iter().filter(|it| it.profile.site == *site).map(share).sum();
             let is_related = |account: &&ChannelAccountConfig| {
                 let default = config.queues.get(&account.queue);
                 account.site == *site
@@ -324,11 +296,7 @@ fn traffic<'a>(
                 patience_ms: PATIENCE_MS[site_number % PATIENCE_MS.len()],
                 handle_ms: 300_000.0 + 40_000.0 * (number % 4) as f64,
                 agents,
-                accounts: config
-                    .channel_accounts
-                    .values()
-                    .filter(is_related)
-                    .collect(),
+                accounts: config.channel_accounts.values().filter(is_related).collect(),
             };
             let calendar = calendar(config, site)?;
             for date in dates(&calendar, period).filter(|_| daily > 0.0) {
@@ -369,10 +337,7 @@ fn ticket<'a>(dice: &Dice, conversation: &Entry<'a>) -> Option<Entry<'a>> {
 /// Adds a record to the last transaction, or to a new one if that is half full.
 fn put(batches: &mut Vec<(Transaction, usize)>, entity: &impl Entity) {
     let bytes = entity.encoded_len() + 2 * limits::OVERHEAD_BYTES as usize;
-    if batches
-        .last()
-        .is_none_or(|it| it.1 > limits::TXN_BYTES_MAX as usize / 2)
-    {
+    if batches.last().is_none_or(|it| it.1 > limits::TXN_BYTES_MAX as usize / 2) {
         batches.push(Default::default());
     }
     if let Some((writes, used)) = batches.last_mut() {
@@ -400,9 +365,7 @@ fn generate(
                 team: profile.team.clone(),
                 changes: Vec::new(),
             };
-            days.entry(day)
-                .or_insert_with(empty)
-                .push(*wall_ms, *presence);
+            days.entry(day).or_insert_with(empty).push(*wall_ms, *presence);
         }
         days.values().for_each(|day| put(&mut batches, day));
         agents.push(Agent {
@@ -415,15 +378,12 @@ fn generate(
     let team = |queue| Vec::from_iter(agents.iter().filter(|it| it.serves(queue)));
     let teams = Vec::from_iter(config.queues.values().map(team));
     let mut all = traffic(config, period, &teams)?;
-    for (series, entries) in [Series::SampleConversations, Series::SampleTickets]
-        .iter()
-        .zip(&mut all)
+    for (series, entries) in
+        [Series::SampleConversations, Series::SampleTickets].iter().zip(&mut all)
     {
         entries.retain(|it| period.contains(&it.fact.opened_wall_ms));
         entries.sort_by_key(|it| it.fact.opened_wall_ms);
-        (1..)
-            .zip(entries.iter_mut())
-            .for_each(|(number, it)| it.fact.number = number);
+        (1..).zip(entries.iter_mut()).for_each(|(number, it)| it.fact.number = number);
         for block in entries.chunks(BLOCK_FACTS_MAX) {
             let id = series.block_id(block[0].fact.number, 0);
             put(&mut batches, &FactBlock::pack(id, block, period.end));

@@ -74,10 +74,7 @@ impl CellScan {
     /// Returns the slot and the end of the interval that contains an instant.
     fn interval(&self, wall_ms: u64) -> Option<(u32, u64)> {
         let next = self.edges.partition_point(|edge| *edge <= wall_ms);
-        Some((
-            *self.slots.get(next.checked_sub(1)?)?,
-            *self.edges.get(next)?,
-        ))
+        Some((*self.slots.get(next.checked_sub(1)?)?, *self.edges.get(next)?))
     }
 
     fn selects(&self, names: &Names<'_>) -> bool {
@@ -248,12 +245,7 @@ impl CellScan {
 
 impl Row {
     pub(crate) fn new(position: u64, key: &str, numbers: &[u64]) -> Self {
-        Self {
-            position,
-            key: key.to_owned(),
-            numbers: numbers.to_vec(),
-            ..Self::default()
-        }
+        Self { position, key: key.to_owned(), numbers: numbers.to_vec(), ..Self::default() }
     }
 
     pub(crate) fn order(&self) -> (u64, &str) {

@@ -39,10 +39,7 @@ struct World {
 #[async_trait::async_trait]
 impl Channels for World {
     fn info(&self, account: &str) -> Option<ChannelInfo> {
-        Some(ChannelInfo {
-            is_email: account == "mail-de",
-            ..ChannelInfo::default()
-        })
+        Some(ChannelInfo { is_email: account == "mail-de", ..ChannelInfo::default() })
     }
 
     async fn send(&self, to: &Address, key: &str, text: &str) -> Result<(), Refusal> {
@@ -79,11 +76,7 @@ struct Fixture {
 }
 
 fn query(group_by: By, interval: ReportInterval) -> ReportQuery {
-    ReportQuery {
-        group_by: group_by.into(),
-        interval: interval.into(),
-        ..ReportQuery::default()
-    }
+    ReportQuery { group_by: group_by.into(), interval: interval.into(), ..ReportQuery::default() }
 }
 
 impl Fixture {
@@ -120,12 +113,7 @@ impl Fixture {
         let it = Self::start(64);
         let first = "waitMs=10000 firstReplyMs=5000 firstResponseMs=15000 handleMs=100000 topic==x";
         it.complete("c1-10", HOUR_MS, &format!("{ANSWERED} {first}"));
-        it.emit(
-            1,
-            "conversation.disposition_set",
-            "c1-10",
-            "disposition=resolved",
-        );
+        it.emit(1, "conversation.disposition_set", "c1-10", "disposition=resolved");
         it.emit(1, "survey.scored", "c1-10", "score=5");
         let second = format!("wrapUpMs=20000 handleMs=120000 {ANSWERED} {first}");
         it.complete("c1-10", HOUR_MS, &second);
@@ -133,11 +121,7 @@ impl Fixture {
         it.complete("c1-20", HOUR_MS, &slow);
         it.complete("c2-10", HOUR_MS, &format!("{ABANDONED} waitMs=60000"));
         it.complete("c2-11", HOUR_MS, &format!("{ABANDONED} waitMs=4000"));
-        it.complete(
-            "c2-12",
-            HOUR_MS,
-            "queue=city-zh region=sha outcome=bot bot=true",
-        );
+        it.complete("c2-12", HOUR_MS, "queue=city-zh region=sha outcome=bot bot=true");
         it.complete("c2-13", HOUR_MS, &format!("{ABANDONED} synthetic=true"));
         let ticket = format!("account=web-de sla=met createdWallMs={}", NOW_MS - HOUR_MS);
         it.emit(1, "ticket.resolved", "T1-7", &ticket);
@@ -161,9 +145,7 @@ impl Fixture {
 
     async fn report(&self, query: ReportQuery) -> RunReportResponse {
         let (query, compare) = (Some(query), true);
-        self.call(v1::RunReportRequest { query, compare })
-            .await
-            .unwrap()
+        self.call(v1::RunReportRequest { query, compare }).await.unwrap()
     }
 
     async fn total(&self, measure: &str) -> Option<f64> {
@@ -178,9 +160,7 @@ impl Fixture {
     }
 
     fn emit(&self, cell: usize, kind: &str, subject: &str, facts: &str) {
-        let facts = facts
-            .split_whitespace()
-            .map(|it| it.split_once('=').unwrap());
+        let facts = facts.split_whitespace().map(|it| it.split_once('=').unwrap());
         let event = Event {
             kind: kind.to_owned(),
             subject: subject.to_owned(),
@@ -192,12 +172,7 @@ impl Fixture {
 
     fn complete(&self, id: &str, age_ms: u64, facts: &str) {
         let facts = format!("openedWallMs={} {facts}", self.clock.now_ms() - age_ms);
-        self.emit(
-            id[1..2].parse().unwrap(),
-            "conversation.completed",
-            id,
-            &facts,
-        );
+        self.emit(id[1..2].parse().unwrap(), "conversation.completed", id, &facts);
     }
 }
 
@@ -224,10 +199,7 @@ async fn every_measure_matches_a_calculation_by_hand() {
         ("ticket_sla", 1.0),
     ];
     let total = it.report(ReportQuery::default()).await.total.unwrap();
-    assert_eq!(
-        total.values,
-        expected.map(|it| (it.0.to_owned(), it.1)).into()
-    );
+    assert_eq!(total.values, expected.map(|it| (it.0.to_owned(), it.1)).into());
 }
 
 #[tokio::test(start_paused = true)]
@@ -240,15 +212,9 @@ async fn totals_agree_across_groupings_intervals_and_drill_downs() {
         assert_eq!(report.total, expected);
         for (measure, count) in [("offered", 4), ("abandoned", 2)] {
             let mut sum = 0;
-            for row in report
-                .rows
-                .iter()
-                .filter(|row| row.values.get(measure) > Some(&0.0))
-            {
-                let filter = (by != 0).then(|| v1::ReportFilter {
-                    property: by,
-                    values: vec![row.key.clone()],
-                });
+            for row in report.rows.iter().filter(|row| row.values.get(measure) > Some(&0.0)) {
+                let filter = (by != 0)
+                    .then(|| v1::ReportFilter { property: by, values: vec![row.key.clone()] });
                 let request = v1::DrillDownReportRequest {
                     query: Some(ReportQuery {
                         from_wall_ms: row.from_wall_ms,
@@ -274,17 +240,10 @@ async fn measures_that_do_not_apply_are_absent() {
     let it = Fixture::with_history().await;
     let rows = async |by| it.report(query(by, ReportInterval::Unspecified)).await.rows;
     let agent = rows(By::Agent).await.pop().unwrap();
-    assert_eq!(
-        (&*agent.key, agent.values["occupancy"]),
-        ("grace-miller", 0.1)
-    );
+    assert_eq!((&*agent.key, agent.values["occupancy"]), ("grace-miller", 0.1));
     assert!(!agent.values.contains_key("abandoned"));
     let queues = rows(By::Queue).await;
-    assert!(
-        queues
-            .iter()
-            .all(|row| !row.values.contains_key("occupancy"))
-    );
+    assert!(queues.iter().all(|row| !row.values.contains_key("occupancy")));
     assert_eq!(rows(By::Disposition).await[1].key, "resolved");
 }
 
@@ -310,10 +269,7 @@ async fn missing_site_is_named_and_limits_apply() {
     assert_eq!(it.total("offered").await, Some(2.0));
     assert_eq!(it.total("occupancy").await, None);
     it.memory.groups[2].set_quorum(false);
-    assert_eq!(
-        it.report(ReportQuery::default()).await.missing_sites,
-        ["sha"]
-    );
+    assert_eq!(it.report(ReportQuery::default()).await.missing_sites, ["sha"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -332,11 +288,7 @@ async fn drill_down_pages_through_dense_blocks_without_repeats() {
         let page = it.call(request.clone()).await.unwrap();
         assert_eq!(page.total, 130);
         assert!(page.conversations.iter().all(|it| it.topic.ends_with("-1")));
-        ids.extend(
-            page.conversations
-                .into_iter()
-                .map(|it| (NOW_MS - it.opened_wall_ms, it.id)),
-        );
+        ids.extend(page.conversations.into_iter().map(|it| (NOW_MS - it.opened_wall_ms, it.id)));
         request.page_token = page.next_page_token;
     }
     assert!(ids.is_sorted_by(|a, b| a < b) && request.page_token.is_empty());
@@ -350,38 +302,22 @@ async fn oldest_history_is_deleted_at_a_quarter_of_the_quota() {
         it.complete(&format!("c1-{}", number << 13), 1_000 - number, ANSWERED);
     }
     it.pass(0).await;
-    let bytes = it.memory.groups[1]
-        .records()
-        .usage_of(FactBlock::KIND)
-        .bytes;
+    let bytes = it.memory.groups[1].records().usage_of(FactBlock::KIND).bytes;
     assert!((240 << 10..=256 << 10).contains(&bytes), "{bytes}");
     let history = it.context.links.history.get().unwrap();
     let kept = history.handled(0..NOW_MS + 1).await.unwrap().rows;
-    assert_eq!(
-        kept.last().unwrap().opened_wall_ms,
-        NOW_MS + 1 - kept.len() as u64
-    );
+    assert_eq!(kept.last().unwrap().opened_wall_ms, NOW_MS + 1 - kept.len() as u64);
     let gaps = it.report(ReportQuery::default()).await.gaps;
     assert_eq!(gaps[0].cause(), v1::ReportGapCause::Deleted);
     it.pass(401 * DAY_MS).await;
-    assert_eq!(
-        it.memory.groups[1]
-            .records()
-            .usage_of(FactBlock::KIND)
-            .bytes,
-        0
-    );
+    assert_eq!(it.memory.groups[1].records().usage_of(FactBlock::KIND).bytes, 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn csv_has_a_byte_order_mark_and_no_formula() {
     let it = Fixture::with_history().await;
     let query = Some(query(By::Topic, ReportInterval::Day));
-    let csv = it
-        .call(v1::ExportReportRequest { query })
-        .await
-        .unwrap()
-        .csv;
+    let csv = it.call(v1::ExportReportRequest { query }).await.unwrap().csv;
     assert!(csv.starts_with("\u{feff}interval,topic,offered,"), "{csv}");
     let row = "\r\n2026-12-21,'=x,1,1,0,0.0000,1.0000,10.0,15.0,120.0,20.0,0,1.0000,,1.0000,,\r\n";
     assert!(csv.ends_with(row), "{csv}");
@@ -391,52 +327,28 @@ async fn csv_has_a_byte_order_mark_and_no_formula() {
 async fn link_returns_demand_waits_totals_and_statuses() {
     let it = Fixture::with_history().await;
     it.pass(3 * DAY_MS).await;
-    it.emit(
-        2,
-        "agent.status_changed",
-        "grace-miller",
-        "status=not_ready",
-    );
+    it.emit(2, "agent.status_changed", "grace-miller", "status=not_ready");
     it.pass(MINUTE_MS).await;
     let (history, now_ms) = (it.context.links.history.get().unwrap(), it.clock.now_ms());
     let all = || now_ms - 400 * DAY_MS..now_ms;
     let demand = history.demand("travel-en", all()).await.unwrap().rows;
-    let demand = Vec::from_iter(
-        demand
-            .iter()
-            .map(|it| (it.start_wall_ms, it.offered, it.handle_ms)),
-    );
+    let demand =
+        Vec::from_iter(demand.iter().map(|it| (it.start_wall_ms, it.offered, it.handle_ms)));
     assert_eq!(demand, [(NOW_MS - HOUR_MS, 2, 360_000)]);
     let waits = history.waits(all()).await.unwrap().rows.remove(1);
-    assert_eq!(
-        (&*waits.region, waits.abandoned, waits.wait_ms),
-        ("sha", 2, 64_000)
-    );
+    assert_eq!((&*waits.region, waits.abandoned, waits.wait_ms), ("sha", 2, 64_000));
     let totals = history.agent_totals(all()).await.unwrap().rows;
-    assert_eq!(
-        (totals.len(), totals[0].first_reply_s, totals[0].csat),
-        (1, Some(5.0), Some(1.0))
-    );
+    assert_eq!((totals.len(), totals[0].first_reply_s, totals[0].csat), (1, Some(5.0), Some(1.0)));
     let (from_ms, change_ms) = (NOW_MS + DAY_MS, now_ms - MINUTE_MS);
-    let periods = history
-        .statuses(None, from_ms..u64::MAX)
-        .await
-        .unwrap()
-        .rows;
+    let periods = history.statuses(None, from_ms..u64::MAX).await.unwrap().rows;
     let periods = Vec::from_iter(periods.into_iter().map(|it| (it.wall_ms, it.is_ready)));
-    assert_eq!(
-        periods,
-        [(from_ms..change_ms, true), (change_ms..now_ms, false)]
-    );
+    assert_eq!(periods, [(from_ms..change_ms, true), (change_ms..now_ms, false)]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn sample_history_is_flagged_plausible_and_removable() {
     let it = Fixture::with_history().await;
-    let create = v1::CreateSampleHistoryRequest {
-        days: 15,
-        ..Default::default()
-    };
+    let create = v1::CreateSampleHistoryRequest { days: 15, ..Default::default() };
     let created = it.call(create.clone()).await.unwrap();
     let report = it.report(ReportQuery::default()).await;
     assert_eq!(it.call(create).await.unwrap(), created);
@@ -444,10 +356,7 @@ async fn sample_history_is_flagged_plausible_and_removable() {
     let values = report.total.unwrap().values;
     assert!(report.has_sample && values.len() == 15, "{values:?}");
     assert!((0.7..0.9).contains(&values["service_level"]), "{values:?}");
-    let rising = it
-        .call(v1::ListRisingTopicsRequest::default())
-        .await
-        .unwrap();
+    let rising = it.call(v1::ListRisingTopicsRequest::default()).await.unwrap();
     assert_eq!(rising.topics[0].topic, "payment-failed");
     let history = it.context.links.history.get().unwrap();
     assert_eq!(history.handled(0..u64::MAX).await.unwrap().rows.len(), 2);
@@ -463,16 +372,11 @@ async fn sample_history_is_flagged_plausible_and_removable() {
         ..CellScan::default()
     };
     let (peers, request) = (&it.context.peers, scan.encode_to_vec().into());
-    let page = peers
-        .call("", crate::cells::METHOD, request, Duration::MAX)
-        .await
-        .unwrap();
+    let page = peers.call("", crate::cells::METHOD, request, Duration::MAX).await.unwrap();
     assert!(page.len() <= service_kit::PEER_PAYLOAD_BYTES_MAX);
     assert!(CellRows::decode(page).unwrap().has_more);
 
-    it.call(v1::DeleteSampleHistoryRequest::default())
-        .await
-        .unwrap();
+    it.call(v1::DeleteSampleHistoryRequest::default()).await.unwrap();
     assert!(!it.report(ReportQuery::default()).await.has_sample);
     assert_eq!(it.total("offered").await, Some(4.0));
 }
@@ -491,22 +395,14 @@ fn subscribe(change: impl FnOnce(&mut v1::ReportSubscription)) -> v1::SetReportS
         ..Default::default()
     };
     change(&mut subscription);
-    v1::SetReportSubscriptionRequest {
-        request_id: String::new(),
-        subscription: Some(subscription),
-    }
+    v1::SetReportSubscriptionRequest { request_id: String::new(), subscription: Some(subscription) }
 }
 
 #[tokio::test(start_paused = true)]
 async fn subscription_sends_each_period_under_one_key_within_its_owners_limits() {
     let mut it = Fixture::with_history().await;
     it.caller.queues = vec!["travel-en".to_owned()];
-    let stored = it
-        .call(subscribe(|_| ()))
-        .await
-        .unwrap()
-        .subscription
-        .unwrap();
+    let stored = it.call(subscribe(|_| ())).await.unwrap().subscription.unwrap();
     assert_eq!(stored.next_wall_ms, NOW_MS + 18 * HOUR_MS);
     it.world.is_down.store(true, Ordering::Relaxed);
     it.pass(18 * HOUR_MS).await;
@@ -520,28 +416,16 @@ async fn subscription_sends_each_period_under_one_key_within_its_owners_limits()
     let sent = Vec::from_iter(it.world.sent.lock().values().cloned());
     assert_eq!(sent.len(), 2);
     let start = "Daily\n2026-12-21 to 2026-12-21 (Europe/Berlin)\n\nOffered 2 (previously 0)\n";
-    assert!(
-        sent[0].starts_with(start) && !sent[0].contains("city-zh"),
-        "{}",
-        sent[0]
-    );
+    assert!(sent[0].starts_with(start) && !sent[0].contains("city-zh"), "{}", sent[0]);
     let after = list(&it).await.unwrap();
-    assert_eq!(
-        (after.next_wall_ms, &*after.last_error),
-        (stored.next_wall_ms + DAY_MS, "")
-    );
+    assert_eq!((after.next_wall_ms, &*after.last_error), (stored.next_wall_ms + DAY_MS, ""));
 
     it.caller.queues = vec!["city-zh".to_owned()];
     assert_eq!(list(&it).await, None);
-    assert_eq!(
-        it.call(subscribe(|_| ())).await,
-        Err(ErrorReason::PermissionDenied)
-    );
+    assert_eq!(it.call(subscribe(|_| ())).await, Err(ErrorReason::PermissionDenied));
     it.caller.queues.clear();
-    let delete = v1::DeleteReportSubscriptionRequest {
-        name: "Daily".to_owned(),
-        ..Default::default()
-    };
+    let delete =
+        v1::DeleteReportSubscriptionRequest { name: "Daily".to_owned(), ..Default::default() };
     it.call(delete).await.unwrap();
     assert_eq!(list(&it).await, None);
 }
@@ -568,14 +452,7 @@ async fn subscription_keeps_its_limits_and_stops_without_its_owner() {
     it.caller = FixedStaff(&[("root", Role::Admin)]).principal("root");
     it.call(subscribe(|_| ())).await.unwrap();
     let (store, group) = (&it.context.store, service_kit::CONTROL_GROUP);
-    let read = async || {
-        store
-            .get::<Subscription>(group, "Daily")
-            .await
-            .unwrap()
-            .unwrap()
-            .value
-    };
+    let read = async || store.get::<Subscription>(group, "Daily").await.unwrap().unwrap().value;
     let mut stored = read().await;
     assert!(stored.owner == "sue" && stored.sites == ["sha"]);
     stored.owner = "tom".to_owned();

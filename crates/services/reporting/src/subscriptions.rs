@@ -133,24 +133,13 @@ impl Reporting {
         } else if !(1..=RECIPIENTS_MAX).contains(&recipients.len())
             || !recipients.iter().all(is_address)
         {
-            (
-                "recipients",
-                format!("must be 1 to {RECIPIENTS_MAX} email addresses"),
-            )
+            ("recipients", format!("must be 1 to {RECIPIENTS_MAX} email addresses"))
         } else if !self.email_accounts()?.contains(&settings.account) {
-            (
-                "account",
-                "must be a channel account that sends email".to_owned(),
-            )
+            ("account", "must be a channel account that sends email".to_owned())
         } else if settings.encoded_len() > SETTINGS_BYTES_MAX {
-            (
-                "query",
-                format!("must be smaller than {SETTINGS_BYTES_MAX} bytes"),
-            )
+            ("query", format!("must be smaller than {SETTINGS_BYTES_MAX} bytes"))
         } else {
-            return settings
-                .plan(self.now_ms(), caller, self.now_ms())
-                .map(drop);
+            return settings.plan(self.now_ms(), caller, self.now_ms()).map(drop);
         };
         Err(field_invalid(&format!("subscription.{field}"), problem))
     }
@@ -180,24 +169,16 @@ impl Reporting {
         let key = format!("report/{}/{}", due.name, due.period_end_wall_ms);
         let (channels, mut failures) = (context.links.channels.get()?, Vec::new());
         for recipient in &settings.recipients {
-            let to = Address {
-                account: settings.account.clone(),
-                customer: recipient.to_lowercase(),
-            };
+            let to =
+                Address { account: settings.account.clone(), customer: recipient.to_lowercase() };
             failures.extend(channels.send(&to, &key, &text).await.err());
         }
-        failures
-            .into_iter()
-            .min_by_key(is_final)
-            .map_or(Ok(()), Err)
+        failures.into_iter().min_by_key(is_final).map_or(Ok(()), Err)
     }
 }
 
 fn is_final(refused: &Refusal) -> bool {
-    matches!(
-        refused.reason(),
-        ErrorReason::NotAllowed | ErrorReason::FieldInvalid
-    )
+    matches!(refused.reason(), ErrorReason::NotAllowed | ErrorReason::FieldInvalid)
 }
 
 async fn list(
@@ -207,9 +188,7 @@ async fn list(
     let (caller, all) = (principal(call)?, service.subscriptions().await?);
     let visible = all.iter().filter(|it| it.value.is_visible_to(caller));
     Ok(v1::ListReportSubscriptionsResponse {
-        subscriptions: visible
-            .map(|it| it.value.view())
-            .collect::<Result<_, _>>()?,
+        subscriptions: visible.map(|it| it.value.view()).collect::<Result<_, _>>()?,
         email_accounts: service.email_accounts()?,
     })
 }

@@ -73,9 +73,7 @@ async fn search(
     let (mut matches, deadline) = (Vec::new(), Instant::now() + READ_TIMEOUT);
     while !hits.is_empty() && matches.len() < limit as usize {
         let batch = Vec::from_iter(hits.drain(..hits.len().min(limit as usize - matches.len())));
-        let reads = batch
-            .iter()
-            .map(|(_, hit)| read(service, &hit.id, text, call));
+        let reads = batch.iter().map(|(_, hit)| read(service, &hit.id, text, call));
         let results = join_all(reads.map(|read| timeout_at(deadline, read))).await;
         for ((cell, _), result) in batch.iter().zip(results) {
             match result {

@@ -100,11 +100,7 @@ pub(crate) struct View {
 
 impl View {
     pub(crate) fn of(current: Index) -> Self {
-        Self {
-            current,
-            archive: None,
-            customers: Arc::default(),
-        }
+        Self { current, archive: None, customers: Arc::default() }
     }
 
     pub(crate) fn with_archive(self, archive: Option<Index>) -> Self {
@@ -125,11 +121,7 @@ impl View {
 
     /// Returns hits with distinct IDs, best first, and those from the archive last.
     pub(crate) fn search(&self, query: &IndexQuery) -> Result<IndexHits, fulltext::Error> {
-        let mut own = self
-            .customers
-            .get(&query.agent)
-            .cloned()
-            .unwrap_or_default();
+        let mut own = self.customers.get(&query.agent).cloned().unwrap_or_default();
         own.extend((!query.agent.is_empty()).then(|| format!("agent:{}", query.agent)));
         let filters = query.filters.iter();
         let filters = Vec::from_iter(filters.map(|it| [&it.terms[..], &own[..]].concat()));
@@ -148,11 +140,7 @@ impl View {
                 let is_complete = found.len() < limit;
                 for fulltext::Hit { id, score } in found {
                     if hits.len() < wanted && seen.insert(id.clone()) {
-                        hits.push(IndexHit {
-                            id,
-                            score,
-                            archived,
-                        });
+                        hits.push(IndexHit { id, score, archived });
                     }
                 }
                 if is_complete {

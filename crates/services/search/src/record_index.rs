@@ -29,12 +29,7 @@ struct State {
 
 impl RecordIndex {
     pub(crate) fn new(source: Arc<dyn SearchSource>, stop: CancellationToken) -> Self {
-        Self(Arc::new(Mutex::new(State {
-            source,
-            stop,
-            open: None,
-            indexed: Snapshot::default(),
-        })))
+        Self(Arc::new(Mutex::new(State { source, stop, open: None, indexed: Snapshot::default() })))
     }
 }
 
@@ -50,10 +45,7 @@ impl Indexer for RecordIndex {
         _is_searched: bool,
     ) -> Result<Option<View>, Failure> {
         let state = self.0.clone();
-        blocking(pool, move || {
-            state.lock().update(Snapshot(records)).map(Some)
-        })
-        .await
+        blocking(pool, move || state.lock().update(Snapshot(records)).map(Some)).await
     }
 
     fn discard(self) {}
@@ -105,10 +97,7 @@ pub(crate) fn in_memory() -> Result<(Index, Writer), Failure> {
 
 /// Returns the keys of a kind whose records differ between two snapshots.
 fn changed_keys(old: &Records, new: &Records, kind: &str) -> BTreeSet<Key> {
-    let changes = new.query(&Query::Changes {
-        kind: kind.to_owned(),
-        after: old.revision(),
-    });
+    let changes = new.query(&Query::Changes { kind: kind.to_owned(), after: old.revision() });
     if !changes.truncated && old.revision() <= new.revision() {
         return changes.changed.into_iter().collect();
     }

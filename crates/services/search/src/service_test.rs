@@ -61,10 +61,7 @@ impl Cells for FakeCells {
             _ => (0, 0),
         };
         let days = expired as u64..count as u64;
-        Retained {
-            expired_upto: expired as u64,
-            days: days.map(|day| day + 1..day + 2).collect(),
-        }
+        Retained { expired_upto: expired as u64, days: days.map(|day| day + 1..day + 2).collect() }
     }
 
     async fn archived(&self, _cell: u32, after: Position, upto: u64) -> io::Result<ArchivePage> {
@@ -73,10 +70,7 @@ impl Cells for FakeCells {
         }
         self.pages_read.fetch_add(1, Relaxed);
         let page = self.archive.lock()[after.0 as usize..upto as usize].to_vec();
-        Ok(ArchivePage {
-            conversations: conversations(page),
-            next: None,
-        })
+        Ok(ArchivePage { conversations: conversations(page), next: None })
     }
 }
 
@@ -230,36 +224,26 @@ fn ended(id: &str, customer: &str, opened_wall_ms: u64) -> (Heading, &'static st
 }
 
 fn staff(role: Role, agent: &str) -> Principal {
-    Principal {
-        role: role.into(),
-        agent: agent.to_owned(),
-        ..Principal::default()
-    }
+    Principal { role: role.into(), agent: agent.to_owned(), ..Principal::default() }
 }
 
 #[tokio::test(start_paused = true)]
 async fn record_index_starts_on_demand_and_follows_changes() {
     let it = Fixture::new();
     assert_eq!(it.notes("refund", 9).await.unwrap(), "");
-    let puts = [
-        ("a", &b"refund"[..]),
-        ("b", b"refunds are slow"),
-        ("c", b"bag"),
-    ];
+    let puts = [("a", &b"refund"[..]), ("b", b"refunds are slow"), ("c", b"bag")];
     it.write("note", &puts, &[]).await;
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert_eq!(it.pools.0.load(Relaxed), 0);
     assert_eq!(it.notes("refund", 2).await.unwrap(), "ab");
     assert_eq!(it.notes("refund", 1).await.unwrap(), "a");
 
-    it.write("note", &[("c", b"refund"), ("d", b"refund")], &["b"])
-        .await;
+    it.write("note", &[("c", b"refund"), ("d", b"refund")], &["b"]).await;
     assert_eq!(it.notes("refund", 9).await.unwrap(), "acd");
     assert_eq!(it.notes("bag", 9).await.unwrap(), "");
 
     // The store forgets these changes before the index sees them.
-    it.write("note", &[("a", b"bag"), ("b", b"bag")], &["c"])
-        .await;
+    it.write("note", &[("a", b"bag"), ("b", b"bag")], &["c"]).await;
     let ids = Vec::from_iter((0..1_400).map(|n| n.to_string()));
     let others = Vec::from_iter(ids.iter().map(|id| (id.as_str(), &b""[..])));
     for _ in 0..3 {
@@ -373,10 +357,7 @@ async fn transcript(
     let mut response = SupervisorServiceGetTranscriptResponse::default();
     let text = "hello".to_owned();
     response.items.push(TranscriptItem {
-        content: Some(Content::Message(Message {
-            text,
-            ..Message::default()
-        })),
+        content: Some(Content::Message(Message { text, ..Message::default() })),
         ..TranscriptItem::default()
     });
     response.notes.push(InternalNote {

@@ -79,12 +79,7 @@ impl Checkpoint {
 
     fn decode(text: &str) -> Option<Self> {
         let (origin, position, days, erased_upto) = serde_json::from_str(text).ok()?;
-        Some(Self {
-            origin,
-            position,
-            days,
-            erased_upto,
-        })
+        Some(Self { origin, position, days, erased_upto })
     }
 }
 
@@ -100,10 +95,7 @@ struct Archived {
 impl Archived {
     /// Opens the index, or starts an empty one if it is damaged or from another cluster.
     fn open(directory: Option<&Path>, origin: String) -> Result<Self, Failure> {
-        let empty = Checkpoint {
-            origin,
-            ..Checkpoint::default()
-        };
+        let empty = Checkpoint { origin, ..Checkpoint::default() };
         let Some(directory) = directory else {
             return Ok(Self::new(in_memory()?, empty));
         };
@@ -183,11 +175,7 @@ struct Recent {
 impl Recent {
     fn new() -> Result<Self, Failure> {
         let (index, writer) = in_memory()?;
-        Ok(Self {
-            index,
-            writer,
-            indexed: BTreeMap::new(),
-        })
+        Ok(Self { index, writer, indexed: BTreeMap::new() })
     }
 
     fn update(&mut self, all: Conversations, records: &Records) -> Result<View, Failure> {

@@ -68,10 +68,7 @@ impl ApiClient {
         request: &R,
         deadline_ms: u64,
     ) -> Result<R::Response, Refusal> {
-        let call = ForwardCall {
-            deadline_ms,
-            ..ForwardCall::new(request)
-        };
+        let call = ForwardCall { deadline_ms, ..ForwardCall::new(request) };
         decode_response(self.dispatch_as_system(call).await)
     }
 
@@ -86,10 +83,7 @@ impl ApiClient {
         request: &R,
         attached_txn: Vec<u8>,
     ) -> Result<R::Response, Refusal> {
-        let call = ForwardCall {
-            attached_txn: attached_txn.into(),
-            ..ForwardCall::new(request)
-        };
+        let call = ForwardCall { attached_txn: attached_txn.into(), ..ForwardCall::new(request) };
         decode_response(self.dispatch_as_system(call).await)
     }
 
@@ -99,10 +93,7 @@ impl ApiClient {
             name: "system".to_owned(),
             ..Principal::default()
         };
-        let call = ForwardCall {
-            principal: Some(Box::new(principal)),
-            ..call
-        };
+        let call = ForwardCall { principal: Some(Box::new(principal)), ..call };
         self.dispatch(call).await
     }
 

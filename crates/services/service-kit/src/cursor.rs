@@ -86,9 +86,6 @@ impl WorkerBacklog {
             let mut writes = Transaction::default();
             worker.handle(group, records, event, &mut writes).is_err() || !writes.is_empty()
         });
-        Ok(Self {
-            pending_wall_ms: pending.map(|event| event.wall_ms),
-            gaps: cursor.gaps,
-        })
+        Ok(Self { pending_wall_ms: pending.map(|event| event.wall_ms), gaps: cursor.gaps })
     }
 }

@@ -19,18 +19,11 @@ pub(crate) struct DeletionLog {
 
 impl DeletionLog {
     pub(crate) fn new(group: u32) -> Self {
-        Self {
-            group,
-            counts: BTreeMap::new(),
-            throttle: Throttle::default(),
-        }
+        Self { group, counts: BTreeMap::new(), throttle: Throttle::default() }
     }
 
     pub(crate) fn add(&mut self, deleted: &[Key]) {
-        for key in deleted
-            .iter()
-            .filter(|key| key.kind() != MESSAGE_EVENTS_KIND)
-        {
+        for key in deleted.iter().filter(|key| key.kind() != MESSAGE_EVENTS_KIND) {
             *self.counts.entry(key.kind().to_owned()).or_default() += 1;
         }
     }

@@ -54,10 +54,7 @@ impl<E: Entity> Stored<E> {
     pub fn decode(record: &Record) -> Result<Self, Refusal> {
         let value = E::decode(&*record.value)
             .map_err(|_| internal(format!("a stored {} is corrupt", E::KIND)))?;
-        Ok(Self {
-            value,
-            revision: record.revision,
-        })
+        Ok(Self { value, revision: record.revision })
     }
 }
 
@@ -73,10 +70,7 @@ pub struct Page<E> {
 impl<E: Entity> Page<E> {
     pub(crate) fn decode(result: QueryResult) -> Result<Self, Refusal> {
         let items = result.records.iter().map(|record| Stored::decode(record));
-        Ok(Self {
-            items: items.collect::<Result<_, _>>()?,
-            next_cursor: result.next_cursor,
-        })
+        Ok(Self { items: items.collect::<Result<_, _>>()?, next_cursor: result.next_cursor })
     }
 }
 
@@ -89,27 +83,17 @@ pub struct Snapshot(pub Records);
 impl Snapshot {
     /// Returns the entity with this ID.
     pub fn get<E: Entity>(&self, id: &str) -> Result<Option<Stored<E>>, Refusal> {
-        self.0
-            .get(&Key::new(E::KIND, id))
-            .map(|record| Stored::decode(record))
-            .transpose()
+        self.0.get(&Key::new(E::KIND, id)).map(|record| Stored::decode(record)).transpose()
     }
 
     /// Returns the first entity that has this index key.
     pub fn find<E: Entity>(&self, index_key: &str) -> Result<Option<Stored<E>>, Refusal> {
-        self.0
-            .find(E::KIND, index_key)
-            .next()
-            .map(|record| Stored::decode(record))
-            .transpose()
+        self.0.find(E::KIND, index_key).next().map(|record| Stored::decode(record)).transpose()
     }
 
     /// Returns every entity of a kind, ordered by ID. The caller must bound the kind's size.
     pub fn all<E: Entity>(&self) -> Result<Vec<Stored<E>>, Refusal> {
-        self.0
-            .of_kind(E::KIND)
-            .map(|record| Stored::decode(record))
-            .collect()
+        self.0.of_kind(E::KIND).map(|record| Stored::decode(record)).collect()
     }
 
     /// Returns one page of a scan.

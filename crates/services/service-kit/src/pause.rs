@@ -22,10 +22,7 @@ impl OutboundPause {
     pub fn to_txn(&self) -> Txn {
         let mut writes = Transaction::default();
         writes.put(self);
-        Txn {
-            quota_bytes: u64::MAX,
-            ..writes.txn
-        }
+        Txn { quota_bytes: u64::MAX, ..writes.txn }
     }
 }
 

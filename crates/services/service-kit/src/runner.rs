@@ -111,12 +111,7 @@ const fn gauge(
     help: &'static str,
     labels: &'static [&'static str],
 ) -> MetricDesc {
-    MetricDesc {
-        name,
-        kind: MetricKind::Gauge,
-        help,
-        labels,
-    }
+    MetricDesc { name, kind: MetricKind::Gauge, help, labels }
 }
 
 const RECORDS: MetricDesc = gauge(
@@ -129,11 +124,8 @@ const RECORD_BYTES: MetricDesc = gauge(
     "Bytes that a group's records count against its quota.",
     &["group"],
 );
-const QUOTA_BYTES: MetricDesc = gauge(
-    "antiphon_record_store_quota_bytes",
-    "The quota of a group's record store.",
-    &["group"],
-);
+const QUOTA_BYTES: MetricDesc =
+    gauge("antiphon_record_store_quota_bytes", "The quota of a group's record store.", &["group"]);
 const WORKER_LAG: MetricDesc = gauge(
     "antiphon_worker_lag_events",
     "Events that a worker has not handled yet. Exported by the group's leader.",
@@ -152,14 +144,8 @@ const TIMER_DELAY: MetricDesc = gauge(
 );
 
 /// The metrics that [`Runner::write_metrics`] exports.
-pub const METRICS: &[MetricDesc] = &[
-    RECORDS,
-    RECORD_BYTES,
-    QUOTA_BYTES,
-    WORKER_LAG,
-    WORKER_MISSED,
-    TIMER_DELAY,
-];
+pub const METRICS: &[MetricDesc] =
+    &[RECORDS, RECORD_BYTES, QUOTA_BYTES, WORKER_LAG, WORKER_MISSED, TIMER_DELAY];
 
 /// Runs a node's workers and timers.
 pub struct Runner {
@@ -196,21 +182,15 @@ impl Runner {
     async fn run(self: Arc<Self>) {
         let mut tasks = BTreeMap::new();
         loop {
-            let led: BTreeMap<_, _> = self
-                .replicas()
-                .filter(|(_, replica)| replica.is_leader())
-                .collect();
+            let led: BTreeMap<_, _> =
+                self.replicas().filter(|(_, replica)| replica.is_leader()).collect();
             // A task finishes only by panicking, and is then started again.
             tasks.retain(|group, task: &mut Leading| {
                 led.contains_key(group) && !task.0.is_finished()
             });
             for (group, replica) in led {
-                let start = || {
-                    self.context
-                        .env
-                        .edge
-                        .spawn("workers", self.clone().lead(group, replica))
-                };
+                let start =
+                    || self.context.env.edge.spawn("workers", self.clone().lead(group, replica));
                 tasks.entry(group).or_insert_with(|| Leading(start()));
             }
             sleep(UPKEEP_INTERVAL).await;
@@ -219,10 +199,7 @@ impl Runner {
 
     fn replicas(&self) -> impl Iterator<Item = (u32, Arc<dyn RecordReplica>)> + '_ {
         let store = &self.context.store;
-        store
-            .groups()
-            .into_iter()
-            .filter_map(|group| Some((group, store.replica(group)?)))
+        store.groups().into_iter().filter_map(|group| Some((group, store.replica(group)?)))
     }
 
     async fn lead(self: Arc<Self>, group: u32, replica: Arc<dyn RecordReplica>) {
@@ -252,14 +229,8 @@ impl Runner {
                 Ok(handled) => {
                     let has_backlog = position < handled && handled < *records.0.feed_range().end();
                     position = handled;
-                    self.positions
-                        .lock()
-                        .insert((group, worker.name()), position);
-                    if has_backlog {
-                        Duration::from_millis(1)
-                    } else {
-                        POLL_INTERVAL
-                    }
+                    self.positions.lock().insert((group, worker.name()), position);
+                    if has_backlog { Duration::from_millis(1) } else { POLL_INTERVAL }
                 }
                 Err(refused) => {
                     log_failure(&log, (group, worker.name()), &refused);
@@ -281,10 +252,7 @@ impl Runner {
         position: u64,
     ) -> Result<u64, Refusal> {
         let stored = records.get::<Cursor>(worker.name())?;
-        let mut cursor = stored
-            .as_ref()
-            .map(|stored| stored.value.clone())
-            .unwrap_or_default();
+        let mut cursor = stored.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
         let (committed, position) = (cursor.sequence, position.max(cursor.sequence));
         // A worker without a cursor is new, and starts at the oldest retained event.
         let dropped = match records.0.feed_range().start() - 1 {
@@ -381,9 +349,7 @@ impl Runner {
                 }
             }
             // With work left over, the next batch starts as soon as this one has finished.
-            let is_behind = due_timers(&replica.records(), timer, &**clock)
-                .next()
-                .is_some();
+            let is_behind = due_timers(&replica.records(), timer, &**clock).next().is_some();
             let pause = match is_behind {
                 true => Instant::now() + POLL_INTERVAL / 20,
                 false => next_poll,
@@ -415,12 +381,8 @@ impl Runner {
                 Err(refused) => log_failure(&log, (group, "retention"), refused),
             }
             deleted.log_if_due();
-            sleep(if has_backlog && result.is_ok() {
-                POLL_INTERVAL
-            } else {
-                UPKEEP_INTERVAL
-            })
-            .await;
+            sleep(if has_backlog && result.is_ok() { POLL_INTERVAL } else { UPKEEP_INTERVAL })
+                .await;
         }
     }
 
@@ -444,10 +406,7 @@ impl Runner {
         for record in misdated.flatten().take(BATCH_MAX / 2) {
             let unchanged = Precondition::Revision(record.key.clone(), record.revision);
             writes.txn.preconditions.push(unchanged);
-            writes.txn.puts.push(Record {
-                due_at_ms: now_ms.max(1),
-                ..Record::clone(record)
-            });
+            writes.txn.puts.push(Record { due_at_ms: now_ms.max(1), ..Record::clone(record) });
             if writes.bytes() > limits::TXN_BYTES_MAX / 4 {
                 break;
             }
@@ -466,8 +425,7 @@ impl Runner {
         let expired = records.0.expired(clock.now_ms());
         let count = if clock.may_delete() { BATCH_MAX / 2 } else { 0 };
         for record in expired.take(count) {
-            txn.preconditions
-                .push(Precondition::Revision(record.key.clone(), record.revision));
+            txn.preconditions.push(Precondition::Revision(record.key.clone(), record.revision));
             txn.deletes.push(record.key.clone());
         }
         let feed = records.0.feed_range();
@@ -476,10 +434,8 @@ impl Runner {
             .workers
             .iter()
             .map(|worker| cursor(worker).map_or(0, |cursor| cursor.value.sequence));
-        let consumed = cursors
-            .min()
-            .unwrap_or(*feed.end())
-            .min(feed.end().saturating_sub(RETAINED_EVENTS));
+        let consumed =
+            cursors.min().unwrap_or(*feed.end()).min(feed.end().saturating_sub(RETAINED_EVENTS));
         // The sequence numbers jump after a restore, so they alone do not tell the feed's length.
         let is_long = records.0.feed_len() >= RETAINED_EVENTS * 3 / 2;
         if is_long && consumed >= feed.start() + RETAINED_EVENTS / 2 {
@@ -487,10 +443,7 @@ impl Runner {
         }
         let subscription = Key::new(MESSAGE_EVENTS_KIND, "workers");
         let wanted = group != CONTROL_GROUP
-            && self
-                .workers
-                .iter()
-                .any(|worker| worker.wants_message_events());
+            && self.workers.iter().any(|worker| worker.wants_message_events());
         match (wanted, records.0.get(&subscription).is_some()) {
             (true, false) => txn.puts.push(Record::new(subscription, Vec::new())),
             (false, true) => txn.deletes.push(subscription),
@@ -508,22 +461,14 @@ impl Runner {
             let mut sample = |desc, label: Option<&str>, value: f64| {
                 samples.push((
                     desc,
-                    [&*name]
-                        .into_iter()
-                        .chain(label)
-                        .map(str::to_owned)
-                        .collect(),
+                    [&*name].into_iter().chain(label).map(str::to_owned).collect(),
                     value,
                 ));
             };
             let usage = records.0.usage();
             sample(RECORDS, None, usage.records as f64);
             sample(RECORD_BYTES, None, usage.bytes as f64);
-            sample(
-                QUOTA_BYTES,
-                None,
-                self.context.store.quota_bytes(group) as f64,
-            );
+            sample(QUOTA_BYTES, None, self.context.store.quota_bytes(group) as f64);
             for worker in &self.workers {
                 let cursor = records.get::<Cursor>(worker.name()).ok().flatten();
                 let cursor = cursor.map(|cursor| cursor.value).unwrap_or_default();
@@ -546,20 +491,13 @@ impl Runner {
                     // A timer that is due at once has no time to measure from.
                     .find(|record| record.due_at_ms > 1)
                     .map_or(now_ms, |record| record.due_at_ms);
-                sample(
-                    TIMER_DELAY,
-                    Some(kind),
-                    now_ms.saturating_sub(oldest) as f64 / 1_000.0,
-                );
+                sample(TIMER_DELAY, Some(kind), now_ms.saturating_sub(oldest) as f64 / 1_000.0);
             }
         }
         for desc in METRICS {
             let mut metric = page.metric(desc);
             for (_, labels, value) in samples.iter().filter(|(sampled, ..)| sampled == desc) {
-                metric.sample(
-                    &labels.iter().map(String::as_str).collect::<Vec<_>>(),
-                    *value,
-                );
+                metric.sample(&labels.iter().map(String::as_str).collect::<Vec<_>>(), *value);
             }
         }
     }
@@ -616,11 +554,7 @@ fn due_timers<'a>(
     timer: &'a dyn Timer,
     clock: &(dyn WallClock + 'static),
 ) -> impl Iterator<Item = &'a Arc<Record>> + use<'a> {
-    let now_ms = if clock.is_settled() {
-        clock.now_ms()
-    } else {
-        0
-    };
+    let now_ms = if clock.is_settled() { clock.now_ms() } else { 0 };
     let may_delete = clock.may_delete();
     records
         .timers(timer.kind())
@@ -641,11 +575,6 @@ impl Drop for Leading {
 fn log_failure(log: &platform::Throttle, (group, task): (u32, &str), refused: &Refusal) {
     if refused.retry_after_ms == 0 && log.is_due(Duration::from_secs(60)) {
         let reason = refused.reason().as_str_name();
-        tracing::warn!(
-            group,
-            task,
-            reason,
-            "a background task failed and will be retried"
-        );
+        tracing::warn!(group, task, reason, "a background task failed and will be retried");
     }
 }

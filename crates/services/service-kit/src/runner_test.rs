@@ -56,26 +56,15 @@ impl Timer for Counter {
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let due = Stored::<Item>::decode(due)?;
-        let fired = Item {
-            count: due.value.count + 1,
-            due_at_ms: 0,
-            ..due.value.clone()
-        };
-        self.0
-            .commit(group, Transaction::default().update(&due, &fired).clone())
-            .await
-            .map(drop)
+        let fired = Item { count: due.value.count + 1, due_at_ms: 0, ..due.value.clone() };
+        self.0.commit(group, Transaction::default().update(&due, &fired).clone()).await.map(drop)
     }
 }
 
 fn append(group: &MemoryGroup, (kind, subject_bytes): (&str, usize), count: usize) {
     for _ in 0..count {
         group.append_event(
-            Event {
-                kind: kind.into(),
-                subject: "x".repeat(subject_bytes),
-                ..Event::default()
-            },
+            Event { kind: kind.into(), subject: "x".repeat(subject_bytes), ..Event::default() },
             0,
         );
     }
@@ -128,31 +117,14 @@ async fn overrun_worker_reports_the_events_that_it_missed() {
 async fn only_due_timers_fire_and_only_expired_records_are_deleted() {
     let (context, memory) = context(platform::memory::env(1), Config::default());
     let mut writes = Transaction::default();
-    writes.put(&Item {
-        due_at_ms: 1,
-        ..item("due")
-    });
-    writes.put(&Item {
-        expires_at_ms: 1,
-        ..item("expired")
-    });
-    writes.put(&Item {
-        due_at_ms: u64::MAX,
-        expires_at_ms: u64::MAX,
-        ..item("later")
-    });
+    writes.put(&Item { due_at_ms: 1, ..item("due") });
+    writes.put(&Item { expires_at_ms: 1, ..item("expired") });
+    writes.put(&Item { due_at_ms: u64::MAX, expires_at_ms: u64::MAX, ..item("later") });
     context.store.commit(2, writes).await.unwrap();
-    Runner::start(
-        &context,
-        vec![],
-        vec![Arc::new(Counter(context.store.clone()))],
-    );
+    Runner::start(&context, vec![], vec![Arc::new(Counter(context.store.clone()))]);
     advance().await;
     let items = Snapshot(memory.groups[2].records()).all::<Item>().unwrap();
-    let counts: Vec<_> = items
-        .iter()
-        .map(|item| (&*item.value.name, item.value.count))
-        .collect();
+    let counts: Vec<_> = items.iter().map(|item| (&*item.value.name, item.value.count)).collect();
     assert_eq!(counts, [("due", 1), ("later", 0)]);
 }
 
@@ -203,10 +175,7 @@ async fn timers_that_keep_failing_do_not_block_later_ones() {
     let mut writes = Transaction::default();
     let names = (0..100).map(|number| number.to_string());
     for name in names.chain(["last".to_owned()]) {
-        writes.put(&Item {
-            due_at_ms: 1,
-            ..item(&name)
-        });
+        writes.put(&Item { due_at_ms: 1, ..item(&name) });
     }
     context.store.commit(1, writes).await.unwrap();
     let timer = Picky(Counter(context.store.clone()));
@@ -257,22 +226,13 @@ fn fired(group: &MemoryGroup) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn nothing_is_deleted_while_the_date_is_in_doubt() {
     let clock = Arc::new(DoubtfulClock(Mutex::new(Certainty::Unsettled)));
-    let env = platform::Env {
-        clock: clock.clone(),
-        ..platform::memory::env(1)
-    };
+    let env = platform::Env { clock: clock.clone(), ..platform::memory::env(1) };
     let (context, memory) = context(env, Config::default());
     let mut writes = Transaction::default();
     for name in ["deleting", "due"] {
-        writes.put(&Item {
-            due_at_ms: 1,
-            ..item(name)
-        });
+        writes.put(&Item { due_at_ms: 1, ..item(name) });
     }
-    writes.put(&Item {
-        expires_at_ms: 1,
-        ..item("expired")
-    });
+    writes.put(&Item { expires_at_ms: 1, ..item("expired") });
     context.store.commit(1, writes).await.unwrap();
     let counter = Arc::new(Counter(context.store.clone()));
     Runner::start(&context, vec![], vec![counter]);
@@ -294,10 +254,7 @@ async fn timer_that_was_set_before_the_clock_stepped_back_fires() {
     let now_ms = context.env.clock.now_ms();
     let mut writes = Transaction::default();
     for (name, ahead_ms) in [("misdated", 7_200_000), ("soon", 60_000)] {
-        writes.put(&Item {
-            due_at_ms: now_ms + ahead_ms,
-            ..item(name)
-        });
+        writes.put(&Item { due_at_ms: now_ms + ahead_ms, ..item(name) });
     }
     context.store.commit(1, writes).await.unwrap();
     let retrier = Arc::new(Retrier(Counter(context.store.clone())));

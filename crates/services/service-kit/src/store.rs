@@ -39,11 +39,7 @@ impl Store {
         keyring: Keyring,
         config: watch::Receiver<Config>,
     ) -> Self {
-        Self {
-            records,
-            keyring,
-            config,
-        }
+        Self { records, keyring, config }
     }
 
     /// Returns the control group and every running cell, in ascending order.
@@ -67,21 +63,14 @@ impl Store {
 
     /// Returns a view of this node's replica of the control group.
     pub fn local_control(&self) -> Snapshot {
-        Snapshot(
-            self.replica(CONTROL_GROUP)
-                .map(|replica| replica.records())
-                .unwrap_or_default(),
-        )
+        Snapshot(self.replica(CONTROL_GROUP).map(|replica| replica.records()).unwrap_or_default())
     }
 
     /// Returns a group's quota in bytes, without any [`Headroom`](crate::Headroom).
     pub fn quota_bytes(&self, group: u32) -> u64 {
         let config = &self.config.borrow().records;
-        let mib = if group == CONTROL_GROUP {
-            config.control_quota_mib
-        } else {
-            config.cell_quota_mib
-        };
+        let mib =
+            if group == CONTROL_GROUP { config.control_quota_mib } else { config.cell_quota_mib };
         u64::from(mib) << 20
     }
 
@@ -98,9 +87,7 @@ impl Store {
 
     /// Returns the entity with this ID.
     pub async fn get<E: Entity>(&self, group: u32, id: &str) -> Result<Option<Stored<E>>, Refusal> {
-        let result = self
-            .query(group, Query::Get(Key::new(E::KIND, id)), None)
-            .await?;
+        let result = self.query(group, Query::Get(Key::new(E::KIND, id)), None).await?;
         Ok(Page::decode(result)?.items.pop())
     }
 
@@ -110,10 +97,7 @@ impl Store {
         group: u32,
         index_key: &str,
     ) -> Result<Option<Stored<E>>, Refusal> {
-        let scan = Scan {
-            limit: 1,
-            ..Scan::index_key(E::KIND, index_key)
-        };
+        let scan = Scan { limit: 1, ..Scan::index_key(E::KIND, index_key) };
         Ok(self.scan(group, scan).await?.items.pop())
     }
 
@@ -166,15 +150,12 @@ impl Store {
             txn.quota_bytes += attached.bytes();
             txn.puts.extend(attached.puts.iter().cloned());
             txn.request_id.clone_from(&request_id);
-            txn.response = self
-                .fingerprint(self.keyring.active(), call)
-                .unwrap_or_default();
+            txn.response = self.fingerprint(self.keyring.active(), call).unwrap_or_default();
             txn.response.extend(response.encode_to_vec());
             match self.send(group, txn).await? {
-                Some(TxnCommitted {
-                    earlier_response: Some(earlier),
-                    ..
-                }) => return self.replay(call, &earlier),
+                Some(TxnCommitted { earlier_response: Some(earlier), .. }) => {
+                    return self.replay(call, &earlier);
+                }
                 Some(_) => return Ok(response),
                 None => {}
             }
@@ -222,11 +203,8 @@ impl Store {
             Err(TxnError::PreconditionFailed { .. }) => Ok(None),
             Err(TxnError::QuotaExceeded { .. }) => {
                 let limit = self.quota_bytes(group);
-                let key = if group == CONTROL_GROUP {
-                    "control_quota_mib"
-                } else {
-                    "cell_quota_mib"
-                };
+                let key =
+                    if group == CONTROL_GROUP { "control_quota_mib" } else { "cell_quota_mib" };
                 let message = format!(
                     "the record store has reached its quota of {limit} bytes; delete records or raise records.{key}"
                 );
@@ -239,24 +217,18 @@ impl Store {
                 );
                 Err(refused.with("bytes", bytes).with("limitBytes", limit))
             }
-            Err(TxnError::InvalidKey) => Err(field_invalid(
-                "id",
-                "is empty, too long or contains a NUL character",
-            )),
+            Err(TxnError::InvalidKey) => {
+                Err(field_invalid("id", "is empty, too long or contains a NUL character"))
+            }
         }
     }
 
     /// Identifies a request's content. The hash is keyed, because a request can contain a password.
     fn fingerprint(&self, key_id: keyring::KeyId, call: &ForwardCall) -> Option<Vec<u8>> {
-        let key = hmac::Key::new(
-            hmac::HMAC_SHA256,
-            &self.keyring.derive(key_id, "request fingerprint")?,
-        );
-        let mut fingerprint = [
-            &key_id.to_be_bytes(),
-            hmac::sign(&key, &call.payload).as_ref(),
-        ]
-        .concat();
+        let key =
+            hmac::Key::new(hmac::HMAC_SHA256, &self.keyring.derive(key_id, "request fingerprint")?);
+        let mut fingerprint =
+            [&key_id.to_be_bytes(), hmac::sign(&key, &call.payload).as_ref()].concat();
         fingerprint.truncate(FINGERPRINT_BYTES);
         Some(fingerprint)
     }
@@ -268,14 +240,10 @@ impl Store {
         earlier: &[u8],
     ) -> Result<R, Refusal> {
         let corrupt = || internal("the stored response is corrupt");
-        let (fingerprint, response) = earlier
-            .split_at_checked(FINGERPRINT_BYTES)
-            .ok_or_else(corrupt)?;
+        let (fingerprint, response) =
+            earlier.split_at_checked(FINGERPRINT_BYTES).ok_or_else(corrupt)?;
         let key_id = keyring::KeyId::from_be_bytes(*fingerprint.first_chunk().ok_or_else(corrupt)?);
-        if self
-            .fingerprint(key_id, call)
-            .is_some_and(|own| own != fingerprint)
-        {
+        if self.fingerprint(key_id, call).is_some_and(|own| own != fingerprint) {
             let message = "this request ID was already used for a different request; use a new one";
             return Err(refusal(ErrorReason::RequestIdReused, message));
         }
@@ -286,17 +254,12 @@ impl Store {
 /// Makes a request ID specific to the method and the caller, so that no caller receives the stored
 /// response of another.
 fn scoped_request_id(call: &ForwardCall, request_id: &str) -> String {
-    let caller = call
-        .principal
-        .as_deref()
-        .map(|caller| (caller.role, &caller.account, &caller.name));
+    let caller =
+        call.principal.as_deref().map(|caller| (caller.role, &caller.account, &caller.name));
     let (role, account, name) =
         caller.map_or((0, "", ""), |(role, account, name)| (role, account, name));
     let scope = format!("{}\0{role}\0{account}\0{name}", call.method);
     let scope = digest::digest(&digest::SHA256, scope.as_bytes());
-    let hex: String = scope.as_ref()[..12]
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
+    let hex: String = scope.as_ref()[..12].iter().map(|byte| format!("{byte:02x}")).collect();
     format!("{hex}/{request_id}")
 }

@@ -38,20 +38,15 @@ impl Entity for Item {
 }
 
 pub(crate) fn item(name: &str) -> Item {
-    Item {
-        name: name.to_owned(),
-        ..Item::default()
-    }
+    Item { name: name.to_owned(), ..Item::default() }
 }
 
 async fn increment(store: &Store, call: &ForwardCall, request_id: &str) -> Result<u64, Refusal> {
     let rule = || async {
         let read = store.get::<Item>(1, "n").await?;
         tokio::task::yield_now().await;
-        let next = Item {
-            count: read.as_ref().map_or(0, |read| read.value.count) + 1,
-            ..item("n")
-        };
+        let next =
+            Item { count: read.as_ref().map_or(0, |read| read.value.count) + 1, ..item("n") };
         let mut writes = Transaction::default();
         match &read {
             Some(read) => writes.update(read, &next),
@@ -93,10 +88,7 @@ async fn request_id_is_specific_to_the_caller_and_the_payload() {
     let store = context(platform::memory::env(1), Config::default()).0.store;
     let mut call = admin_call(&CloseRequest::default());
     increment(&store, &call, "a").await.unwrap();
-    let changed = admin_call(&CloseRequest {
-        reason: "x".into(),
-        ..CloseRequest::default()
-    });
+    let changed = admin_call(&CloseRequest { reason: "x".into(), ..CloseRequest::default() });
     assert_eq!(
         increment(&store, &changed, "a").await.unwrap_err().reason(),
         ErrorReason::RequestIdReused
@@ -112,10 +104,7 @@ async fn full_quota_refuses_ordinary_writes_but_not_reserved_ones() {
     let store = context(platform::memory::env(1), config).0.store;
     let large = |name: u32| {
         let mut writes = Transaction::default();
-        writes.put(&Item {
-            padding: "x".repeat(200_000),
-            ..item(&name.to_string())
-        });
+        writes.put(&Item { padding: "x".repeat(200_000), ..item(&name.to_string()) });
         writes
     };
     for name in 0..5 {
@@ -124,30 +113,15 @@ async fn full_quota_refuses_ordinary_writes_but_not_reserved_ones() {
     let refused = store.commit(CONTROL_GROUP, large(5)).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::RecordQuotaExceeded);
     assert_eq!(store.get::<Item>(CONTROL_GROUP, "5").await, Ok(None));
-    store
-        .commit(CONTROL_GROUP, large(5).use_reserve().clone())
-        .await
-        .unwrap();
+    store.commit(CONTROL_GROUP, large(5).use_reserve().clone()).await.unwrap();
 }
 
 #[tokio::test]
 async fn vault_stores_no_plaintext_and_reads_without_a_quorum() {
     let (context, memory) = context(platform::memory::env(1), Config::default());
     let sealed = context.vault.seal("secret/smtp", b"hunter2");
-    assert!(
-        !sealed
-            .ciphertext
-            .windows(7)
-            .any(|window| window == b"hunter2")
-    );
-    context
-        .store
-        .commit(CONTROL_GROUP, Transaction::default().put(&sealed).clone())
-        .await
-        .unwrap();
+    assert!(!sealed.ciphertext.windows(7).any(|window| window == b"hunter2"));
+    context.store.commit(CONTROL_GROUP, Transaction::default().put(&sealed).clone()).await.unwrap();
     memory.groups[0].set_quorum(false);
-    assert_eq!(
-        context.vault.get("secret/smtp"),
-        Ok(Some(b"hunter2".to_vec()))
-    );
+    assert_eq!(context.vault.get("secret/smtp"), Ok(Some(b"hunter2".to_vec())));
 }

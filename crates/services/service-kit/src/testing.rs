@@ -66,9 +66,7 @@ pub struct MemoryStore {
 impl MemoryStore {
     fn leader(&self, group: u32) -> Result<&MemoryGroup, Refusal> {
         let group = self.groups.get(group as usize).map(Arc::as_ref);
-        group
-            .filter(|group| group.is_leader())
-            .ok_or_else(quorum_lost)
+        group.filter(|group| group.is_leader()).ok_or_else(quorum_lost)
     }
 }
 
@@ -94,13 +92,7 @@ impl RecordStore for MemoryStore {
     async fn commit(&self, group: u32, txn: Txn) -> Result<TxnResult, Refusal> {
         let (group, now_ms) = (self.leader(group)?, self.clock.now_ms());
         let mut records = group.records.lock();
-        let result = records.apply(
-            &txn,
-            Time {
-                at_ms: now_ms,
-                wall_ms: now_ms,
-            },
-        );
+        let result = records.apply(&txn, Time { at_ms: now_ms, wall_ms: now_ms });
         group.revision.send_replace(records.revision());
         Ok(result)
     }
@@ -205,10 +197,8 @@ pub fn context(env: Env, config: Config) -> (ServiceContext, Arc<MemoryStore>) {
             has_quorum: AtomicBool::new(true),
         })
     };
-    let memory = Arc::new(MemoryStore {
-        groups: std::array::from_fn(group),
-        clock: env.clock.clone(),
-    });
+    let memory =
+        Arc::new(MemoryStore { groups: std::array::from_fn(group), clock: env.clock.clone() });
     let (keyring, config) = (Keyring::generate(&env.random), watch::channel(config).1);
     let store = Store::new(memory.clone(), keyring.clone(), config.clone());
     let context = ServiceContext {
@@ -267,15 +257,9 @@ pub async fn fill(store: &Store, group: u32, headroom: crate::Headroom) {
 
 /// Returns a call with `request` by the admin user `root`.
 pub fn admin_call(request: &impl Rpc) -> ForwardCall {
-    let principal = Principal {
-        role: Role::Admin.into(),
-        name: "root".to_owned(),
-        ..Principal::default()
-    };
-    ForwardCall {
-        principal: Some(Box::new(principal)),
-        ..ForwardCall::new(request)
-    }
+    let principal =
+        Principal { role: Role::Admin.into(), name: "root".to_owned(), ..Principal::default() };
+    ForwardCall { principal: Some(Box::new(principal)), ..ForwardCall::new(request) }
 }
 
 /// Answers the calls of `context.api` with `handlers`, for as long as the result is kept.

@@ -67,12 +67,7 @@ impl Transaction {
             |index_key: &String| Precondition::IndexKeyUnused(key.clone(), index_key.clone());
         self.txn.preconditions.extend(unique.iter().map(unused));
         self.txn.puts.push(Record {
-            index_keys: entity
-                .index_keys()
-                .into_iter()
-                .chain(unique)
-                .map(Box::from)
-                .collect(),
+            index_keys: entity.index_keys().into_iter().chain(unique).map(Box::from).collect(),
             due_at_ms: entity.due_at_ms(),
             expires_at_ms: entity.expires_at_ms(),
             ..Record::new(key, entity.encode_to_vec())
@@ -138,17 +133,13 @@ impl Transaction {
     /// Requires that an entity has not changed since it was read.
     pub fn require_unchanged<E: Entity>(&mut self, read: &Stored<E>) -> &mut Self {
         let key = Key::new(E::KIND, &read.value.id());
-        self.txn
-            .preconditions
-            .push(Precondition::Revision(key, read.revision));
+        self.txn.preconditions.push(Precondition::Revision(key, read.revision));
         self
     }
 
     /// Requires that no entity has this ID.
     pub fn require_absent<E: Entity>(&mut self, id: &str) -> &mut Self {
-        self.txn
-            .preconditions
-            .push(Precondition::Absent(Key::new(E::KIND, id)));
+        self.txn.preconditions.push(Precondition::Absent(Key::new(E::KIND, id)));
         self
     }
 

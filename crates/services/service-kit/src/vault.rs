@@ -43,11 +43,7 @@ pub struct Vault {
 impl Vault {
     /// Creates a vault on the control group's store.
     pub fn new(env: Env, store: Store, keyring: Keyring) -> Self {
-        Self {
-            env,
-            store,
-            keyring,
-        }
+        Self { env, store, keyring }
     }
 
     /// Encrypts a value. The caller writes the result to the control group.

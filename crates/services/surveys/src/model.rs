@@ -72,10 +72,7 @@ pub(crate) fn trimmed(comment: &str) -> String {
 
 impl Survey {
     pub(crate) fn address(&self) -> Address {
-        Address {
-            account: self.account.clone(),
-            customer: self.customer.clone(),
-        }
+        Address { account: self.account.clone(), customer: self.customer.clone() }
     }
 
     pub(crate) fn scores(&self) -> [u32; 4] {
@@ -230,10 +227,7 @@ impl Task {
     /// Returns the task after a failure. The delay is a quarter of its age, from 1 s to 10 min.
     pub(crate) fn postponed(&self, now_ms: u64) -> Self {
         let delay_ms = (now_ms.saturating_sub(self.created_wall_ms) / 4).clamp(1_000, RETRY_MS_MAX);
-        Self {
-            due_wall_ms: now_ms + delay_ms,
-            ..self.clone()
-        }
+        Self { due_wall_ms: now_ms + delay_ms, ..self.clone() }
     }
 }
 

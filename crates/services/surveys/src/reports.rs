@@ -70,10 +70,7 @@ impl<'a> Selection<'a> {
         if !filter.survey_id.is_empty() {
             let (cell, id) = model::locate(&filter.survey_id)?;
             cells.retain(|other| *other == cell);
-            scan = Scan {
-                order: Order::Id,
-                ..Scan::index_key(Survey::KIND, &id)
-            };
+            scan = Scan { order: Order::Id, ..Scan::index_key(Survey::KIND, &id) };
         }
         Ok(Self {
             service,
@@ -220,10 +217,7 @@ async fn summarize(
         let total: u64 = counts.iter().copied().map(u64::from).sum();
         let sum: u64 = found.iter().map(|it| u64::from(it.0[question])).sum();
         let average = (100 * sum + total / 2).checked_div(total);
-        Some(v1::ScoreSummary {
-            counts,
-            average_hundredths: average.unwrap_or(0) as u32,
-        })
+        Some(v1::ScoreSummary { counts, average_hundredths: average.unwrap_or(0) as u32 })
     };
     Ok(v1::SummarizeSurveysResponse {
         answered: found.len() as u32,

@@ -136,12 +136,7 @@ fn visitor(name: &str) -> Option<Principal> {
 }
 
 fn answers([score, speed]: [u32; 2], comment: &str) -> SurveyAnswers {
-    SurveyAnswers {
-        score,
-        speed,
-        comment: comment.to_owned(),
-        ..SurveyAnswers::default()
-    }
+    SurveyAnswers { score, speed, comment: comment.to_owned(), ..SurveyAnswers::default() }
 }
 
 impl Fixture {
@@ -179,10 +174,7 @@ impl Fixture {
         let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
             panic!("services run on the edge");
         };
-        let call = ForwardCall {
-            principal: caller.map(Box::new),
-            ..ForwardCall::new(&request)
-        };
+        let call = ForwardCall { principal: caller.map(Box::new), ..ForwardCall::new(&request) };
         decode_response(handlers.call(&call).await).map_err(|refused| refused.reason())
     }
 
@@ -329,9 +321,7 @@ async fn bad_answers_and_strangers_are_refused() {
     ] {
         assert_eq!(it.answer(id, given).await, Err(reason), "{id}");
     }
-    let get = v1::GetSurveyRequest {
-        survey_id: "c1-1".to_owned(),
-    };
+    let get = v1::GetSurveyRequest { survey_id: "c1-1".to_owned() };
     let mut resumed = visitor("ann").unwrap();
     resumed.conversation_id = "c1-2".to_owned();
     for stranger in [visitor("eve"), Some(resumed)] {
@@ -345,11 +335,8 @@ async fn bad_answers_and_strangers_are_refused() {
 async fn bad_rating_in_the_engine_creates_one_follow_up_that_receives_a_late_comment() {
     let it = Fixture::start();
     it.close("c1-1").await;
-    let rate = api::RateRequest {
-        conversation_id: "c1-1".to_owned(),
-        score: 2,
-        ..Default::default()
-    };
+    let rate =
+        api::RateRequest { conversation_id: "c1-1".to_owned(), score: 2, ..Default::default() };
     it.world.0.lock().rate(&rate).unwrap();
     it.world.0.lock().is_down = true;
     it.emit("conversation.rated", "c1-1", "score").await;
@@ -427,10 +414,7 @@ async fn resolved_ticket_has_a_survey_that_is_exported_and_erased_with_its_custo
     assert!(ticket.description.ends_with("Too slow") && ticket.conversation_id.is_empty());
 
     let data = it.context.links.personal_data.lock()[0].upgrade().unwrap();
-    let subject = DataSubject {
-        identity: ticket.customer,
-        ..DataSubject::default()
-    };
+    let subject = DataSubject { identity: ticket.customer, ..DataSubject::default() };
     let exported = data.export(&subject).await.unwrap();
     assert_eq!(exported[0].1["comment"], "Too slow");
     data.erase(&subject).await.unwrap();
@@ -452,10 +436,7 @@ async fn supervisors_page_through_all_cells_and_see_only_their_queues() {
         it.context.store.commit(cell, writes).await.unwrap();
     }
     let mut sue = STAFF.principal("sue");
-    let mut request = v1::ListSurveysRequest {
-        page_size: 2,
-        ..Default::default()
-    };
+    let mut request = v1::ListSurveysRequest { page_size: 2, ..Default::default() };
     for expected in ["c1-5 c2-4", "c2-3 c2-2", "c1-1"] {
         let (ids, token) = it.list(sue.clone(), request.clone()).await;
         assert_eq!(ids, expected);

@@ -210,10 +210,7 @@ impl Surveys {
             if (read.as_ref()).is_some_and(|read| now_ms < read.value.until_wall_ms) {
                 return Ok(false);
             }
-            let period = QuietPeriod {
-                customer_key: key,
-                until_wall_ms: now_ms + interval_ms,
-            };
+            let period = QuietPeriod { customer_key: key, until_wall_ms: now_ms + interval_ms };
             writes.create_or_update(read.as_ref(), &period);
         }
         let task = Task::new(&survey.id, Step::Invite, now_ms + INVITATION_DELAY_MS);

@@ -42,18 +42,13 @@ pub(crate) fn declare(handlers: &mut Handlers<TeamChat>) {
 fn positions_of(caller: &Principal, found: Option<&Stored<ReadPositions>>) -> ReadPositions {
     ReadPositions {
         user: caller.name.clone(),
-        positions: found
-            .map(|found| found.value.positions.clone())
-            .unwrap_or_default(),
+        positions: found.map(|found| found.value.positions.clone()).unwrap_or_default(),
     }
 }
 
 impl TeamChat {
     fn cell(&self) -> Result<u32, Refusal> {
-        self.context
-            .cluster
-            .first_cell()
-            .ok_or_else(no_routing_config)
+        self.context.cluster.first_cell().ok_or_else(no_routing_config)
     }
 
     fn now_ms(&self) -> u64 {
@@ -66,11 +61,7 @@ impl TeamChat {
         let direct = Scan {
             reverse: true,
             limit: DIRECT_ROOMS_MAX,
-            ..Scan::prefix(
-                RoomHead::KIND,
-                Order::IndexKey,
-                &direct_rooms_of(&caller.name),
-            )
+            ..Scan::prefix(RoomHead::KIND, Order::IndexKey, &direct_rooms_of(&caller.name))
         };
         let (shared, direct, positions) = try_join3(
             store.scan::<RoomHead>(cell, Scan::index_key(RoomHead::KIND, SHARED_ROOMS)),
@@ -82,12 +73,7 @@ impl TeamChat {
         let mut members = vec![Room::All];
         members.extend(self.teams_of(caller)?.into_iter().map(Room::Team));
         let others = direct.items.iter().flat_map(|head| &head.value.users);
-        members.extend(
-            others
-                .filter(|user| **user != caller.name)
-                .cloned()
-                .map(Room::Direct),
-        );
+        members.extend(others.filter(|user| **user != caller.name).cloned().map(Room::Direct));
         let heads = shared.items.into_iter().chain(direct.items);
         let mut heads: BTreeMap<_, _> = heads.map(|head| (head.value.id(), head.value)).collect();
         let mut rooms = Vec::new();
@@ -123,10 +109,7 @@ impl TeamChat {
             (_, 0) => u64::MAX,
             (0, before) => before,
             _ => {
-                return Err(field_invalid(
-                    "before_number",
-                    "cannot be combined with after_number",
-                ));
+                return Err(field_invalid("before_number", "cannot be combined with after_number"));
             }
         };
         let reverse = request.after_number == 0;
@@ -141,9 +124,7 @@ impl TeamChat {
         let page = self.context.store.scan::<Post>(self.cell()?, scan).await?;
         let now_ms = self.now_ms();
         let posts = page.items.into_iter();
-        let mut messages: Vec<_> = posts
-            .filter_map(|post| post.value.into_api(now_ms))
-            .collect();
+        let mut messages: Vec<_> = posts.filter_map(|post| post.value.into_api(now_ms)).collect();
         if reverse {
             messages.reverse();
         }
@@ -165,9 +146,7 @@ impl TeamChat {
         let (caller, cell) = (principal(call)?, self.cell()?);
         let write = || {
             let rule = move || self.append(cell, caller, request);
-            self.context
-                .store
-                .write(call, (cell, request.request_id.as_str()), rule)
+            self.context.store.write(call, (cell, request.request_id.as_str()), rule)
         };
         for _ in 1..POST_ROUNDS_MAX {
             match write().await {
@@ -198,10 +177,7 @@ impl TeamChat {
         let mut head = RoomHead {
             room: key,
             users: room.users(caller),
-            ..found_head
-                .clone()
-                .map(|found| found.value)
-                .unwrap_or_default()
+            ..found_head.clone().map(|found| found.value).unwrap_or_default()
         };
         let now_ms = self.now_ms();
         let post = Post {
@@ -214,19 +190,12 @@ impl TeamChat {
         };
         let post = head.append(post, self.context.store.era());
         let mut writes = Transaction::default();
-        writes
-            .put(&post)
-            .create_or_update(found_head.as_ref(), &head);
+        writes.put(&post).create_or_update(found_head.as_ref(), &head);
         let mut positions = positions_of(caller, found_positions.as_ref());
         if positions.advance(&head, post.number, now_ms) {
             writes.create_or_update(found_positions.as_ref(), &positions);
         }
-        Ok((
-            writes,
-            v1::PostTeamMessageResponse {
-                number: post.number,
-            },
-        ))
+        Ok((writes, v1::PostTeamMessageResponse { number: post.number }))
     }
 
     async fn mark_read(

@@ -36,14 +36,9 @@ struct TeamChat {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
-    let chat = TeamChat {
-        context: context.clone(),
-        staff,
-    };
+    let chat = TeamChat { context: context.clone(), staff };
     let eraser = model::PreviewEraser(context.store.clone());
     registry.timers.push(Arc::new(eraser));
     registry.methods.add_schema(&v1::SCHEMA);
-    registry
-        .methods
-        .add_local(Handlers::new(&[handlers::declare]), chat);
+    registry.methods.add_local(Handlers::new(&[handlers::declare]), chat);
 }

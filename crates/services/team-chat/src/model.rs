@@ -78,10 +78,7 @@ impl Entity for ReadPositions {
     }
 
     fn expires_at_ms(&self) -> u64 {
-        let expiries = self
-            .positions
-            .iter()
-            .map(|position| position.expires_wall_ms);
+        let expiries = self.positions.iter().map(|position| position.expires_wall_ms);
         expiries.max().unwrap_or(1)
     }
 }
@@ -123,16 +120,10 @@ impl RoomHead {
         let skipped = post.number - self.last_number() - 1;
         let last_day = self.days.last();
         if skipped > 0 || last_day.is_none_or(|day| day.expires_wall_ms < expires_wall_ms) {
-            self.days.push(Day {
-                first_number: post.number,
-                skipped,
-                expires_wall_ms,
-            });
+            self.days.push(Day { first_number: post.number, skipped, expires_wall_ms });
         }
         let mut preview = post.clone();
-        preview
-            .text
-            .truncate(post.text.floor_char_boundary(PREVIEW_BYTES_MAX));
+        preview.text.truncate(post.text.floor_char_boundary(PREVIEW_BYTES_MAX));
         self.last = Some(preview);
         post
     }
@@ -165,16 +156,11 @@ impl ReadPositions {
         if number <= self.get(&head.room, now_ms) || expires_wall_ms <= now_ms {
             return false;
         }
-        self.positions
-            .retain(|it| it.room != head.room && now_ms < it.expires_wall_ms);
+        self.positions.retain(|it| it.room != head.room && now_ms < it.expires_wall_ms);
         if self.positions.len() >= POSITIONS_MAX {
             self.positions.remove(0);
         }
-        self.positions.push(ReadPosition {
-            room: head.room.clone(),
-            number,
-            expires_wall_ms,
-        });
+        self.positions.push(ReadPosition { room: head.room.clone(), number, expires_wall_ms });
         true
     }
 }

@@ -68,11 +68,7 @@ impl TeamChat {
             false => Vec::from_iter(agent_profile(&config, &caller.agent)),
         };
         let teams: BTreeSet<_> = agents.iter().map(|agent| &agent.team).collect();
-        Ok(teams
-            .into_iter()
-            .filter(|team| !team.is_empty())
-            .cloned()
-            .collect())
+        Ok(teams.into_iter().filter(|team| !team.is_empty()).cloned().collect())
     }
 
     /// Parses a room's ID. A team room that the caller is not in is `NOT_FOUND`.
@@ -101,9 +97,9 @@ impl TeamChat {
     /// Checks that a member of `room` may post to it.
     pub(crate) fn check_can_post(&self, caller: &Principal, room: &Room) -> Result<(), Refusal> {
         match room {
-            Room::All if !supervises(caller) => Err(permission_denied(
-                "only supervisors and admins can post announcements",
-            )),
+            Room::All if !supervises(caller) => {
+                Err(permission_denied("only supervisors and admins can post announcements"))
+            }
             Room::Direct(user) if self.staff.get(user)?.is_none() => Err(not_found("user", user)),
             _ => Ok(()),
         }

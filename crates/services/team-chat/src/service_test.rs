@@ -20,11 +20,8 @@ use crate::v1::*;
 const LI: &str = "li-wei";
 /// An agent in the team `europe`.
 const FELIX: &str = "felix-braun";
-const STAFF: FixedStaff = FixedStaff(&[
-    (FELIX, Role::Agent),
-    (LI, Role::Agent),
-    ("sue", Role::Supervisor),
-]);
+const STAFF: FixedStaff =
+    FixedStaff(&[(FELIX, Role::Agent), (LI, Role::Agent), ("sue", Role::Supervisor)]);
 
 struct Fixture {
     context: ServiceContext,
@@ -41,11 +38,7 @@ impl Fixture {
         context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
         let mut registry = Registry::default();
         crate::register(&context, &mut registry, Arc::new(STAFF));
-        Self {
-            context,
-            clock,
-            registry,
-        }
+        Self { context, clock, registry }
     }
 
     async fn call<R: Rpc>(&self, user: &str, request: R) -> Result<R::Response, Refusal> {
@@ -77,16 +70,10 @@ impl Fixture {
         room: &str,
         (after_number, before_number): (u64, u64),
     ) -> Result<(Vec<u64>, bool), ErrorReason> {
-        let request = ListTeamMessagesRequest {
-            room: room.to_owned(),
-            after_number,
-            before_number,
-        };
+        let request =
+            ListTeamMessagesRequest { room: room.to_owned(), after_number, before_number };
         let page = self.call(user, request).await.map_err(|it| it.reason())?;
-        Ok((
-            page.messages.iter().map(|it| it.number).collect(),
-            page.has_more,
-        ))
+        Ok((page.messages.iter().map(|it| it.number).collect(), page.has_more))
     }
 
     async fn mark_read(&self, user: &str, room: &str, number: u64) {
@@ -109,35 +96,17 @@ impl Fixture {
 #[tokio::test(start_paused = true)]
 async fn only_members_read_and_post() {
     let chat = Fixture::start();
-    assert_eq!(
-        chat.post(LI, "all", "hi").await,
-        Err(ErrorReason::PermissionDenied)
-    );
-    assert_eq!(
-        chat.post(LI, "team:europe", "hi").await,
-        Err(ErrorReason::NotFound)
-    );
-    assert_eq!(
-        chat.page(LI, "team:europe", (0, 0)).await,
-        Err(ErrorReason::NotFound)
-    );
+    assert_eq!(chat.post(LI, "all", "hi").await, Err(ErrorReason::PermissionDenied));
+    assert_eq!(chat.post(LI, "team:europe", "hi").await, Err(ErrorReason::NotFound));
+    assert_eq!(chat.page(LI, "team:europe", (0, 0)).await, Err(ErrorReason::NotFound));
     assert_eq!(chat.post("sue", "all", "news").await, Ok(1));
     assert_eq!(chat.post("sue", "team:asia", "hi").await, Ok(1));
     assert_eq!(chat.post(FELIX, "user:li-wei", "hi").await, Ok(1));
     assert_eq!(chat.post(LI, "user:felix-braun", "hello").await, Ok(2));
-    assert_eq!(
-        chat.unread(LI).await,
-        "all=1 team:asia=1 user:felix-braun=0"
-    );
-    assert_eq!(
-        chat.unread(FELIX).await,
-        "all=1 team:europe=0 user:li-wei=1"
-    );
+    assert_eq!(chat.unread(LI).await, "all=1 team:asia=1 user:felix-braun=0");
+    assert_eq!(chat.unread(FELIX).await, "all=1 team:europe=0 user:li-wei=1");
     assert!(!chat.unread("sue").await.contains("user:"));
-    assert_eq!(
-        chat.page("sue", "user:li-wei", (0, 0)).await,
-        Ok((vec![], false))
-    );
+    assert_eq!(chat.page("sue", "user:li-wei", (0, 0)).await, Ok((vec![], false)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -156,14 +125,8 @@ async fn bad_input_is_refused() {
     ] {
         assert_eq!(chat.post(LI, room, text).await, Err(reason), "{room}");
     }
-    assert_eq!(
-        chat.page(LI, "all", (1, 5)).await,
-        Err(ErrorReason::FieldInvalid)
-    );
-    assert_eq!(
-        chat.page(LI, "all", (u64::MAX, 0)).await,
-        Ok((vec![], false))
-    );
+    assert_eq!(chat.page(LI, "all", (1, 5)).await, Err(ErrorReason::FieldInvalid));
+    assert_eq!(chat.page(LI, "all", (u64::MAX, 0)).await, Ok((vec![], false)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -172,15 +135,9 @@ async fn pages_go_both_ways_and_the_read_position_only_advances() {
     for _ in 0..102 {
         chat.post("sue", "all", "news").await.unwrap();
     }
-    assert_eq!(
-        chat.page(LI, "all", (0, 0)).await,
-        Ok((Vec::from_iter(3..=102), true))
-    );
+    assert_eq!(chat.page(LI, "all", (0, 0)).await, Ok((Vec::from_iter(3..=102), true)));
     assert_eq!(chat.page(LI, "all", (0, 3)).await, Ok((vec![1, 2], false)));
-    assert_eq!(
-        chat.page(LI, "all", (1, 0)).await,
-        Ok((Vec::from_iter(2..=101), true))
-    );
+    assert_eq!(chat.page(LI, "all", (1, 0)).await, Ok((Vec::from_iter(2..=101), true)));
     chat.mark_read(LI, "all", 100).await;
     chat.mark_read(LI, "all", 5).await;
     assert_eq!(chat.unread(LI).await, "all=2 team:asia=0");
@@ -200,18 +157,10 @@ async fn expired_messages_disappear_and_numbering_continues() {
     assert_eq!(chat.unread(LI).await, "all=1 team:asia=0");
     chat.clock.advance_ms(20 * DAY_MS);
     assert_eq!(chat.unread(LI).await, "all=0 team:asia=0");
-    let (store, query) = (
-        &chat.context.store,
-        Query::Get(Key::new(RoomHead::KIND, "all")),
-    );
+    let (store, query) = (&chat.context.store, Query::Get(Key::new(RoomHead::KIND, "all")));
     let due = store.query(1, query, None).await.unwrap().records.remove(0);
     chat.registry.timers[0].fire(1, &due).await.unwrap();
-    let head = store
-        .get::<RoomHead>(1, "all")
-        .await
-        .unwrap()
-        .unwrap()
-        .value;
+    let head = store.get::<RoomHead>(1, "all").await.unwrap().unwrap().value;
     assert_eq!(head.due_at_ms(), 0);
     assert_eq!(head.last.unwrap().text, "");
     assert_eq!(chat.post("sue", "all", "news").await, Ok(3));

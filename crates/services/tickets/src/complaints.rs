@@ -33,9 +33,7 @@ pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
                 Box::pin(async move {
                     let target = (request.request_id.as_str(), request.ticket_id.as_str());
                     let ticket = service.change(call, target, |edit| $rule(edit, request));
-                    Ok(v1::$response {
-                        ticket: Some(ticket.await?),
-                    })
+                    Ok(v1::$response { ticket: Some(ticket.await?) })
                 })
             });
         };
@@ -45,11 +43,7 @@ pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
     handlers.add::<v1::RequestCompensationRequest>(|service, request, call| {
         Box::pin(request_compensation(service, request, call))
     });
-    change!(
-        DecideCompensationRequest,
-        DecideCompensationResponse,
-        decide
-    );
+    change!(DecideCompensationRequest, DecideCompensationResponse, decide);
     change!(ScheduleFollowUpRequest, ScheduleFollowUpResponse, schedule);
     change!(CancelFollowUpRequest, CancelFollowUpResponse, cancel);
 }
@@ -57,9 +51,7 @@ pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
 fn escalate(edit: &mut Edit, request: &v1::EscalateTicketRequest) -> Result<(), Refusal> {
     check::note("reason", &request.reason)?;
     if !edit.ticket.is_active() {
-        return Err(not_allowed(
-            "a resolved or closed ticket cannot be escalated",
-        ));
+        return Err(not_allowed("a resolved or closed ticket cannot be escalated"));
     }
     match request.to_supervisor {
         true if edit.ticket.with_supervisor => {
@@ -89,10 +81,7 @@ fn report(edit: &mut Edit, request: &v1::ReportProblemRequest) -> Result<(), Ref
     let policy = edit.policy;
     edit.ticket.reported_wall_ms = policy.now_ms;
     edit.log(EntryKind::ProblemReported, &request.note);
-    edit.notify_or_supervisors(
-        NotificationKind::ProblemReported,
-        &policy.settings.product_team,
-    );
+    edit.notify_or_supervisors(NotificationKind::ProblemReported, &policy.settings.product_team);
     edit.emit("problem.reported", &[]);
     Ok(())
 }
@@ -100,15 +89,11 @@ fn report(edit: &mut Edit, request: &v1::ReportProblemRequest) -> Result<(), Ref
 /// Checks that a ticket can have one more compensation or follow-up, and returns its number.
 fn next_number(edit: &Edit, what: &str, numbers: &[u32]) -> Result<u32, Refusal> {
     if edit.ticket.customer.is_empty() {
-        return Err(not_allowed(format!(
-            "a ticket without a customer cannot have {what}"
-        )));
+        return Err(not_allowed(format!("a ticket without a customer cannot have {what}")));
     }
     match numbers.len() < ITEMS_MAX {
         true => Ok(edit.next_number(numbers.last().copied().unwrap_or(0))),
-        false => Err(not_allowed(format!(
-            "a ticket can have at most {ITEMS_MAX} {what}"
-        ))),
+        false => Err(not_allowed(format!("a ticket can have at most {ITEMS_MAX} {what}"))),
     }
 }
 
@@ -180,9 +165,7 @@ async fn read_payouts(
             Err(refused) if refused.reason() == ErrorReason::AccountNotFound => continue,
             found => found?,
         };
-        let cells = [current]
-            .into_iter()
-            .chain(cluster.previous_cells(&it.account));
+        let cells = [current].into_iter().chain(cluster.previous_cells(&it.account));
         places.extend(cells.map(|cell| (cell, customer_key(it))));
     }
     places.remove(&(cell, own_key.clone()));
@@ -220,13 +203,9 @@ fn pay_out(edit: &mut Edit, payouts: &PersonPayouts, mut amount_minor: u64) -> b
     let mut days = Vec::from_iter(days.filter(is_recent).copied());
     let today = days.pop_if(|it| it.wall_ms / DAY_MS == wall_ms / DAY_MS);
     amount_minor += today.map_or(0, |it| it.amount_minor);
-    days.push(Payout {
-        wall_ms,
-        amount_minor,
-    });
+    days.push(Payout { wall_ms, amount_minor });
     let customer_key = customer_key(&edit.ticket.identity());
-    edit.writes
-        .create_or_update(read, &Payouts { customer_key, days });
+    edit.writes.create_or_update(read, &Payouts { customer_key, days });
     true
 }
 
@@ -241,14 +220,10 @@ fn compensate(
     edit.require_editable()?;
     if !edit.ticket.parent_id.is_empty() {
         // Each sub-task would otherwise have a limit of its own.
-        return Err(not_allowed(
-            "record the compensation on the sub-task's ticket",
-        ));
+        return Err(not_allowed("record the compensation on the sub-task's ticket"));
     }
     let (earlier, settings) = (&edit.ticket.compensations, &edit.policy.settings);
-    let counted = earlier
-        .iter()
-        .filter(|it| it.state() != CompensationState::Rejected);
+    let counted = earlier.iter().filter(|it| it.state() != CompensationState::Rejected);
     let total = counted.map(|it| it.amount_minor).sum::<u64>() + request.amount_minor;
     let numbers = Vec::from_iter(earlier.iter().map(|other| other.number));
     let number = next_number(edit, "compensations", &numbers)?;
@@ -268,13 +243,7 @@ fn compensate(
         decided_by: String::new(),
         wall_ms: edit.policy.now_ms,
     };
-    log_state(
-        edit,
-        EntryKind::Compensation,
-        new.number,
-        state.as_str_name(),
-        &new.reason,
-    );
+    log_state(edit, EntryKind::Compensation, new.number, state.as_str_name(), &new.reason);
     announce(edit, "compensation.requested", &new);
     match state {
         CompensationState::Pending => edit.notify_supervisors(NotificationKind::ApprovalRequested),
@@ -293,9 +262,7 @@ fn decide(edit: &mut Edit, request: &v1::DecideCompensationRequest) -> Result<()
         return Err(not_allowed("the compensation is already decided"));
     }
     if found.requested_by == edit.actor.user {
-        return Err(permission_denied(
-            "another supervisor must decide your own request",
-        ));
+        return Err(permission_denied("another supervisor must decide your own request"));
     }
     found.set_state(match request.approve {
         true => CompensationState::Approved,
@@ -326,17 +293,9 @@ fn schedule(edit: &mut Edit, request: &v1::ScheduleFollowUpRequest) -> Result<()
     // The caller's clock may be behind.
     let is_valid =
         (now_ms.saturating_sub(DAY_MS)..=now_ms + 366 * DAY_MS).contains(&request.due_wall_ms);
-    require(
-        is_valid,
-        "due_wall_ms",
-        "must be in the future, and within a year",
-    )?;
+    require(is_valid, "due_wall_ms", "must be in the future, and within a year")?;
     let users = [&request.user, &edit.ticket.assignee, &edit.actor.user];
-    let user = users
-        .into_iter()
-        .find(|it| !it.is_empty())
-        .cloned()
-        .unwrap_or_default();
+    let user = users.into_iter().find(|it| !it.is_empty()).cloned().unwrap_or_default();
     check::eligible(edit.policy, "user", &user, &edit.ticket.account)?;
     let numbers = Vec::from_iter(edit.ticket.follow_ups.iter().map(|other| other.number));
     let number = next_number(edit, "follow-ups", &numbers)?;
@@ -360,16 +319,10 @@ fn schedule(edit: &mut Edit, request: &v1::ScheduleFollowUpRequest) -> Result<()
 }
 
 fn cancel(edit: &mut Edit, request: &v1::CancelFollowUpRequest) -> Result<(), Refusal> {
-    let found = edit
-        .ticket
-        .follow_ups
-        .iter()
-        .find(|it| it.number == request.number);
+    let found = edit.ticket.follow_ups.iter().find(|it| it.number == request.number);
     let found = found.ok_or_else(|| not_found("follow_up", &request.number.to_string()))?;
     if found.state() != TicketFollowUpState::Scheduled {
-        return Err(not_allowed(
-            "the follow-up has already started or is canceled",
-        ));
+        return Err(not_allowed("the follow-up has already started or is canceled"));
     }
     move_follow_up(edit, request.number, TicketFollowUpState::Canceled);
     let job_id = follow_up_job_id(edit, request.number);
@@ -382,12 +335,6 @@ pub(crate) fn move_follow_up(edit: &mut Edit, number: u32, state: TicketFollowUp
     if let Some(found) = (edit.ticket.follow_ups.iter_mut()).find(|it| it.number == number) {
         found.set_state(state);
         let note = found.note.clone();
-        log_state(
-            edit,
-            EntryKind::FollowUp,
-            number,
-            state.as_str_name(),
-            &note,
-        );
+        log_state(edit, EntryKind::FollowUp, number, state.as_str_name(), &note);
     }
 }

@@ -45,9 +45,7 @@ pub(crate) fn from_conversation(policy: &Policy, found: ConversationSummary) -> 
 
 /// Returns the values of a ticket for a customer without a conversation.
 fn from_identity(policy: &Policy, identity: &Address) -> Ticket {
-    let site = policy
-        .account(&identity.account)
-        .map(|it| it.site.to_string());
+    let site = policy.account(&identity.account).map(|it| it.site.to_string());
     Ticket {
         account: identity.account.clone(),
         customer: identity.customer.clone(),
@@ -64,17 +62,11 @@ async fn origin(
     call: &ForwardCall,
 ) -> Result<(u32, Ticket), Refusal> {
     let has_identity = !request.account.is_empty() || !request.customer.is_empty();
-    let (has_conversation, has_parent) = (
-        !request.conversation_id.is_empty(),
-        !request.parent_id.is_empty(),
-    );
+    let (has_conversation, has_parent) =
+        (!request.conversation_id.is_empty(), !request.parent_id.is_empty());
     let origins = [has_identity, has_conversation, has_parent, request.problem];
     let problem = "or account with customer, or parent_id, or problem must be set, and only one";
-    require(
-        origins.iter().filter(|it| **it).count() == 1,
-        "conversation_id",
-        problem,
-    )?;
+    require(origins.iter().filter(|it| **it).count() == 1, "conversation_id", problem)?;
     let (cluster, mut ticket) = (&service.context.cluster, Ticket::default());
     if has_conversation {
         let found = service.conversation(&request.conversation_id, call).await?;
@@ -97,9 +89,7 @@ async fn origin(
         ticket = from_identity(policy, &identity);
         cluster.cell_for_customer(&identity.account, &identity.customer)?
     } else if has_parent {
-        let (cell, parent) = service
-            .visible(&request.parent_id, principal(call)?)
-            .await?;
+        let (cell, parent) = service.visible(&request.parent_id, principal(call)?).await?;
         let parent = parent.value.ticket.unwrap_or_default();
         if !parent.parent_id.is_empty() || !parent.is_active() {
             return Err(not_allowed(
@@ -145,13 +135,9 @@ async fn create(
     }
     ticket.subject.clone_from(&request.subject);
     ticket.internal |= request.internal;
-    service
-        .personalize(&mut ticket, &request.customer_name, &request.language)
-        .await;
+    service.personalize(&mut ticket, &request.customer_name, &request.language).await;
     if !policy.shows(caller, &service.new_record(cell, &ticket)) {
-        return Err(permission_denied(
-            "you cannot create tickets for this customer",
-        ));
+        return Err(permission_denied("you cannot create tickets for this customer"));
     }
     update::check_fit(&policy, &ticket, &changes)?;
     // A form sends an empty description.
@@ -159,19 +145,11 @@ async fn create(
     let description = description.filter(|it| !it.text.is_empty() || !it.attachment_ids.is_empty());
     let description = service.checked_comment(&ticket, description, false).await?;
     let rule = || async {
-        let (record, actor) = (
-            service.new_record(cell, &ticket),
-            Actor::of(caller, &policy),
-        );
+        let (record, actor) = (service.new_record(cell, &ticket), Actor::of(caller, &policy));
         let mut edit = Edit::create(&policy, record, &changes, actor);
         description.iter().for_each(|it| edit.describe(it));
         let (writes, ticket) = edit.finish();
-        Ok((
-            writes,
-            v1::CreateTicketResponse {
-                ticket: Some(ticket),
-            },
-        ))
+        Ok((writes, v1::CreateTicketResponse { ticket: Some(ticket) }))
     };
     let target = (cell, request.request_id.as_str());
     service.context.store.write(call, target, rule).await
@@ -198,10 +176,7 @@ impl Service {
         let number = first + random.below(ID_NUMBERS.end - ID_NUMBERS.start);
         let ticket_id = model::format_id(cell, number);
         TicketRecord {
-            ticket: Some(Ticket {
-                ticket_id,
-                ..ticket.clone()
-            }),
+            ticket: Some(Ticket { ticket_id, ..ticket.clone() }),
             ..TicketRecord::default()
         }
     }
@@ -209,10 +184,8 @@ impl Service {
     /// Sets the name and the language that are given. The customer's profile supplies a
     /// language and a level that the ticket lacks.
     async fn personalize(&self, ticket: &mut Ticket, name: &str, language: &str) {
-        for (value, given) in [
-            (&mut ticket.customer_name, name),
-            (&mut ticket.language, language),
-        ] {
+        for (value, given) in [(&mut ticket.customer_name, name), (&mut ticket.language, language)]
+        {
             if !given.is_empty() {
                 *value = one_line(given, limits::SHORT_BYTES_MAX);
             }
@@ -254,10 +227,7 @@ impl Service {
         let (store, cluster, ticket) =
             (&self.context.store, &self.context.cluster, &mut new.ticket);
         let cell = cluster.cell_for_customer(&ticket.account, &ticket.customer)?;
-        let cause = format!(
-            "k{}",
-            model::hash(&[&ticket.account, &ticket.customer, &new.key])
-        );
+        let cause = format!("k{}", model::hash(&[&ticket.account, &ticket.customer, &new.key]));
         ticket.subject = one_line(&ticket.subject, SUBJECT_BYTES_MAX);
         if is_blank(&ticket.subject) {
             "Request".clone_into(&mut ticket.subject);
@@ -308,11 +278,8 @@ impl Tickets for Service {
             ticket.conversation_ids.push(conversation_id.clone());
             let request = GetConversationRequest { conversation_id };
             // The conversation only adds details, so the ticket does not wait long for it.
-            let found = timeout(
-                limits::CELLS_WAIT,
-                self.context.api.call_as_system(&request),
-            )
-            .await;
+            let found =
+                timeout(limits::CELLS_WAIT, self.context.api.call_as_system(&request)).await;
             if let Some(found) = found.ok().and_then(|it| it.ok()?.conversation) {
                 ticket = Ticket {
                     account: ticket.account,
@@ -333,13 +300,10 @@ impl Tickets for Service {
                 (ticket.internal, ticket.with_supervisor) = (true, true);
                 changes.set_priority(TicketPriority::High);
                 changes.r#type = Some("complaint".to_owned());
-                changes
-                    .r#type
-                    .take_if(|key| check::type_key(&policy, key).is_err());
+                changes.r#type.take_if(|key| check::type_key(&policy, key).is_err());
             }
         }
-        self.personalize(&mut ticket, &new.customer_name, &new.language)
-            .await;
+        self.personalize(&mut ticket, &new.customer_name, &new.language).await;
         let automatic = Automatic {
             key: format!("service/{}", new.key),
             ticket,
@@ -365,10 +329,7 @@ impl Tickets for Service {
         let request = v1::UpdateTicketRequest {
             request_id: request_id.to_owned(),
             ticket_id: id.to_owned(),
-            comment: Some(v1::NewComment {
-                text: text.to_owned(),
-                ..v1::NewComment::default()
-            }),
+            comment: Some(v1::NewComment { text: text.to_owned(), ..v1::NewComment::default() }),
             ..v1::UpdateTicketRequest::default()
         };
         self.context.api.call_as_system(&request).await.map(drop)

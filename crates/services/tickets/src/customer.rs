@@ -44,11 +44,7 @@ fn show(record: &TicketRecord) -> v1::CustomerTicket {
 }
 
 async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListMyTicketsResponse, Refusal> {
-    let (caller, policy, cluster) = (
-        principal(call)?,
-        service.policy()?,
-        &service.context.cluster,
-    );
+    let (caller, policy, cluster) = (principal(call)?, service.policy()?, &service.context.cluster);
     let filter = v1::TicketFilter {
         account: caller.account.clone(),
         customer: caller.name.clone(),
@@ -71,16 +67,10 @@ async fn get(
     request: &v1::GetMyTicketRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetMyTicketResponse, Refusal> {
-    let (cell, found) = service
-        .visible(&request.ticket_id, principal(call)?)
-        .await?;
+    let (cell, found) = service.visible(&request.ticket_id, principal(call)?).await?;
     let mut scan = Scan::index_key(EntryRecord::KIND, &found.value.id());
     (scan.reverse, scan.limit) = (true, ENTRIES_PER_PAGE);
-    let page = service
-        .context
-        .store
-        .scan::<EntryRecord>(cell, scan)
-        .await?;
+    let page = service.context.store.scan::<EntryRecord>(cell, scan).await?;
     let entries = page.items.into_iter().rev().filter_map(|it| it.value.entry);
     let comments = entries.map(|it| {
         // A user without a display name, and an API key, would show their login name.
@@ -88,20 +78,13 @@ async fn get(
         v1::CustomerComment {
             sequence: it.sequence,
             from_customer: it.actor_kind() == ActorKind::Customer,
-            author_name: if is_login {
-                String::new()
-            } else {
-                it.actor_name
-            },
+            author_name: if is_login { String::new() } else { it.actor_name },
             text: it.text,
             attachments: it.attachments,
             wall_ms: it.wall_ms,
         }
     });
-    Ok(v1::GetMyTicketResponse {
-        ticket: Some(show(&found.value)),
-        comments: comments.collect(),
-    })
+    Ok(v1::GetMyTicketResponse { ticket: Some(show(&found.value)), comments: comments.collect() })
 }
 
 async fn reply(
@@ -109,22 +92,14 @@ async fn reply(
     request: &v1::ReplyToMyTicketRequest,
     call: &ForwardCall,
 ) -> Result<v1::ReplyToMyTicketResponse, Refusal> {
-    let (_, found) = service
-        .visible(&request.ticket_id, principal(call)?)
-        .await?;
+    let (_, found) = service.visible(&request.ticket_id, principal(call)?).await?;
     let given = v1::NewComment {
         text: request.text.clone(),
         public: true,
         attachment_ids: request.attachment_ids.clone(),
     };
-    let comment = service
-        .checked_comment(found.value.ticket(), Some(&given), false)
-        .await?;
+    let comment = service.checked_comment(found.value.ticket(), Some(&given), false).await?;
     let reply = |edit: &mut Edit| comment.iter().try_for_each(|it| edit.comment(it));
-    let ticket = service
-        .change(call, (&request.request_id, &request.ticket_id), reply)
-        .await?;
-    Ok(v1::ReplyToMyTicketResponse {
-        ticket: Some(summary(&ticket, ticket.updated_wall_ms)),
-    })
+    let ticket = service.change(call, (&request.request_id, &request.ticket_id), reply).await?;
+    Ok(v1::ReplyToMyTicketResponse { ticket: Some(summary(&ticket, ticket.updated_wall_ms)) })
 }

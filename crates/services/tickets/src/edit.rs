@@ -53,27 +53,15 @@ impl Actor {
     }
 
     pub(crate) fn customer() -> Self {
-        Self {
-            kind: ActorKind::Customer,
-            label: "customer".to_owned(),
-            ..Self::default()
-        }
+        Self { kind: ActorKind::Customer, label: "customer".to_owned(), ..Self::default() }
     }
 
     pub(crate) fn system() -> Self {
-        Self {
-            kind: ActorKind::System,
-            label: "system".to_owned(),
-            ..Self::default()
-        }
+        Self { kind: ActorKind::System, label: "system".to_owned(), ..Self::default() }
     }
 
     pub(crate) fn rule(name: &str) -> Self {
-        Self {
-            kind: ActorKind::Rule,
-            display_name: name.to_owned(),
-            ..Self::system()
-        }
+        Self { kind: ActorKind::Rule, display_name: name.to_owned(), ..Self::system() }
     }
 }
 
@@ -176,10 +164,7 @@ impl<'a> Edit<'a> {
     /// Returns the number after `last` for a timeline entry, a compensation or a follow-up.
     pub(crate) fn next_number(&self, last: u32) -> u32 {
         let era = match self.read {
-            Some(_) => self
-                .policy
-                .era
-                .within_created_at(self.ticket.created_wall_ms),
+            Some(_) => self.policy.era.within_created_at(self.ticket.created_wall_ms),
             None => service_kit::Era::default(),
         };
         era.next_u32(last)
@@ -279,18 +264,13 @@ impl<'a> Edit<'a> {
     /// Returns false for an agent on a survey follow-up, which only a person can share with them.
     fn rule_may_involve(&self, name: &str) -> bool {
         self.ticket.source() != TicketSource::Survey
-            || self
-                .policy
-                .user(name)
-                .is_some_and(|it| is_supervisor(it.role))
+            || self.policy.user(name).is_some_and(|it| is_supervisor(it.role))
     }
 
     /// Returns a rule's changes, without an assignee that it may not involve.
     fn permitted(&self, changes: &Option<TicketChanges>) -> TicketChanges {
         let mut changes = changes.clone().unwrap_or_default();
-        changes
-            .assignee
-            .take_if(|name| !name.is_empty() && !self.rule_may_involve(name));
+        changes.assignee.take_if(|name| !name.is_empty() && !self.rule_may_involve(name));
         changes
     }
 
@@ -307,10 +287,7 @@ impl<'a> Edit<'a> {
     /// Assigns one of the tier's staff, if there are any. The random ID spreads the tickets evenly.
     fn assign_within_tier(&mut self) {
         let (staff, id) = (self.tier_staff(), &self.ticket.ticket_id);
-        let number = id
-            .rsplit('-')
-            .next()
-            .and_then(|it| it.parse::<usize>().ok());
+        let number = id.rsplit('-').next().and_then(|it| it.parse::<usize>().ok());
         let chosen = number.and_then(|number| staff.get(number.checked_rem(staff.len())?));
         if let Some(user) = chosen.filter(|_| !staff.contains(&self.ticket.assignee)) {
             self.assign(user);
@@ -355,10 +332,7 @@ impl<'a> Edit<'a> {
     }
 
     pub(crate) fn move_to(&mut self, status: TicketStatus) {
-        self.apply(&TicketChanges {
-            status: status.into(),
-            ..TicketChanges::default()
-        });
+        self.apply(&TicketChanges { status: status.into(), ..TicketChanges::default() });
     }
 
     fn log_changes(&mut self, before: &Ticket) {
@@ -426,14 +400,10 @@ impl<'a> Edit<'a> {
         self.require_editable()?;
         let is_customer = self.actor.kind == ActorKind::Customer;
         if self.record.last_sequence - self.record.skipped_sequences >= ENTRIES_MAX {
-            return Err(not_allowed(
-                "the ticket's timeline is full; create a new ticket",
-            ));
+            return Err(not_allowed("the ticket's timeline is full; create a new ticket"));
         }
         if is_customer && self.record.customer_streak >= CUSTOMER_STREAK_MAX {
-            return Err(not_allowed(
-                "the ticket has too many replies; wait for an answer",
-            ));
+            return Err(not_allowed("the ticket has too many replies; wait for an answer"));
         }
         self.describe(comment);
         let (sequence, public) = (self.record.last_sequence, comment.is_public);
@@ -544,9 +514,7 @@ impl<'a> Edit<'a> {
             self.emit("ticket.resolved", answered.as_slice());
             if self.ticket.problem {
                 let mut job = self.job(JobKind::ResolveLinked);
-                job.text = self
-                    .public_comment()
-                    .map_or_else(String::new, |it| it.text.clone());
+                job.text = self.public_comment().map_or_else(String::new, |it| it.text.clone());
                 self.writes.put(&job);
             } else if !self.ticket.parent_id.is_empty() {
                 let mut job = self.job(JobKind::NotifyParent);
@@ -609,10 +577,7 @@ impl<'a> Edit<'a> {
         }
         let id = &ticket.ticket_id;
         for entry in self.entries {
-            writes.put(&EntryRecord {
-                ticket_id: id.clone(),
-                entry: Some(entry),
-            });
+            writes.put(&EntryRecord { ticket_id: id.clone(), entry: Some(entry) });
         }
         for (at, mut notification) in self.notifications.into_iter().enumerate() {
             let content = notification.notification.get_or_insert_default();
@@ -638,10 +603,7 @@ impl<'a> Edit<'a> {
             ("priority", label(ticket.priority().as_str_name())),
             ("department", ticket.department.clone()),
             ("assignee", ticket.assignee.clone()),
-            (
-                "internal",
-                if ticket.internal { "true" } else { "" }.to_owned(),
-            ),
+            ("internal", if ticket.internal { "true" } else { "" }.to_owned()),
         ];
         for mut event in self.events {
             let facts = facts.iter().filter(|fact| !fact.1.is_empty());

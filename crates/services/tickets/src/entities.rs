@@ -153,10 +153,7 @@ impl Entity for TicketRecord {
         let optional = optional.into_iter().filter(|it| it.0).map(|it| it.1);
         let tags = it.tags.iter().map(|tag| Tag(tag));
         let all = [All, Assignee(&it.assignee)].into_iter();
-        let offline = it
-            .conversation_ids
-            .first()
-            .filter(|_| self.offline_wall_ms != 0);
+        let offline = it.conversation_ids.first().filter(|_| self.offline_wall_ms != 0);
         (all.chain(optional).chain(tags))
             .map(|dimension| dimension.status_prefix(it.status()) + &dimension.position(it))
             .chain(offline.map(|id| offline_key(id)))
@@ -204,9 +201,7 @@ impl Entity for Notification {
     fn index_keys(&self) -> Vec<String> {
         let users = self.users.iter().map(|user| user_prefix(user));
         let supervisors = self.to_supervisors.then(|| SUPERVISORS_PREFIX.to_owned());
-        (users.chain(supervisors))
-            .map(|prefix| format!("{prefix}{:013}", self.wall_ms()))
-            .collect()
+        (users.chain(supervisors)).map(|prefix| format!("{prefix}{:013}", self.wall_ms())).collect()
     }
 
     fn expires_at_ms(&self) -> u64 {

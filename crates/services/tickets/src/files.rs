@@ -75,16 +75,10 @@ impl Service {
         let (mut kept, mut seen) = (Vec::new(), BTreeSet::new());
         for id in ids {
             let is_id = id.len() == 64 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-            require(
-                is_id && seen.insert(id),
-                "attachment_ids",
-                "must be distinct IDs of files",
-            )?;
+            require(is_id && seen.insert(id), "attachment_ids", "must be distinct IDs of files")?;
             let days = ACTIVE_DAYS + u64::from(self.policy()?.settings.retention_days);
             let (files, owner) = (self.context.links.kept_files.get()?, owner(ticket)?);
-            let file = files
-                .keep(&owner, id, self.now_ms() + days * DAY_MS)
-                .await?;
+            let file = files.keep(&owner, id, self.now_ms() + days * DAY_MS).await?;
             kept.push(TicketAttachment {
                 id: file.id,
                 name: file.name,
@@ -100,14 +94,9 @@ impl Service {
         let token = URL_SAFE_NO_PAD.decode(path.strip_prefix(PREFIX)?).ok()?;
         let (key_id, rest) = token.split_first_chunk()?;
         let (tag, payload) = rest.split_at_checked(digest::SHA256_OUTPUT_LEN)?;
-        let key = self
-            .context
-            .keyring
-            .derive(keyring::KeyId::from_be_bytes(*key_id), PURPOSE)?;
+        let key = self.context.keyring.derive(keyring::KeyId::from_be_bytes(*key_id), PURPOSE)?;
         hmac::verify(&hmac::Key::new(hmac::HMAC_SHA256, &key), payload, tag).ok()?;
-        UploadGrant::decode(payload)
-            .ok()
-            .filter(|grant| self.now_ms() < grant.expires_wall_ms)
+        UploadGrant::decode(payload).ok().filter(|grant| self.now_ms() < grant.expires_wall_ms)
     }
 }
 
@@ -118,9 +107,7 @@ async fn create_upload(
 ) -> Result<v1::CreateTicketUploadResponse, Refusal> {
     validate::max_bytes("name", &request.name, 255)?;
     require(!request.name.is_empty(), "name", "is required")?;
-    let (_, found) = service
-        .visible(&request.ticket_id, principal(call)?)
-        .await?;
+    let (_, found) = service.visible(&request.ticket_id, principal(call)?).await?;
     owner(found.value.ticket())?;
     let limit = service.context.links.files.get()?.size_bytes_max();
     if request.size_bytes > limit {
@@ -133,10 +120,8 @@ async fn create_upload(
         size_bytes: request.size_bytes,
         expires_wall_ms: service.now_ms() + PATH_MS,
     };
-    let ((key_id, key), payload) = (
-        service.context.keyring.derive_active(PURPOSE),
-        grant.encode_to_vec(),
-    );
+    let ((key_id, key), payload) =
+        (service.context.keyring.derive_active(PURPOSE), grant.encode_to_vec());
     let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), &payload);
     let token = [&key_id.to_be_bytes(), tag.as_ref(), &payload].concat();
     let path = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(token));
@@ -153,21 +138,9 @@ async fn store(
     let permit = timeout(Duration::from_secs(10), uploads.acquire()).await;
     let _permit = permit.map_err(|_| exhausted("uploads", UPLOADS_MAX))?;
     let size = grant.size_bytes as usize;
-    let bytes = timeout(
-        UPLOAD_TIMEOUT,
-        axum::body::to_bytes(request.into_body(), size),
-    )
-    .await;
-    let late = |_| {
-        refusal(
-            ErrorReason::RequestTimeout,
-            "the file did not arrive in time",
-        )
-    };
-    let bytes = bytes
-        .map_err(late)?
-        .ok()
-        .filter(|bytes| bytes.len() == size);
+    let bytes = timeout(UPLOAD_TIMEOUT, axum::body::to_bytes(request.into_body(), size)).await;
+    let late = |_| refusal(ErrorReason::RequestTimeout, "the file did not arrive in time");
+    let bytes = bytes.map_err(late)?.ok().filter(|bytes| bytes.len() == size);
     let bytes = bytes.ok_or_else(|| field_invalid("size_bytes", "differs from the body's size"))?;
     let owner = owner(service.read(&grant.ticket_id).await?.1.value.ticket())?;
     let files = service.context.links.files.get()?;
@@ -178,10 +151,7 @@ async fn upload(
     State((service, uploads)): State<(Shared, Arc<Semaphore>)>,
     request: Request,
 ) -> Response {
-    let headers = [
-        ("content-type", "application/json"),
-        ("cache-control", "no-store"),
-    ];
+    let headers = [("content-type", "application/json"), ("cache-control", "no-store")];
     let refused = match store(&service, &uploads, request).await {
         Ok(file) => {
             let body = json!({
@@ -211,11 +181,7 @@ async fn get_download(
     validate::name("attachment_id", id)?;
     let (cell, found) = service.visible(&request.ticket_id, caller).await?;
     let entry_id = part_id(&found.value.id(), request.sequence);
-    let entry = service
-        .context
-        .store
-        .get::<EntryRecord>(cell, &entry_id)
-        .await?;
+    let entry = service.context.store.get::<EntryRecord>(cell, &entry_id).await?;
     let entry = entry.and_then(|it| it.value.entry).unwrap_or_default();
     let is_visible = entry.public || caller.role() != Role::Customer;
     if !is_visible || entry.attachments.iter().all(|file| file.id != *id) {

@@ -70,10 +70,7 @@ pub(crate) struct Others {
 }
 
 pub(crate) fn address(account: &str, customer: &str) -> Address {
-    Address {
-        account: account.to_owned(),
-        customer: customer.to_owned(),
-    }
+    Address { account: account.to_owned(), customer: customer.to_owned() }
 }
 
 #[async_trait::async_trait]
@@ -107,13 +104,11 @@ impl Customers for Others {
                 ..CustomerProfile::default()
             }));
         }
-        Ok(
-            (*identity == address("web-us", "ann")).then(|| CustomerProfile {
-                verified: vec![address("mail-us", "ann")],
-                language: "de".to_owned(),
-                ..CustomerProfile::default()
-            }),
-        )
+        Ok((*identity == address("web-us", "ann")).then(|| CustomerProfile {
+            verified: vec![address("mail-us", "ann")],
+            language: "de".to_owned(),
+            ..CustomerProfile::default()
+        }))
     }
 }
 
@@ -143,10 +138,7 @@ impl Files for Others {
 #[async_trait::async_trait]
 impl KeptFiles for Others {
     async fn keep(&self, _: &Address, id: &str, _: u64) -> Result<Attachment, Refusal> {
-        Ok(Attachment {
-            id: id.to_owned(),
-            ..Attachment::default()
-        })
+        Ok(Attachment { id: id.to_owned(), ..Attachment::default() })
     }
     async fn put_image(&self, name: &str, _: Bytes) -> Result<Attachment, Refusal> {
         Err(not_found("file", name))
@@ -178,39 +170,25 @@ fn engine(handlers: &mut Handlers<Arc<Others>>) {
                 queue: "account-en".to_owned(),
                 ..Default::default()
             }),
-            items: vec![api::TranscriptItem {
-                content,
-                ..Default::default()
-            }],
+            items: vec![api::TranscriptItem { content, ..Default::default() }],
             ..Default::default()
         };
         if others.is_answered.load(Ordering::Relaxed) {
             let mut answer = api::Message::default();
-            answer
-                .author
-                .get_or_insert_default()
-                .set_kind(api::author::Kind::Agent);
+            answer.author.get_or_insert_default().set_kind(api::author::Kind::Agent);
             response.items.push(api::TranscriptItem {
                 wall_ms: u64::MAX,
                 content: Some(api::transcript_item::Content::Message(answer)),
                 ..Default::default()
             });
-            response
-                .conversation
-                .get_or_insert_default()
-                .set_state(api::ConversationState::Closed);
+            response.conversation.get_or_insert_default().set_state(api::ConversationState::Closed);
         }
         Box::pin(async { Ok(response) })
     });
     handlers.add::<api::OpenRequest>(|others, request, _| {
         others.opened.lock().push(request.clone());
         let conversation_id = "c1-77".to_owned();
-        Box::pin(async {
-            Ok(api::OpenResponse {
-                conversation_id,
-                ..Default::default()
-            })
-        })
+        Box::pin(async { Ok(api::OpenResponse { conversation_id, ..Default::default() }) })
     });
     handlers.add::<api::WhisperRequest>(|_, _, _| Box::pin(async { Ok(Default::default()) }));
 }
@@ -253,13 +231,9 @@ impl Fixture {
             time_zone: "UTC".to_owned(),
             open: vec!["mon-fri 09:00-17:00".to_owned()],
         };
-        routing
-            .hours
-            .insert(HoursId::new("office").unwrap(), office);
-        let account = routing
-            .channel_accounts
-            .get_mut(&AccountId::new("mail-de").unwrap())
-            .unwrap();
+        routing.hours.insert(HoursId::new("office").unwrap(), office);
+        let account =
+            routing.channel_accounts.get_mut(&AccountId::new("mail-de").unwrap()).unwrap();
         account.residency = Residency::restricted_to([account.site.clone()].into());
         context.cluster = Arc::new(TwoCells(FixedCluster(Some(Arc::new(routing)))));
         let (others, links) = (Arc::new(Others::default()), &context.links);
@@ -267,18 +241,13 @@ impl Fixture {
         links.customers.set(&(others.clone() as Arc<dyn Customers>));
         (links.conversation_tags).set(&(others.clone() as Arc<dyn ConversationTags>));
         links.files.set(&(others.clone() as Arc<dyn Files>));
-        links
-            .kept_files
-            .set(&(others.clone() as Arc<dyn KeptFiles>));
+        links.kept_files.set(&(others.clone() as Arc<dyn KeptFiles>));
         let mut registry = Registry::default();
         crate::register(&context, &mut registry, Arc::new(STAFF));
         Runner::start(&context, registry.workers, registry.timers);
         Self {
             _engine: serve_api(&context, Handlers::new(&[engine]), others.clone()),
-            service: Arc::new(Service {
-                context,
-                staff: Arc::new(STAFF),
-            }),
+            service: Arc::new(Service { context, staff: Arc::new(STAFF) }),
             handlers: crate::handlers(),
             memory,
             others,
@@ -294,10 +263,7 @@ impl Fixture {
         if let Some(id) = request.request_id_mut().filter(|id| id.is_empty()) {
             *id = self.service.context.env.random.uuid();
         }
-        let call = ForwardCall {
-            principal: Some(Box::new(caller)),
-            ..ForwardCall::new(&request)
-        };
+        let call = ForwardCall { principal: Some(Box::new(caller)), ..ForwardCall::new(&request) };
         let result = decode_response(self.handlers.call(&self.service, &call).await);
         result.map_err(|refused: Refusal| refused.reason())
     }
@@ -340,12 +306,7 @@ impl Fixture {
             ..Default::default()
         };
         change(&mut request);
-        self.call("root", request)
-            .await
-            .unwrap()
-            .ticket
-            .unwrap()
-            .ticket_id
+        self.call("root", request).await.unwrap().ticket.unwrap().ticket_id
     }
 
     pub(crate) async fn read(
@@ -353,14 +314,7 @@ impl Fixture {
         user: &str,
         id: &str,
     ) -> Result<v1::GetTicketResponse, ErrorReason> {
-        self.call(
-            user,
-            v1::GetTicketRequest {
-                ticket_id: id.to_owned(),
-                before_sequence: 0,
-            },
-        )
-        .await
+        self.call(user, v1::GetTicketRequest { ticket_id: id.to_owned(), before_sequence: 0 }).await
     }
 
     pub(crate) async fn ticket(&self, id: &str) -> v1::Ticket {
@@ -383,26 +337,14 @@ impl Fixture {
     }
 
     pub(crate) async fn move_to(&self, id: &str, status: v1::TicketStatus) -> v1::Ticket {
-        self.update(id, |it| {
-            it.changes.get_or_insert_default().set_status(status)
-        })
-        .await
-        .unwrap()
+        self.update(id, |it| it.changes.get_or_insert_default().set_status(status)).await.unwrap()
     }
 
     /// Returns the kinds of a user's unread notifications, sorted.
     pub(crate) async fn unread(&self, user: &str) -> Vec<v1::NotificationKind> {
-        let listed = self
-            .call(user, v1::ListTicketNotificationsRequest {})
-            .await
-            .unwrap();
-        let mut kinds = Vec::from_iter(
-            listed
-                .notifications
-                .iter()
-                .filter(|it| !it.read)
-                .map(|it| it.kind()),
-        );
+        let listed = self.call(user, v1::ListTicketNotificationsRequest {}).await.unwrap();
+        let mut kinds =
+            Vec::from_iter(listed.notifications.iter().filter(|it| !it.read).map(|it| it.kind()));
         assert_eq!(kinds.len(), listed.unread_count as usize);
         kinds.sort();
         kinds
@@ -414,11 +356,7 @@ impl Fixture {
 
     /// Returns how many events of a kind cell 1 has.
     pub(crate) fn events(&self, kind: &str) -> usize {
-        self.records(1)
-            .0
-            .events_after(0)
-            .filter(|it| it.event.kind == kind)
-            .count()
+        self.records(1).0.events_after(0).filter(|it| it.event.kind == kind).count()
     }
 
     /// Appends an event about a conversation on `mail-us`, and lets the service handle it.

@@ -81,10 +81,7 @@ impl Worker for Jobs {
                 return Ok(());
             }
             "conversation.closed" => {
-                if records
-                    .find::<TicketRecord>(&offline_key(&entry.event.subject))?
-                    .is_some()
-                {
+                if records.find::<TicketRecord>(&offline_key(&entry.event.subject))?.is_some() {
                     writes.put(&job(JobKind::ResolveAnswered, 0));
                 }
                 return Ok(());
@@ -103,10 +100,7 @@ impl Worker for Jobs {
             let is_wanted =
                 trigger != ConversationTrigger::Disposition || rule.value == fact("disposition");
             if rule.trigger() == trigger && is_wanted && allows(&rule.queues, &fact("queue")) {
-                writes.put(&Job {
-                    rule: Some(rule),
-                    ..job(JobKind::ApplyRule, number)
-                });
+                writes.put(&Job { rule: Some(rule), ..job(JobKind::ApplyRule, number) });
             }
         }
         Ok(())
@@ -167,23 +161,17 @@ impl Jobs {
             ..Default::default()
         };
         let found = self.0.context.api.call_as_system(&request).await?;
-        let messages = found
-            .items
-            .into_iter()
-            .filter_map(|item| match item.content? {
-                transcript_item::Content::Message(it)
-                    if it.author.as_ref()?.kind() == author::Kind::Customer =>
-                {
-                    let names = it.attachments.into_iter().map(|file| file.name);
-                    Some(
-                        Vec::from_iter([it.text].into_iter().chain(names))
-                            .join("\n")
-                            .trim()
-                            .to_owned(),
-                    )
-                }
-                _ => None,
-            });
+        let messages = found.items.into_iter().filter_map(|item| match item.content? {
+            transcript_item::Content::Message(it)
+                if it.author.as_ref()?.kind() == author::Kind::Customer =>
+            {
+                let names = it.attachments.into_iter().map(|file| file.name);
+                Some(
+                    Vec::from_iter([it.text].into_iter().chain(names)).join("\n").trim().to_owned(),
+                )
+            }
+            _ => None,
+        });
         Ok((found.conversation.unwrap_or_default(), messages.collect()))
     }
 
@@ -197,14 +185,9 @@ impl Jobs {
             }
         }
         let (found, messages) = self.conversation(&job.subject).await?;
-        let first = one_line(
-            messages.first().map_or("", String::as_str),
-            DERIVED_SUBJECT_BYTES,
-        );
+        let first = one_line(messages.first().map_or("", String::as_str), DERIVED_SUBJECT_BYTES);
         let mut ticket = from_conversation(&self.0.policy()?, found);
-        let subject = [&rule.subject, &first, &rule.name]
-            .into_iter()
-            .find(|it| !is_blank(it));
+        let subject = [&rule.subject, &first, &rule.name].into_iter().find(|it| !is_blank(it));
         (ticket.subject, ticket.internal) = (subject.cloned().unwrap_or_default(), rule.internal);
         let is_offline = rule.trigger() == ConversationTrigger::OfflineMessage;
         ticket.set_source(match is_offline {
@@ -236,9 +219,8 @@ impl Jobs {
             ..Default::default()
         };
         let found = self.0.context.api.call_as_system(&request).await?;
-        let is_closed = found
-            .conversation
-            .is_some_and(|it| it.state() == ConversationState::Closed);
+        let is_closed =
+            found.conversation.is_some_and(|it| it.state() == ConversationState::Closed);
         let answered_ms = found.items.into_iter().rev().find_map(|item| {
             let transcript_item::Content::Message(message) = item.content? else {
                 return None;
@@ -258,16 +240,9 @@ impl Jobs {
             Ok(true)
         };
         let scan = Scan::prefix(TicketRecord::KIND, Order::IndexKey, &offline_key(id));
-        let page = self
-            .0
-            .context
-            .store
-            .scan::<TicketRecord>(cell, scan)
-            .await?;
+        let page = self.0.context.store.scan::<TicketRecord>(cell, scan).await?;
         for ticket in page.items {
-            self.0
-                .change_as(Actor::system(), &ticket.value.id(), resolve)
-                .await?;
+            self.0.change_as(Actor::system(), &ticket.value.id(), resolve).await?;
         }
         Ok(())
     }
@@ -275,10 +250,7 @@ impl Jobs {
     /// Adds a new conversation's first message to the ticket that its customer was notified about.
     async fn reopen(&self, cell: u32, job: &Job) -> Result<(), Refusal> {
         let (found, messages) = self.conversation(&job.subject).await?;
-        let key = customer_key(&Address {
-            account: found.account,
-            customer: found.customer,
-        });
+        let key = customer_key(&Address { account: found.account, customer: found.customer });
         let notified = self.0.context.store.get::<Notified>(cell, &key).await?;
         // A conversation that staff have started has no message from the customer.
         let (Some(notified), Some(text)) = (notified, messages.first()) else {
@@ -375,15 +347,7 @@ impl Jobs {
 
     /// Resolves a problem's active tickets. A cell that is down does not delay the others.
     async fn resolve_linked(&self, job: &Job) -> Result<(), Refusal> {
-        if self
-            .0
-            .read(&job.subject)
-            .await?
-            .1
-            .value
-            .ticket()
-            .is_active()
-        {
+        if self.0.read(&job.subject).await?.1.value.ticket().is_active() {
             return Ok(());
         }
         let mut ranges = Vec::new();
@@ -392,10 +356,7 @@ impl Jobs {
                 ranges.push(self.resolve_range(job, cell, status));
             }
         }
-        futures::future::join_all(ranges)
-            .await
-            .into_iter()
-            .collect()
+        futures::future::join_all(ranges).await.into_iter().collect()
     }
 
     async fn resolve_range(
@@ -407,24 +368,15 @@ impl Jobs {
         let prefix = Dimension::Problem(&job.subject).status_prefix(status);
         let mut scan = Scan::prefix(TicketRecord::KIND, Order::IndexKey, &prefix);
         loop {
-            let page = self
-                .0
-                .context
-                .store
-                .scan::<TicketRecord>(cell, scan.clone())
-                .await?;
+            let page = self.0.context.store.scan::<TicketRecord>(cell, scan.clone()).await?;
             let mut updates = Vec::new();
             for found in &page.items {
                 updates.push(self.resolve_one(job, found.value.id()));
             }
-            let results: Vec<_> = stream::iter(updates)
-                .buffered(CONCURRENT_UPDATES)
-                .collect()
-                .await;
+            let results: Vec<_> =
+                stream::iter(updates).buffered(CONCURRENT_UPDATES).collect().await;
             let mut failures = results.into_iter().filter_map(Result::err);
-            failures
-                .find(|refused| !is_permanent(refused))
-                .map_or(Ok(()), Err)?;
+            failures.find(|refused| !is_permanent(refused)).map_or(Ok(()), Err)?;
             if page.next_cursor.is_empty() {
                 return Ok(());
             }

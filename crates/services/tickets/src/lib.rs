@@ -226,9 +226,7 @@ impl Service {
             change(&mut edit)?;
             Ok(edit.finish())
         };
-        (self.context.store)
-            .write(call, (cell, request_id), rule)
-            .await
+        (self.context.store).write(call, (cell, request_id), rule).await
     }
 
     /// Returns a conversation that the caller may read.
@@ -239,9 +237,7 @@ impl Service {
     ) -> Result<ConversationSummary, Refusal> {
         // The engine does not restrict a call without a principal.
         principal(call)?;
-        let request = GetConversationRequest {
-            conversation_id: id.to_owned(),
-        };
+        let request = GetConversationRequest { conversation_id: id.to_owned() };
         let found = self.context.api.call_as_caller(&request, call).await?;
         let missing = || internal("the response has no conversation");
         found.conversation.ok_or_else(missing)

@@ -83,10 +83,7 @@ impl Service {
         for part in self.scan_all::<E>(cell, parts::<E>(id)).await? {
             last.delete::<E>(&part.value.id());
             if last.bytes() > records::limits::TXN_BYTES_MAX / 2 {
-                self.context
-                    .store
-                    .commit(cell, std::mem::take(last))
-                    .await?;
+                self.context.store.commit(cell, std::mem::take(last)).await?;
             }
         }
         Ok(())
@@ -96,12 +93,9 @@ impl Service {
     /// interrupted deletion is found again.
     async fn delete(&self, cell: u32, found: &Stored<TicketRecord>) -> Result<(), Refusal> {
         let (id, mut writes) = (found.value.id(), Transaction::default());
-        self.delete_parts::<Outgoing>(cell, &id, &mut writes)
-            .await?;
-        self.delete_parts::<Notification>(cell, &id, &mut writes)
-            .await?;
-        self.delete_parts::<EntryRecord>(cell, &id, &mut writes)
-            .await?;
+        self.delete_parts::<Outgoing>(cell, &id, &mut writes).await?;
+        self.delete_parts::<Notification>(cell, &id, &mut writes).await?;
+        self.delete_parts::<EntryRecord>(cell, &id, &mut writes).await?;
         writes.require_unchanged(found).delete::<TicketRecord>(&id);
         self.context.store.commit(cell, writes).await.map(drop)
     }
@@ -109,18 +103,15 @@ impl Service {
 
 fn to_json(record: &TicketRecord, entries: Vec<Stored<EntryRecord>>) -> Value {
     let it = record.ticket();
-    let entries = entries
-        .into_iter()
-        .filter_map(|it| it.value.entry)
-        .map(|it| {
-            let changes = it.changes.iter().map(|it| [&it.field, &it.from, &it.to]);
-            json!({
-                "wallMs": it.wall_ms, "kind": it.kind().as_str_name(), "public": it.public,
-                "author": label(it.actor_kind().as_str_name()), "text": it.text,
-                "changes": Vec::from_iter(changes),
-                "attachments": Vec::from_iter(it.attachments.iter().map(|file| &file.name)),
-            })
-        });
+    let entries = entries.into_iter().filter_map(|it| it.value.entry).map(|it| {
+        let changes = it.changes.iter().map(|it| [&it.field, &it.from, &it.to]);
+        json!({
+            "wallMs": it.wall_ms, "kind": it.kind().as_str_name(), "public": it.public,
+            "author": label(it.actor_kind().as_str_name()), "text": it.text,
+            "changes": Vec::from_iter(changes),
+            "attachments": Vec::from_iter(it.attachments.iter().map(|file| &file.name)),
+        })
+    });
     let compensations = it.compensations.iter().map(|it| {
         let state = label(it.state().as_str_name());
         json!({ "amountMinor": it.amount_minor, "currency": it.currency, "state": state })
@@ -139,13 +130,8 @@ impl PersonalData for Service {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
         let mut exported = Vec::new();
         for cell in self.cells() {
-            for found in self
-                .scan_all::<TicketRecord>(cell, tickets_of(subject))
-                .await?
-            {
-                let entries = self
-                    .scan_all(cell, parts::<EntryRecord>(&found.value.id()))
-                    .await?;
+            for found in self.scan_all::<TicketRecord>(cell, tickets_of(subject)).await? {
+                let entries = self.scan_all(cell, parts::<EntryRecord>(&found.value.id())).await?;
                 exported.push((TicketRecord::KIND, to_json(&found.value, entries)));
             }
         }
@@ -154,10 +140,7 @@ impl PersonalData for Service {
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
         let (store, key) = (&self.context.store, customer_key(&subject.identity));
-        let first = Scan {
-            limit: 1,
-            ..tickets_of(subject)
-        };
+        let first = Scan { limit: 1, ..tickets_of(subject) };
         for cell in self.cells() {
             while let Some(found) = store.scan(cell, first.clone()).await?.items.pop() {
                 self.delete(cell, &found).await?;

@@ -123,10 +123,7 @@ impl<'a> Selection<'a> {
         let (filter, it) = (&self.filter, record.ticket());
         let is = |wanted: &str, value: &str| wanted.is_empty() || wanted == value;
         it.meets(&filter.conditions)
-            && filter
-                .assignee
-                .as_ref()
-                .is_none_or(|user| *user == it.assignee)
+            && filter.assignee.as_ref().is_none_or(|user| *user == it.assignee)
             && (!filter.mine || it.assignee == self.user)
             && is(&filter.account, &it.account)
             && is(&filter.customer, &it.customer)
@@ -143,9 +140,7 @@ impl<'a> Selection<'a> {
     /// Returns the narrowest dimension that contains all selected tickets of a status.
     fn dimension(&self, status: TicketStatus) -> Dimension<'_> {
         fn only(list: Option<&Vec<String>>) -> Option<&str> {
-            list.filter(|list| list.len() == 1)?
-                .first()
-                .map(String::as_str)
+            list.filter(|list| list.len() == 1)?.first().map(String::as_str)
         }
         let (filter, conditions) = (&self.filter, self.filter.conditions.as_ref());
         let if_active = conditions.filter(|_| ACTIVE.contains(&status));
@@ -154,9 +149,7 @@ impl<'a> Selection<'a> {
             (!self.parent_id.is_empty()).then_some(Dimension::Parent(&self.parent_id)),
             (!self.customer.is_empty()).then_some(Dimension::Customer(&self.customer)),
             (!filter.problem_id.is_empty()).then_some(Dimension::Problem(&filter.problem_id)),
-            filter
-                .awaiting_approval
-                .then_some(Dimension::AwaitingApproval),
+            filter.awaiting_approval.then_some(Dimension::AwaitingApproval),
             filter.problems.then_some(Dimension::Problems),
             filter.mine.then_some(Dimension::Assignee(&self.user)),
             filter.assignee.as_deref().map(Dimension::Assignee),
@@ -166,11 +159,7 @@ impl<'a> Selection<'a> {
             only(if_active.map(|it| &it.departments)).map(Dimension::Department),
             only(if_active.map(|it| &it.types)).map(Dimension::Type),
         ];
-        candidates
-            .into_iter()
-            .flatten()
-            .next()
-            .unwrap_or(Dimension::All)
+        candidates.into_iter().flatten().next().unwrap_or(Dimension::All)
     }
 
     /// Reads up to `size` tickets of each status in one cell, from below the position `token`.
@@ -180,11 +169,7 @@ impl<'a> Selection<'a> {
         token: &str,
         size: usize,
     ) -> Result<Vec<Range>, Refusal> {
-        let wanted = self
-            .filter
-            .conditions
-            .as_ref()
-            .map_or(&[][..], |it| &it.statuses);
+        let wanted = self.filter.conditions.as_ref().map_or(&[][..], |it| &it.statuses);
         let mut ranges = Vec::new();
         for status in [&ACTIVE[..], &[TicketStatus::Resolved, TicketStatus::Closed]].concat() {
             if allows(wanted, &status.into()) {
@@ -273,9 +258,7 @@ async fn list(
     let mut filter = request.filter.clone().unwrap_or_default();
     if !request.view_id.is_empty() {
         let saved = views::filter(service, caller, &request.view_id).await?;
-        let query = format!("{} {}", saved.query, filter.query)
-            .trim()
-            .to_owned();
+        let query = format!("{} {}", saved.query, filter.query).trim().to_owned();
         filter = TicketFilter { query, ..saved };
     }
     if !filter.conversation_id.is_empty() {
@@ -296,16 +279,10 @@ async fn list(
         let best = found.into_iter().take(size).map(|it| it.1);
         ((best.collect(), String::new()), missing)
     } else {
-        let (ranges, missing) = service
-            .ask_cells(|cell| selection.scan(cell, token, size))
-            .await;
+        let (ranges, missing) = service.ask_cells(|cell| selection.scan(cell, token, size)).await;
         (merge(ranges, size), missing)
     };
-    Ok(v1::ListTicketsResponse {
-        tickets: tickets(records),
-        next_page_token,
-        missing_cells,
-    })
+    Ok(v1::ListTicketsResponse { tickets: tickets(records), next_page_token, missing_cells })
 }
 
 async fn get(

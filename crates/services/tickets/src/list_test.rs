@@ -32,10 +32,7 @@ async fn fill(it: &Fixture, count: u64) {
                     updated_wall_ms: *number,
                     ..Ticket::default()
                 };
-                writes.put(&TicketRecord {
-                    ticket: Some(ticket),
-                    ..TicketRecord::default()
-                });
+                writes.put(&TicketRecord { ticket: Some(ticket), ..TicketRecord::default() });
             }
             it.service.context.store.commit(cell, writes).await.unwrap();
         }
@@ -48,30 +45,17 @@ async fn pages_merge_cells_and_statuses_without_gaps_or_repeats() {
     fill(&it, 7_000).await;
     let priorities = vec![TicketPriority::Urgent.into()];
     let urgent = TicketFilter {
-        conditions: Some(TicketConditions {
-            priorities,
-            ..Default::default()
-        }),
+        conditions: Some(TicketConditions { priorities, ..Default::default() }),
         ..Default::default()
     };
-    let mine = TicketFilter {
-        mine: true,
-        ..Default::default()
-    };
+    let mine = TicketFilter { mine: true, ..Default::default() };
     for (filter, page_size, (first, step)) in [(urgent, 100, (0, 500)), (mine, 100, (1, 4))] {
-        let mut request = ListTicketsRequest {
-            filter: Some(filter),
-            page_size,
-            ..Default::default()
-        };
+        let mut request =
+            ListTicketsRequest { filter: Some(filter), page_size, ..Default::default() };
         let (mut found, mut pages) = (Vec::new(), 0);
         while pages == 0 || !request.page_token.is_empty() {
             let page = it.call(GRACE, request.clone()).await.unwrap();
-            found.extend(
-                page.tickets
-                    .iter()
-                    .map(|it| it.subject.parse::<u32>().unwrap()),
-            );
+            found.extend(page.tickets.iter().map(|it| it.subject.parse::<u32>().unwrap()));
             (request.page_token, pages) = (page.next_page_token, pages + 1);
         }
         assert_eq!(found, Vec::from_iter((first..7_000).step_by(step).rev()));
@@ -79,10 +63,7 @@ async fn pages_merge_cells_and_statuses_without_gaps_or_repeats() {
     }
     it.memory.groups[2].set_quorum(false);
     let page = it.call(GRACE, ListTicketsRequest::default()).await.unwrap();
-    assert_eq!(
-        (page.tickets.len(), &page.missing_cells[..]),
-        (50, &["c2".to_owned()][..])
-    );
+    assert_eq!((page.tickets.len(), &page.missing_cells[..]), (50, &["c2".to_owned()][..]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -90,10 +71,7 @@ async fn standard_views_return_a_full_page() {
     let it = Fixture::start();
     fill(&it, 700).await;
     for view_id in ["mine", "unassigned", "active", "pending", "resolved", "all"] {
-        let request = ListTicketsRequest {
-            view_id: view_id.to_owned(),
-            ..Default::default()
-        };
+        let request = ListTicketsRequest { view_id: view_id.to_owned(), ..Default::default() };
         assert_eq!(it.call(GRACE, request).await.unwrap().tickets.len(), 50);
     }
 }

@@ -90,10 +90,7 @@ pub(crate) fn allows<T: PartialEq>(list: &[T], value: &T) -> bool {
 
 impl Ticket {
     pub(crate) fn identity(&self) -> Address {
-        Address {
-            account: self.account.clone(),
-            customer: self.customer.clone(),
-        }
+        Address { account: self.account.clone(), customer: self.customer.clone() }
     }
 
     pub(crate) fn is_active(&self) -> bool {

@@ -43,10 +43,7 @@ async fn newest(
     let mut scans = vec![scan(&user_prefix(&caller.name), LISTED_MAX)];
     if is_supervisor(caller.role()) {
         let is_limited = !caller.sites.is_empty() || !caller.queues.is_empty();
-        scans.push(scan(
-            SUPERVISORS_PREFIX,
-            LISTED_MAX * if is_limited { 10 } else { 1 },
-        ));
+        scans.push(scan(SUPERVISORS_PREFIX, LISTED_MAX * if is_limited { 10 } else { 1 }));
     }
     let (policy, mut found) = (service.policy()?, Vec::new());
     for page in try_join_all(scans).await? {
@@ -66,9 +63,7 @@ async fn list(
     call: &ForwardCall,
 ) -> Result<v1::ListTicketNotificationsResponse, Refusal> {
     let caller = principal(call)?;
-    let (found, missing_cells) = service
-        .ask_cells(|cell| newest(service, cell, caller))
-        .await;
+    let (found, missing_cells) = service.ask_cells(|cell| newest(service, cell, caller)).await;
     let show = |it: Stored<Notification>| {
         let read = it.value.read_by.contains(&caller.name);
         (it.value.notification).map(|it| v1::TicketNotification { read, ..it })
@@ -114,9 +109,7 @@ async fn mark_read(
     let caller = principal(call)?;
     if request.ticket_id.is_empty() {
         // The list does not show what is in a cell that gives no answer, so that stays unread.
-        service
-            .ask_cells(|cell| mark_in_cell(service, cell, caller, ""))
-            .await;
+        service.ask_cells(|cell| mark_in_cell(service, cell, caller, "")).await;
     } else {
         let (cell, id) = service.locate(&request.ticket_id)?;
         mark_in_cell(service, cell, caller, &parts_prefix(&id)).await?;

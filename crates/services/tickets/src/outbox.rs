@@ -34,10 +34,7 @@ impl Outbox {
     /// Sends a message on the customer's own channel, or else on a verified one. A customer who has
     /// no external channel reads the ticket in the widget.
     async fn send(&self, message: &Outgoing) -> Result<(), Refusal> {
-        let (links, (_, found)) = (
-            &self.0.context.links,
-            self.0.read(&message.ticket_id).await?,
-        );
+        let (links, (_, found)) = (&self.0.context.links, self.0.read(&message.ticket_id).await?);
         let (channels, owner) = (links.channels.get()?, found.value.ticket().identity());
         let profile = links.customers.get()?.find(&owner).await?;
         let mut addresses = [vec![owner.clone()], profile.unwrap_or_default().verified].concat();
@@ -66,9 +63,7 @@ impl Outbox {
     /// Records that the next conversation from an address is a reply to this ticket.
     async fn remember(&self, address: &Address, ticket_id: &str) -> Result<(), Refusal> {
         let (context, mut writes) = (&self.0.context, Transaction::default());
-        let cell = context
-            .cluster
-            .cell_for_customer(&address.account, &address.customer)?;
+        let cell = context.cluster.cell_for_customer(&address.account, &address.customer)?;
         writes.put(&Notified {
             customer_key: customer_key(address),
             account: address.account.clone(),

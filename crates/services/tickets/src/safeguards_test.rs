@@ -25,19 +25,11 @@ async fn follow_up(it: &Fixture, survey_id: &str) -> String {
 
 /// Leaves an offline message, and returns the ID of its ticket.
 async fn leave_message(it: &Fixture, conversation_id: &str) -> String {
-    it.happen(
-        "callback.requested",
-        conversation_id,
-        &[("method", "email")],
-    )
-    .await;
+    it.happen("callback.requested", conversation_id, &[("method", "email")]).await;
     it.pass(0).await;
     let listed = it.call("root", ListTicketsRequest::default()).await;
     let mut tickets = listed.unwrap().tickets.into_iter();
-    tickets
-        .find(|it| it.conversation_ids == [conversation_id])
-        .unwrap()
-        .ticket_id
+    tickets.find(|it| it.conversation_ids == [conversation_id]).unwrap().ticket_id
 }
 
 #[tokio::test(start_paused = true)]
@@ -59,12 +51,9 @@ async fn blocked_message_is_reported_once_and_sent_later() {
 #[tokio::test(start_paused = true)]
 async fn compensation_limit_covers_all_tickets_of_a_customer_for_30_days() {
     let it = Fixture::start();
-    for (days, name, is_pending) in [
-        (0, "ann", false),
-        (0, "bob", false),
-        (29, "ann", true),
-        (1, "ann", false),
-    ] {
+    for (days, name, is_pending) in
+        [(0, "ann", false), (0, "bob", false), (29, "ann", true), (1, "ann", false)]
+    {
         it.pass(days * DAY).await;
         let request = RequestCompensationRequest {
             ticket_id: it.create(|it| it.customer = name.to_owned()).await,
@@ -137,9 +126,7 @@ async fn rules_do_not_share_a_survey_follow_up_with_agents() {
 #[tokio::test(start_paused = true)]
 async fn escalation_to_a_supervisor_reaches_all_of_them_under_a_residency() {
     let it = Fixture::start();
-    it.configure(|it| it.departments[0].tier2 = list(&["sam"]))
-        .await
-        .unwrap();
+    it.configure(|it| it.departments[0].tier2 = list(&["sam"])).await.unwrap();
     for (account, expected) in [("web-us", 0), ("mail-de", 1)] {
         let request = EscalateTicketRequest {
             ticket_id: it.create(|it| it.account = account.to_owned()).await,
@@ -149,12 +136,7 @@ async fn escalation_to_a_supervisor_reaches_all_of_them_under_a_residency() {
         it.call("root", request).await.unwrap();
         assert_eq!(it.unread("sue").await.len(), expected, "{account}");
     }
-    let once_each = [
-        Kind::Assigned,
-        Kind::Assigned,
-        Kind::Escalated,
-        Kind::Escalated,
-    ];
+    let once_each = [Kind::Assigned, Kind::Assigned, Kind::Escalated, Kind::Escalated];
     assert_eq!(it.unread("sam").await, once_each);
 }
 
@@ -162,9 +144,7 @@ async fn escalation_to_a_supervisor_reaches_all_of_them_under_a_residency() {
 async fn status_that_was_chosen_before_a_reply_conflicts() {
     let it = Fixture::start();
     let id = it.create(|_| {}).await;
-    it.call_as(customer("web-us", "ann"), reply(&id))
-        .await
-        .unwrap();
+    it.call_as(customer("web-us", "ann"), reply(&id)).await.unwrap();
     let pending = changes(|it| it.set_status(Status::Pending));
     let stale = it.update(&id, |it| (it.revision, it.changes) = (1, pending));
     assert_eq!(stale.await, Err(Conflict));
@@ -185,9 +165,7 @@ async fn answered_offline_message_quietly_resolves_its_untouched_ticket() {
     let it = Fixture::start();
     let untouched = leave_message(&it, "c1-1").await;
     let touched = leave_message(&it, "c1-2").await;
-    it.update(&touched, |it| it.comment = comment("Mine", false))
-        .await
-        .unwrap();
+    it.update(&touched, |it| it.comment = comment("Mine", false)).await.unwrap();
     it.happen("conversation.closed", "c1-1", &[]).await;
     assert_eq!(it.ticket(&untouched).await.status(), Status::New);
 
@@ -200,12 +178,7 @@ async fn answered_offline_message_quietly_resolves_its_untouched_ticket() {
     assert_eq!(it.ticket(&touched).await.status(), Status::New);
     assert_eq!(it.others.sent.lock().len(), sent);
     let (records, fact) = (it.records(1), ("answered".to_owned(), "true".to_owned()));
-    assert!(
-        records
-            .0
-            .events_after(0)
-            .any(|it| it.event.data.contains(&fact))
-    );
+    assert!(records.0.events_after(0).any(|it| it.event.data.contains(&fact)));
 }
 
 #[tokio::test(start_paused = true)]

@@ -92,10 +92,7 @@ pub(crate) fn conditions(
     let single = [
         (filter.mine, term("assignee", user_of(caller))),
         (!filter.customer.is_empty(), term("customer", customer)),
-        (
-            !filter.problem_id.is_empty(),
-            term("problem", &filter.problem_id),
-        ),
+        (!filter.problem_id.is_empty(), term("problem", &filter.problem_id)),
         (filter.problems, term("is", "problem")),
         (filter.breached, term("is", "breached")),
         (filter.escalated, term("is", "escalated")),

@@ -121,11 +121,8 @@ async fn index_applies_every_filter_and_right_before_the_limit() {
         members: list(&[GRACE, "sue"]),
         ..Default::default()
     });
-    let limited = |name, queues, sites| Principal {
-        queues: list(queues),
-        sites: list(sites),
-        ..staff(name)
-    };
+    let limited =
+        |name, queues, sites| Principal { queues: list(queues), sites: list(sites), ..staff(name) };
     let callers = [
         staff(GRACE),
         staff(FELIX),
@@ -138,13 +135,7 @@ async fn index_applies_every_filter_and_right_before_the_limit() {
         let (mut filter, mut conditions) = Default::default();
         change(&mut filter, &mut conditions);
         let conditions = Some(conditions);
-        cases.push((
-            staff("sam"),
-            TicketFilter {
-                conditions,
-                ..filter
-            },
-        ));
+        cases.push((staff("sam"), TicketFilter { conditions, ..filter }));
     }
     for (caller, mut filter) in cases {
         filter.query = "bag".to_owned();

@@ -16,11 +16,7 @@ const HOUR: u64 = 60;
 pub(crate) const DAY: u64 = 24 * HOUR;
 
 pub(crate) fn comment(text: &str, public: bool) -> Option<NewComment> {
-    Some(NewComment {
-        text: text.to_owned(),
-        public,
-        attachment_ids: Vec::new(),
-    })
+    Some(NewComment { text: text.to_owned(), public, attachment_ids: Vec::new() })
 }
 
 pub(crate) fn changes(change: impl FnOnce(&mut TicketChanges)) -> Option<TicketChanges> {
@@ -64,10 +60,7 @@ async fn second_editor_gets_a_conflict_but_can_comment() {
         ..Default::default()
     };
     it.call(GRACE, edit(TicketPriority::High)).await.unwrap();
-    assert_eq!(
-        it.call(FELIX, edit(TicketPriority::Low)).await,
-        Err(Conflict)
-    );
+    assert_eq!(it.call(FELIX, edit(TicketPriority::Low)).await, Err(Conflict));
     let note = UpdateTicketRequest {
         request_id: "once".to_owned(),
         changes: None,
@@ -79,16 +72,11 @@ async fn second_editor_gets_a_conflict_but_can_comment() {
 
     let found = it.read(GRACE, &id).await.unwrap();
     let ticket = found.ticket.unwrap();
-    assert_eq!(
-        (ticket.priority(), ticket.revision),
-        (TicketPriority::High, 2)
-    );
+    assert_eq!((ticket.priority(), ticket.revision), (TicketPriority::High, 2));
     assert_eq!(found.entries.len(), 3);
     assert_eq!(found.entries[2].mentions, [GRACE]);
     assert_eq!(it.unread(GRACE).await, [Kind::Mention]);
-    it.call(GRACE, MarkTicketNotificationsReadRequest { ticket_id: id })
-        .await
-        .unwrap();
+    it.call(GRACE, MarkTicketNotificationsReadRequest { ticket_id: id }).await.unwrap();
     assert_eq!(it.unread(GRACE).await, []);
 }
 
@@ -117,15 +105,11 @@ async fn bad_input_is_refused_and_changes_nothing() {
         |it| it.set_status(Status::Resolved),
     ];
     for change in invalid {
-        let result = it.update(&id, |it| {
-            (it.changes, it.comment) = (changes(change), comment("x", true))
-        });
+        let result =
+            it.update(&id, |it| (it.changes, it.comment) = (changes(change), comment("x", true)));
         assert_eq!(result.await, Err(FieldInvalid));
     }
-    assert_eq!(
-        it.update(&id, |it| it.comment = comment(" ", true)).await,
-        Err(MessageEmpty)
-    );
+    assert_eq!(it.update(&id, |it| it.comment = comment(" ", true)).await, Err(MessageEmpty));
     assert_eq!(it.read("root", &id).await, before);
     assert_eq!(it.read("root", "T9-1").await, Err(NotFound));
     let unknown = CreateTicketRequest {
@@ -135,13 +119,9 @@ async fn bad_input_is_refused_and_changes_nothing() {
         ..Default::default()
     };
     assert_eq!(it.call("root", unknown).await, Err(AccountNotFound));
+    assert_eq!(it.configure(|it| it.departments.clear()).await, Err(FieldInvalid));
     assert_eq!(
-        it.configure(|it| it.departments.clear()).await,
-        Err(FieldInvalid)
-    );
-    assert_eq!(
-        it.configure(|it| it.sla_policies[0].hours = "x".to_owned())
-            .await,
+        it.configure(|it| it.sla_policies[0].hours = "x".to_owned()).await,
         Err(FieldInvalid)
     );
 }
@@ -152,10 +132,7 @@ async fn dispatch_applies_the_first_match_and_rules_that_trigger_each_other_stop
     let swap = |from: &str, to: &str| AutomationRule {
         name: from.to_owned(),
         trigger: RuleTrigger::Matched.into(),
-        conditions: Some(TicketConditions {
-            tags: list(&[from]),
-            ..Default::default()
-        }),
+        conditions: Some(TicketConditions { tags: list(&[from]), ..Default::default() }),
         changes: changes(|it| (it.remove_tags, it.add_tags) = (list(&[from]), list(&[to]))),
         notify: list(&["sam"]),
     };
@@ -188,15 +165,10 @@ async fn dispatch_applies_the_first_match_and_rules_that_trigger_each_other_stop
 
     let id = it.create(|_| {}).await;
     let ticket = it
-        .update(&id, |it| {
-            it.changes = changes(|it| it.add_tags = list(&["Ping"]))
-        })
+        .update(&id, |it| it.changes = changes(|it| it.add_tags = list(&["Ping"])))
         .await
         .unwrap();
-    assert_eq!(
-        (&*ticket.department, ticket.tags),
-        ("support", list(&["ping"]))
-    );
+    assert_eq!((&*ticket.department, ticket.tags), ("support", list(&["ping"])));
     it.pass(1).await;
     assert_eq!(it.unread("sam").await, [Kind::Rule, Kind::Rule]);
 }
@@ -204,9 +176,7 @@ async fn dispatch_applies_the_first_match_and_rules_that_trigger_each_other_stop
 #[tokio::test(start_paused = true)]
 async fn sla_counts_business_hours_and_pauses_for_the_customer() {
     let it = Fixture::start();
-    it.configure(|it| it.sla_policies = office_policy(0, 20 * 60))
-        .await
-        .unwrap();
+    it.configure(|it| it.sla_policies = office_policy(0, 20 * 60)).await.unwrap();
     let (id, start_ms) = (it.create(|_| {}).await, it.service.now_ms());
     let minutes = |ticket: Ticket| (ticket.deadline_ms() - start_ms) / MINUTE_MS;
     // Thursday and Friday have 8 hours each.
@@ -216,9 +186,7 @@ async fn sla_counts_business_hours_and_pauses_for_the_customer() {
     let paused = it.move_to(&id, Status::Pending).await.sla.unwrap();
     assert_eq!(paused.resolution.unwrap().state(), SlaState::Paused);
     it.pass(7 * DAY).await;
-    it.call_as(customer("web-us", "ann"), reply(&id))
-        .await
-        .unwrap();
+    it.call_as(customer("web-us", "ann"), reply(&id)).await.unwrap();
     assert_eq!(minutes(it.ticket(&id).await), 11 * DAY + 13 * HOUR);
     let resolved = it.move_to(&id, Status::Resolved).await.sla.unwrap();
     assert_eq!(resolved.resolution.unwrap().state(), SlaState::Met);
@@ -235,12 +203,8 @@ async fn missed_target_warns_and_escalates_through_the_tiers_once_each() {
     configured.await.unwrap();
     let id = it.create(|_| {}).await;
     let counts = || {
-        [
-            "ticket.sla_warning",
-            "ticket.sla_breached",
-            "ticket.escalated",
-        ]
-        .map(|kind| it.events(kind))
+        ["ticket.sla_warning", "ticket.sla_breached", "ticket.escalated"]
+            .map(|kind| it.events(kind))
     };
     for (minutes, expected) in [
         (9 * HOUR + 29, [0, 0, 0]),
@@ -254,18 +218,10 @@ async fn missed_target_warns_and_escalates_through_the_tiers_once_each() {
         assert_eq!(counts(), expected, "after {minutes} more minutes");
     }
     let ticket = it.ticket(&id).await;
-    assert_eq!(
-        (ticket.tier, &*ticket.assignee, ticket.is_breached()),
-        (3, FELIX, true)
-    );
+    assert_eq!((ticket.tier, &*ticket.assignee, ticket.is_breached()), (3, FELIX, true));
     assert_eq!(
         it.unread(GRACE).await,
-        [
-            Kind::Assigned,
-            Kind::SlaWarning,
-            Kind::SlaBreached,
-            Kind::Escalated
-        ]
+        [Kind::Assigned, Kind::SlaWarning, Kind::SlaBreached, Kind::Escalated]
     );
     assert_eq!(it.unread("sam").await, [Kind::Escalated]);
 }
@@ -273,46 +229,28 @@ async fn missed_target_warns_and_escalates_through_the_tiers_once_each() {
 #[tokio::test(start_paused = true)]
 async fn response_in_time_meets_the_target() {
     let it = Fixture::start();
-    it.configure(|it| it.sla_policies = office_policy(60, 0))
-        .await
-        .unwrap();
+    it.configure(|it| it.sla_policies = office_policy(60, 0)).await.unwrap();
     let id = it.create(|_| {}).await;
-    let ticket = it
-        .update(&id, |it| it.comment = comment("Hello", true))
-        .await
-        .unwrap();
+    let ticket = it.update(&id, |it| it.comment = comment("Hello", true)).await.unwrap();
     assert_eq!(ticket.status(), Status::Open);
     it.pass(5 * DAY).await;
     let target = it.ticket(&id).await.sla.unwrap().first_response.unwrap();
-    assert_eq!(
-        (target.state(), it.events("ticket.sla_breached")),
-        (SlaState::Met, 0)
-    );
+    assert_eq!((target.state(), it.events("ticket.sla_breached")), (SlaState::Met, 0));
 }
 
 #[tokio::test(start_paused = true)]
 async fn customer_reaches_only_the_public_parts_of_their_own_tickets() {
     let it = Fixture::start();
     let (ann, file) = (customer("web-us", "ann"), "a".repeat(64));
-    let id = it
-        .create(|it| it.description = comment("secret", false))
-        .await;
+    let id = it.create(|it| it.description = comment("secret", false)).await;
     let hidden = it.create(|it| it.internal = true).await;
     for (text, public) in [("secret", false), ("hello", true)] {
-        let comment = comment(text, public).map(|it| NewComment {
-            attachment_ids: vec![file.clone()],
-            ..it
-        });
+        let comment =
+            comment(text, public).map(|it| NewComment { attachment_ids: vec![file.clone()], ..it });
         it.update(&id, |it| it.comment = comment).await.unwrap();
     }
-    let get = |id: &str| GetMyTicketRequest {
-        ticket_id: id.to_owned(),
-    };
-    let listed = it
-        .call_as(ann.clone(), ListMyTicketsRequest {})
-        .await
-        .unwrap()
-        .tickets;
+    let get = |id: &str| GetMyTicketRequest { ticket_id: id.to_owned() };
+    let listed = it.call_as(ann.clone(), ListMyTicketsRequest {}).await.unwrap().tickets;
     assert_eq!(Vec::from_iter(listed.iter().map(|it| &it.ticket_id)), [&id]);
     let found = it.call_as(ann.clone(), get(&id)).await.unwrap();
     assert_eq!(
@@ -327,15 +265,8 @@ async fn customer_reaches_only_the_public_parts_of_their_own_tickets() {
     assert_eq!(it.call_as(ann.clone(), download(3)).await, Err(NotFound));
     it.call_as(ann.clone(), download(4)).await.unwrap();
     assert_eq!(it.call_as(ann.clone(), get(&hidden)).await, Err(NotFound));
-    let resumed = Principal {
-        conversation_id: "c1-1".to_owned(),
-        ..ann
-    };
-    for other in [
-        customer("web-us", "bob"),
-        customer("app-us", "ann"),
-        resumed,
-    ] {
+    let resumed = Principal { conversation_id: "c1-1".to_owned(), ..ann };
+    for other in [customer("web-us", "bob"), customer("app-us", "ann"), resumed] {
         assert_eq!(it.call_as(other.clone(), get(&id)).await, Err(NotFound));
         assert_eq!(it.call_as(other, reply(&id)).await, Err(NotFound));
     }
@@ -355,9 +286,8 @@ async fn staff_are_limited_by_residency_department_and_site() {
     };
     it.configure(|it| it.departments.push(legal)).await.unwrap();
     let german = it.create(|it| it.account = "mail-de".to_owned()).await;
-    let private = it
-        .create(|it| it.changes = changes(|it| it.department = Some("legal".to_owned())))
-        .await;
+    let private =
+        it.create(|it| it.changes = changes(|it| it.department = Some("legal".to_owned()))).await;
     let subtask = it
         .create(|it| {
             (it.parent_id, it.account, it.customer) =
@@ -368,22 +298,14 @@ async fn staff_are_limited_by_residency_department_and_site() {
     for id in [&german, &private] {
         assert_eq!(it.read(GRACE, id).await, Err(NotFound));
         it.read(FELIX, id).await.unwrap();
-        it.update(id, |it| it.comment = comment("@grace-miller", false))
-            .await
-            .unwrap();
+        it.update(id, |it| it.comment = comment("@grace-miller", false)).await.unwrap();
     }
     assert_eq!(it.read(GRACE, &german).await, Err(NotFound));
     it.read(GRACE, &private).await.unwrap();
     let assign = changes(|it| it.assignee = Some(GRACE.to_owned()));
-    assert_eq!(
-        it.update(&german, |it| it.changes = assign).await,
-        Err(FieldInvalid)
-    );
+    assert_eq!(it.update(&german, |it| it.changes = assign).await, Err(FieldInvalid));
 
-    let limited = Principal {
-        sites: list(&["fra"]),
-        ..staff("sam")
-    };
+    let limited = Principal { sites: list(&["fra"]), ..staff("sam") };
     let escalate = EscalateTicketRequest {
         ticket_id: private,
         to_supervisor: true,
@@ -391,20 +313,10 @@ async fn staff_are_limited_by_residency_department_and_site() {
         ..Default::default()
     };
     it.call(FELIX, escalate).await.unwrap();
-    let listed = it
-        .call_as(limited.clone(), ListTicketsRequest::default())
-        .await
-        .unwrap()
-        .tickets;
+    let listed = it.call_as(limited.clone(), ListTicketsRequest::default()).await.unwrap().tickets;
+    assert_eq!(Vec::from_iter(listed.iter().map(|it| &it.ticket_id)), [&german]);
     assert_eq!(
-        Vec::from_iter(listed.iter().map(|it| &it.ticket_id)),
-        [&german]
-    );
-    assert_eq!(
-        it.call_as(limited, ListTicketNotificationsRequest {})
-            .await
-            .unwrap()
-            .unread_count,
+        it.call_as(limited, ListTicketNotificationsRequest {}).await.unwrap().unread_count,
         0
     );
     assert_eq!(it.unread("sue").await, [Kind::Escalated]);
@@ -417,33 +329,22 @@ async fn notifications_survive_an_outage_in_order_and_an_answer_reopens_the_tick
     let id = it.create(|_| {}).await;
     it.pass(30).await;
     let resolve = changes(|it| it.set_status(Status::Resolved));
-    it.update(&id, |it| {
-        (it.changes, it.comment) = (resolve, comment("Gefunden", true))
-    })
-    .await
-    .unwrap();
+    it.update(&id, |it| (it.changes, it.comment) = (resolve, comment("Gefunden", true)))
+        .await
+        .unwrap();
     it.others.is_down.store(false, Ordering::Relaxed);
     for _ in 0..3 {
         it.pass(1).await;
     }
     let sent = it.others.sent.lock().clone();
     assert_eq!(sent.len(), 2, "{sent:?}");
-    assert!(
-        sent[0].contains(&id) && sent[0].contains("erhalten"),
-        "{sent:?}"
-    );
-    assert!(
-        sent[1].contains("Gefunden") && sent[1].contains("gelöst"),
-        "{sent:?}"
-    );
+    assert!(sent[0].contains(&id) && sent[0].contains("erhalten"), "{sent:?}");
+    assert!(sent[1].contains("Gefunden") && sent[1].contains("gelöst"), "{sent:?}");
 
     it.happen("conversation.opened", "c1-5", &[]).await;
     it.happen("conversation.opened", "c1-5", &[]).await;
     let ticket = it.ticket(&id).await;
-    assert_eq!(
-        (ticket.status(), ticket.conversation_ids),
-        (Status::Open, list(&["c1-5"]))
-    );
+    assert_eq!((ticket.status(), ticket.conversation_ids), (Status::Open, list(&["c1-5"])));
     assert_eq!(it.unread("sam").await, [Kind::CustomerReplied]);
 }
 
@@ -457,34 +358,21 @@ async fn conversation_rules_create_one_ticket_each() {
         subject: tag.to_owned(),
         ..Default::default()
     };
-    it.configure(|it| {
-        it.conversation_rules
-            .extend([tagged("refund"), tagged("other")])
-    })
-    .await
-    .unwrap();
+    it.configure(|it| it.conversation_rules.extend([tagged("refund"), tagged("other")]))
+        .await
+        .unwrap();
     for _ in 0..2 {
         it.happen("conversation.tagged", "c1-1", &[]).await;
-        it.happen("callback.requested", "c1-2", &[("method", "email")])
-            .await;
-        it.happen("callback.requested", "c1-3", &[("method", "phone")])
-            .await;
-        it.happen("conversation.tagged", "c1-4", &[("synthetic", "true")])
-            .await;
+        it.happen("callback.requested", "c1-2", &[("method", "email")]).await;
+        it.happen("callback.requested", "c1-3", &[("method", "phone")]).await;
+        it.happen("conversation.tagged", "c1-4", &[("synthetic", "true")]).await;
     }
-    let listed = it
-        .call(GRACE, ListTicketsRequest::default())
-        .await
-        .unwrap()
-        .tickets;
+    let listed = it.call(GRACE, ListTicketsRequest::default()).await.unwrap().tickets;
     let mut found = Vec::from_iter(listed.iter().map(|it| (it.source(), &*it.subject)));
     found.sort();
     assert_eq!(
         found,
-        [
-            (TicketSource::Rule, "refund"),
-            (TicketSource::OfflineMessage, "Still broken")
-        ]
+        [(TicketSource::Rule, "refund"), (TicketSource::OfflineMessage, "Still broken")]
     );
 }
 
@@ -496,18 +384,10 @@ async fn problem_resolves_its_tickets_in_all_cells_despite_an_outage() {
         .await;
     let link = || changes(|it| it.problem_id = Some(problem.clone()));
     let near = it.create(|it| it.changes = link()).await;
-    let far = it
-        .create(|it| (it.account, it.changes) = ("web-de".to_owned(), link()))
-        .await;
-    it.call(
-        GRACE,
-        ReportProblemRequest {
-            ticket_id: problem.clone(),
-            ..Default::default()
-        },
-    )
-    .await
-    .unwrap();
+    let far = it.create(|it| (it.account, it.changes) = ("web-de".to_owned(), link())).await;
+    it.call(GRACE, ReportProblemRequest { ticket_id: problem.clone(), ..Default::default() })
+        .await
+        .unwrap();
     assert_eq!(
         (it.events("problem.reported"), it.unread("sam").await),
         (1, vec![Kind::ProblemReported])
@@ -515,63 +395,41 @@ async fn problem_resolves_its_tickets_in_all_cells_despite_an_outage() {
 
     it.memory.groups[2].set_quorum(false);
     let resolve = changes(|it| it.set_status(Status::Resolved));
-    it.update(&problem, |it| {
-        (it.changes, it.comment) = (resolve, comment("Fixed", true))
-    })
-    .await
-    .unwrap();
-    it.pass(0).await;
-    assert_eq!(it.ticket(&near).await.status(), Status::Resolved);
-    it.call_as(customer("web-us", "ann"), reply(&near))
+    it.update(&problem, |it| (it.changes, it.comment) = (resolve, comment("Fixed", true)))
         .await
         .unwrap();
+    it.pass(0).await;
+    assert_eq!(it.ticket(&near).await.status(), Status::Resolved);
+    it.call_as(customer("web-us", "ann"), reply(&near)).await.unwrap();
     it.memory.groups[2].set_quorum(true);
     it.pass(1).await;
     it.pass(2).await;
 
     let found = it.read("root", &far).await.unwrap();
     assert_eq!(found.ticket.unwrap().status(), Status::Resolved);
-    assert_eq!(
-        found
-            .entries
-            .iter()
-            .filter(|it| it.public && it.text == "Fixed")
-            .count(),
-        1
-    );
+    assert_eq!(found.entries.iter().filter(|it| it.public && it.text == "Fixed").count(), 1);
     assert_eq!(it.ticket(&near).await.status(), Status::Open);
 }
 
 #[tokio::test(start_paused = true)]
 async fn resolved_subtask_is_reported_to_its_ticket() {
     let it = Fixture::start();
-    let parent = it
-        .create(|it| it.changes = changes(|it| it.assignee = Some(GRACE.to_owned())))
-        .await;
+    let parent =
+        it.create(|it| it.changes = changes(|it| it.assignee = Some(GRACE.to_owned()))).await;
     let child = it
         .create(|it| {
             (it.parent_id, it.account, it.customer) = (parent.clone(), String::new(), String::new())
         })
         .await;
-    assert_eq!(
-        it.update(&child, |it| it.comment = comment("x", true))
-            .await,
-        Err(NotAllowed)
-    );
+    assert_eq!(it.update(&child, |it| it.comment = comment("x", true)).await, Err(NotAllowed));
     it.move_to(&child, Status::Resolved).await;
     it.pass(0).await;
     let found = it.read(GRACE, &parent).await.unwrap();
     assert_eq!(
-        (
-            &found.subtasks[0].ticket_id,
-            &found.entries.last().unwrap().text
-        ),
+        (&found.subtasks[0].ticket_id, &found.entries.last().unwrap().text),
         (&child, &child)
     );
-    assert_eq!(
-        it.unread(GRACE).await,
-        [Kind::Assigned, Kind::SubtaskResolved]
-    );
+    assert_eq!(it.unread(GRACE).await, [Kind::Assigned, Kind::SubtaskResolved]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -586,30 +444,14 @@ async fn compensation_above_the_total_limit_needs_another_supervisor() {
             reason: "Voucher".to_owned(),
             ..Default::default()
         };
-        states.push(
-            it.call("sam", request)
-                .await
-                .unwrap()
-                .ticket
-                .unwrap()
-                .awaits_approval(),
-        );
+        states.push(it.call("sam", request).await.unwrap().ticket.unwrap().awaits_approval());
     }
     assert_eq!(states, [false, false, true]);
     assert_eq!(it.unread("sue").await, [Kind::ApprovalRequested]);
-    let approve = DecideCompensationRequest {
-        ticket_id: id,
-        number: 3,
-        approve: true,
-        ..Default::default()
-    };
+    let approve =
+        DecideCompensationRequest { ticket_id: id, number: 3, approve: true, ..Default::default() };
     assert_eq!(it.call("sam", approve.clone()).await, Err(PermissionDenied));
-    let ticket = it
-        .call("sue", approve.clone())
-        .await
-        .unwrap()
-        .ticket
-        .unwrap();
+    let ticket = it.call("sue", approve.clone()).await.unwrap().ticket.unwrap();
     assert_eq!(ticket.compensations[2].state(), CompensationState::Approved);
     assert_eq!(it.call("root", approve).await, Err(NotAllowed));
     assert_eq!(it.unread("sam").await, [Kind::ApprovalDecided]);
@@ -630,11 +472,7 @@ async fn due_follow_up_opens_a_conversation_for_its_agent_unless_canceled() {
     it.call(FELIX, schedule).await.unwrap();
     it.call(
         FELIX,
-        CancelFollowUpRequest {
-            ticket_id: id.clone(),
-            number: 2,
-            ..Default::default()
-        },
+        CancelFollowUpRequest { ticket_id: id.clone(), number: 2, ..Default::default() },
     )
     .await
     .unwrap();
@@ -671,17 +509,8 @@ async fn survey_follow_up_reaches_only_the_supervisors_once() {
     it.pass(1).await;
     assert_eq!(it.others.sent.lock().len(), 0);
     let records = it.records(1);
-    let resolved = records
-        .0
-        .events_after(0)
-        .find(|it| it.event.kind == "ticket.resolved");
-    assert!(
-        resolved
-            .unwrap()
-            .event
-            .data
-            .contains(&("internal".to_owned(), "true".to_owned()))
-    );
+    let resolved = records.0.events_after(0).find(|it| it.event.kind == "ticket.resolved");
+    assert!(resolved.unwrap().event.data.contains(&("internal".to_owned(), "true".to_owned())));
 }
 
 #[tokio::test(start_paused = true)]
@@ -695,21 +524,12 @@ async fn bulk_update_reports_each_failure_and_repeats_nothing() {
     it.move_to(&ids[2], Status::Open).await;
     let request = BulkUpdateTicketsRequest {
         request_id: "bulk".to_owned(),
-        tickets: ids
-            .clone()
-            .map(|ticket_id| TicketRevision {
-                ticket_id,
-                revision: 1,
-            })
-            .into(),
+        tickets: ids.clone().map(|ticket_id| TicketRevision { ticket_id, revision: 1 }).into(),
         changes: changes(|it| it.add_tags = list(&["storm"])),
         comment: comment("Storm", false),
     };
     let response = it.call(GRACE, request.clone()).await.unwrap();
-    assert_eq!(
-        (response.updated, &*response.failures[0].reason),
-        (2, "CONFLICT")
-    );
+    assert_eq!((response.updated, &*response.failures[0].reason), (2, "CONFLICT"));
     assert_eq!(it.call(GRACE, request).await.unwrap(), response);
     assert_eq!(it.read(GRACE, &ids[1]).await.unwrap().entries.len(), 3);
 }
@@ -717,46 +537,24 @@ async fn bulk_update_reports_each_failure_and_repeats_nothing() {
 #[tokio::test(start_paused = true)]
 async fn saved_views_are_private_or_shared_by_supervisors() {
     let it = Fixture::start();
-    it.create(|it| it.changes = changes(|it| it.add_tags = list(&["vip"])))
-        .await;
+    it.create(|it| it.changes = changes(|it| it.add_tags = list(&["vip"]))).await;
     it.create(|_| {}).await;
-    let save = |view: TicketView| SaveTicketViewRequest {
-        view: Some(view),
-        ..Default::default()
-    };
-    let conditions = Some(TicketConditions {
-        tags: list(&["VIP"]),
-        ..Default::default()
-    });
+    let save = |view: TicketView| SaveTicketViewRequest { view: Some(view), ..Default::default() };
+    let conditions = Some(TicketConditions { tags: list(&["VIP"]), ..Default::default() });
     let own = TicketView {
         name: "VIP".to_owned(),
-        filter: Some(TicketFilter {
-            conditions,
-            ..Default::default()
-        }),
+        filter: Some(TicketFilter { conditions, ..Default::default() }),
         ..Default::default()
     };
-    let shared = TicketView {
-        shared: true,
-        ..own.clone()
-    };
-    assert_eq!(
-        it.call(GRACE, save(shared.clone())).await,
-        Err(PermissionDenied)
-    );
+    let shared = TicketView { shared: true, ..own.clone() };
+    assert_eq!(it.call(GRACE, save(shared.clone())).await, Err(PermissionDenied));
     it.call("sam", save(shared)).await.unwrap();
     let saved = it.call(GRACE, save(own)).await.unwrap().view.unwrap();
     it.call(GRACE, save(saved.clone())).await.unwrap();
     assert_eq!(it.call(GRACE, save(saved)).await, Err(Conflict));
     for (user, expected) in [(GRACE, &[2, 1, 1][..]), (FELIX, &[2, 1])] {
-        let views = it
-            .call(user, ListTicketViewsRequest {})
-            .await
-            .unwrap()
-            .views;
-        let views = views
-            .iter()
-            .filter(|it| !it.standard || it.view_id == "unassigned");
+        let views = it.call(user, ListTicketViewsRequest {}).await.unwrap().views;
+        let views = views.iter().filter(|it| !it.standard || it.view_id == "unassigned");
         assert_eq!(Vec::from_iter(views.map(|it| it.count)), expected);
     }
 }
@@ -765,25 +563,14 @@ async fn saved_views_are_private_or_shared_by_supervisors() {
 async fn closing_retention_and_erasure_leave_nothing_behind() {
     let it = Fixture::start();
     let left = || {
-        [
-            "ticket",
-            "ticket_entry",
-            "ticket_notification",
-            "ticket_outgoing",
-            "ticket_notified",
-        ]
-        .map(|kind| it.records(1).0.of_kind(kind).count())
+        ["ticket", "ticket_entry", "ticket_notification", "ticket_outgoing", "ticket_notified"]
+            .map(|kind| it.records(1).0.of_kind(kind).count())
     };
-    let id = it
-        .create(|it| it.description = comment("@sam", false))
-        .await;
+    let id = it.create(|it| it.description = comment("@sam", false)).await;
     it.move_to(&id, Status::Resolved).await;
     it.pass(7 * DAY).await;
     assert_eq!(it.ticket(&id).await.status(), Status::Closed);
-    assert_eq!(
-        it.call_as(customer("web-us", "ann"), reply(&id)).await,
-        Err(NotAllowed)
-    );
+    assert_eq!(it.call_as(customer("web-us", "ann"), reply(&id)).await, Err(NotAllowed));
     it.pass(364 * DAY).await;
     it.read("root", &id).await.unwrap();
     it.pass(DAY).await;
@@ -794,16 +581,8 @@ async fn closing_retention_and_erasure_leave_nothing_behind() {
     })
     .await;
     it.pass(0).await;
-    let subject = DataSubject {
-        identity: address("mail-us", "ann"),
-        conversation_ids: Vec::new(),
-    };
-    assert!(
-        it.service.export(&subject).await.unwrap()[0]
-            .1
-            .to_string()
-            .contains("diary")
-    );
+    let subject = DataSubject { identity: address("mail-us", "ann"), conversation_ids: Vec::new() };
+    assert!(it.service.export(&subject).await.unwrap()[0].1.to_string().contains("diary"));
     it.service.erase(&subject).await.unwrap();
     assert_eq!(left(), [0; 5]);
 }

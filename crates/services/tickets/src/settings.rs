@@ -36,10 +36,7 @@ pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
 
 /// Returns the settings that apply until some are stored.
 pub(crate) fn defaults() -> TicketSettings {
-    let kind = |name: &str| v1::TicketType {
-        key: name.to_lowercase(),
-        name: name.to_owned(),
-    };
+    let kind = |name: &str| v1::TicketType { key: name.to_lowercase(), name: name.to_owned() };
     let sla = |name: &str, priorities: &[TicketPriority], hours: (u32, u32)| v1::SlaPolicy {
         name: name.to_owned(),
         conditions: Some(TicketConditions {
@@ -58,9 +55,7 @@ pub(crate) fn defaults() -> TicketSettings {
             name: "Support".to_owned(),
             ..v1::Department::default()
         }],
-        types: ["Question", "Request", "Fault", "Complaint"]
-            .map(kind)
-            .into(),
+        types: ["Question", "Request", "Fault", "Complaint"].map(kind).into(),
         conversation_rules: vec![v1::ConversationRule {
             name: "Offline messages".to_owned(),
             trigger: ConversationTrigger::OfflineMessage.into(),
@@ -83,15 +78,11 @@ pub(crate) fn defaults() -> TicketSettings {
 async fn get(service: &Service) -> Result<v1::GetTicketSettingsResponse, Refusal> {
     let stored = service.control::<SettingsRecord>(SETTINGS_ID).await?;
     let routing = service.context.cluster.routing_config();
-    let staff = service
-        .staff
-        .list()?
-        .into_iter()
-        .map(|user| v1::TicketStaff {
-            supervisor: is_supervisor(user.role),
-            user: user.name,
-            display_name: user.display_name,
-        });
+    let staff = service.staff.list()?.into_iter().map(|user| v1::TicketStaff {
+        supervisor: is_supervisor(user.role),
+        user: user.name,
+        display_name: user.display_name,
+    });
     let hours = routing.iter().flat_map(|it| it.hours.keys());
     let accounts = routing.iter().flat_map(|it| it.channel_accounts.keys());
     Ok(v1::GetTicketSettingsResponse {
@@ -112,10 +103,7 @@ async fn set(
     let mut settings = settings.ok_or_else(|| field_invalid("settings", "is required"))?;
     let is_small = settings.encoded_len() <= SETTINGS_BYTES_MAX;
     require(is_small, "settings", "must have at most 128 KiB")?;
-    let policy = Policy {
-        settings: settings.clone(),
-        ..service.policy()?
-    };
+    let policy = Policy { settings: settings.clone(), ..service.policy()? };
     check_values(&policy)?;
     check_rules(&policy, &mut settings)?;
     check_sla(&policy, &mut settings)?;
@@ -150,11 +138,7 @@ fn names<T>(field: &'static str, list: &[T], name: fn(&T) -> &String) -> Result<
     count(field, list.len(), LIST_MAX)?;
     (list.iter()).try_for_each(|it| validate::name(field, name(it)))?;
     let distinct = BTreeSet::from_iter(list.iter().map(name));
-    require(
-        distinct.len() == list.len(),
-        field,
-        "has a key or a name twice",
-    )
+    require(distinct.len() == list.len(), field, "has a key or a name twice")
 }
 
 fn keys<T>(field: &'static str, list: &[T], key: fn(&T) -> &String) -> Result<(), Refusal> {
@@ -177,11 +161,7 @@ fn users(
 
 fn check_values(policy: &Policy) -> Result<(), Refusal> {
     let it = &policy.settings;
-    require(
-        !it.departments.is_empty(),
-        "departments",
-        "must not be empty",
-    )?;
+    require(!it.departments.is_empty(), "departments", "must not be empty")?;
     keys("departments", &it.departments, |it| &it.key)?;
     names("departments", &it.departments, |it| &it.name)?;
     require(!it.types.is_empty(), "types", "must not be empty")?;
@@ -196,18 +176,10 @@ fn check_values(policy: &Policy) -> Result<(), Refusal> {
         }
     }
     for field in &it.fields {
-        require(
-            field.kind() != FieldKind::Unspecified,
-            "kind",
-            "is required",
-        )?;
+        require(field.kind() != FieldKind::Unspecified, "kind", "is required")?;
         names("options", &field.options, |it| it)?;
         let fits = (field.kind() == FieldKind::Choice) != field.options.is_empty();
-        require(
-            fits,
-            "options",
-            "must be set for a choice, and only for a choice",
-        )?;
+        require(fits, "options", "must be set for a choice, and only for a choice")?;
     }
     users(policy, "product_team", &it.product_team, RECIPIENTS_MAX)?;
     validate::name_or_empty("level_attribute", &it.level_attribute)?;
@@ -232,32 +204,20 @@ fn changes(policy: &Policy, given: &mut Option<TicketChanges>) -> Result<(), Ref
     let is_general = is_general && it.link_conversation_id.is_empty();
     let problem = "of a rule cannot set the subject, a problem or a conversation";
     require(is_general, "changes", problem)?;
-    require(
-        it.status() != TicketStatus::New,
-        "status",
-        "cannot be set to new",
-    )?;
+    require(it.status() != TicketStatus::New, "status", "cannot be set to new")?;
     check::changes(policy, it)
 }
 
 fn check_rules(policy: &Policy, settings: &mut TicketSettings) -> Result<(), Refusal> {
     names("dispatch_rules", &settings.dispatch_rules, |it| &it.name)?;
-    names("automation_rules", &settings.automation_rules, |it| {
-        &it.name
-    })?;
-    names("conversation_rules", &settings.conversation_rules, |it| {
-        &it.name
-    })?;
+    names("automation_rules", &settings.automation_rules, |it| &it.name)?;
+    names("conversation_rules", &settings.conversation_rules, |it| &it.name)?;
     for rule in &mut settings.dispatch_rules {
         conditions(policy, &mut rule.conditions)?;
         changes(policy, &mut rule.changes)?;
     }
     for rule in &mut settings.automation_rules {
-        require(
-            rule.trigger() != RuleTrigger::Unspecified,
-            "trigger",
-            "is required",
-        )?;
+        require(rule.trigger() != RuleTrigger::Unspecified, "trigger", "is required")?;
         conditions(policy, &mut rule.conditions)?;
         changes(policy, &mut rule.changes)?;
         users(policy, "notify", &rule.notify, RECIPIENTS_MAX)?;
@@ -270,11 +230,7 @@ fn check_rules(policy: &Policy, settings: &mut TicketSettings) -> Result<(), Ref
             ConversationTrigger::Tagged | ConversationTrigger::Disposition => {
                 validate::name("value", &rule.value)?;
             }
-            _ => require(
-                rule.value.is_empty(),
-                "value",
-                "must be empty for this trigger",
-            )?,
+            _ => require(rule.value.is_empty(), "value", "must be empty for this trigger")?,
         }
         names("queues", &rule.queues, |it| it)?;
         if !rule.subject.is_empty() {
@@ -283,11 +239,7 @@ fn check_rules(policy: &Policy, settings: &mut TicketSettings) -> Result<(), Ref
         changes(policy, &mut rule.changes)?;
         // The worker copies a rule into each job, and may write only so much for one event.
         let is_small = rule.encoded_len() <= 8 * 1024;
-        require(
-            is_small,
-            "conversation_rules",
-            "must have at most 8 KiB each",
-        )?;
+        require(is_small, "conversation_rules", "must have at most 8 KiB each")?;
     }
     Ok(())
 }
@@ -305,11 +257,7 @@ fn check_sla(policy: &Policy, settings: &mut TicketSettings) -> Result<(), Refus
         ] {
             require(minutes <= YEAR_MINUTES, field, "must be at most 525,600")?;
         }
-        require(
-            sla.warning_percent < 100,
-            "warning_percent",
-            "must be below 100",
-        )?;
+        require(sla.warning_percent < 100, "warning_percent", "must be below 100")?;
         let mut known = policy.routing.iter().flat_map(|it| it.hours.keys());
         let exists = sla.hours.is_empty() || known.any(|name| name.as_str() == sla.hours);
         require(exists, "hours", "is not in the routing configuration")?;

@@ -24,13 +24,7 @@ pub(crate) struct BusinessTime(pub(crate) Option<Hours>);
 
 impl BusinessTime {
     fn named(policy: &Policy, name: &str) -> Self {
-        let config = || {
-            policy
-                .routing
-                .as_ref()?
-                .hours
-                .get(&HoursId::new(name).ok()?)
-        };
+        let config = || policy.routing.as_ref()?.hours.get(&HoursId::new(name).ok()?);
         Self(config().and_then(|config| router::parse_hours(config).ok()))
     }
 
@@ -105,10 +99,7 @@ impl Edit<'_> {
         clock.used_ms += time.between(clock.since_wall_ms, now_ms);
         clock.since_wall_ms = clock.since_wall_ms.max(now_ms);
         let sla = self.ticket.sla.clone().unwrap_or_default();
-        let first = reached(
-            clock,
-            sla.first_response.as_ref().filter(|_| !clock.responded),
-        );
+        let first = reached(clock, sla.first_response.as_ref().filter(|_| !clock.responded));
         let resolution = reached(clock, sla.resolution.as_ref());
         let mut steps = Vec::new();
         if first > clock.first_response() {
@@ -179,11 +170,7 @@ impl Edit<'_> {
         let mut steps = vec![clock.escalate_at_used_ms];
         let mut deadlines = Vec::new();
         for (target, progress, is_done) in [
-            (
-                &mut sla.first_response,
-                clock.first_response(),
-                clock.responded,
-            ),
+            (&mut sla.first_response, clock.first_response(), clock.responded),
             (&mut sla.resolution, clock.resolution(), is_done),
         ] {
             sla.breached |= progress == Progress::Breached;

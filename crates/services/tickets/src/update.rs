@@ -45,15 +45,9 @@ pub(crate) async fn checked(
 ) -> Result<TicketChanges, Refusal> {
     check::changes(&service.policy()?, &mut changes)?;
     if !changes.problem_id().is_empty() {
-        let (_, found) = service
-            .visible(changes.problem_id(), principal(call)?)
-            .await?;
+        let (_, found) = service.visible(changes.problem_id(), principal(call)?).await?;
         let found = found.value.ticket();
-        require(
-            found.problem && found.is_active(),
-            "problem_id",
-            "is not an active problem",
-        )?;
+        require(found.problem && found.is_active(), "problem_id", "is not an active problem")?;
         changes.problem_id = Some(found.ticket_id.clone());
     }
     if !changes.link_conversation_id.is_empty() {
@@ -69,10 +63,7 @@ pub(crate) fn check_fit(
     ticket: &Ticket,
     changes: &TicketChanges,
 ) -> Result<(), Refusal> {
-    let has_started = !matches!(
-        ticket.status(),
-        TicketStatus::New | TicketStatus::Unspecified
-    );
+    let has_started = !matches!(ticket.status(), TicketStatus::New | TicketStatus::Unspecified);
     if changes.status() == TicketStatus::New && has_started {
         return Err(not_allowed("a ticket cannot return to the status new"));
     }
@@ -82,22 +73,14 @@ pub(crate) fn check_fit(
     if !changes.assignee().is_empty() {
         check::eligible(policy, "assignee", changes.assignee(), &ticket.account)?;
     }
-    let kept = ticket
-        .tags
-        .iter()
-        .filter(|tag| !changes.remove_tags.contains(tag));
+    let kept = ticket.tags.iter().filter(|tag| !changes.remove_tags.contains(tag));
     let tags = BTreeSet::from_iter(kept.chain(&changes.add_tags));
     check::count("tags", tags.len(), TAGS_MAX)?;
     if ends(changes) && ticket.resolved_wall_ms == 0 && !ticket.internal {
         for field in policy.settings.fields.iter().filter(|field| field.required) {
-            let value = changes
-                .fields
-                .get(&field.key)
-                .or(ticket.fields.get(&field.key));
-            let (name, is_set) = (
-                format!("fields.{}", field.key),
-                value.is_some_and(|it| !it.is_empty()),
-            );
+            let value = changes.fields.get(&field.key).or(ticket.fields.get(&field.key));
+            let (name, is_set) =
+                (format!("fields.{}", field.key), value.is_some_and(|it| !it.is_empty()));
             require(is_set, &name, "is required to resolve the ticket")?;
         }
     }
@@ -105,10 +88,7 @@ pub(crate) fn check_fit(
 }
 
 fn ends(changes: &TicketChanges) -> bool {
-    matches!(
-        changes.status(),
-        TicketStatus::Resolved | TicketStatus::Closed
-    )
+    matches!(changes.status(), TicketStatus::Resolved | TicketStatus::Closed)
 }
 
 impl Service {
@@ -127,9 +107,7 @@ impl Service {
             validate::text(&comment.text)?;
         }
         if comment.public && ticket.internal && !(ticket.problem && resolves) {
-            return Err(not_allowed(
-                "an internal ticket cannot have a public comment",
-            ));
+            return Err(not_allowed("an internal ticket cannot have a public comment"));
         }
         Ok(Some(Comment {
             text: comment.text.clone(),
@@ -167,11 +145,7 @@ async fn checked_update(
     (changes, comment): (&Option<TicketChanges>, &Option<NewComment>),
     call: &ForwardCall,
 ) -> Result<Option<TicketChanges>, Refusal> {
-    require(
-        changes.is_some() || comment.is_some(),
-        "changes",
-        "or comment is required",
-    )?;
+    require(changes.is_some() || comment.is_some(), "changes", "or comment is required")?;
     match changes.clone().filter(|it| *it != TicketChanges::default()) {
         Some(changes) => checked(service, changes, call).await.map(Some),
         None => Ok(None),
@@ -186,16 +160,10 @@ async fn execute(
 ) -> Result<Ticket, Refusal> {
     let mut comment = None;
     if request.comment.is_some() {
-        let (_, found) = service
-            .visible(&request.ticket_id, principal(call)?)
-            .await?;
-        let (given, resolves) = (
-            request.comment.as_ref(),
-            request.changes.as_ref().is_some_and(ends),
-        );
-        comment = service
-            .checked_comment(found.value.ticket(), given, resolves)
-            .await?;
+        let (_, found) = service.visible(&request.ticket_id, principal(call)?).await?;
+        let (given, resolves) =
+            (request.comment.as_ref(), request.changes.as_ref().is_some_and(ends));
+        comment = service.checked_comment(found.value.ticket(), given, resolves).await?;
     }
     let change = |edit: &mut Edit| {
         if request.changes.is_some() && edit.ticket.revision != request.revision {
@@ -209,9 +177,7 @@ async fn execute(
         }
         Ok(())
     };
-    service
-        .change(call, (&request.request_id, &request.ticket_id), change)
-        .await
+    service.change(call, (&request.request_id, &request.ticket_id), change).await
 }
 
 async fn update(
@@ -220,10 +186,7 @@ async fn update(
     call: &ForwardCall,
 ) -> Result<v1::UpdateTicketResponse, Refusal> {
     let changes = checked_update(service, (&request.changes, &request.comment), call).await?;
-    let request = v1::UpdateTicketRequest {
-        changes,
-        ..request.clone()
-    };
+    let request = v1::UpdateTicketRequest { changes, ..request.clone() };
     let ticket = Some(execute(service, request, call).await?);
     Ok(v1::UpdateTicketResponse { ticket })
 }
@@ -240,11 +203,7 @@ async fn bulk_update(
     let (mut ids, mut updates) = (BTreeSet::new(), Vec::new());
     for target in &request.tickets {
         let (_, ticket_id) = model::parse_id(&target.ticket_id)?;
-        require(
-            ids.insert(ticket_id.clone()),
-            "tickets",
-            "has a ticket twice",
-        )?;
+        require(ids.insert(ticket_id.clone()), "tickets", "has a ticket twice")?;
         let update = v1::UpdateTicketRequest {
             // Each ticket has its own receipt, so a retry repeats only what is missing.
             request_id: model::hash(&[&request.request_id, &ticket_id]),
@@ -255,10 +214,7 @@ async fn bulk_update(
         };
         updates.push(execute(service, update, call));
     }
-    let results: Vec<_> = stream::iter(updates)
-        .buffered(CONCURRENT_UPDATES)
-        .collect()
-        .await;
+    let results: Vec<_> = stream::iter(updates).buffered(CONCURRENT_UPDATES).collect().await;
     let mut response = v1::BulkUpdateTicketsResponse::default();
     for (target, result) in request.tickets.iter().zip(results) {
         match result {

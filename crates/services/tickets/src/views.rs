@@ -49,23 +49,14 @@ fn standard() -> Vec<TicketView> {
     };
     vec![
         view("mine", "My tickets", &ACTIVE, |it| it.mine = true),
-        view("unassigned", "Unassigned", &ACTIVE, |it| {
-            it.assignee = Some(String::new())
-        }),
+        view("unassigned", "Unassigned", &ACTIVE, |it| it.assignee = Some(String::new())),
         view("active", "All active", &ACTIVE, |_| {}),
         view("due", "Due next", &ACTIVE[..2], |it| it.by_due_time = true),
         view("breached", "SLA missed", &ACTIVE, |it| it.breached = true),
         view("escalated", "Escalated", &ACTIVE, |it| it.escalated = true),
-        view("approvals", "Awaiting approval", &[], |it| {
-            it.awaiting_approval = true
-        }),
+        view("approvals", "Awaiting approval", &[], |it| it.awaiting_approval = true),
         view("problems", "Problems", &ACTIVE, |it| it.problems = true),
-        view(
-            "pending",
-            "Waiting for the customer",
-            &[TicketStatus::Pending],
-            |_| {},
-        ),
+        view("pending", "Waiting for the customer", &[TicketStatus::Pending], |_| {}),
         view("resolved", "Resolved", &[TicketStatus::Resolved], |_| {}),
         view("all", "All tickets", &[], |_| {}),
     ]
@@ -79,11 +70,7 @@ fn own(caller: &Principal) -> String {
 async fn saved(service: &Service, caller: &Principal) -> Result<Vec<TicketView>, Refusal> {
     let (shared, own) = (service.control::<SavedViews>(SHARED), own(caller));
     let (shared, own) = try_join(shared, service.control::<SavedViews>(&own)).await?;
-    Ok(shared
-        .into_iter()
-        .chain(own)
-        .flat_map(|it| it.value.views)
-        .collect())
+    Ok(shared.into_iter().chain(own).flat_map(|it| it.value.views).collect())
 }
 
 /// Returns the filter of one of the caller's views.
@@ -107,15 +94,11 @@ async fn measure(
     view: &mut TicketView,
 ) -> Vec<String> {
     let ((found, has_more), missing) = if selection.is_search() {
-        let (found, missing) = service
-            .ask_cells(|cell| selection.search(cell, COUNT_MAX))
-            .await;
+        let (found, missing) = service.ask_cells(|cell| selection.search(cell, COUNT_MAX)).await;
         let found = found.iter().map(Vec::len).sum::<usize>();
         ((found, found >= COUNT_MAX), missing)
     } else {
-        let (ranges, missing) = service
-            .ask_cells(|cell| selection.scan(cell, "", COUNT_MAX))
-            .await;
+        let (ranges, missing) = service.ask_cells(|cell| selection.scan(cell, "", COUNT_MAX)).await;
         let (found, token) = merge(ranges, COUNT_MAX);
         ((found.len(), !token.is_empty()), missing)
     };
@@ -132,17 +115,10 @@ async fn list(
     let mut counts = Vec::new();
     for view in &mut views {
         let filter = view.filter.clone().unwrap_or_default();
-        counts.push(measure(
-            service,
-            Selection::new(service, &policy, caller, filter),
-            view,
-        ));
+        counts.push(measure(service, Selection::new(service, &policy, caller, filter), view));
     }
     let missing = BTreeSet::from_iter(join_all(counts).await.concat());
-    Ok(v1::ListTicketViewsResponse {
-        views,
-        missing_cells: Vec::from_iter(missing),
-    })
+    Ok(v1::ListTicketViewsResponse { views, missing_cells: Vec::from_iter(missing) })
 }
 
 /// Executes a change of the shared views or of the caller's own.
@@ -154,15 +130,9 @@ async fn change<R: prost::Message + Default>(
 ) -> Result<R, Refusal> {
     let (caller, store) = (principal(call)?, &service.context.store);
     if is_shared && !is_supervisor(caller.role()) {
-        return Err(permission_denied(
-            "only supervisors and admins can change shared views",
-        ));
+        return Err(permission_denied("only supervisors and admins can change shared views"));
     }
-    let owner = if is_shared {
-        SHARED.to_owned()
-    } else {
-        own(caller)
-    };
+    let owner = if is_shared { SHARED.to_owned() } else { own(caller) };
     let rule = || async {
         let read = store.get::<SavedViews>(CONTROL_GROUP, &owner).await?;
         let mut saved = read.clone().map(|it| it.value).unwrap_or_default();
@@ -187,18 +157,11 @@ async fn save(
     check_filter(&mut filter)?;
     // Every node has a copy of the control group, so it must hold no customer's ID.
     let is_general = filter.customer.is_empty() && filter.conversation_id.is_empty();
-    require(
-        is_general,
-        "filter",
-        "of a saved view cannot name a customer or a conversation",
-    )?;
+    require(is_general, "filter", "of a saved view cannot name a customer or a conversation")?;
     let prefix = if given.shared { SHARED } else { "own" };
     let save = |views: &mut Vec<TicketView>| {
         let mut view = TicketView {
-            view_id: format!(
-                "{prefix}-{}",
-                model::hash(&[&service.context.env.random.uuid()])
-            ),
+            view_id: format!("{prefix}-{}", model::hash(&[&service.context.env.random.uuid()])),
             name: given.name.clone(),
             filter: Some(filter.clone()),
             shared: given.shared,
@@ -233,11 +196,5 @@ async fn delete(
         views.remove(at.ok_or_else(|| not_found(KIND, id))?);
         Ok(v1::DeleteTicketViewResponse {})
     };
-    change(
-        service,
-        call,
-        (&request.request_id, id.starts_with(SHARED)),
-        delete,
-    )
-    .await
+    change(service, call, (&request.request_id, id.starts_with(SHARED)), delete).await
 }

@@ -17,26 +17,16 @@ pub(crate) fn alerts(reading: &Reading, samples: &[Sample], limits: &Thresholds)
     let Reading { stats, board } = reading;
     let mut alerts = Vec::new();
     let target = limits.service_level_basis_points;
-    alerts.extend(
-        board
-            .total
-            .and_then(|total| service_level(&total, target, limits)),
-    );
+    alerts.extend(board.total.and_then(|total| service_level(&total, target, limits)));
     for view in &stats.sites {
         let found = site_alerts(view, &figures_of(&board.sites, &view.site), limits);
-        alerts.extend(found.map(|alert| Alert {
-            site: view.site.clone(),
-            ..alert
-        }));
+        alerts.extend(found.map(|alert| Alert { site: view.site.clone(), ..alert }));
     }
     for view in &stats.queues {
         let figures = figures_of(&board.queues, &view.queue);
         let drifting = drift(&view.queue, (board.wall_ms, &figures), samples, limits);
         let found = queue_alerts(view, &figures, limits).chain(drifting);
-        alerts.extend(found.map(|alert| Alert {
-            queue: view.queue.clone(),
-            ..alert
-        }));
+        alerts.extend(found.map(|alert| Alert { queue: view.queue.clone(), ..alert }));
     }
     alerts.sort_by_key(|alert| alert.kind);
     alerts
@@ -52,11 +42,8 @@ fn site_alerts(
         since_wall_ms: view.state_since_wall_ms,
         ..alert(AlertKind::SiteDown, 0, 0)
     });
-    let occupancy = above(
-        AlertKind::Occupancy,
-        figures.occupancy_basis_points,
-        limits.occupancy_basis_points,
-    );
+    let occupancy =
+        above(AlertKind::Occupancy, figures.occupancy_basis_points, limits.occupancy_basis_points);
     down.or(occupancy).into_iter()
 }
 
@@ -81,11 +68,7 @@ fn queue_alerts(
         above(AlertKind::Waiting, Some(figures.waiting), limits.waiting),
         service_level(figures, target, limits),
         above(AlertKind::Asa, asa, limits.asa_ms),
-        above(
-            AlertKind::Abandonment,
-            abandonment,
-            limits.abandonment_basis_points,
-        ),
+        above(AlertKind::Abandonment, abandonment, limits.abandonment_basis_points),
         below(AlertKind::Csat, csat, limits.csat_hundredths),
     ];
     found.into_iter().flatten()

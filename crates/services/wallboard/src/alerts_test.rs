@@ -22,20 +22,13 @@ fn queue(waiting: u32, longest_wait_ms: u64, ready: u32) -> QueueView {
         queue: "travel".into(),
         waiting,
         longest_wait_ms,
-        staffing: Some(QueueStaffing {
-            ready,
-            ..QueueStaffing::default()
-        }),
+        staffing: Some(QueueStaffing { ready, ..QueueStaffing::default() }),
         ..QueueView::default()
     }
 }
 
 fn reading(queues: Vec<QueueView>, sites: Vec<SiteView>, tallies: &[Tally]) -> Reading {
-    let stats = RealtimeStats {
-        queues,
-        sites,
-        ..RealtimeStats::default()
-    };
+    let stats = RealtimeStats { queues, sites, ..RealtimeStats::default() };
     let mut board = board(&stats, tallies);
     board.wall_ms = NOW_MS;
     Reading { stats, board }
@@ -53,10 +46,7 @@ fn drift(waits_s: &[u64], partial: bool) -> Option<u64> {
         wall_ms: NOW_MS - age * 15_000,
         queues: vec![NamedFigures {
             name: "travel".into(),
-            figures: Some(Figures {
-                longest_wait_ms: wait_s * 1_000,
-                ..Figures::default()
-            }),
+            figures: Some(Figures { longest_wait_ms: wait_s * 1_000, ..Figures::default() }),
         }],
         partial,
         ..Sample::default()
@@ -80,10 +70,7 @@ fn limit_must_be_exceeded_and_zero_turns_it_off() {
 fn queue_is_unstaffed_only_if_customers_wait_and_it_is_not_paused() {
     assert_eq!(kinds(queue(1, 1, 0), &defaults()), [AlertKind::Unstaffed]);
     assert!(kinds(queue(0, 0, 0), &defaults()).is_empty());
-    let paused = QueueView {
-        paused: true,
-        ..queue(1, 1, 0)
-    };
+    let paused = QueueView { paused: true, ..queue(1, 1, 0) };
     assert!(kinds(paused, &defaults()).is_empty());
 }
 
@@ -101,10 +88,7 @@ fn rates_and_averages_need_enough_conversations() {
             }),
             ..RecentStats::default()
         };
-        let view = QueueView {
-            recent: Some(recent),
-            ..queue(0, 0, 1)
-        };
+        let view = QueueView { recent: Some(recent), ..queue(0, 0, 1) };
         let tally = Tally {
             queue: "travel".into(),
             ratings: count,
@@ -131,19 +115,15 @@ fn site_that_is_down_is_critical_and_comes_first() {
         site: name.into(),
         state: state.into(),
         kpis: Some(Kpis {
-            occupancy: Some(Occupancy {
-                used_units: 95,
-                total_units: 100,
-            }),
+            occupancy: Some(Occupancy { used_units: 95, total_units: 100 }),
             ..Kpis::default()
         }),
         ..SiteView::default()
     };
     let sites = vec![site("iad", SiteState::Up), site("sha", SiteState::Down)];
     let found = alerts(&reading(Vec::new(), sites, &[]), &[], &defaults());
-    let found: Vec<_> = (found.iter())
-        .map(|alert| (alert.kind(), alert.site.as_str(), alert.critical))
-        .collect();
+    let found: Vec<_> =
+        (found.iter()).map(|alert| (alert.kind(), alert.site.as_str(), alert.critical)).collect();
     let down = (AlertKind::SiteDown, "sha", true);
     assert_eq!(found, [down, (AlertKind::Occupancy, "iad", false)]);
 }
@@ -155,11 +135,7 @@ fn rising_wait_is_reported_before_it_reaches_the_limit() {
     assert_eq!(drift(&rising[1..], false), None, "too few points");
     assert_eq!(drift(&rising, true), None, "incomplete samples");
     assert_eq!(drift(&[115, 116, 117, 118, 119, 120], false), None, "slow");
-    assert_eq!(
-        drift(&[170, 160, 150, 140, 130, 120], false),
-        None,
-        "falling"
-    );
+    assert_eq!(drift(&[170, 160, 150, 140, 130, 120], false), None, "falling");
     assert_eq!(drift(&[5, 20, 35, 50, 65, 80], false), None, "still short");
     assert_eq!(drift(&[120, 135, 150, 165, 180, 195], false), None, "over");
 }

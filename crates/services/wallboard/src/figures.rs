@@ -92,22 +92,17 @@ pub(crate) fn board(stats: &RealtimeStats, tallies: &[Tally]) -> GetWallboardRes
     }
     let row = |name: &str, figures, ratings: &BTreeMap<&str, Ratings>| NamedFigures {
         name: name.to_owned(),
-        figures: Some(rated(
-            figures,
-            ratings.get(name).copied().unwrap_or_default(),
-        )),
+        figures: Some(rated(figures, ratings.get(name).copied().unwrap_or_default())),
     };
     let site_row = |view: &SiteView| row(&view.site, site(view), &by_site);
     let queue_row = |view: &QueueView| row(&view.queue, queue(view), &by_queue);
     let mut queues: Vec<_> = stats.queues.iter().map(queue_row).collect();
     queues.sort_by(|one, other| one.name.cmp(&other.name));
-    let overflow = flows
-        .into_iter()
-        .map(|((from, to), conversations)| Overflow {
-            from_site: from.to_owned(),
-            to_site: to.to_owned(),
-            conversations,
-        });
+    let overflow = flows.into_iter().map(|((from, to), conversations)| Overflow {
+        from_site: from.to_owned(),
+        to_site: to.to_owned(),
+        conversations,
+    });
     GetWallboardResponse {
         total: Some(rated(total(&stats.cells), all)),
         sites: stats.sites.iter().map(site_row).collect(),

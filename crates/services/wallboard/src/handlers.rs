@@ -54,10 +54,7 @@ fn scope(call: &ForwardCall) -> Result<StaffScope, Refusal> {
 
 impl Service {
     pub(crate) fn new(context: ServiceContext) -> Self {
-        Self {
-            context,
-            latest: Mutex::default(),
-        }
+        Self { context, latest: Mutex::default() }
     }
 
     async fn reading(&self) -> ReadResult {
@@ -125,10 +122,7 @@ impl Service {
         let store = &self.context.store;
         let stored = store.get::<Settings>(CONTROL_GROUP, SINGLETON).await?;
         let (thresholds, version) = model::thresholds(stored.as_ref());
-        Ok(GetThresholdsResponse {
-            thresholds: Some(thresholds),
-            version,
-        })
+        Ok(GetThresholdsResponse { thresholds: Some(thresholds), version })
     }
 
     async fn set_thresholds(
@@ -149,10 +143,7 @@ impl Service {
                 return Err(refusal(ErrorReason::Conflict, message));
             }
             let (thresholds, version) = (request.thresholds, store.era().next(current));
-            let settings = Settings {
-                thresholds,
-                version,
-            };
+            let settings = Settings { thresholds, version };
             let mut writes = Transaction::default();
             writes.create_or_update(stored.as_ref(), &settings);
             Ok((writes, SetThresholdsResponse { version }))
@@ -190,9 +181,6 @@ fn queue_trends(samples: &[&Sample], scope: &StaffScope) -> Vec<QueueTrend> {
             }
         }
     }
-    let trend = |(queue, waiting): (&str, _)| QueueTrend {
-        queue: queue.to_owned(),
-        waiting,
-    };
+    let trend = |(queue, waiting): (&str, _)| QueueTrend { queue: queue.to_owned(), waiting };
     trends.into_iter().map(trend).collect()
 }

@@ -46,11 +46,7 @@ pub(crate) fn time_key(wall_ms: u64) -> String {
 
 /// Creates a scan of the samples or tallies from `wall_ms` on, oldest first.
 pub(crate) fn scan_since<E: Entity>(wall_ms: u64) -> Scan {
-    Scan {
-        kind: E::KIND.to_owned(),
-        start: time_key(wall_ms),
-        ..Scan::default()
-    }
+    Scan { kind: E::KIND.to_owned(), start: time_key(wall_ms), ..Scan::default() }
 }
 
 /// Returns the samples from `wall_ms` on, oldest first.
@@ -83,10 +79,9 @@ pub(crate) fn thresholds(stored: Option<&Stored<Settings>>) -> (Thresholds, u64)
 pub(crate) fn validate(new: &Thresholds) -> Result<(), Refusal> {
     let at_most = |name: &str, value: u64, max: u64| match value <= max {
         true => Ok(()),
-        false => Err(field_invalid(
-            &format!("thresholds.{name}"),
-            format_args!("must be at most {max}"),
-        )),
+        false => {
+            Err(field_invalid(&format!("thresholds.{name}"), format_args!("must be at most {max}")))
+        }
     };
     let share = |name, value: u32| at_most(name, value.into(), 10_000);
     let week_ms = 7 * 24 * HOUR_MS;

@@ -146,10 +146,7 @@ impl Timer for Sampler {
         if now_ms >= due.value.active_until_wall_ms && sampled.as_ref().is_ok_and(is_empty) {
             writes.delete::<Sampling>(SINGLETON);
         } else {
-            writes.put(&Sampling {
-                due_wall_ms: next_due_ms(group, now_ms),
-                ..due.value
-            });
+            writes.put(&Sampling { due_wall_ms: next_due_ms(group, now_ms), ..due.value });
         }
         self.0.store.commit(group, writes).await?;
         sampled.map(drop)

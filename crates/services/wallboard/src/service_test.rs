@@ -62,20 +62,9 @@ impl Fixture {
 
     /// Makes `waiting` conversations wait in each of two queues, sites and cells.
     fn set_waiting(&self, waiting: u32) {
-        let queue = |name: &str| QueueView {
-            queue: name.into(),
-            waiting,
-            ..QueueView::default()
-        };
-        let site = |name: &str| SiteView {
-            site: name.into(),
-            waiting,
-            ..SiteView::default()
-        };
-        let cell = CellStats {
-            waiting,
-            ..CellStats::default()
-        };
+        let queue = |name: &str| QueueView { queue: name.into(), waiting, ..QueueView::default() };
+        let site = |name: &str| SiteView { site: name.into(), waiting, ..SiteView::default() };
+        let cell = CellStats { waiting, ..CellStats::default() };
         *self.stats.lock() = RealtimeStats {
             queues: vec![queue("billing"), queue("travel")],
             sites: vec![site("fra"), site("iad")],
@@ -149,10 +138,7 @@ fn total_weighs_each_cell_by_its_conversations() {
         waiting: 2,
         kpis: Some(Kpis {
             longest_wait_ms: wait_ms_mean,
-            occupancy: Some(Occupancy {
-                used_units,
-                total_units: 100,
-            }),
+            occupancy: Some(Occupancy { used_units, total_units: 100 }),
             recent: Some(RecentStats {
                 answered,
                 answered_in_threshold,
@@ -206,11 +192,7 @@ async fn ratings_and_overflow_of_all_cells_count_for_thirty_minutes() {
     let rows = board.queues.iter().chain(&board.sites);
     let rows: Vec<_> = rows.map(csat).collect();
     assert_eq!(rows, [None, Some(375), Some(375), None]);
-    let flow = Overflow {
-        from_site: "fra".into(),
-        to_site: "iad".into(),
-        conversations: 3,
-    };
+    let flow = Overflow { from_site: "fra".into(), to_site: "iad".into(), conversations: 3 };
     assert_eq!(board.overflow, [flow]);
 
     fixture.advance(1).await;
@@ -228,10 +210,7 @@ async fn samples_are_taken_only_while_there_is_activity() {
     fixture.emit(1, "conversation.opened", &[]);
     fixture.intervals(6).await;
     assert_eq!(fixture.waiting_trend().await, [(2, false); 6]);
-    let coarse = GetTrendRequest {
-        window_ms: 4 * HOUR_MS,
-        ..GetTrendRequest::default()
-    };
+    let coarse = GetTrendRequest { window_ms: 4 * HOUR_MS, ..GetTrendRequest::default() };
     let coarse = fixture.call(coarse).await.unwrap();
     assert_eq!((coarse.step_ms, coarse.points.len()), (60_000, 3));
     assert_eq!(coarse.queues[0].waiting, [1, 1, 1]);
@@ -306,10 +285,7 @@ async fn limited_supervisor_sees_only_their_sites_and_queues() {
 fn set(request_id: &str, waiting: u32, expected_version: u64) -> SetThresholdsRequest {
     SetThresholdsRequest {
         request_id: request_id.into(),
-        thresholds: Some(Thresholds {
-            waiting,
-            ..Thresholds::default()
-        }),
+        thresholds: Some(Thresholds { waiting, ..Thresholds::default() }),
         expected_version,
     }
 }

@@ -24,10 +24,7 @@ pub(crate) const GROUP_WAIT: Duration = Duration::from_secs(3);
 /// Maximum duration of a long poll in milliseconds, which is below the deadline of a unary call.
 const WAIT_MS_MAX: u32 = 8_000;
 const CURSOR_BYTES_MAX: usize = 16 * 1024;
-const PAGE: PageLimits = PageLimits {
-    default: 100,
-    max: 250,
-};
+const PAGE: PageLimits = PageLimits { default: 100, max: 250 };
 
 pub(crate) fn declare(handlers: &mut Handlers<ServiceContext>) {
     handlers.add::<ListEventsRequest>(|context, request, _| Box::pin(list(context, request)));
@@ -107,8 +104,7 @@ impl Reader<'_> {
         for entry in &page.events {
             if event::selects(&self.request.event_types, &entry.event.kind) {
                 let cluster_id = &self.context.cluster_id;
-                self.events
-                    .push(event::to_api(cluster_id, self.group, entry));
+                self.events.push(event::to_api(cluster_id, self.group, entry));
             }
         }
         Ok(())
@@ -175,10 +171,7 @@ async fn list(
 
 /// Merges the groups' events by time. Each group's order is kept even if its clock went backward.
 fn merge(readers: Vec<Reader<'_>>, next_cursor: String) -> ListEventsResponse {
-    let mut response = ListEventsResponse {
-        next_cursor,
-        ..ListEventsResponse::default()
-    };
+    let mut response = ListEventsResponse { next_cursor, ..ListEventsResponse::default() };
     let mut timed = Vec::new();
     for reader in readers {
         let (group, mut latest_ms) = (group_name(reader.group), 0_u64);

@@ -52,19 +52,13 @@ async fn trimmed_events_are_reported_as_a_gap() {
     let cursor = list(&fixture, "").await.next_cursor;
     fixture.emit(1, "conversation.opened", 3_000);
     fixture.advance(0).await;
-    let gap = EventGap {
-        group: "c1".into(),
-        missed: fixture.records(1).feed_range().start() - 1,
-    };
+    let gap = EventGap { group: "c1".into(), missed: fixture.records(1).feed_range().start() - 1 };
     assert_eq!(list(&fixture, &cursor).await.gaps, [gap]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn malformed_cursor_is_refused() {
-    let request = ListEventsRequest {
-        cursor: "1.x".into(),
-        ..ListEventsRequest::default()
-    };
+    let request = ListEventsRequest { cursor: "1.x".into(), ..ListEventsRequest::default() };
     let refused = Fixture::start().call(request).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::FieldInvalid);
 }

@@ -45,10 +45,7 @@ const REPLAY_BYTES_MAX: u64 = records::limits::TXN_BYTES_MAX / 2;
 /// How long after a removal the deliveries are deleted, in milliseconds. By then, the leaders of the
 /// cells have normally stopped creating them.
 const CLEANUP_DELAY_MS: u64 = 5_000;
-const FAILURES_PAGE: PageLimits = PageLimits {
-    default: 100,
-    max: 1_000,
-};
+const FAILURES_PAGE: PageLimits = PageLimits { default: 100, max: 1_000 };
 
 pub(crate) fn declare(handlers: &mut Handlers<Service>) {
     handlers
@@ -82,12 +79,7 @@ struct Backlog {
 
 impl Service {
     pub(crate) fn new(context: ServiceContext, guard: Guard, sender: Arc<dyn Sender>) -> Self {
-        Self {
-            context,
-            guard,
-            sender,
-            tests: Semaphore::new(TESTS_MAX),
-        }
+        Self { context, guard, sender, tests: Semaphore::new(TESTS_MAX) }
     }
 
     async fn add(
@@ -117,9 +109,7 @@ impl Service {
             let message =
                 format!("a cluster has at most {ENDPOINTS_MAX} webhooks; remove one first");
             let refused = refusal(ErrorReason::ResourceExhausted, message);
-            return Err(refused
-                .with("what", "webhooks")
-                .with("limit", ENDPOINTS_MAX));
+            return Err(refused.with("what", "webhooks").with("limit", ENDPOINTS_MAX));
         };
         let env = &self.context.env;
         let endpoint = Endpoint {
@@ -134,10 +124,7 @@ impl Service {
         let mut writes = Transaction::default();
         writes.create(&endpoint);
         writes.create(&target.seal(&self.context.vault, &endpoint.id));
-        let response = AddWebhookResponse {
-            webhook: Some(endpoint.into()),
-            secret: String::new(),
-        };
+        let response = AddWebhookResponse { webhook: Some(endpoint.into()), secret: String::new() };
         Ok((writes, response))
     }
 
@@ -162,10 +149,8 @@ impl Service {
                 missing.push(group);
                 continue;
             };
-            for (total, page) in [
-                (&mut pending, &backlog.pending),
-                (&mut failed, &backlog.failed),
-            ] {
+            for (total, page) in [(&mut pending, &backlog.pending), (&mut failed, &backlog.failed)]
+            {
                 total.count += page.items.len() as u32;
                 total.more |= !page.next_cursor.is_empty();
             }
@@ -198,10 +183,7 @@ impl Service {
             ..Event::default()
         };
         let body = event::cloud_event(&event).to_string();
-        let outcome = self
-            .sender
-            .send(&target, &event.id, &body, TEST_TIMEOUT)
-            .await;
+        let outcome = self.sender.send(&target, &event.id, &body, TEST_TIMEOUT).await;
         let http_status = match &outcome {
             Outcome::Responded { status, .. } => u32::from(*status),
             Outcome::Unreachable(_) => 0,
@@ -368,21 +350,13 @@ impl Service {
 
     async fn endpoints(&self) -> Result<Vec<Endpoint>, Refusal> {
         let scan = Scan::prefix(Endpoint::KIND, Order::Id, "");
-        let page = self
-            .context
-            .store
-            .scan::<Endpoint>(CONTROL_GROUP, scan)
-            .await?;
+        let page = self.context.store.scan::<Endpoint>(CONTROL_GROUP, scan).await?;
         Ok(page.items.into_iter().map(|stored| stored.value).collect())
     }
 
     async fn endpoint(&self, id: &str) -> Result<Stored<Endpoint>, Refusal> {
         validate::name("webhook_id", id)?;
-        let stored = self
-            .context
-            .store
-            .get::<Endpoint>(CONTROL_GROUP, id)
-            .await?;
+        let stored = self.context.store.get::<Endpoint>(CONTROL_GROUP, id).await?;
         stored.ok_or_else(|| not_found(Endpoint::KIND, id))
     }
 
@@ -400,10 +374,7 @@ impl Service {
             let failed = self.scan(group, State::Failed.scan(endpoint_id, limit));
             let (pending, failed) = join(pending, failed).await;
             let pages = pending.zip(failed);
-            (
-                group,
-                pages.map(|(pending, failed)| Backlog { pending, failed }),
-            )
+            (group, pages.map(|(pending, failed)| Backlog { pending, failed }))
         };
         join_all(self.context.store.groups().into_iter().map(backlog)).await
     }

@@ -39,10 +39,7 @@ impl State {
 
     /// Returns a scan of an endpoint's deliveries in this state, oldest event first.
     pub(crate) fn scan(self, endpoint_id: &str, limit: u32) -> Scan {
-        Scan {
-            limit,
-            ..Scan::index_key(Delivery::KIND, &self.index_key(endpoint_id))
-        }
+        Scan { limit, ..Scan::index_key(Delivery::KIND, &self.index_key(endpoint_id)) }
     }
 }
 
@@ -128,12 +125,7 @@ impl Delivery {
 
     /// Returns the delivery as an entry of the failure list.
     pub(crate) fn failed(self, error: String, now_ms: u64) -> Self {
-        Self {
-            due_wall_ms: 0,
-            failed_wall_ms: now_ms.max(1),
-            error,
-            ..self
-        }
+        Self { due_wall_ms: 0, failed_wall_ms: now_ms.max(1), error, ..self }
     }
 
     /// Returns the delivery after an unsuccessful attempt. `retry_after` is the delay that the
@@ -151,11 +143,7 @@ impl Delivery {
         }
         let delay = random.jitter(backoff.min(DELAY_MAX), JITTER);
         let delay = delay.max(retry_after.min(DELAY_MAX));
-        Self {
-            due_wall_ms: now_ms + delay.as_millis() as u64,
-            error,
-            ..self
-        }
+        Self { due_wall_ms: now_ms + delay.as_millis() as u64, error, ..self }
     }
 }
 

@@ -48,9 +48,7 @@ impl Target {
     /// Decodes the plaintext of a sealed target.
     pub(crate) fn decode(plaintext: &[u8]) -> Result<Self, Refusal> {
         let corrupt = || internal("a stored webhook secret is corrupt");
-        let (key, url) = plaintext
-            .split_first_chunk::<KEY_BYTES>()
-            .ok_or_else(corrupt)?;
+        let (key, url) = plaintext.split_first_chunk::<KEY_BYTES>().ok_or_else(corrupt)?;
         let url = String::from_utf8(url.to_vec()).map_err(|_| corrupt())?;
         Ok(Self { key: *key, url })
     }
@@ -74,13 +72,10 @@ impl Outcome {
     /// Returns the error and the requested delay, or `None` if the event was delivered.
     pub(crate) fn failure(self) -> Option<(String, Duration)> {
         match self {
-            Self::Responded {
-                status: 200..=299, ..
-            } => None,
-            Self::Responded {
-                status,
-                retry_after,
-            } => Some((format!("HTTP status {status}"), retry_after)),
+            Self::Responded { status: 200..=299, .. } => None,
+            Self::Responded { status, retry_after } => {
+                Some((format!("HTTP status {status}"), retry_after))
+            }
             Self::Unreachable(error) => Some((error, Duration::ZERO)),
         }
     }
@@ -104,12 +99,7 @@ pub(crate) struct HttpSender {
 impl HttpSender {
     /// Creates a sender. A configured CA file is read now, so that a mistake shows at startup.
     pub(crate) async fn new(env: Env, guard: Guard, ca_file: String) -> io::Result<Self> {
-        let sender = Self {
-            env,
-            guard,
-            ca_file,
-            client: OnceCell::new(),
-        };
+        let sender = Self { env, guard, ca_file, client: OnceCell::new() };
         if !sender.ca_file.is_empty() {
             sender.client().await?;
         }
@@ -157,10 +147,7 @@ impl Sender for HttpSender {
             .and_then(|value| parse_retry_after(value.to_str().ok()?, now_s))
             .unwrap_or_default();
         drop(outbound::http::read_body(response, RESPONSE_BYTES_MAX).await);
-        Outcome::Responded {
-            status,
-            retry_after,
-        }
+        Outcome::Responded { status, retry_after }
     }
 }
 
@@ -243,9 +230,8 @@ mod tests {
         };
         let allowed = ["127.0.0.1".to_owned()];
         let sending = send(&allowed, format!("http://receiver.example:{port}/"));
-        let both = tokio::time::timeout(Duration::from_secs(60), async {
-            tokio::join!(sending, serve)
-        });
+        let both =
+            tokio::time::timeout(Duration::from_secs(60), async { tokio::join!(sending, serve) });
         let (outcome, ()) = both.await.unwrap();
         let failure = ("HTTP status 307".to_owned(), Duration::from_secs(5));
         assert_eq!(outcome.failure(), Some(failure));

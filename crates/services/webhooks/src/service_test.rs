@@ -63,21 +63,13 @@ impl Fixture {
         let mut config = Config::default();
         config.records.cell_quota_mib = 8;
         let (context, memory) = context(env, config);
-        let receiver = Arc::new(Receiver {
-            status: AtomicU16::new(204),
-            received: Mutex::default(),
-        });
+        let receiver =
+            Arc::new(Receiver { status: AtomicU16::new(204), received: Mutex::default() });
         let guard = Guard::new(context.env.network.clone(), &[]).unwrap();
         let mut registry = Registry::default();
         crate::register_with(&context, &mut registry, guard, receiver.clone());
         Runner::start(&context, registry.workers, registry.timers);
-        Self {
-            memory,
-            clock,
-            methods: registry.methods,
-            metrics: registry.metrics,
-            receiver,
-        }
+        Self { memory, clock, methods: registry.methods, metrics: registry.metrics, receiver }
     }
 
     pub(crate) async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, Refusal> {
@@ -89,10 +81,7 @@ impl Fixture {
     }
 
     pub(crate) fn emit(&self, group: usize, kind: &str, count: usize) {
-        let event = Event {
-            kind: kind.to_owned(),
-            ..Event::default()
-        };
+        let event = Event { kind: kind.to_owned(), ..Event::default() };
         for _ in 0..count {
             self.memory.groups[group].append_event(event.clone(), self.clock.now_ms());
         }
@@ -144,9 +133,7 @@ async fn retried_add_returns_the_same_secret_which_is_not_stored_in_plain_text()
     assert!(added.secret.starts_with("whsec_"));
     assert_eq!(fixture.call(adding("a", URL)).await.unwrap(), added);
     let control = fixture.records(0);
-    let values = control
-        .of_kind("webhook")
-        .chain(control.of_kind("sealed_value"));
+    let values = control.of_kind("webhook").chain(control.of_kind("sealed_value"));
     for record in values {
         let text = String::from_utf8_lossy(&record.value);
         assert!(!text.contains("hidden") && !text.contains(&added.secret[6..]));
@@ -162,10 +149,7 @@ async fn internal_url_and_too_many_webhooks_are_refused() {
         fixture.add(&format!("{URL}{number}")).await;
     }
     let refused = fixture.call(adding("b", URL)).await;
-    assert_eq!(
-        refused.unwrap_err().reason(),
-        ErrorReason::ResourceExhausted
-    );
+    assert_eq!(refused.unwrap_err().reason(), ErrorReason::ResourceExhausted);
 }
 
 #[tokio::test(start_paused = true)]
@@ -223,11 +207,8 @@ async fn full_backlog_overflows_into_the_failure_list_and_then_drops() {
     assert!(page.contains("antiphon_webhook_overflows_total{outcome=\"dropped\"} 30\n"));
 
     fixture.respond_with(200);
-    let request = ReplayDeliveriesRequest {
-        request_id: "r".into(),
-        webhook_id,
-        event_id: String::new(),
-    };
+    let request =
+        ReplayDeliveriesRequest { request_id: "r".into(), webhook_id, event_id: String::new() };
     let replayed = fixture.call(request).await.unwrap();
     assert_eq!((replayed.replayed, replayed.more), (100, false));
     fixture.advance(HOUR_MS).await;
@@ -254,10 +235,7 @@ async fn removing_a_webhook_deletes_its_secret_and_deliveries() {
     fixture.respond_with(503);
     fixture.emit(1, "conversation.opened", 120);
     fixture.advance(0).await;
-    let request = RemoveWebhookRequest {
-        request_id: "r".into(),
-        webhook_id,
-    };
+    let request = RemoveWebhookRequest { request_id: "r".into(), webhook_id };
     fixture.call(request).await.unwrap();
     fixture.advance(HOUR_MS).await;
     assert_eq!(fixture.records(1).usage_of(Delivery::KIND).records, 0);

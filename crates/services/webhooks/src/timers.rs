@@ -43,9 +43,7 @@ impl DeliveryTimer {
             self.metrics.delivered.inc();
             return None;
         };
-        let next = delivery
-            .clone()
-            .after_attempt(failure, env.clock.now_ms(), &env.random);
+        let next = delivery.clone().after_attempt(failure, env.clock.now_ms(), &env.random);
         match next.state() {
             State::Pending => self.metrics.retrying.inc(),
             State::Failed => self.metrics.failed.inc(),

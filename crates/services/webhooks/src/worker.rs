@@ -43,10 +43,7 @@ impl Counts {
     /// Counts one more delivery with this index key, unless there are `limit` already.
     fn reserve(&mut self, records: &Snapshot, index_key: String, limit: u64) -> bool {
         let stored = |key: &String| records.0.find(Delivery::KIND, key).count() as u64;
-        let count = self
-            .by_index_key
-            .entry(index_key)
-            .or_insert_with_key(stored);
+        let count = self.by_index_key.entry(index_key).or_insert_with_key(stored);
         let has_room = *count < limit;
         *count += u64::from(has_room);
         has_room
@@ -63,12 +60,7 @@ pub(crate) struct Dispatcher {
 
 impl Dispatcher {
     pub(crate) fn new(context: ServiceContext, metrics: Metrics) -> Self {
-        Self {
-            context,
-            metrics,
-            counts: Mutex::default(),
-            log: Throttle::default(),
-        }
+        Self { context, metrics, counts: Mutex::default(), log: Throttle::default() }
     }
 
     /// Returns the most failed deliveries that one endpoint may have in a group.

@@ -27,14 +27,9 @@ struct Fixture {
 /// Declares an engine that lists the queues once, and then loses its quorum.
 fn engine(handlers: &mut Handlers<AtomicUsize>) {
     handlers.add::<api::ListQueuesRequest>(|calls, _, _| {
-        let queue = api::QueueView {
-            queue: "account-de".to_owned(),
-            ..api::QueueView::default()
-        };
-        let listing = api::ListQueuesResponse {
-            queues: vec![queue],
-            ..api::ListQueuesResponse::default()
-        };
+        let queue = api::QueueView { queue: "account-de".to_owned(), ..api::QueueView::default() };
+        let listing =
+            api::ListQueuesResponse { queues: vec![queue], ..api::ListQueuesResponse::default() };
         let is_first = calls.fetch_add(1, Ordering::Relaxed) == 0;
         Box::pin(async move { is_first.then_some(listing).ok_or_else(quorum_lost) })
     });
@@ -97,9 +92,7 @@ async fn settings_need_an_account_valid_origins_and_the_current_revision() {
     let (fixture, origin) = (Fixture::new(), "https://a.example");
     let unknown = fixture.enable("unknown", origin).await;
     assert_eq!(unknown, Err(ErrorReason::AccountNotFound));
-    let injected = fixture
-        .enable(ACCOUNT, "https://a.example; script-src *")
-        .await;
+    let injected = fixture.enable(ACCOUNT, "https://a.example; script-src *").await;
     assert_eq!(injected, Err(ErrorReason::FieldInvalid));
     fixture.enable(ACCOUNT, origin).await.unwrap();
     let stale = fixture.enable(ACCOUNT, "https://b.example").await;
@@ -110,19 +103,13 @@ async fn settings_need_an_account_valid_origins_and_the_current_revision() {
 #[tokio::test(start_paused = true)]
 async fn availability_is_cached_and_unknown_without_a_quorum() {
     let fixture = Fixture::new();
-    assert_eq!(
-        fixture.availability().await,
-        Err(ErrorReason::AccountNotFound)
-    );
+    assert_eq!(fixture.availability().await, Err(ErrorReason::AccountNotFound));
     fixture.enable(ACCOUNT, "https://a.example").await.unwrap();
     for _ in 0..2 {
         assert_eq!(fixture.availability().await, Ok(v1::Availability::Away));
     }
     tokio::time::advance(Duration::from_secs(2)).await;
-    assert_eq!(
-        fixture.availability().await,
-        Ok(v1::Availability::Unspecified)
-    );
+    assert_eq!(fixture.availability().await, Ok(v1::Availability::Unspecified));
 }
 
 #[tokio::test(start_paused = true)]
@@ -136,9 +123,7 @@ async fn visitor_details_need_access_to_the_conversation() {
             ..v1::VisitorDetails::default()
         }),
     };
-    let get = |id: &str| v1::GetVisitorDetailsRequest {
-        conversation_id: id.to_owned(),
-    };
+    let get = |id: &str| v1::GetVisitorDetailsRequest { conversation_id: id.to_owned() };
     let hidden = Some(ErrorReason::ConversationNotFound);
     assert_eq!(fixture.call(set("c1-2")).await.err(), hidden);
     assert_eq!(fixture.call(get("c1-2")).await.err(), hidden);

@@ -73,10 +73,7 @@ impl Widgets {
                 None => (v1::WidgetSettings::default(), 0),
             };
         settings.appearance.get_or_insert_default();
-        Ok(v1::GetWidgetSettingsResponse {
-            settings: Some(settings),
-            revision,
-        })
+        Ok(v1::GetWidgetSettingsResponse { settings: Some(settings), revision })
     }
 
     pub(crate) async fn set_settings(
@@ -89,10 +86,7 @@ impl Widgets {
         let settings = request.settings.as_ref();
         let settings = settings.ok_or_else(|| field_invalid("settings", "is required"))?;
         check(settings)?;
-        let widget = Widget {
-            account: account.clone(),
-            settings: settings.encode_to_vec().into(),
-        };
+        let widget = Widget { account: account.clone(), settings: settings.encode_to_vec().into() };
         let rule = || async {
             self.require_account(account).await?;
             let mut writes = Transaction::default();
@@ -115,10 +109,7 @@ impl Widgets {
         let exists = configs.wait_for(|config| find_account(config.as_ref(), account).is_some());
         match tokio::time::timeout(ACCOUNT_WAIT, exists).await {
             Ok(Ok(_)) => Ok(()),
-            _ => Err(account_not_found(
-                account,
-                "is not in the routing configuration",
-            )),
+            _ => Err(account_not_found(account, "is not in the routing configuration")),
         }
     }
 }

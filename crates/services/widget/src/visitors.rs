@@ -100,13 +100,9 @@ pub(crate) async fn get(
     call: &ForwardCall,
 ) -> Result<v1::GetVisitorDetailsResponse, Refusal> {
     let id = validate::conversation(&request.conversation_id)?;
-    let read = GetConversationRequest {
-        conversation_id: id.to_string(),
-    };
+    let read = GetConversationRequest { conversation_id: id.to_string() };
     context.api.call_as_caller(&read, call).await?;
-    let stored = context
-        .store
-        .get::<Visitor>(id.cell.0, &read.conversation_id);
+    let stored = context.store.get::<Visitor>(id.cell.0, &read.conversation_id);
     let details = stored.await?.map(|stored| v1::VisitorDetails {
         email: stored.value.email,
         time_zone: stored.value.time_zone,

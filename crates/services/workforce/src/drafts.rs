@@ -91,11 +91,7 @@ async fn set_shift(
     call: &ForwardCall,
 ) -> Result<v1::SetShiftResponse, Refusal> {
     let week = Week::parse_writable(&request.week, service.now_ms())?;
-    let overtime_max = if request.reserve {
-        0
-    } else {
-        OVERTIME_MINUTES_MAX
-    };
+    let overtime_max = if request.reserve { 0 } else { OVERTIME_MINUTES_MAX };
     for (field, value, max) in [
         ("start_minute", request.start_minute(), 24 * 60 - 1),
         ("overtime_minutes", request.overtime_minutes, overtime_max),
@@ -107,9 +103,7 @@ async fn set_shift(
     if request.days.is_empty() || request.days.iter().any(|day| *day > 6) {
         return Err(field_invalid("days", "must name a day, each from 0 to 6"));
     }
-    let dates: BTreeSet<_> = (request.days.iter())
-        .map(|day| week.day(day.cast_signed()))
-        .collect();
+    let dates: BTreeSet<_> = (request.days.iter()).map(|day| week.day(day.cast_signed())).collect();
     let (setup, agent) = (service.setup().await?, request.agent.as_str());
     let profile = setup.managed(service_kit::principal(call)?, agent)?;
     // Without a forecast, each break is in the middle of its window.
@@ -144,8 +138,7 @@ fn moved(shift: &ScheduledShift, days: i32, zone: &TimeZone) -> Option<Scheduled
     let later = |wall_ms: u64| copy.start_wall_ms + wall_ms.saturating_sub(shift.start_wall_ms);
     copy.end_wall_ms = later(shift.end_wall_ms - u64::from(shift.overtime_minutes) * MINUTE_MS);
     copy.overtime_minutes = 0;
-    copy.activities
-        .retain(|it| it.kind() != ShiftActivityKind::Training);
+    copy.activities.retain(|it| it.kind() != ShiftActivityKind::Training);
     for it in &mut copy.activities {
         (it.start_wall_ms, it.end_wall_ms) = (later(it.start_wall_ms), later(it.end_wall_ms));
     }
@@ -159,11 +152,7 @@ fn discard(board: &Board, agents: &[(&str, &AgentProfile)], writes: &mut Transac
     for row in rows.filter(|row| row.value.draft.is_some()) {
         match &row.value.published {
             Some(list) => board.set_draft(&row.value.agent, list.shifts.clone(), writes),
-            None => drop(
-                writes
-                    .require_unchanged(row)
-                    .delete::<AgentWeek>(&row.value.id()),
-            ),
+            None => drop(writes.require_unchanged(row).delete::<AgentWeek>(&row.value.id())),
         }
         count += 1;
     }

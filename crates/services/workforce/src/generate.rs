@@ -43,11 +43,7 @@ impl Entity for GenerationJob {
     }
 
     fn due_at_ms(&self) -> u64 {
-        if self.is_running() {
-            self.requested_wall_ms
-        } else {
-            0
-        }
+        if self.is_running() { self.requested_wall_ms } else { 0 }
     }
 
     fn expires_at_ms(&self) -> u64 {
@@ -73,10 +69,7 @@ async fn start(
     request: &v1::GenerateScheduleRequest,
     call: &ForwardCall,
 ) -> Result<v1::GenerateScheduleResponse, Refusal> {
-    require_unlimited(
-        service_kit::principal(call)?,
-        "generate a week for all sites",
-    )?;
+    require_unlimited(service_kit::principal(call)?, "generate a week for all sites")?;
     let week = Week::parse_writable(&request.week, service.now_ms())?;
     let time_limit_seconds = match request.time_limit_seconds {
         0 => DEFAULT_TIME_LIMIT_S,
@@ -90,9 +83,7 @@ async fn start(
     let rule = || async {
         let board = service.board(service.setup().await?, week).await?;
         require_replaceable(&board, &generated_agents(&board), service.now_ms())?;
-        let read = store
-            .get::<GenerationJob>(CONTROL_GROUP, &week.to_string())
-            .await?;
+        let read = store.get::<GenerationJob>(CONTROL_GROUP, &week.to_string()).await?;
         if read.as_ref().is_some_and(|job| job.value.is_running()) {
             let message = format!("the week of {week} is already being generated");
             return Err(refusal(ErrorReason::Conflict, message));
@@ -116,18 +107,13 @@ async fn start(
 
 fn generated_agents(board: &Board) -> Vec<(&str, &AgentProfile)> {
     let agents = board.setup.planned_agents();
-    agents
-        .filter(|(_, profile)| is_generated(profile))
-        .collect()
+    agents.filter(|(_, profile)| is_generated(profile)).collect()
 }
 
 /// Returns the problem for the solver, without the need that agents scheduled by hand already meet.
 fn problem(board: &Board, needs: &[QueueNeed]) -> Problem {
     let mut problem = board.problem(&generated_agents(board), needs, AgentWeek::planned_shifts);
-    let by_hand = board
-        .setup
-        .planned_agents()
-        .filter(|it| !is_generated(it.1));
+    let by_hand = board.setup.planned_agents().filter(|it| !is_generated(it.1));
     let by_hand: Vec<_> = by_hand.collect();
     let theirs = board.problem(&by_hand, needs, AgentWeek::planned_shifts);
     let covered = shift_planner::coverage(&theirs, &board.shifts(&by_hand));
@@ -217,10 +203,7 @@ impl Generator {
         job: &Stored<GenerationJob>,
         (mut writes, status): (Transaction, ScheduleGeneration),
     ) -> Result<bool, Refusal> {
-        let finished = GenerationJob {
-            status: Some(status),
-            ..job.value.clone()
-        };
+        let finished = GenerationJob { status: Some(status), ..job.value.clone() };
         writes.update(job, &finished);
         let store = &self.service.context.store;
         Ok(store.commit(CONTROL_GROUP, writes).await?.is_some())

@@ -75,11 +75,7 @@ impl Setup {
     /// Returns the agent that a request names, or else the caller's own, if the caller may act for it.
     fn subject<'a>(&self, caller: &'a Principal, agent: &'a str) -> Result<&'a str, Refusal> {
         requests::validate::name_or_empty("agent", agent)?;
-        let agent = if agent.is_empty() {
-            &caller.agent
-        } else {
-            agent
-        };
+        let agent = if agent.is_empty() { &caller.agent } else { agent };
         if agent.is_empty() {
             let problem = "is required, because the caller is not linked to an agent";
             return Err(field_invalid("agent", problem));

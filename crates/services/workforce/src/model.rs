@@ -48,16 +48,11 @@ impl Week {
 
     /// Parses a week that may be changed: one that is retained and at most a year ahead.
     pub(crate) fn parse_writable(text: &str, now_ms: u64) -> Result<Self, Refusal> {
-        let (week, current) = (
-            Self::parse("week", text)?,
-            Self::containing(now_ms, &TimeZone::UTC),
-        );
+        let (week, current) =
+            (Self::parse("week", text)?, Self::containing(now_ms, &TimeZone::UTC));
         match (current.plus(-16)..=current.plus(53)).contains(&week) {
             true => Ok(week),
-            false => Err(field_invalid(
-                "week",
-                "must be at most 16 weeks ago and a year ahead",
-            )),
+            false => Err(field_invalid("week", "must be at most 16 weeks ago and a year ahead")),
         }
     }
 
@@ -104,9 +99,7 @@ impl ScheduledShift {
         let periods = pauses
             .chain([(self.end_wall_ms, self.end_wall_ms)])
             .map(|(from, to)| std::mem::replace(&mut start, to)..from);
-        periods
-            .filter(|it| !self.reserve && !it.is_empty())
-            .collect()
+        periods.filter(|it| !self.reserve && !it.is_empty()).collect()
     }
 
     /// Returns the paid time, which excludes breaks. A reserve shift has none.
@@ -114,11 +107,7 @@ impl ScheduledShift {
         let breaks = (self.activities.iter()).filter(|it| it.kind() == ShiftActivityKind::Break);
         let unpaid: u64 = breaks.map(|it| it.end_wall_ms - it.start_wall_ms).sum();
         let paid = (self.end_wall_ms - self.start_wall_ms).saturating_sub(unpaid);
-        if self.reserve {
-            0
-        } else {
-            (paid / MINUTE_MS) as u32
-        }
+        if self.reserve { 0 } else { (paid / MINUTE_MS) as u32 }
     }
 }
 
@@ -130,11 +119,7 @@ impl AgentWeek {
 
     /// Returns an agent's week without a draft or a publication.
     pub(crate) fn empty(week: Week, agent: &str) -> Self {
-        Self {
-            week: week.to_string(),
-            agent: agent.to_owned(),
-            ..Self::default()
-        }
+        Self { week: week.to_string(), agent: agent.to_owned(), ..Self::default() }
     }
 
     /// Returns the shifts that the agent sees.

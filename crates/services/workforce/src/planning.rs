@@ -98,20 +98,8 @@ impl Workforce {
         let all = all.unwrap_or_default();
         let end = (all.end + 12 * HOUR_MS).next_multiple_of(INTERVAL_MS);
         let range = all.start - all.start % INTERVAL_MS..end;
-        let mut needs = self
-            .context
-            .links
-            .forecasts
-            .get()?
-            .requirements(range)
-            .await?;
-        needs.retain(|need| {
-            setup
-                .config
-                .queues
-                .keys()
-                .any(|it| it.as_str() == need.queue)
-        });
+        let mut needs = self.context.links.forecasts.get()?.requirements(range).await?;
+        needs.retain(|need| setup.config.queues.keys().any(|it| it.as_str() == need.queue));
         Ok(needs)
     }
 }
@@ -124,8 +112,7 @@ impl Board {
 
     /// Returns an agent's planned shifts in the week.
     pub(crate) fn planned(&self, agent: &str) -> &[ScheduledShift] {
-        self.row(agent)
-            .map_or(&[], |row| row.value.planned_shifts())
+        self.row(agent).map_or(&[], |row| row.value.planned_shifts())
     }
 
     /// Returns the revision of the latest change to these agents' week.
@@ -165,10 +152,7 @@ impl Board {
             first_day: self.week.0,
             start_wall_ms: first.map_or(0, |it| it.start_wall_ms),
             queues: needs.iter().map(demand).collect(),
-            agents: agents
-                .iter()
-                .map(|it| self.agent(*it, needs, version))
-                .collect(),
+            agents: agents.iter().map(|it| self.agent(*it, needs, version)).collect(),
             templates: self.setup.settings.templates.iter().map(template).collect(),
             rules: Rules {
                 min_rest_minutes: rules.min_rest_hours * 60,
@@ -192,11 +176,7 @@ impl Board {
     ) -> Agent {
         let (setup, rules) = (&self.setup, self.setup.rules());
         let (min, max, templates) = match setup.contract(id) {
-            Some(it) => (
-                it.min_weekly_hours,
-                it.max_weekly_hours,
-                it.templates.clone(),
-            ),
+            Some(it) => (it.min_weekly_hours, it.max_weekly_hours, it.templates.clone()),
             None if is_generated(profile) => {
                 (rules.min_weekly_hours, rules.max_weekly_hours, Vec::new())
             }
@@ -211,25 +191,15 @@ impl Board {
             min_weekly_minutes: min * 60,
             max_weekly_minutes: max * 60,
             templates,
-            time_off: time_off
-                .map(|it| it.start_wall_ms..it.end_wall_ms)
-                .collect(),
-            other_shifts: others
-                .flat_map(|row| to_planner(0, version(&row.value)))
-                .collect(),
-            ..Agent::new(
-                &profile.display_name,
-                profile.site.as_str(),
-                setup.zone(&profile.site),
-            )
+            time_off: time_off.map(|it| it.start_wall_ms..it.end_wall_ms).collect(),
+            other_shifts: others.flat_map(|row| to_planner(0, version(&row.value))).collect(),
+            ..Agent::new(&profile.display_name, profile.site.as_str(), setup.zone(&profile.site))
         }
     }
 
     /// Returns the planned shifts of these agents, for a problem with the same agents.
     pub(crate) fn shifts(&self, agents: &[(&str, &AgentProfile)]) -> Vec<Shift> {
-        let shifts = (0..)
-            .zip(agents)
-            .map(|(index, (id, _))| to_planner(index, self.planned(id)));
+        let shifts = (0..).zip(agents).map(|(index, (id, _))| to_planner(index, self.planned(id)));
         shifts.flatten().collect()
     }
 
@@ -242,10 +212,7 @@ impl Board {
     ) -> Vec<ScheduleViolation> {
         let mut problem = self.problem(&[agent], &[], version);
         // Overtime is on top of the contract. The limit for everyone still applies.
-        let overtime = shifts
-            .iter()
-            .filter(|it| !it.reserve)
-            .map(|it| it.overtime_minutes);
+        let overtime = shifts.iter().filter(|it| !it.reserve).map(|it| it.overtime_minutes);
         problem.agents[0].max_weekly_minutes += overtime.sum::<u32>();
         let found = shift_planner::check(&problem, &to_planner(0, shifts));
         let convert = |it: shift_planner::Violation| ScheduleViolation {

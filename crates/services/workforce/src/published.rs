@@ -48,32 +48,21 @@ fn covered(setup: &Setup, row: &AgentWeek) -> Result<Range<u64>, Refusal> {
     let zone = setup.zone(&setup.profile(&row.agent)?.site);
     let week = Week::parse("week", &row.week)?.range(&zone);
     let last_ms = week.end.saturating_sub(1);
-    Ok(if row.is_additive {
-        last_ms..last_ms
-    } else {
-        week
-    })
+    Ok(if row.is_additive { last_ms..last_ms } else { week })
 }
 
 /// Writes the record that routing reads for a published week, or deletes it if it is not enforced.
 fn write_duty(setup: &Setup, row: &AgentWeek, writes: &mut Transaction) -> Result<(), Refusal> {
     let range = covered(setup, row)?;
-    let period = |start_wall_ms, end_wall_ms| DutyPeriod {
-        start_wall_ms,
-        end_wall_ms,
-    };
+    let period = |start_wall_ms, end_wall_ms| DutyPeriod { start_wall_ms, end_wall_ms };
     let worked = row.published_shifts().iter().filter(|it| !it.reserve);
     let pauses = worked.clone().flat_map(|it| &it.activities);
     let duty = AgentDuty {
         agent: row.agent.clone(),
         start_wall_ms: range.start,
         end_wall_ms: range.end,
-        shifts: worked
-            .map(|it| period(it.start_wall_ms, it.end_wall_ms))
-            .collect(),
-        pauses: pauses
-            .map(|it| period(it.start_wall_ms, it.end_wall_ms))
-            .collect(),
+        shifts: worked.map(|it| period(it.start_wall_ms, it.end_wall_ms)).collect(),
+        pauses: pauses.map(|it| period(it.start_wall_ms, it.end_wall_ms)).collect(),
     };
     match is_enforced(setup, &row.agent) {
         true => writes.put(&duty),
@@ -160,15 +149,9 @@ fn publication(
 /// Applies the part of a change that falls in one week to the publication and to the draft.
 fn apply(row: &mut AgentWeek, change: &ShiftChange, week: &Range<u64>) -> Result<(), Refusal> {
     let is_in_week = |it: &&ScheduledShift| week.contains(&it.start_wall_ms);
-    let (mut shifts, mut draft) = (
-        row.published_shifts().to_vec(),
-        row.planned_shifts().to_vec(),
-    );
+    let (mut shifts, mut draft) = (row.published_shifts().to_vec(), row.planned_shifts().to_vec());
     for removed in change.remove.iter().filter(is_in_week) {
-        let message = format!(
-            "a shift of {} has changed; read it and try again",
-            row.agent
-        );
+        let message = format!("a shift of {} has changed; read it and try again", row.agent);
         let index = shifts.iter().position(|it| it == removed);
         shifts.remove(index.ok_or_else(|| refusal(ErrorReason::Conflict, message))?);
         draft.retain(|it| it.start_wall_ms != removed.start_wall_ms);
@@ -233,15 +216,12 @@ impl Workforce {
             let agent = (change.agent.as_str(), setup.profile(&change.agent)?);
             let zone = setup.zone(&agent.1.site);
             let shifts = change.remove.iter().chain(&change.add);
-            let weeks: BTreeSet<_> = shifts
-                .map(|it| Week::containing(it.start_wall_ms, &zone))
-                .collect();
+            let weeks: BTreeSet<_> =
+                shifts.map(|it| Week::containing(it.start_wall_ms, &zone)).collect();
             let (Some(&first), Some(&last)) = (weeks.first(), weeks.last()) else {
                 continue;
             };
-            let rows = self
-                .rows(first.plus(-WEEKS_BEFORE)..=last.plus(1), Some(agent.0))
-                .await?;
+            let rows = self.rows(first.plus(-WEEKS_BEFORE)..=last.plus(1), Some(agent.0)).await?;
             let mut board = Board {
                 setup: setup.clone(),
                 week: first,
@@ -252,9 +232,8 @@ impl Workforce {
                 let mut found = Vec::new();
                 for &week in &weeks {
                     board.week = week;
-                    let shifts = board
-                        .row(agent.0)
-                        .map_or(&[][..], |it| it.value.published_shifts());
+                    let shifts =
+                        board.row(agent.0).map_or(&[][..], |it| it.value.published_shifts());
                     found.extend(board.check(agent, shifts, AgentWeek::published_shifts));
                 }
                 found
@@ -270,23 +249,13 @@ impl Workforce {
                 }
                 apply(&mut row, change, &week.range(&zone))?;
                 write_duty(setup, &row, writes.create_or_update(read.as_ref(), &row))?;
-                board.rows.insert(
-                    row.id(),
-                    Stored {
-                        value: row,
-                        revision: 0,
-                    },
-                );
+                board.rows.insert(row.id(), Stored { value: row, revision: 0 });
             }
             let is_new = |it: &ScheduleViolation| {
                 it.rule != Rule::MinWeeklyHours.name() && !before.contains(it)
             };
             // Removing shifts cannot make a violation worse, although it can change its message.
-            let after = if change.add.is_empty() {
-                Vec::new()
-            } else {
-                check(&mut board)
-            };
+            let after = if change.add.is_empty() { Vec::new() } else { check(&mut board) };
             introduced.extend(after.into_iter().filter(is_new));
         }
         Ok(introduced)

@@ -41,10 +41,7 @@ async fn get(
     let (caller, now_ms) = (service_kit::principal(call)?.clone(), service.now_ms());
     let setup = service.setup().await?;
     let sites = sites(&setup, &caller)?;
-    let shown = sites
-        .iter()
-        .find(|it| it.id == request.site)
-        .or(sites.first());
+    let shown = sites.iter().find(|it| it.id == request.site).or(sites.first());
     let shown = shown.and_then(|it| it.id.parse().ok());
     let zone = shown.map_or(TimeZone::UTC, |site| setup.zone(&site));
     let week = match request.week.as_str() {
@@ -53,9 +50,7 @@ async fn get(
     };
     // The job is read first, so that the draft of a finished job is never missing.
     let store = &service.context.store;
-    let job = store
-        .get::<GenerationJob>(CONTROL_GROUP, &week.to_string())
-        .await?;
+    let job = store.get::<GenerationJob>(CONTROL_GROUP, &week.to_string()).await?;
     let (needs, forecast_error) = match service.needs(&setup, week).await {
         Ok(needs) => (needs, String::new()),
         Err(refused) => (Vec::new(), refused.message),
@@ -78,15 +73,11 @@ async fn get(
         };
         let is_allowed = |queue: &String| caller.queues.is_empty() || caller.queues.contains(queue);
         let queues = needs.iter().map(|need| need.queue.clone());
-        response.queues = queues
-            .filter(|it| is_allowed(it) && is_served(it))
-            .collect();
+        response.queues = queues.filter(|it| is_allowed(it) && is_served(it)).collect();
         let is_shown = |queue: &String| {
             response.queues.contains(queue) && (request.queue.is_empty() || request.queue == *queue)
         };
-        let shown: Vec<_> = (0..needs.len())
-            .filter(|it| is_shown(&needs[*it].queue))
-            .collect();
+        let shown: Vec<_> = (0..needs.len()).filter(|it| is_shown(&needs[*it].queue)).collect();
         if !shown.is_empty() {
             let (staffing, gaps) = Staffing::new(&board, &needs);
             staffing.describe(&shown, week.range(&zone), gaps, &mut response);
@@ -161,32 +152,21 @@ impl<'a> Staffing<'a> {
         let problem = board.problem(&agents, needs, AgentWeek::planned_shifts);
         let shifts = board.shifts(&agents);
         let coverage = shift_planner::coverage(&problem, &shifts);
-        (
-            Self { needs, coverage },
-            shift_planner::gaps(&problem, &shifts),
-        )
+        (Self { needs, coverage }, shift_planner::gaps(&problem, &shifts))
     }
 
     /// Sums some queues over the half hours that start in a range. Means are weighted by contacts.
     fn total(&self, queues: &[usize], wall_ms: Range<u64>) -> CoverageInterval {
-        let mut sum = CoverageInterval {
-            start_wall_ms: wall_ms.start,
-            ..CoverageInterval::default()
-        };
+        let mut sum =
+            CoverageInterval { start_wall_ms: wall_ms.start, ..CoverageInterval::default() };
         for &queue in queues {
             let need = &self.needs[queue];
             let intervals = need.intervals.iter().zip(&self.coverage[queue].agents);
             for (it, &agents) in intervals.filter(|(it, _)| wall_ms.contains(&it.start_wall_ms)) {
-                let level = |agents| {
-                    need.model
-                        .service_level(2.0 * it.contacts, it.handle_s, agents)
-                };
+                let level =
+                    |agents| need.model.service_level(2.0 * it.contacts, it.handle_s, agents);
                 let (missing, expected) = ((f64::from(it.agents) - agents).max(0.0), level(agents));
-                let filled = if missing > 0.0 {
-                    level(f64::from(it.agents))
-                } else {
-                    expected
-                };
+                let filled = if missing > 0.0 { level(f64::from(it.agents)) } else { expected };
                 sum.needed += it.agents;
                 sum.scheduled += agents;
                 sum.missing += missing;
@@ -197,11 +177,7 @@ impl<'a> Staffing<'a> {
             }
         }
         let mean = |total: f64, or| {
-            if sum.contacts > 0.0 {
-                total / sum.contacts
-            } else {
-                or
-            }
+            if sum.contacts > 0.0 { total / sum.contacts } else { or }
         };
         CoverageInterval {
             handle_seconds: mean(sum.handle_seconds, 0.0),
@@ -221,9 +197,7 @@ impl<'a> Staffing<'a> {
     ) {
         let starts =
             (week.start.next_multiple_of(INTERVAL_MS)..week.end).step_by(INTERVAL_MS as usize);
-        response.coverage = starts
-            .map(|it| self.total(queues, it..it + INTERVAL_MS))
-            .collect();
+        response.coverage = starts.map(|it| self.total(queues, it..it + INTERVAL_MS)).collect();
         let (mut weighted, mut contacts) = (0.0, 0.0);
         for need in queues.iter().map(|queue| &self.needs[*queue]) {
             let weight = 1e-9 + need.intervals.iter().map(|it| it.contacts).sum::<f64>();
@@ -236,31 +210,27 @@ impl<'a> Staffing<'a> {
             gap.wall_ms = gap.wall_ms.start.max(week.start)..gap.wall_ms.end.min(week.end);
             queues.contains(&gap.queue) && !gap.wall_ms.is_empty()
         });
-        let totals = gaps
-            .into_iter()
-            .map(|gap| (self.total(&[gap.queue], gap.wall_ms.clone()), gap));
+        let totals =
+            gaps.into_iter().map(|gap| (self.total(&[gap.queue], gap.wall_ms.clone()), gap));
         let mut totals: Vec<_> = totals.collect();
         totals.sort_by(|a, b| b.0.missing.total_cmp(&a.0.missing));
-        let gaps = totals
-            .into_iter()
-            .take(GAPS_MAX)
-            .map(|(total, gap)| v1::ScheduleGap {
-                queue: self.needs[gap.queue].queue.clone(),
-                start_wall_ms: gap.wall_ms.start,
-                end_wall_ms: gap.wall_ms.end,
-                missing: gap.missing_agents,
-                service_level: total.service_level,
-                cause: match gap.cause {
-                    GapCause::NoEligibleAgent => "no_eligible_agent",
-                    GapCause::NoTemplate => "no_template",
-                    GapCause::AllAgentsWorking => "all_working",
-                    GapCause::Rule(rule) => rule.name(),
-                    GapCause::PreviousWeek => "previous_week",
-                    GapCause::Unassigned => "unassigned",
-                }
-                .to_owned(),
-                fix: None,
-            });
+        let gaps = totals.into_iter().take(GAPS_MAX).map(|(total, gap)| v1::ScheduleGap {
+            queue: self.needs[gap.queue].queue.clone(),
+            start_wall_ms: gap.wall_ms.start,
+            end_wall_ms: gap.wall_ms.end,
+            missing: gap.missing_agents,
+            service_level: total.service_level,
+            cause: match gap.cause {
+                GapCause::NoEligibleAgent => "no_eligible_agent",
+                GapCause::NoTemplate => "no_template",
+                GapCause::AllAgentsWorking => "all_working",
+                GapCause::Rule(rule) => rule.name(),
+                GapCause::PreviousWeek => "previous_week",
+                GapCause::Unassigned => "unassigned",
+            }
+            .to_owned(),
+            fix: None,
+        });
         response.gaps = gaps.collect();
     }
 }
@@ -272,31 +242,22 @@ fn suggest(board: &Board, selected: &Selected<'_>, now_ms: u64, gaps: &mut [v1::
     let soonest_ms = now_ms.next_multiple_of(INTERVAL_MS);
     for gap in (gaps.iter_mut().filter(|gap| gap.end_wall_ms > soonest_ms)).take(FIXES_MAX) {
         let period = gap.start_wall_ms.max(soonest_ms)..gap.end_wall_ms;
-        let eligible = free
-            .iter()
-            .filter(|(_, it)| board.setup.covers(it, &gap.queue));
+        let eligible = free.iter().filter(|(_, it)| board.setup.covers(it, &gap.queue));
         let mut options: Vec<_> = eligible
             .flat_map(|agent| {
-                options(board, *agent, &period)
-                    .into_iter()
-                    .map(move |it| (*agent, it))
+                options(board, *agent, &period).into_iter().map(move |it| (*agent, it))
             })
             .filter(|(_, (_, shift))| shift.overlaps(&period) && shift.start_wall_ms >= now_ms)
             .collect();
         // Prefer the fix that covers most of the gap, and then the shortest.
         options.sort_by_key(|(_, (_, it))| {
             let covered = it.end_wall_ms.min(period.end) - it.start_wall_ms.max(period.start);
-            (
-                std::cmp::Reverse(covered),
-                it.end_wall_ms - it.start_wall_ms,
-            )
+            (std::cmp::Reverse(covered), it.end_wall_ms - it.start_wall_ms)
         });
         let found = options.into_iter().find(|(agent, (_, shift))| {
             let shifts = [board.planned(agent.0), std::slice::from_ref(shift)].concat();
             let broken = board.check(*agent, &shifts, AgentWeek::planned_shifts);
-            broken
-                .iter()
-                .all(|it| it.rule == shift_planner::Rule::MinWeeklyHours.name())
+            broken.iter().all(|it| it.rule == shift_planner::Rule::MinWeeklyHours.name())
         });
         gap.fix = found.map(|((agent, profile), (kind, shift))| {
             free.retain(|it| it.0 != agent);
@@ -307,11 +268,7 @@ fn suggest(board: &Board, selected: &Selected<'_>, now_ms: u64, gaps: &mut [v1::
                 start_wall_ms: shift.start_wall_ms,
                 end_wall_ms: shift.end_wall_ms,
                 template: shift.template,
-                day: start
-                    .weekday()
-                    .to_monday_zero_offset()
-                    .unsigned_abs()
-                    .into(),
+                day: start.weekday().to_monday_zero_offset().unsigned_abs().into(),
             }
         });
     }
@@ -346,11 +303,7 @@ fn options(
         if it.reserve {
             options.push(call_in(period.start.max(start), period.end.min(end)));
         } else {
-            options.push(extra(
-                ScheduleFixKind::Overtime,
-                end,
-                period.end.min(end + most_ms),
-            ));
+            options.push(extra(ScheduleFixKind::Overtime, end, period.end.min(end + most_ms)));
             options.push(extra(
                 ScheduleFixKind::Overtime,
                 period.start.max(start - most_ms),
@@ -358,14 +311,8 @@ fn options(
             ));
         }
     }
-    for date in (0..7)
-        .map(|day| board.week.day(day))
-        .filter(|_| is_generated(profile))
-    {
-        if planned
-            .iter()
-            .all(|it| local_time(it.start_wall_ms, &zone).date() != date)
-        {
+    for date in (0..7).map(|day| board.week.day(day)).filter(|_| is_generated(profile)) {
+        if planned.iter().all(|it| local_time(it.start_wall_ms, &zone).date() != date) {
             let templates = board.setup.settings.templates.iter();
             let shifts = templates.filter_map(|it| planning::template(it).shift(0, &zone, date, 0));
             options.extend(shifts.map(|it| (ScheduleFixKind::AddShift, from_planner(it))));

@@ -46,12 +46,7 @@ impl Forecasts for World {
     async fn requirements(&self, wall_ms: Range<u64>) -> Result<Vec<QueueNeed>, Refusal> {
         let intervals = wall_ms.step_by(INTERVAL_MS as usize).map(|start_wall_ms| {
             let agents = u32::from((8..12).contains(&(start_wall_ms % DAY_MS / HOUR_MS)));
-            IntervalNeed {
-                start_wall_ms,
-                contacts: f64::from(agents),
-                handle_s: 120.0,
-                agents,
-            }
+            IntervalNeed { start_wall_ms, contacts: f64::from(agents), handle_s: 120.0, agents }
         });
         Ok(vec![QueueNeed {
             queue: "help".to_owned(),
@@ -127,18 +122,12 @@ impl Fixture {
     }
 
     async fn get(&self, week: &str) -> v1::GetScheduleResponse {
-        let request = v1::GetScheduleRequest {
-            week: week.to_owned(),
-            ..Default::default()
-        };
+        let request = v1::GetScheduleRequest { week: week.to_owned(), ..Default::default() };
         self.call(request).await.unwrap()
     }
 
     async fn generate(&self) -> Result<v1::GetScheduleResponse, ErrorReason> {
-        let request = v1::GenerateScheduleRequest {
-            week: WEEK.to_owned(),
-            ..Default::default()
-        };
+        let request = v1::GenerateScheduleRequest { week: WEEK.to_owned(), ..Default::default() };
         self.call(request).await?;
         tokio::time::sleep(Duration::from_secs(2)).await;
         Ok(self.get(WEEK).await)
@@ -163,14 +152,8 @@ impl Fixture {
     }
 
     async fn set(&self, agent: &str, day: u32, template: &str) -> Vec<String> {
-        let set = self
-            .call(self.shift(WEEK, agent, day, template).await)
-            .await;
-        set.unwrap()
-            .violations
-            .into_iter()
-            .map(|it| it.rule)
-            .collect()
+        let set = self.call(self.shift(WEEK, agent, day, template).await).await;
+        set.unwrap().violations.into_iter().map(|it| it.rule).collect()
     }
 
     async fn publish(&self, accept_violations: bool) -> Result<u32, ErrorReason> {
@@ -199,22 +182,12 @@ impl Fixture {
 
     /// Returns the agents whose schedule routing reads, each with their number of shifts.
     fn duties(&self) -> Vec<(String, usize)> {
-        let all = self
-            .context
-            .store
-            .local_control()
-            .all::<AgentDuty>()
-            .unwrap();
-        all.into_iter()
-            .map(|it| (it.value.agent, it.value.shifts.len()))
-            .collect()
+        let all = self.context.store.local_control().all::<AgentDuty>().unwrap();
+        all.into_iter().map(|it| (it.value.agent, it.value.shifts.len())).collect()
     }
 
     fn service(&self) -> Workforce {
-        Workforce {
-            context: self.context.clone(),
-            staff: Arc::new(STAFF),
-        }
+        Workforce { context: self.context.clone(), staff: Arc::new(STAFF) }
     }
 }
 
@@ -234,14 +207,9 @@ async fn generated_week_respects_time_off_and_reaches_routing_only_when_publishe
     });
     it.context.store.commit(0, writes).await.unwrap();
     let week = it.generate().await.unwrap();
-    assert_eq!(
-        week.generation.unwrap().state(),
-        ScheduleGenerationState::Succeeded
-    );
+    assert_eq!(week.generation.unwrap().state(), ScheduleGenerationState::Succeeded);
     assert_eq!(week.violations, []);
-    let [ann, ben, cai] = &week.rows[..] else {
-        panic!()
-    };
+    let [ann, ben, cai] = &week.rows[..] else { panic!() };
     assert!(
         ben.days[0].time_off && ben.days[0].shifts.is_empty() && !ann.days[0].shifts.is_empty()
     );
@@ -251,16 +219,10 @@ async fn generated_week_respects_time_off_and_reaches_routing_only_when_publishe
     assert_eq!((week.coverage.len(), it.duties()), (336, Vec::new()));
 
     assert_eq!(it.publish(false).await, Ok(3));
-    assert!(
-        it.duties()
-            .contains(&("ann".to_owned(), shifts(ann).count()))
-    );
+    assert!(it.duties().contains(&("ann".to_owned(), shifts(ann).count())));
     assert!(!it.get(WEEK).await.has_draft);
     let feed = it.context.store.local_control().0;
-    assert!(
-        feed.events_after(0)
-            .any(|it| it.event.kind == "schedule.published")
-    );
+    assert!(feed.events_after(0).any(|it| it.event.kind == "schedule.published"));
     it.clock.advance_ms(5 * DAY_MS);
     assert_eq!(it.generate().await.unwrap_err(), ErrorReason::NotAllowed);
 }
@@ -268,25 +230,14 @@ async fn generated_week_respects_time_off_and_reaches_routing_only_when_publishe
 #[tokio::test(start_paused = true)]
 async fn week_that_cannot_be_staffed_has_a_partial_plan_and_names_the_rule() {
     let it = Fixture::start("");
-    let excluded = v1::AgentContract {
-        agent: "ben".to_owned(),
-        excluded: true,
-        ..Default::default()
-    };
-    it.configure(|it| it.contracts.push(excluded))
-        .await
-        .unwrap();
+    let excluded =
+        v1::AgentContract { agent: "ben".to_owned(), excluded: true, ..Default::default() };
+    it.configure(|it| it.contracts.push(excluded)).await.unwrap();
     let week = it.generate().await.unwrap();
     assert_eq!((week.rows.len(), shifts(&week.rows[0]).count()), (2, 5));
     let gap = &week.gaps[0];
-    assert_eq!(
-        (gap.end_wall_ms - gap.start_wall_ms, gap.service_level),
-        (4 * HOUR_MS, 0.0)
-    );
-    assert!(
-        ["rest_days", "max_weekly_hours"].contains(&gap.cause.as_str()),
-        "{gap:?}"
-    );
+    assert_eq!((gap.end_wall_ms - gap.start_wall_ms, gap.service_level), (4 * HOUR_MS, 0.0));
+    assert!(["rest_days", "max_weekly_hours"].contains(&gap.cause.as_str()), "{gap:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -305,26 +256,17 @@ async fn stale_revisions_and_bad_input_change_nothing() {
     let stale = it.shift(WEEK, "ann", 1, "early").await;
     it.set("ann", 0, "early").await;
     assert_eq!(it.call(stale).await, Err(ErrorReason::Conflict));
-    let publish = v1::PublishScheduleRequest {
-        week: WEEK.to_owned(),
-        ..Default::default()
-    };
+    let publish = v1::PublishScheduleRequest { week: WEEK.to_owned(), ..Default::default() };
     assert_eq!(it.call(publish).await, Err(ErrorReason::Conflict));
-    for (week, day, template) in [
-        ("2027-01-19", 0, "early"),
-        (WEEK, 7, "early"),
-        (WEEK, 0, "brunch"),
-    ] {
+    for (week, day, template) in
+        [("2027-01-19", 0, "early"), (WEEK, 7, "early"), (WEEK, 0, "brunch")]
+    {
         let mut request = it.shift(WEEK, "ann", day, template).await;
         request.week = week.to_owned();
         it.call(request).await.unwrap_err();
     }
-    it.configure(|it| it.templates[0].minutes = 0)
-        .await
-        .unwrap_err();
-    it.configure(|it| it.rules = Some(Default::default()))
-        .await
-        .unwrap_err();
+    it.configure(|it| it.templates[0].minutes = 0).await.unwrap_err();
+    it.configure(|it| it.rules = Some(Default::default())).await.unwrap_err();
     assert_eq!(shifts(&it.get(WEEK).await.rows[0]).count(), 1);
 }
 
@@ -342,19 +284,11 @@ async fn advisory_setting_takes_published_weeks_out_of_routing_and_back() {
 #[tokio::test(start_paused = true)]
 async fn copy_keeps_local_times_across_daylight_saving_and_can_be_discarded() {
     let it = Fixture::start("");
-    it.call(it.shift("2027-03-22", "ann", 2, "early").await)
-        .await
-        .unwrap();
-    let mut copy = v1::CopyScheduleRequest {
-        week: "2027-03-29".to_owned(),
-        ..Default::default()
-    };
+    it.call(it.shift("2027-03-22", "ann", 2, "early").await).await.unwrap();
+    let mut copy = v1::CopyScheduleRequest { week: "2027-03-29".to_owned(), ..Default::default() };
     it.call(copy.clone()).await.unwrap();
     let start = async |week| it.get(week).await.rows[0].days[2].shifts[0].start_wall_ms;
-    assert_eq!(
-        start("2027-03-29").await - start("2027-03-22").await,
-        7 * DAY_MS - HOUR_MS
-    );
+    assert_eq!(start("2027-03-29").await - start("2027-03-22").await, 7 * DAY_MS - HOUR_MS);
     copy.from_week.clone_from(&copy.week);
     it.call(copy).await.unwrap();
     assert!(!it.get("2027-03-29").await.has_draft);
@@ -370,10 +304,7 @@ async fn gaps_get_fixes_from_different_agents() {
     let mut fixes: Vec<_> = fixes.map(|fix| (fix.agent.as_str(), fix.kind())).collect();
     fixes.sort();
     let (add, call_in) = (ScheduleFixKind::AddShift, ScheduleFixKind::CallIn);
-    assert_eq!(
-        (gaps.len(), fixes),
-        (7, vec![("ann", add), ("ben", add), ("rex", call_in)])
-    );
+    assert_eq!((gaps.len(), fixes), (7, vec![("ann", add), ("ben", add), ("rex", call_in)]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -382,15 +313,9 @@ async fn limited_supervisor_reaches_only_their_site() {
     it.set("ann", 0, "early").await;
     it.caller.sites = vec!["sha".to_owned()];
     let week = it.get(WEEK).await;
-    assert_eq!(
-        (week.rows.len(), week.has_draft, week.coverage.len()),
-        (1, false, 0)
-    );
+    assert_eq!((week.rows.len(), week.has_draft, week.coverage.len()), (1, false, 0));
     let denied = ErrorReason::PermissionDenied;
-    assert_eq!(
-        it.call(it.shift(WEEK, "ben", 0, "early").await).await,
-        Err(denied)
-    );
+    assert_eq!(it.call(it.shift(WEEK, "ben", 0, "early").await).await, Err(denied));
     assert_eq!(it.generate().await.unwrap_err(), denied);
     assert_eq!(it.configure(|_| {}).await, Err(denied));
 }
@@ -402,19 +327,14 @@ async fn change_to_a_published_shift_survives_the_next_publication() {
     it.publish(false).await.unwrap();
     it.set("ann", 3, "early").await;
     let (service, mut writes) = (it.service(), Transaction::default());
-    let published = service
-        .published(MONDAY_MS..MONDAY_MS + DAY_MS, Some("ann"))
-        .await;
+    let published = service.published(MONDAY_MS..MONDAY_MS + DAY_MS, Some("ann")).await;
     let change = ShiftChange {
         agent: "ann".to_owned(),
         remove: published.unwrap()["ann"].clone(),
         add: Vec::new(),
     };
     let setup = service.setup().await.unwrap();
-    service
-        .change_published(&setup, &[change], &mut writes)
-        .await
-        .unwrap();
+    service.change_published(&setup, &[change], &mut writes).await.unwrap();
     it.context.store.commit(0, writes).await.unwrap().unwrap();
     assert_eq!(it.duties(), [("ann".to_owned(), 0)]);
     it.publish(false).await.unwrap();
@@ -427,10 +347,8 @@ async fn full_week_of_600_agents_is_published_in_one_transaction() {
     let agent = |name: &String| format!("agent.{name} = {{ name = \"A\", site = \"fra\" }}\n");
     let it = Fixture::start(&names.iter().map(agent).collect::<String>());
     let (service, mut writes) = (it.service(), Transaction::default());
-    let (setup, week) = (
-        service.setup().await.unwrap(),
-        crate::model::Week::parse("", WEEK).unwrap(),
-    );
+    let (setup, week) =
+        (service.setup().await.unwrap(), crate::model::Week::parse("", WEEK).unwrap());
     let early = crate::planning::template(&setup.settings.templates[0]);
     let zone = setup.zone(&"fra".parse().unwrap());
     let shifts = (0..5).map(|day| early.shift(0, &zone, week.day(day), 0).unwrap());

@@ -86,30 +86,17 @@ fn check_rules(it: &WorkingTimeRules) -> Result<(), Refusal> {
         ("max_consecutive_days", it.max_consecutive_days, 1, 14),
         ("max_consecutive_nights", it.max_consecutive_nights, 0, 14),
         ("min_rest_days", it.min_rest_days, 0, 6),
-        (
-            "max_consecutive_weekends",
-            it.max_consecutive_weekends,
-            0,
-            4,
-        ),
+        ("max_consecutive_weekends", it.max_consecutive_weekends, 0, 4),
         ("max_weekly_hours_with_overtime", most, 1, 112),
         ("max_weekly_hours", it.max_weekly_hours, 1, most),
-        (
-            "min_weekly_hours",
-            it.min_weekly_hours,
-            0,
-            it.max_weekly_hours,
-        ),
+        ("min_weekly_hours", it.min_weekly_hours, 0, it.max_weekly_hours),
         ("night_start_hour", it.night_start_hour, 0, 23),
         ("night_end_hour", it.night_end_hour, 0, 23),
         ("night_premium_percent", it.night_premium_percent, 0, 1_000),
     ] {
         if !(min..=max).contains(&value) {
             let field = format!("settings.rules.{name}");
-            return Err(field_invalid(
-                &field,
-                format!("must be from {min} to {max}"),
-            ));
+            return Err(field_invalid(&field, format!("must be from {min} to {max}")));
         }
     }
     Ok(())
@@ -134,9 +121,7 @@ fn check(settings: &ScheduleSettings) -> Result<(), Refusal> {
         checked.map_err(|error| invalid(format!("is invalid: {error}")))?;
         if !names.insert(&it.name) || it.start_offsets.iter().any(|it| it.unsigned_abs() > 720) {
             let name = &it.name;
-            return Err(invalid(format!(
-                "has {name} twice, or moves it by over 12 hours"
-            )));
+            return Err(invalid(format!("has {name} twice, or moves it by over 12 hours")));
         }
     }
     for it in &settings.contracts {
@@ -188,15 +173,10 @@ async fn set(
             return Err(refusal(ErrorReason::Conflict, message));
         }
         let mut writes = Transaction::default();
-        let record = SettingsRecord {
-            settings: Some(settings.clone()),
-        };
+        let record = SettingsRecord { settings: Some(settings.clone()) };
         writes.create_or_update(read.as_ref(), &record);
         let old = service.setup().await?;
-        let new = Setup {
-            settings: settings.clone(),
-            ..old.clone()
-        };
+        let new = Setup { settings: settings.clone(), ..old.clone() };
         service.update_enforcement(&old, &new, &mut writes).await?;
         Ok((writes, v1::SetScheduleSettingsResponse {}))
     };

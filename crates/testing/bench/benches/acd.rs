@@ -32,8 +32,7 @@ const ARCHIVED_EVERY: u64 = 256;
 const CONVERSATIONS_PER_AGENT: u32 = 250;
 
 fn name<T: std::str::FromStr>(text: &str) -> T {
-    text.parse()
-        .unwrap_or_else(|_| panic!("`{text}` is not a valid name"))
+    text.parse().unwrap_or_else(|_| panic!("`{text}` is not a valid name"))
 }
 
 fn request(n: u64) -> RequestId {
@@ -53,10 +52,7 @@ fn routing_config() -> RoutingConfig {
         waiting_max: 1_000_000,
         ..QueueConfig::default()
     };
-    let chat = ChannelConfig {
-        cost: 1,
-        ..ChannelConfig::WEB
-    };
+    let chat = ChannelConfig { cost: 1, ..ChannelConfig::WEB };
     let agent = |n: u64| AgentProfile {
         display_name: format!("Agent {n}"),
         site: name("fra"),
@@ -85,23 +81,15 @@ fn routing_config() -> RoutingConfig {
         tenant: name("default"),
         sites: BTreeMap::new(),
         skills: BTreeMap::new(),
-        languages: LANGUAGES
-            .iter()
-            .map(|tag| (name(tag), (*tag).to_owned()))
-            .collect(),
+        languages: LANGUAGES.iter().map(|tag| (name(tag), (*tag).to_owned())).collect(),
         channels: BTreeMap::from([(name("web"), chat)]),
         channel_accounts: BTreeMap::from([(name("web"), account)]),
         intake: Vec::new(),
         hours: BTreeMap::new(),
         attributes: BTreeMap::new(),
         intents: BTreeMap::new(),
-        queues: LANGUAGES
-            .iter()
-            .map(|tag| (name(&format!("q-{tag}")), queue(tag)))
-            .collect(),
-        agents: (0..AGENTS)
-            .map(|n| (name(&format!("agent-{n:03}")), agent(n)))
-            .collect(),
+        queues: LANGUAGES.iter().map(|tag| (name(&format!("q-{tag}")), queue(tag))).collect(),
+        agents: (0..AGENTS).map(|n| (name(&format!("agent-{n:03}")), agent(n))).collect(),
         policy: RoutingPolicy::default(),
     }
 }
@@ -121,21 +109,13 @@ impl BenchCell {
         self.index += 1;
         (
             LogIndex(self.index),
-            Entry {
-                at: CellTime(self.at),
-                wall_ms: self.at,
-                command,
-                txn: None,
-            },
+            Entry { at: CellTime(self.at), wall_ms: self.at, command, txn: None },
         )
     }
 
     fn apply(&mut self, command: Command) -> CommandResult {
         let (index, entry) = self.entry(command);
-        self.cell
-            .apply(index, &entry)
-            .reply
-            .unwrap_or_else(|refusal| panic!("{refusal}"))
+        self.cell.apply(index, &entry).reply.unwrap_or_else(|refusal| panic!("{refusal}"))
     }
 
     /// Seals (makes immutable) the ended conversations that are old enough or exceed the cell's
@@ -165,9 +145,7 @@ impl BenchCell {
         Open {
             display_name: "Jo".into(),
             queue: Some(name(queue)),
-            body: Some(Body::plaintext(
-                "I have a question about my order of yesterday evening.",
-            )),
+            body: Some(Body::plaintext("I have a question about my order of yesterday evening.")),
             sent_ms: 1,
             ..Open::new(
                 request(self.index + 1),
@@ -179,10 +157,7 @@ impl BenchCell {
     }
 
     fn accept(&mut self, id: ConversationId) -> OwnerEpoch {
-        let conversation = self
-            .cell
-            .conversation(id)
-            .expect("the conversation should exist");
+        let conversation = self.cell.conversation(id).expect("the conversation should exist");
         let Phase::Offered(offered) = &conversation.phase else {
             panic!("not offered: {:?}", conversation.phase)
         };
@@ -193,11 +168,7 @@ impl BenchCell {
             session: offer.session,
         };
         let owner_epoch = conversation.owner_epoch;
-        let accept = Accept {
-            request_id: request(self.index + 1),
-            offer: offer_ref,
-            owner_epoch,
-        };
+        let accept = Accept { request_id: request(self.index + 1), offer: offer_ref, owner_epoch };
         match self.apply(Command::Accept(accept)) {
             CommandResult::Owned(owned) => owned.owner_epoch,
             other => panic!("{other:?}"),
@@ -230,9 +201,7 @@ fn populated_cell() -> BenchCell {
             site: name("fra"),
             placement: LogIndex(0),
         }));
-        let CommandResult::LoggedIn(logged_in) = done else {
-            panic!("{done:?}")
-        };
+        let CommandResult::LoggedIn(logged_in) = done else { panic!("{done:?}") };
         log.sessions.insert(agent, logged_in.session);
     }
     for customer in 0..OPEN {
@@ -241,9 +210,7 @@ fn populated_cell() -> BenchCell {
             panic!("the conversation was not opened")
         };
         if matches!(
-            log.cell
-                .conversation(opened.conversation)
-                .map(|found| &found.phase),
+            log.cell.conversation(opened.conversation).map(|found| &found.phase),
             Some(Phase::Offered(_))
         ) {
             log.accept(opened.conversation);
@@ -264,10 +231,7 @@ fn sends(log: &mut BenchCell, count: u64, round: u64) -> Vec<(LogIndex, Entry)> 
             // memory.
             let at = ((n + round) * 7_919) % log.ids.len() as u64;
             let id = log.ids[at as usize];
-            let conversation = log
-                .cell
-                .conversation(id)
-                .expect("the conversation should exist");
+            let conversation = log.cell.conversation(id).expect("the conversation should exist");
             let author = match conversation.phase.owner() {
                 Some(agent) if n % 2 == 1 => Actor::Agent {
                     agent: agent.clone(),
@@ -276,11 +240,8 @@ fn sends(log: &mut BenchCell, count: u64, round: u64) -> Vec<(LogIndex, Entry)> 
                 },
                 _ => Actor::Customer,
             };
-            let body = Body {
-                key_id: 0,
-                bytes: Arc::from(&body.bytes[..]),
-                attachments: Box::default(),
-            };
+            let body =
+                Body { key_id: 0, bytes: Arc::from(&body.bytes[..]), attachments: Box::default() };
             log.at += u64::from(n % 64 == 0);
             let request_id = request(log.index + 1);
             log.entry(Command::Send(Send {
@@ -343,17 +304,9 @@ fn life_cycle(log: &mut BenchCell, customer: u64) -> u32 {
         .and_then(|found| found.phase.owner().cloned())
         .expect("an accepted conversation should have an owner");
     let session = log.sessions[&agent];
-    let agent_actor = Actor::Agent {
-        agent,
-        session,
-        owner_epoch,
-    };
+    let agent_actor = Actor::Agent { agent, session, owner_epoch };
     for n in 0..4_u64 {
-        let author = if n % 2 == 0 {
-            agent_actor.clone()
-        } else {
-            Actor::Customer
-        };
+        let author = if n % 2 == 0 { agent_actor.clone() } else { Actor::Customer };
         let body = Body::plaintext(
             "Thank you, that is all that I wanted to know about the delivery of my parcel, I will wait for it.",
         );
@@ -376,11 +329,7 @@ fn life_cycle(log: &mut BenchCell, customer: u64) -> u32 {
         wrap_up: false,
     }));
     let request_id = request(log.index + 1);
-    log.apply(Command::FinishWrapUp(OwnerAction {
-        conversation: id,
-        request_id,
-        by: agent_actor,
-    }));
+    log.apply(Command::FinishWrapUp(OwnerAction { conversation: id, request_id, by: agent_actor }));
     8
 }
 

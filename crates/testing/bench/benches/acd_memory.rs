@@ -35,8 +35,7 @@ const CELL_AGE_MS: u64 = 30 * 86_400_000;
 const WALL_MS: u64 = 1_790_000_000_000;
 
 fn name<T: std::str::FromStr>(text: &str) -> T {
-    text.parse()
-        .unwrap_or_else(|_| panic!("`{text}` is not a valid name"))
+    text.parse().unwrap_or_else(|_| panic!("`{text}` is not a valid name"))
 }
 
 fn request(n: u64) -> RequestId {
@@ -102,9 +101,7 @@ fn routing_config() -> RoutingConfig {
         attributes: BTreeMap::new(),
         intents: BTreeMap::new(),
         queues: BTreeMap::from([(name("help"), queue)]),
-        agents: (0..AGENTS)
-            .map(|n| (name(&format!("agent-{n:03}")), agent(n)))
-            .collect(),
+        agents: (0..AGENTS).map(|n| (name(&format!("agent-{n:03}")), agent(n))).collect(),
         policy: RoutingPolicy::default(),
     }
 }
@@ -140,9 +137,7 @@ impl BenchCell {
             site: name("fra"),
             placement: LogIndex(0),
         }));
-        let CommandResult::LoggedIn(logged_in) = done else {
-            panic!("{done:?}")
-        };
+        let CommandResult::LoggedIn(logged_in) = done else { panic!("{done:?}") };
         self.sessions.insert(agent, logged_in.session);
     }
 
@@ -162,9 +157,7 @@ impl BenchCell {
                 name("fra"),
             )
         }));
-        let CommandResult::Opened(opened) = opened else {
-            panic!("{opened:?}")
-        };
+        let CommandResult::Opened(opened) = opened else { panic!("{opened:?}") };
         let id = opened.conversation;
         (id, self.accept(id))
     }
@@ -185,42 +178,26 @@ impl BenchCell {
     }
 
     fn accept(&mut self, id: ConversationId) -> Actor {
-        let found = self
-            .cell
-            .conversation(id)
-            .expect("the conversation should exist");
+        let found = self.cell.conversation(id).expect("the conversation should exist");
         let Phase::Offered(offered) = &found.phase else {
             panic!("not offered: {:?}", found.phase)
         };
         let offer = &offered.to[0];
         let (agent, session) = (offer.agent.clone(), offer.session);
-        let offer = acd::command::OfferRef {
-            offer: offer.id,
-            agent: agent.clone(),
-            session,
-        };
+        let offer = acd::command::OfferRef { offer: offer.id, agent: agent.clone(), session };
         let owner_epoch = found.owner_epoch;
         let accepted = self.apply(Command::Accept(Accept {
             request_id: request(self.index + 1),
             offer,
             owner_epoch,
         }));
-        let CommandResult::Owned(owned) = accepted else {
-            panic!("{accepted:?}")
-        };
-        Actor::Agent {
-            agent,
-            session,
-            owner_epoch: owned.owner_epoch,
-        }
+        let CommandResult::Owned(owned) = accepted else { panic!("{accepted:?}") };
+        Actor::Agent { agent, session, owner_epoch: owned.owner_epoch }
     }
 }
 
 fn instance(customer: u64, counter: u64) -> ClientInstance {
-    ClientInstance {
-        device: name(&format!("device-{customer:08}")),
-        counter,
-    }
+    ClientInstance { device: name(&format!("device-{customer:08}")), counter }
 }
 
 fn body() -> Body {
@@ -228,11 +205,7 @@ fn body() -> Body {
 }
 
 fn main() {
-    let mut log = BenchCell {
-        cell: Cell::new(CellId(1)),
-        index: 0,
-        sessions: BTreeMap::new(),
-    };
+    let mut log = BenchCell { cell: Cell::new(CellId(1)), index: 0, sessions: BTreeMap::new() };
     log.apply(Command::ActivateRoutingConfig(VersionedRoutingConfig {
         version: RoutingConfigVersion(1),
         config: Arc::new(routing_config()),

@@ -36,9 +36,7 @@ async fn measure() {
     let fixture = CellFixture::with_config(disable_limits).await;
     for customer in 0..CONVERSATIONS {
         let conversation = fixture.open(&format!("customer-{customer}")).await;
-        let sent = fixture
-            .cell
-            .execute(fixture.send_command(conversation, "hello"));
+        let sent = fixture.cell.execute(fixture.send_command(conversation, "hello"));
         sent.await.expect("sent");
     }
     let active = live_bytes();

@@ -71,11 +71,7 @@ impl ConversationGenerator {
                 .collect(),
             None => WORDS.split_whitespace().map(str::to_owned).collect(),
         };
-        Self {
-            parts,
-            are_lines: file.is_some(),
-            random: Random::from_seed(1),
-        }
+        Self { parts, are_lines: file.is_some(), random: Random::from_seed(1) }
     }
 
     fn message(&self) -> Vec<u8> {
@@ -84,11 +80,7 @@ impl ConversationGenerator {
         while text.len() < MESSAGE_BYTES {
             // For words, take the smaller of two random draws so that common words appear more
             // often.
-            let part = if self.are_lines {
-                draw()
-            } else {
-                draw().min(draw())
-            };
+            let part = if self.are_lines { draw() } else { draw().min(draw()) };
             text.push_str(&self.parts[part]);
             text.push(' ');
         }
@@ -131,12 +123,7 @@ impl ConversationGenerator {
     fn blob(&self, conversation: u64, closed_ms: u64, customer: &str, agent: &str) -> Bytes {
         let mut out = Vec::new();
         number(&mut out, 1, conversation);
-        for (field, text) in [
-            (2, "default"),
-            (3, "web-de"),
-            (4, customer),
-            (5, "Jo Miller"),
-        ] {
+        for (field, text) in [(2, "default"), (3, "web-de"), (4, customer), (5, "Jo Miller")] {
             bytes(&mut out, field, text.as_bytes());
         }
         number(&mut out, 13, closed_ms);
@@ -189,11 +176,7 @@ fn bytes(out: &mut Vec<u8>, field: u64, value: &[u8]) {
 
 fn resident_mib() -> u64 {
     let text = fs::read_to_string("/proc/self/statm").unwrap_or_default();
-    let pages: u64 = text
-        .split(' ')
-        .nth(1)
-        .and_then(|pages| pages.parse().ok())
-        .unwrap_or(0);
+    let pages: u64 = text.split(' ').nth(1).and_then(|pages| pages.parse().ok()).unwrap_or(0);
     (pages * 4_096) >> 20
 }
 
@@ -202,9 +185,7 @@ fn directory_bytes(dir: &Path) -> u64 {
     let entries = fs::read_dir(dir).expect("the directory should exist");
     let sizes = entries.map(|entry| {
         let entry = entry.expect("the directory entry should be readable");
-        let metadata = entry
-            .metadata()
-            .expect("the entry's metadata should be readable");
+        let metadata = entry.metadata().expect("the entry's metadata should be readable");
         match metadata.is_dir() {
             true => directory_bytes(&entry.path()),
             false => metadata.blocks() * 512,
@@ -222,15 +203,11 @@ async fn append(archive: &Archive, texts: &ConversationGenerator, all: u64) -> V
     let mut known = Vec::new();
     let (mut spent, mut reported_percent) = (Duration::ZERO, 0);
     for from in (0..all).step_by(BATCH as usize) {
-        let batch: Vec<ArchiveRecord> = (from..(from + BATCH).min(all))
-            .map(|n| texts.conversation(n, all))
-            .collect();
+        let batch: Vec<ArchiveRecord> =
+            (from..(from + BATCH).min(all)).map(|n| texts.conversation(n, all)).collect();
         known.extend(batch.first().map(|r| (r.conversation, r.customer.clone())));
         let started = Instant::now();
-        archive
-            .append(batch)
-            .await
-            .expect("the append should succeed");
+        archive.append(batch).await.expect("the append should succeed");
         spent += started.elapsed();
         let done = (from + BATCH).min(all);
         for percent in [10, 50, 100] {
@@ -256,25 +233,16 @@ async fn lookups(archive: &Archive, texts: &ConversationGenerator, known: &[(u64
         let found = archive.get(CELL, *conversation).await;
         by_id.push(started.elapsed());
         assert!(matches!(found, Ok(Some(_))), "{found:?}");
-        let page = PageRequest {
-            after: None,
-            records_max: 20,
-        };
+        let page = PageRequest { after: None, records_max: 20 };
         let started = Instant::now();
-        let found = archive
-            .by_customer(customer, SearchScope::default(), page)
-            .await;
+        let found = archive.by_customer(customer, SearchScope::default(), page).await;
         by_customer.push(started.elapsed());
         assert!(found.is_ok_and(|found| !found.records.is_empty()));
     }
     for (what, mut times) in [("id", by_id), ("customer", by_customer)] {
         times.sort();
         let at = |percent: usize| times[times.len() * percent / 100].as_secs_f64() * 1_000.0;
-        println!(
-            "lookup by {what}: p50 {:.3} ms, p99 {:.3} ms",
-            at(50),
-            at(99)
-        );
+        println!("lookup by {what}: p50 {:.3} ms, p99 {:.3} ms", at(50), at(99));
     }
 }
 
@@ -328,13 +296,10 @@ async fn measure(env: &Env, dir: &Path, all: u64, texts: &ConversationGenerator)
 }
 
 fn main() {
-    let numbers = std::env::args()
-        .skip(1)
-        .filter(|argument| !argument.starts_with("--"));
+    let numbers = std::env::args().skip(1).filter(|argument| !argument.starts_with("--"));
     let arguments: Vec<String> = numbers.collect();
     let all = arguments.first().map_or(CONVERSATIONS, |all| {
-        all.parse()
-            .expect("the first argument should be the number of conversations")
+        all.parse().expect("the first argument should be the number of conversations")
     });
     let texts = ConversationGenerator::new(arguments.get(1).map(Path::new));
     let dir = tempfile::tempdir().expect("failed to create a temporary directory");

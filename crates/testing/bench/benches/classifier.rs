@@ -25,9 +25,7 @@ const GROUPS: &str = include_str!("../../../model/classifier/tests/data/banking7
 const SLICE: &str = include_str!("../../../model/classifier/tests/data/banking77-slice.txt");
 
 fn main() {
-    let file = std::env::args()
-        .skip(1)
-        .find(|argument| !argument.starts_with('-'));
+    let file = std::env::args().skip(1).find(|argument| !argument.starts_with('-'));
     let questions = match &file {
         Some(path) => {
             let table = std::fs::read_to_string(path).expect("the file is readable");
@@ -40,11 +38,7 @@ fn main() {
         .iter()
         .filter_map(|(intent, question)| Some((teams.get(intent)?.as_str(), question.as_str())))
         .collect();
-    println!(
-        "{} questions, {} teams",
-        phrases.len(),
-        team_count(&phrases)
-    );
+    println!("{} questions, {} teams", phrases.len(), team_count(&phrases));
     quality(&phrases);
     speed(&phrases);
 }
@@ -60,30 +54,19 @@ fn quality(phrases: &[(&str, &str)]) {
     let first = held_out(0);
     println!("\nteam     accuracy    total");
     for (team, share) in first.accuracy_by_intent() {
-        println!(
-            "{team:<10} {} {:>8}",
-            percent(share.permille()),
-            share.total
-        );
+        println!("{team:<10} {} {:>8}", percent(share.permille()), share.total);
     }
     let all = first.accuracy_by_confidence(0..=1_000);
     println!("{:<10} {} {:>8}", "all", percent(all.permille()), all.total);
     print!("each fold ");
     for fold in 0..5 {
-        print!(
-            " {}",
-            percent(held_out(fold).accuracy_by_confidence(0..=1_000).permille())
-        );
+        print!(" {}", percent(held_out(fold).accuracy_by_confidence(0..=1_000).permille()));
     }
     println!("\n\nthreshold accuracy coverage");
     for threshold in [0, 500, 600, 700, 800, 900, 950, 990] {
         let share = first.accuracy_by_confidence(threshold..=1_000);
         let answered = percent(share.total * 1_000 / all.total);
-        println!(
-            "{} {} {answered:>9}",
-            percent(threshold.into()),
-            percent(share.permille())
-        );
+        println!("{} {} {answered:>9}", percent(threshold.into()), percent(share.permille()));
     }
     println!("\nconfidence accuracy  total");
     let mut calibration_error = 0;
@@ -94,17 +77,10 @@ fn quality(phrases: &[(&str, &str)]) {
             share.total * share.permille().abs_diff(share.confidence_permille.into());
         if share != Accuracy::default() {
             let confidence = percent(share.confidence_permille.into());
-            println!(
-                "{confidence} {} {:>8}",
-                percent(share.permille()),
-                share.total
-            );
+            println!("{confidence} {} {:>8}", percent(share.permille()), share.total);
         }
     }
-    println!(
-        "mean calibration error: {}",
-        percent(calibration_error / all.total)
-    );
+    println!("mean calibration error: {}", percent(calibration_error / all.total));
 }
 
 fn speed(phrases: &[(&str, &str)]) {
@@ -148,7 +124,5 @@ fn percent(permille: usize) -> String {
 fn pairs(text: &str) -> Vec<(String, String)> {
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     let pairs = lines.filter_map(|line| line.split_once(' '));
-    pairs
-        .map(|(first, rest)| (first.to_owned(), rest.to_owned()))
-        .collect()
+    pairs.map(|(first, rest)| (first.to_owned(), rest.to_owned())).collect()
 }

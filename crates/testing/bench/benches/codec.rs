@@ -24,10 +24,7 @@ fn request(n: u64) -> RequestId {
 }
 
 fn send(author: Actor, bytes: usize) -> Entry {
-    let id = ConversationId {
-        cell: CellId(1),
-        index: LogIndex(123_456),
-    };
+    let id = ConversationId { cell: CellId(1), index: LogIndex(123_456) };
     let command = Command::Send(Send {
         conversation: id,
         request_id: request(7),
@@ -35,18 +32,11 @@ fn send(author: Actor, bytes: usize) -> Entry {
         body: Body::plaintext(&"x".repeat(bytes)),
         sent_ms: 1_700_000_000_000,
         instance: Some(ClientInstance {
-            device: "5b1d3c2a-1111-4abc-8def-0123456789ab"
-                .parse()
-                .expect("well formed"),
+            device: "5b1d3c2a-1111-4abc-8def-0123456789ab".parse().expect("well formed"),
             counter: 42,
         }),
     });
-    Entry {
-        at: CellTime(123_456_789),
-        wall_ms: 1_700_000_000_000,
-        command,
-        txn: None,
-    }
+    Entry { at: CellTime(123_456_789), wall_ms: 1_700_000_000_000, command, txn: None }
 }
 
 fn open(n: u64) -> Entry {
@@ -61,12 +51,7 @@ fn open(n: u64) -> Entry {
             "sha".parse().expect("well formed"),
         )
     });
-    Entry {
-        at: CellTime(n),
-        wall_ms: 1_700_000_000_000,
-        command,
-        txn: None,
-    }
+    Entry { at: CellTime(n), wall_ms: 1_700_000_000_000, command, txn: None }
 }
 
 fn messages(criterion: &mut Criterion) {
@@ -82,12 +67,8 @@ fn messages(criterion: &mut Criterion) {
     ] {
         let bytes = codec::cell::encode_entry(&entry);
         let mut group = criterion.benchmark_group(format!("send, {name}"));
-        group.bench_function("encode", |b| {
-            b.iter(|| codec::cell::encode_entry(black_box(&entry)))
-        });
-        group.bench_function("decode", |b| {
-            b.iter(|| codec::cell::decode_entry(black_box(&bytes)))
-        });
+        group.bench_function("encode", |b| b.iter(|| codec::cell::encode_entry(black_box(&entry))));
+        group.bench_function("decode", |b| b.iter(|| codec::cell::decode_entry(black_box(&bytes))));
     }
 }
 
@@ -112,15 +93,9 @@ fn snapshots(criterion: &mut Criterion) {
     }
     let chunks: Vec<Vec<u8>> = CellChunks::new(cell.freeze()).collect();
     let mut group = criterion.benchmark_group("snapshot of 10,000 conversations");
-    group
-        .sample_size(10)
-        .throughput(Throughput::Elements(CONVERSATIONS));
+    group.sample_size(10).throughput(Throughput::Elements(CONVERSATIONS));
     group.bench_function("encode", |b| {
-        b.iter(|| {
-            CellChunks::new(cell.freeze())
-                .map(|chunk| chunk.len())
-                .sum::<usize>()
-        })
+        b.iter(|| CellChunks::new(cell.freeze()).map(|chunk| chunk.len()).sum::<usize>())
     });
     group.bench_function("decode", |b| b.iter(|| decode_cell(black_box(&chunks))));
 }
@@ -140,12 +115,7 @@ fn cell_with_conversation() -> Cell {
         open(1).command,
     ];
     for (index, command) in (1..).zip(commands) {
-        let entry = Entry {
-            at: CellTime(1),
-            wall_ms: 0,
-            command,
-            txn: None,
-        };
+        let entry = Entry { at: CellTime(1), wall_ms: 0, command, txn: None };
         cell.apply(LogIndex(index), &entry);
     }
     cell
@@ -156,10 +126,7 @@ fn cell_with_conversation() -> Cell {
 fn chain(criterion: &mut Criterion) {
     const MESSAGES: u64 = 1_000;
     let start = cell_with_conversation();
-    let conversation = ConversationId {
-        cell: CellId(1),
-        index: LogIndex(3),
-    };
+    let conversation = ConversationId { cell: CellId(1), index: LogIndex(3) };
     let entries: Vec<Entry> = (0..MESSAGES)
         .map(|n| {
             let mut entry = send(Actor::Customer, 256);

@@ -97,9 +97,7 @@ impl AsyncWrite for Accepted {
 
 async fn accept_peer(listener: &mut dyn Listener) -> io::Result<Accepted> {
     let (mut conn, _) = listener.accept().await?;
-    let purpose = ConnPurpose::read_from(&mut conn)
-        .await
-        .map_err(io::Error::other)?;
+    let purpose = ConnPurpose::read_from(&mut conn).await.map_err(io::Error::other)?;
     assert_eq!(purpose, ConnPurpose::Consensus);
     Ok(Accepted(conn))
 }
@@ -121,23 +119,13 @@ async fn node(
     directory.set(id, listener.local_addr()?.to_string());
     let (wal, _) = Wal::open(&env, &dir.join("log"), WalOptions::default()).await?;
     let snapshots = SnapshotStore::open(&env, &dir.join("snapshots")).await?;
-    let identity = Identity {
-        cluster_id: "bench".to_owned(),
-        node_id: id,
-        profile: Profile::Global,
-    };
-    let host = Host::new(
-        env.clone(),
-        identity,
-        directory,
-        raft::RollbackGuard::disabled(),
-    );
+    let identity =
+        Identity { cluster_id: "bench".to_owned(), node_id: id, profile: Profile::Global };
+    let host = Host::new(env.clone(), identity, directory, raft::RollbackGuard::disabled());
     let service = host.service();
     let serving = async move {
         let mut server = raft::configure_server(tonic::transport::Server::builder());
-        let served = server
-            .add_service(service)
-            .serve_with_incoming(connections(listener));
+        let served = server.add_service(service).serve_with_incoming(connections(listener));
         drop(served.await);
     };
     env.raft.spawn("server", serving).detach();
@@ -146,10 +134,7 @@ async fn node(
         name: "bench".into(),
         wal,
         snapshots,
-        options: GroupOptions {
-            snapshot_log_bytes: u64::MAX / 4,
-            ..GroupOptions::default()
-        },
+        options: GroupOptions { snapshot_log_bytes: u64::MAX / 4, ..GroupOptions::default() },
     };
     Ok(host.start_group(spec, Counter(0)).await?)
 }
@@ -158,10 +143,7 @@ mod anyhow_free {
     pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 }
 
-#[allow(
-    clippy::disallowed_methods,
-    reason = "the load runs on the caller's runtime"
-)]
+#[allow(clippy::disallowed_methods, reason = "the load runs on the caller's runtime")]
 async fn load(group: &GroupHandle<Counter>, term: u64, in_flight: usize) {
     let until = Instant::now() + RUN_DURATION;
     let began = Instant::now();
@@ -203,23 +185,15 @@ fn main() -> anyhow_free::Result<()> {
     let dir = std::env::args().nth(1).filter(|arg| !arg.starts_with('-'));
     let dir = tempfile::tempdir_in(dir.unwrap_or_else(|| "/tmp".to_owned()))?;
     // The three nodes share one machine, so each gets one thread per executor.
-    let threads = Threads {
-        raft: 1,
-        edge: 1,
-        compute: 1,
-    };
+    let threads = Threads { raft: 1, edge: 1, compute: 1 };
     let nodes: Vec<Production> = (0..3)
         .map(|_| Env::production(threads, Arc::new(MemoryIndexes)))
         .collect::<io::Result<_>>()?;
     let directory = Directory::new();
     let mut groups = BTreeMap::new();
     for (id, production) in (1..).zip(&nodes) {
-        let started = node(
-            production.env(),
-            id,
-            directory.clone(),
-            dir.path().join(id.to_string()),
-        );
+        let started =
+            node(production.env(), id, directory.clone(), dir.path().join(id.to_string()));
         groups.insert(id, production.block_on(started)?);
     }
     let members = (1..=3).map(|id| (id, Member::default())).collect();

@@ -25,9 +25,7 @@ fn offer(criterion: &mut Criterion) {
     let mut roster = Roster::new();
     let early = Arc::new(hours(&["mon-fri 06:00-14:00"]));
     for agent in 0..1_000 {
-        roster
-            .add(agent, Arc::clone(&early))
-            .expect("the roster holds 1,000 agents");
+        roster.add(agent, Arc::clone(&early)).expect("the roster holds 1,000 agents");
     }
     criterion.bench_function("open on a weekday", |bencher| {
         bencher.iter(|| weekdays.at(black_box(WEDNESDAY_MS)));
@@ -40,9 +38,7 @@ fn offer(criterion: &mut Criterion) {
     });
     criterion.bench_function("shift check for one of 1,000 agents", |bencher| {
         bencher.iter(|| {
-            roster
-                .shift_status(&black_box(700), WEDNESDAY_MS)
-                .has_time_for(WEDNESDAY_MS, 300_000)
+            roster.shift_status(&black_box(700), WEDNESDAY_MS).has_time_for(WEDNESDAY_MS, 300_000)
         });
     });
 }

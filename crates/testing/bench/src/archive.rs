@@ -98,10 +98,8 @@ pub async fn run(
     dialogues: &[Arc<Dialogue>],
 ) -> anyhow::Result<ArchiveReport> {
     let dir = setup::data_dir(args.data.as_deref())?;
-    setup::with_cluster(binary, dir.path(), async |cluster| {
-        measure(args, dialogues, cluster).await
-    })
-    .await
+    setup::with_cluster(binary, dir.path(), async |cluster| measure(args, dialogues, cluster).await)
+        .await
 }
 
 async fn measure(
@@ -128,12 +126,8 @@ async fn measure(
         memory,
         left_after_s,
         disk_bytes_each,
-        leader_node: look_up(
-            (&cluster.nodes[leader].api, &cluster.token),
-            &load.account,
-            &ids,
-        )
-        .await?,
+        leader_node: look_up((&cluster.nodes[leader].api, &cluster.token), &load.account, &ids)
+            .await?,
         other_node: look_up((follower, &cluster.token), &load.account, &ids).await?,
     })
 }
@@ -168,9 +162,7 @@ pub async fn run_conversations(
         let (load, due) = (load.clone(), due(number));
         async move {
             sleep_until(due).await;
-            load.run_conversation(stub, number)
-                .await
-                .map(|id| (number, id))
+            load.run_conversation(stub, number).await.map(|id| (number, id))
         }
     });
     let mut ending = futures::stream::iter(conversing).buffered(CONCURRENCY);
@@ -197,11 +189,7 @@ async fn memory_sample(cluster: &LocalCluster, ended: u64) -> anyhow::Result<Mem
     let archives = archives(cluster).await?;
     Ok(MemorySample {
         ended,
-        resting: archives
-            .iter()
-            .map(|archive| archive.backlog)
-            .max()
-            .unwrap_or(0),
+        resting: archives.iter().map(|archive| archive.backlog).max().unwrap_or(0),
         rss_mib,
     })
 }
@@ -209,11 +197,7 @@ async fn memory_sample(cluster: &LocalCluster, ended: u64) -> anyhow::Result<Mem
 impl MemorySample {
     /// Formats the sample as one line of text.
     pub fn summary(&self) -> String {
-        let Self {
-            ended,
-            resting,
-            rss_mib,
-        } = self;
+        let Self { ended, resting, rss_mib } = self;
         format!("{ended} closed, {resting} not yet archived: {rss_mib} MiB")
     }
 }
@@ -239,8 +223,7 @@ impl ArchiveLoad {
         let text = |at: usize| {
             let position = number as usize * MESSAGES + at;
             let text = self.texts[position % self.texts.len()].clone();
-            self.text_bytes
-                .fetch_add(text.len() as u64, Ordering::Relaxed);
+            self.text_bytes.fetch_add(text.len() as u64, Ordering::Relaxed);
             text
         };
         let request_id = |at: usize| format!("{number:08x}-0000-4000-8000-{at:012x}");
@@ -261,18 +244,14 @@ impl ArchiveLoad {
                 text: text(at),
                 ..Default::default()
             };
-            self.call(&mut stub, send, async |stub, send| stub.send(send).await)
-                .await?;
+            self.call(&mut stub, send, async |stub, send| stub.send(send).await).await?;
         }
         let close = api::CloseRequest {
             conversation_id: conversation_id.clone(),
             request_id: request_id(MESSAGES),
             ..Default::default()
         };
-        self.call(&mut stub, close, async |stub, close| {
-            stub.close(close).await
-        })
-        .await?;
+        self.call(&mut stub, close, async |stub, close| stub.close(close).await).await?;
         Ok(conversation_id)
     }
 
@@ -313,9 +292,7 @@ pub async fn wait_until_archived(cluster: &LocalCluster, count: u64) -> anyhow::
     loop {
         let archives = archives(cluster).await?;
         if archives.len() == cluster.nodes.len()
-            && archives
-                .iter()
-                .all(|archive| archive.conversations >= count)
+            && archives.iter().all(|archive| archive.conversations >= count)
         {
             return Ok(began.elapsed().as_secs_f64().round());
         }
@@ -328,11 +305,7 @@ pub async fn wait_until_archived(cluster: &LocalCluster, count: u64) -> anyhow::
 
 async fn archives(cluster: &LocalCluster) -> anyhow::Result<Vec<api::ArchiveView>> {
     let status = cluster.status(0).await?;
-    Ok(status
-        .nodes
-        .into_iter()
-        .filter_map(|node| node.archive)
-        .collect())
+    Ok(status.nodes.into_iter().filter_map(|node| node.archive).collect())
 }
 
 async fn disk_bytes_per_conversation(cluster: &LocalCluster, count: u64) -> anyhow::Result<f64> {
@@ -343,10 +316,7 @@ async fn disk_bytes_per_conversation(cluster: &LocalCluster, count: u64) -> anyh
 
 /// Returns true if the item is a message rather than a change of state.
 pub fn is_message(item: &api::CustomerTranscriptItem) -> bool {
-    matches!(
-        item.content,
-        Some(customer_transcript_item::Content::Message(_))
-    )
+    matches!(item.content, Some(customer_transcript_item::Content::Message(_)))
 }
 
 /// Times sequential lookups of the sampled conversations, in a scattered order.
@@ -357,19 +327,15 @@ async fn look_up(
 ) -> anyhow::Result<LookupLatencies> {
     let channels = load::connect(at, 1).await?;
     let channel = channels.into_iter().next().context("no connection")?;
-    let (mut stub, mut supervisor) = (
-        ConversationStub::new(channel.clone()),
-        SupervisorServiceClient::new(channel),
-    );
+    let (mut stub, mut supervisor) =
+        (ConversationStub::new(channel.clone()), SupervisorServiceClient::new(channel));
     let (mut by_id, mut by_customer) = (LatencyHistogram::default(), LatencyHistogram::default());
     for position in 0..ids.len() {
         // A large prime stride makes consecutive lookups hit distant parts of the archive.
         let (number, id) = &ids[position * 7_919 % ids.len()];
         let began = Instant::now();
-        let request = api::GetTranscriptRequest {
-            conversation_id: id.clone(),
-            ..Default::default()
-        };
+        let request =
+            api::GetTranscriptRequest { conversation_id: id.clone(), ..Default::default() };
         let read = stub.get_transcript(request).await?.into_inner();
         by_id.record(began.elapsed());
         let messages = read.items.iter().filter(|item| is_message(item)).count();
@@ -387,14 +353,8 @@ async fn look_up(
         by_customer.record(began.elapsed());
         let found = found.conversations.len();
         if found != 1 {
-            bail!(
-                "found {found} conversations for {}, expected 1",
-                customer(*number)
-            );
+            bail!("found {found} conversations for {}, expected 1", customer(*number));
         }
     }
-    Ok(LookupLatencies {
-        by_id_ms: by_id.percentiles(),
-        by_customer_ms: by_customer.percentiles(),
-    })
+    Ok(LookupLatencies { by_id_ms: by_id.percentiles(), by_customer_ms: by_customer.percentiles() })
 }

@@ -67,11 +67,8 @@ pub fn run(args: &BenchArticlesArgs) -> anyhow::Result<ArticlesReport> {
     for _ in 0..SEARCHES {
         let (id, content) = &articles[random.below(articles.len() as u64) as usize];
         let kept = Vec::from_iter(content.questions[0].split(' ').skip(2)).join(" ");
-        let search = Search {
-            text: format!("{} {kept}", words(&random, 2)),
-            limit: 5,
-            ..Search::default()
-        };
+        let search =
+            Search { text: format!("{} {kept}", words(&random, 2)), limit: 5, ..Search::default() };
         let started = Instant::now();
         let found = catalog.search(&search)?;
         latencies.record(started.elapsed());

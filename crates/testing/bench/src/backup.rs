@@ -100,20 +100,9 @@ async fn measure(
     let account = setup::apply_limits(cluster, BenchLimits::Lifted).await?;
     let leader = cluster.leader(START_TIMEOUT).await?;
     let to = backups.to_string_lossy();
-    let configure = [
-        "configure",
-        "--to",
-        &to,
-        "--every",
-        "off",
-        "--encrypt",
-        "true",
-    ];
+    let configure = ["configure", "--to", &to, "--every", "off", "--encrypt", "true"];
     backup_command(binary, cluster, &configure).await?;
-    let (load, count) = (
-        ArchiveLoad::new(account.clone(), dialogues),
-        args.conversations.into(),
-    );
+    let (load, count) = (ArchiveLoad::new(account.clone(), dialogues), args.conversations.into());
     let (closed, _) = archive::run_conversations(&load, cluster, leader, (count, None)).await?;
     if args.archived {
         archive::wait_until_archived(cluster, count).await?;
@@ -238,16 +227,9 @@ async fn backup_command(
     let mut command = NodeLocation::default().run(binary);
     command.arg("backup").args(args).kill_on_drop(true);
     command.args(["--addr", &cluster.urls(), "--output", "json"]);
-    let output = command
-        .env("ANTIPHON_TOKEN", &cluster.token)
-        .output()
-        .await?;
+    let output = command.env("ANTIPHON_TOKEN", &cluster.token).output().await?;
     let stderr = String::from_utf8_lossy(&output.stderr);
-    ensure!(
-        output.status.success(),
-        "`antiphon backup {}` failed: {stderr}",
-        args[0]
-    );
+    ensure!(output.status.success(), "`antiphon backup {}` failed: {stderr}", args[0]);
     Ok(serde_json::from_slice(&output.stdout)?)
 }
 
@@ -258,24 +240,15 @@ fn latency_in(periods: &[Range<u64>], samples: &[Sample]) -> anyhow::Result<Late
             histogram.record(*latency);
         }
     }
-    ensure!(
-        histogram.count() > 0,
-        "no message was measured; raise --per-second"
-    );
-    Ok(LatencyStats {
-        messages: histogram.count(),
-        ack_ms: histogram.percentiles(),
-    })
+    ensure!(histogram.count() > 0, "no message was measured; raise --per-second");
+    Ok(LatencyStats { messages: histogram.count(), ack_ms: histogram.percentiles() })
 }
 
 /// Checks that the restored node has all messages of the sampled conversations.
 async fn check_restored(client: &Client, sampled: &[ClosedConversation]) -> anyhow::Result<()> {
     for (_, id) in sampled {
         let items = client.customer().transcript(id).await?.items;
-        let messages = items
-            .iter()
-            .filter(|item| archive::is_message(item))
-            .count();
+        let messages = items.iter().filter(|item| archive::is_message(item)).count();
         ensure!(
             messages == archive::MESSAGES,
             "the restored conversation {id} has {messages} messages"

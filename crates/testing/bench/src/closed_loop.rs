@@ -113,10 +113,7 @@ impl ClosedLoop {
         let deadline = Instant::now() + DRAIN_TIMEOUT;
         while self.unacked() > 0 {
             if Instant::now() >= deadline {
-                bail!(
-                    "{} messages were not acknowledged within {DRAIN_TIMEOUT:?}",
-                    self.unacked()
-                );
+                bail!("{} messages were not acknowledged within {DRAIN_TIMEOUT:?}", self.unacked());
             }
             sleep(Duration::from_millis(10)).await;
         }
@@ -143,11 +140,7 @@ impl ClosedLoop {
     /// Returns the sequence number of the last item seen in each conversation, from which a new
     /// stream can resume.
     pub fn cursors(&self) -> Vec<u64> {
-        self.state()
-            .conversations
-            .iter()
-            .map(|conversation| conversation.cursor)
-            .collect()
+        self.state().conversations.iter().map(|conversation| conversation.cursor).collect()
     }
 
     /// Returns the first error that the load encountered, if any.
@@ -218,14 +211,8 @@ impl ClosedLoop {
             ..Default::default()
         };
         let request = Some(stream_conversation_request::Request::Send(send));
-        if conversation
-            .requests
-            .try_send(api::StreamConversationRequest { request })
-            .is_err()
-        {
-            state
-                .error
-                .get_or_insert("a request stream is full or closed".to_owned());
+        if conversation.requests.try_send(api::StreamConversationRequest { request }).is_err() {
+            state.error.get_or_insert("a request stream is full or closed".to_owned());
             return;
         }
         state.next += 1;
@@ -238,18 +225,13 @@ mod tests {
     use super::*;
 
     fn sent(sequence: u64) -> api::SendResponse {
-        api::SendResponse {
-            sequence,
-            ..Default::default()
-        }
+        api::SendResponse { sequence, ..Default::default() }
     }
 
     #[tokio::test]
     async fn sends_round_robin_with_one_message_in_flight_per_conversation() {
-        let (senders, mut receivers): (Vec<_>, Vec<_>) = (0..3)
-            .map(|_| mpsc::channel(4))
-            .map(|(requests, down)| ((requests, 0), down))
-            .unzip();
+        let (senders, mut receivers): (Vec<_>, Vec<_>) =
+            (0..3).map(|_| mpsc::channel(4)).map(|(requests, down)| ((requests, 0), down)).unzip();
         let conversations = ClosedLoop::new(senders, 1);
         conversations.start(2);
         assert_eq!(conversations.unacked(), 2);

@@ -35,13 +35,8 @@ pub async fn measure(cluster: &mut LocalCluster, streams: u32) -> anyhow::Result
     let leader = cluster.leader(START_TIMEOUT).await?;
     let victim = (leader + 1) % cluster.nodes.len();
     let address = cluster.nodes[victim].api.clone();
-    let opened = load::open(
-        (&address, &cluster.token),
-        &account,
-        0,
-        usize::try_from(streams)?,
-    )
-    .await?;
+    let opened =
+        load::open((&address, &cluster.token), &account, 0, usize::try_from(streams)?).await?;
     let mut addresses = cluster.addresses();
     addresses.rotate_left(victim);
     let client = Client::connect(addresses, Options::default())?;
@@ -62,10 +57,7 @@ pub async fn measure(cluster: &mut LocalCluster, streams: u32) -> anyhow::Result
     for time in timeout(RESUME_TIMEOUT, try_join_all(reconnecting)).await?? {
         times.record(time);
     }
-    Ok(FailoverStats {
-        streams,
-        again_ms: times.percentiles(),
-    })
+    Ok(FailoverStats { streams, again_ms: times.percentiles() })
 }
 
 /// Waits until the stream connects or reconnects.

@@ -87,10 +87,7 @@ async fn start_dev(binary: &Path) -> anyhow::Result<Child> {
     command.args(["dev", "--headless", "--no-demo", "--port", "0"]);
     command.stdin(Stdio::null()).stdout(Stdio::piped());
     let mut child = command.kill_on_drop(true).spawn()?;
-    let stdout = child
-        .stdout
-        .take()
-        .context("cannot read the output of `antiphon dev`")?;
+    let stdout = child.stdout.take().context("cannot read the output of `antiphon dev`")?;
     let mut lines = BufReader::new(stdout).lines();
     let first = timeout(START_TIMEOUT, lines.next_line()).await;
     let first = first.context("timed out waiting for `antiphon dev` to start")??;

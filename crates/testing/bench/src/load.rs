@@ -73,13 +73,8 @@ pub async fn open(
         let request = open_request(account, at);
         async move {
             let opened = timeout(SETUP_TIMEOUT, stub.open(request)).await;
-            let opened = opened
-                .context("timed out opening a conversation")??
-                .into_inner();
-            anyhow::Ok(OpenedConversation {
-                conversation_id: opened.conversation_id,
-                cursor: 0,
-            })
+            let opened = opened.context("timed out opening a conversation")??.into_inner();
+            anyhow::Ok(OpenedConversation { conversation_id: opened.conversation_id, cursor: 0 })
         }
     });
     let opening = futures::stream::iter(opening).buffered(SETUP_CONCURRENCY);
@@ -130,10 +125,7 @@ pub async fn connect(
             let to = to.clone();
             async move { Tcp.dial(&to).await.map(TokioIo::new) }
         });
-        channels.push(with_token(
-            endpoint.connect_with_connector(connector).await?,
-            token,
-        ));
+        channels.push(with_token(endpoint.connect_with_connector(connector).await?, token));
     }
     Ok(channels)
 }
@@ -151,15 +143,12 @@ async fn attach_one(
     };
     let request = Some(stream_conversation_request::Request::Start(begin));
     requests.try_send(api::StreamConversationRequest { request })?;
-    let mut responses = stub
-        .stream_conversation(ReceiverStream::new(request_queue))
-        .await?
-        .into_inner();
+    let mut responses =
+        stub.stream_conversation(ReceiverStream::new(request_queue)).await?.into_inner();
     match responses.message().await?.and_then(|first| first.response) {
-        Some(stream_conversation_response::Response::Welcome(_)) => Ok(AttachedStream {
-            requests,
-            responses,
-        }),
+        Some(stream_conversation_response::Response::Welcome(_)) => {
+            Ok(AttachedStream { requests, responses })
+        }
         other => bail!("expected a welcome as the first stream response, got {other:?}"),
     }
 }
@@ -179,13 +168,10 @@ pub fn spawn_writers(
         .map(|(attached, cursor)| ((attached.requests, *cursor), attached.responses))
         .unzip();
     let closed_loop = ClosedLoop::new(request_queue, first);
-    let readers = response_streams
-        .into_iter()
-        .enumerate()
-        .map(|(index, responses)| {
-            let reading = read_responses(closed_loop.clone(), index, responses);
-            executor.spawn("writer", reading).abort_on_drop()
-        });
+    let readers = response_streams.into_iter().enumerate().map(|(index, responses)| {
+        let reading = read_responses(closed_loop.clone(), index, responses);
+        executor.spawn("writer", reading).abort_on_drop()
+    });
     let readers = readers.collect();
     (closed_loop, readers)
 }

@@ -130,9 +130,7 @@ fn run(cli: Cli) -> anyhow::Result<()> {
     reason = "the load generator has its own runtime, and this thread has nothing else to do"
 )]
 fn on_one_thread<T>(run: impl AsyncFnOnce(Executor) -> anyhow::Result<T>) -> anyhow::Result<T> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let executor = Executor::new("bench", runtime.handle().clone());
     runtime.block_on(run(executor))
 }
@@ -150,10 +148,7 @@ fn print<T: Serialize>(
 }
 
 fn messages_lines(report: &messages::MessagesReport) -> Vec<String> {
-    let sides = [
-        ("leader's node", &report.leader_node),
-        ("follower node", &report.other_node),
-    ];
+    let sides = [("leader's node", &report.leader_node), ("follower node", &report.other_node)];
     let lines = sides.map(|(name, stats)| {
         [
             format!("{name}: {:.0} acknowledged messages/s", stats.acked_per_s),
@@ -171,10 +166,7 @@ fn messages_lines(report: &messages::MessagesReport) -> Vec<String> {
 fn streams_lines(report: &streams::StreamsReport) -> Vec<String> {
     let scenario_lines = |name: &str, writers: &streams::WriterStats, more: String| {
         [
-            format!(
-                "{name}: server memory grew by {:.1} MiB{more}",
-                writers.grown_mib
-            ),
+            format!("{name}: server memory grew by {:.1} MiB{more}", writers.grown_mib),
             format!(
                 "  writers  {:.0}/s   {}",
                 writers.acked_per_s,
@@ -214,10 +206,7 @@ fn streams_lines(report: &streams::StreamsReport) -> Vec<String> {
         scenario_lines(
             &format!("{} flooding streams", flood.streams),
             &flood.writers,
-            format!(
-                ", {} messages accepted, {} refused",
-                flood.acked, flood.refused
-            ),
+            format!(", {} messages accepted, {} refused", flood.acked, flood.refused),
         ),
     ];
     let moved = &report.moved;
@@ -244,18 +233,11 @@ fn archive_lines(report: &archive::ArchiveReport) -> Vec<String> {
         "all archived {:.0} s after the last close; {:.0} bytes on disk per conversation",
         report.left_after_s, report.disk_bytes_each
     ));
-    for (name, lookups) in [
-        ("leader's node", &report.leader_node),
-        ("follower node", &report.other_node),
-    ] {
-        lines.push(format!(
-            "{name}: by ID        {}",
-            format_latency(&lookups.by_id_ms)
-        ));
-        lines.push(format!(
-            "  by customer  {}",
-            format_latency(&lookups.by_customer_ms)
-        ));
+    for (name, lookups) in
+        [("leader's node", &report.leader_node), ("follower node", &report.other_node)]
+    {
+        lines.push(format!("{name}: by ID        {}", format_latency(&lookups.by_id_ms)));
+        lines.push(format!("  by customer  {}", format_latency(&lookups.by_customer_ms)));
     }
     lines
 }

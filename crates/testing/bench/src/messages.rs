@@ -95,13 +95,8 @@ async fn measure_both(
     let (other, third) = ((leader + 1) % nodes, (leader + 2) % nodes);
     let count = usize::try_from(args.conversations)?;
     eprintln!("opening {count} conversations");
-    let opened = load::open(
-        (&cluster.nodes[leader].api, &cluster.token),
-        &account,
-        0,
-        count,
-    )
-    .await?;
+    let opened =
+        load::open((&cluster.nodes[leader].api, &cluster.token), &account, 0, count).await?;
     let mut bench = MessagesBench {
         in_flight: args.in_flight,
         seconds: args.seconds,
@@ -154,30 +149,18 @@ impl MessagesBench<'_> {
             "attaching writers to {} and observers to {}",
             nodes[writers_at].name, nodes[observers_at].name
         );
-        let writers = load::attach(
-            (&nodes[writers_at].api, &self.cluster.token),
-            self.opened.clone(),
-            false,
-        )
-        .await?;
-        let observed: Vec<OpenedConversation> = self
-            .opened
-            .iter()
-            .step_by(OBSERVER_STRIDE)
-            .cloned()
-            .collect();
-        let observers = load::attach(
-            (&nodes[observers_at].api, &self.cluster.token),
-            observed,
-            true,
-        )
-        .await?;
+        let writers =
+            load::attach((&nodes[writers_at].api, &self.cluster.token), self.opened.clone(), false)
+                .await?;
+        let observed: Vec<OpenedConversation> =
+            self.opened.iter().step_by(OBSERVER_STRIDE).cloned().collect();
+        let observers =
+            load::attach((&nodes[observers_at].api, &self.cluster.token), observed, true).await?;
         let cursors: Vec<u64> = self.opened.iter().map(|opened| opened.cursor).collect();
         let (closed_loop, readers) =
             load::spawn_writers(self.executor, writers, &cursors, self.next);
-        let watching = load::observe(self.executor, observers, &closed_loop, |at| {
-            at * OBSERVER_STRIDE
-        });
+        let watching =
+            load::observe(self.executor, observers, &closed_loop, |at| at * OBSERVER_STRIDE);
         let stats = self.measure_window(&closed_loop).await?;
         self.finish(&closed_loop, readers, watching).await?;
         Ok(stats)
@@ -226,10 +209,7 @@ impl MessagesBench<'_> {
 
     /// Returns the CPU seconds used so far by the servers and by this process.
     fn cpu(&self) -> (f64, f64) {
-        (
-            self.pids().map(usage::cpu_s).sum(),
-            usage::cpu_s(std::process::id()),
-        )
+        (self.pids().map(usage::cpu_s).sum(), usage::cpu_s(std::process::id()))
     }
 
     /// Waits for in-flight messages, saves the conversations' cursors and closes the streams.

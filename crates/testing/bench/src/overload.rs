@@ -128,10 +128,8 @@ pub async fn run(
     executor: &Executor,
 ) -> anyhow::Result<OverloadReport> {
     let dir = setup::data_dir(args.data.as_deref())?;
-    setup::with_cluster(binary, dir.path(), async |cluster| {
-        measure(args, executor, cluster).await
-    })
-    .await
+    setup::with_cluster(binary, dir.path(), async |cluster| measure(args, executor, cluster).await)
+        .await
 }
 
 async fn measure(
@@ -227,11 +225,7 @@ async fn measure_peak(
 impl OpenLoop {
     fn starting_now(length: Duration) -> Self {
         let began = Instant::now();
-        Self {
-            began,
-            ends: began + length,
-            recorded: Mutex::default(),
-        }
+        Self { began, ends: began + length, recorded: Mutex::default() }
     }
 
     fn recorded(&self) -> MutexGuard<'_, Recorded> {
@@ -286,10 +280,7 @@ impl OpenLoop {
         let ended = &mut self.recorded().outcomes.streams_ended;
         *ended += 1;
         if *ended == 1 {
-            eprintln!(
-                "a stream ended after {:.1?}: {reason}",
-                self.began.elapsed()
-            );
+            eprintln!("a stream ended after {:.1?}: {reason}", self.began.elapsed());
         }
     }
 
@@ -385,10 +376,7 @@ pub fn lines(report: &OverloadReport) -> Vec<String> {
             outcomes.opens_failed,
             after(outcomes.first_open_refused_s)
         ),
-        format!(
-            "recovery      first open after the load: {}",
-            after(outcomes.open_again_s)
-        ),
+        format!("recovery      first open after the load: {}", after(outcomes.open_again_s)),
         format!(
             "RSS in MiB    {:.0?} before, {:.0?} at half time, {:.0?} at the end",
             report.rss_before_mib, report.rss_half_mib, report.rss_end_mib

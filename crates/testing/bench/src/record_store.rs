@@ -34,10 +34,7 @@ pub struct RecordsReport {
 
 /// Returns the key of a record. Keys are scattered, so that their order differs from the index's.
 fn key(number: u64) -> Key {
-    Key::new(
-        KIND,
-        &format!("{:016x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
-    )
+    Key::new(KIND, &format!("{:016x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15)))
 }
 
 fn index_key(number: u64) -> String {
@@ -54,11 +51,7 @@ pub fn run(args: &BenchRecordsArgs) -> anyhow::Result<RecordsReport> {
             index_keys: Box::new([index_key(number).into()]),
             ..Record::new(key(number), vec![1; VALUE_BYTES])
         };
-        let txn = Txn {
-            puts: vec![record],
-            quota_bytes: u64::MAX,
-            ..Txn::default()
-        };
+        let txn = Txn { puts: vec![record], quota_bytes: u64::MAX, ..Txn::default() };
         store.apply(&txn, Time::default())?;
     }
     let grown_mib = usage::rss_mib(std::process::id()) - before_mib;
@@ -87,17 +80,10 @@ fn measure(store: &Records, next: impl Fn() -> Query, rows: usize) -> anyhow::Re
     for _ in 0..READS {
         let (query, started) = (next(), Instant::now());
         let result = Records::clone(store).query(&query);
-        let values: Vec<_> = result
-            .records
-            .iter()
-            .map(|found| found.value.to_vec())
-            .collect();
+        let values: Vec<_> = result.records.iter().map(|found| found.value.to_vec()).collect();
         latencies.record(started.elapsed());
         let found = std::hint::black_box(values).len();
-        ensure!(
-            found == rows,
-            "a query returned {found} records instead of {rows}"
-        );
+        ensure!(found == rows, "a query returned {found} records instead of {rows}");
     }
     Ok(latencies.percentiles())
 }
@@ -110,9 +96,6 @@ pub fn lines(report: &RecordsReport) -> Vec<String> {
             report.records, report.resident_bytes_each
         ),
         format!("  get                {}", format_latency(&report.get_ms)),
-        format!(
-            "  {SCAN_ROWS}-row index scan  {}",
-            format_latency(&report.scan_ms)
-        ),
+        format!("  {SCAN_ROWS}-row index scan  {}", format_latency(&report.scan_ms)),
     ]
 }

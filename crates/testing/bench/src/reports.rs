@@ -135,10 +135,7 @@ pub async fn run(args: &BenchReportsArgs) -> anyhow::Result<ReportsReport> {
     }
     let report = async |group_by, interval, compare| {
         let found = offered(group_by, interval, compare).await?;
-        ensure!(
-            found == Some(count as f64),
-            "the report has {found:?} conversations"
-        );
+        ensure!(found == Some(count as f64), "the report has {found:?} conversations");
         Ok(())
     };
     let first_page = DrillDownReportRequest {

@@ -45,22 +45,15 @@ pub fn run(args: &BenchRoutingArgs) -> anyhow::Result<BenchmarkReport> {
     };
     let progress = ProgressLine::new(std::io::stderr().is_terminal());
     let report_progress = |done| {
-        progress.update(done, || {
-            format!("simulating with all sites and with one site lost: {done}%")
-        })
+        progress
+            .update(done, || format!("simulating with all sites and with one site lost: {done}%"))
     };
     Ok(whatif::benchmark::run(&settings, &days, &report_progress))
 }
 
 /// Formats the report as lines of text.
 pub fn lines(report: &BenchmarkReport) -> Vec<String> {
-    let BenchmarkReport {
-        agents,
-        days,
-        customers,
-        round_trip_ms,
-        ..
-    } = report;
+    let BenchmarkReport { agents, days, customers, round_trip_ms, .. } = report;
     let mut lines = vec![format!(
         "{customers} customers in {days} days, {agents} agents at four sites, round-trip time \
          {round_trip_ms} ms"
@@ -78,11 +71,7 @@ pub fn lines(report: &BenchmarkReport) -> Vec<String> {
 fn closed_forms(forms: &ErlangChecks) -> Vec<String> {
     let pooled = &forms.one_line;
     let format_comparison = |FormulaCheck { formula, served }: FormulaCheck| {
-        format!(
-            "{:.1}% predicted, {:.1}% simulated",
-            100.0 * formula,
-            100.0 * served
-        )
+        format!("{:.1}% predicted, {:.1}% simulated", 100.0 * formula, 100.0 * served)
     };
     vec![
         format!(
@@ -165,10 +154,7 @@ mod tests {
             });
             text.split_whitespace().collect::<Vec<_>>().join(" ")
         };
-        assert_eq!(
-            text(0.8, Some(0.85)),
-            "met a share 0.800, at least 0.750, at most 0.850"
-        );
+        assert_eq!(text(0.8, Some(0.85)), "met a share 0.800, at least 0.750, at most 0.850");
         assert_eq!(text(0.0, None), "missed a share 0, at least 0.750");
     }
 }

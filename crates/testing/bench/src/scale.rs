@@ -94,10 +94,8 @@ pub async fn run(
     executor: &Executor,
 ) -> anyhow::Result<ScaleReport> {
     let dir = setup::data_dir(args.data.as_deref())?;
-    setup::with_cluster(binary, dir.path(), async |cluster| {
-        measure(args, executor, cluster).await
-    })
-    .await
+    setup::with_cluster(binary, dir.path(), async |cluster| measure(args, executor, cluster).await)
+        .await
 }
 
 async fn measure(
@@ -297,14 +295,8 @@ fn step_lines(step: &ScaleStep) -> [String; 3] {
 /// Formats the report as lines of text.
 pub fn lines(report: &ScaleReport) -> Vec<String> {
     let totals = [
-        format!(
-            "still open: {} of {}",
-            report.still_open, report.conversations
-        ),
-        format!(
-            "CPU per message, last step / first: {:.2}",
-            report.cpu_ratio
-        ),
+        format!("still open: {} of {}", report.still_open, report.conversations),
+        format!("CPU per message, last step / first: {:.2}", report.cpu_ratio),
         format!(
             "bytes per conversation and replica: {:.0?}, at most {:.0}",
             report.bytes_each, report.bytes_each_max

@@ -116,20 +116,13 @@ pub fn lines(report: &ScheduleReport) -> Vec<String> {
             100.0 * report.excess,
             report.lower_bound_hours
         ),
-        format!(
-            "planning across sites saves {:.0} night hours",
-            report.night_hours_saved
-        ),
+        format!("planning across sites saves {:.0} night hours", report.night_hours_saved),
         format!(
             "{} simulated customers, answered within {} s on each day (target: {:.0}%, {})",
             report.customers,
             TARGET.within_s,
             100.0 * report.service_level_target,
-            if report.meets_target_every_day {
-                "met"
-            } else {
-                "missed"
-            }
+            if report.meets_target_every_day { "met" } else { "missed" }
         ),
     ];
     lines.extend(report.service_levels.iter().map(|queue| {

@@ -48,10 +48,7 @@ pub fn data_dir(requested: Option<&Path>) -> anyhow::Result<BenchDir> {
     if let Some(path) = requested {
         std::fs::create_dir_all(path).with_context(|| format!("cannot use {}", path.display()))?;
         if std::fs::read_dir(path)?.next().is_some() {
-            bail!(
-                "{} is not empty; name a new directory with --data",
-                path.display()
-            );
+            bail!("{} is not empty; name a new directory with --data", path.display());
         }
         if !usage::is_on_disk(path) {
             bail!(
@@ -64,12 +61,8 @@ pub fn data_dir(requested: Option<&Path>) -> anyhow::Result<BenchDir> {
     let candidates = [std::env::temp_dir(), std::env::current_dir()?];
     let on_disk = candidates.iter().find(|dir| usage::is_on_disk(dir));
     let on_disk = on_disk.context("found no directory on a disk; specify one with --data")?;
-    let created = tempfile::Builder::new()
-        .prefix("antiphon-bench-")
-        .tempdir_in(on_disk);
-    Ok(BenchDir::Temporary(
-        created.context("cannot create a temporary directory")?,
-    ))
+    let created = tempfile::Builder::new().prefix("antiphon-bench-").tempdir_in(on_disk);
+    Ok(BenchDir::Temporary(created.context("cannot create a temporary directory")?))
 }
 
 /// Returns the path of the server binary: the requested one, or the `antiphon` in the directory of
@@ -105,9 +98,7 @@ pub async fn with_cluster<T>(
 pub async fn apply_limits(cluster: &LocalCluster, limits: BenchLimits) -> anyhow::Result<String> {
     let client = client::Client::connect(cluster.addresses(), client::Options::default())?;
     let operator = client.with_token(&cluster.token)?.operator();
-    let config = operator
-        .get_routing_config(api::GetRoutingConfigRequest { version: 0 })
-        .await?;
+    let config = operator.get_routing_config(api::GetRoutingConfigRequest { version: 0 }).await?;
     let (toml, account) = with_limits(&config.toml, limits)?;
     let request = api::ApplyRoutingConfigRequest {
         toml,
@@ -117,21 +108,15 @@ pub async fn apply_limits(cluster: &LocalCluster, limits: BenchLimits) -> anyhow
     };
     let applied = operator.apply_routing_config(request).await?;
     if let Some(fault) = applied.errors.first() {
-        bail!(
-            "the routing configuration with benchmark limits was refused: {}",
-            fault.message
-        );
+        bail!("the routing configuration with benchmark limits was refused: {}", fault.message);
     }
     Ok(account)
 }
 
 fn with_limits(text: &str, limits: BenchLimits) -> anyhow::Result<(String, String)> {
-    let mut config: toml::Table = text
-        .parse()
-        .context("the routing configuration is not valid TOML")?;
-    let policy = config
-        .entry("policy")
-        .or_insert_with(|| toml::Value::Table(toml::Table::new()));
+    let mut config: toml::Table =
+        text.parse().context("the routing configuration is not valid TOML")?;
+    let policy = config.entry("policy").or_insert_with(|| toml::Value::Table(toml::Table::new()));
     if let Some(policy) = policy.as_table_mut() {
         match limits {
             BenchLimits::Lifted | BenchLimits::LiftedWithoutTimers => {
@@ -150,9 +135,7 @@ fn with_limits(text: &str, limits: BenchLimits) -> anyhow::Result<(String, Strin
         lift_timers(&mut config);
     }
     let [(first, _), ..] = SITES;
-    let accounts = config
-        .get("channel_account")
-        .and_then(toml::Value::as_table);
+    let accounts = config.get("channel_account").and_then(toml::Value::as_table);
     let mut accounts = accounts.into_iter().flatten();
     let at_first_site = accounts
         .find(|(_, account)| account.get("site").and_then(toml::Value::as_str) == Some(first));
@@ -172,9 +155,7 @@ fn lift_timers(config: &mut toml::Table) {
         }
     }
     for queue in tables_in(config, "queue") {
-        let steps = queue
-            .get_mut("overflow")
-            .and_then(toml::Value::as_array_mut);
+        let steps = queue.get_mut("overflow").and_then(toml::Value::as_array_mut);
         let steps = steps.into_iter().flatten();
         for (hours, step) in (1..).zip(steps.filter_map(toml::Value::as_table_mut)) {
             step.insert("after".to_owned(), format!("{hours}h").into());
@@ -202,11 +183,9 @@ mod tests {
 
     #[test]
     fn sample_configuration_stays_valid_with_any_limits() {
-        for limits in [
-            BenchLimits::Lifted,
-            BenchLimits::LiftedWithoutTimers,
-            BenchLimits::CustomerRateLimit,
-        ] {
+        for limits in
+            [BenchLimits::Lifted, BenchLimits::LiftedWithoutTimers, BenchLimits::CustomerRateLimit]
+        {
             let (lifted, _) = with_limits(codec::routing_toml::SAMPLE, limits).unwrap();
             codec::routing_toml::parse(&lifted).unwrap();
         }
@@ -218,13 +197,7 @@ mod tests {
         let (lifted, account) = with_limits(text, BenchLimits::Lifted).unwrap();
         let config: toml::Table = lifted.parse().unwrap();
         assert_eq!(account, "web");
-        assert_eq!(
-            config["policy"]["customer_commands_max"].as_integer(),
-            Some(0)
-        );
-        assert_eq!(
-            config["queue"]["a"]["waiting_max"].as_integer(),
-            Some(1_000_000)
-        );
+        assert_eq!(config["policy"]["customer_commands_max"].as_integer(), Some(0));
+        assert_eq!(config["queue"]["a"]["waiting_max"].as_integer(), Some(1_000_000));
     }
 }

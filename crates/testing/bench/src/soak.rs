@@ -178,10 +178,7 @@ async fn wait_for(
         }
     }
     let errors = soak.state().errors.clone();
-    ensure!(
-        highest * 10 >= target * 9,
-        "only {highest} of {target} {what}; errors: {errors:?}"
-    );
+    ensure!(highest * 10 >= target * 9, "only {highest} of {target} {what}; errors: {errors:?}");
     Ok(())
 }
 
@@ -315,10 +312,7 @@ pub fn lines(report: &SoakReport) -> Vec<String> {
             "delivery       {} (target: p99 below 100 ms)",
             format_latency(&report.delivery_ms)
         ),
-        format!(
-            "conversations  {} opened, {} closed",
-            activity.opened, activity.closed
-        ),
+        format!("conversations  {} opened, {} closed", activity.opened, activity.closed),
         format!(
             "bots           {} replies, {} handoffs",
             activity.bot_replies, activity.bot_handoffs

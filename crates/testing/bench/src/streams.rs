@@ -293,17 +293,11 @@ impl<'a> StreamsBench<'a> {
         sleep(STABILIZE_DELAY).await;
         let bytes_each = (grown * 1_048_576.0 / streams as f64).round();
         eprintln!("  {bytes_each} bytes per stream, writers: {writers:?}");
-        Ok(IdleStreamStats {
-            writers,
-            bytes_each,
-        })
+        Ok(IdleStreamStats { writers, bytes_each })
     }
 
     async fn unread(&self, address: &str) -> anyhow::Result<UnreadStreamStats> {
-        eprintln!(
-            "attaching {} streams that are never read",
-            BUSY_CONVERSATIONS * UNREAD_EACH
-        );
+        eprintln!("attaching {} streams that are never read", BUSY_CONVERSATIONS * UNREAD_EACH);
         let opened = self.open(address, 2, BUSY_CONVERSATIONS).await?;
         let before = ServerMemory::now(self.cluster);
         let mut unread = Vec::new();
@@ -312,12 +306,8 @@ impl<'a> StreamsBench<'a> {
                 .extend(load::attach((address, &self.cluster.token), opened.clone(), true).await?);
         }
         let busy_streams = load::attach((address, &self.cluster.token), opened, false).await?;
-        let (busy_load, readers) = load::spawn_writers(
-            self.executor,
-            busy_streams,
-            &[0; BUSY_CONVERSATIONS],
-            1 << 32,
-        );
+        let (busy_load, readers) =
+            load::spawn_writers(self.executor, busy_streams, &[0; BUSY_CONVERSATIONS], 1 << 32);
         busy_load.start(BUSY_CONVERSATIONS);
         let writers = self.measure_writers(&before, IN_FLIGHT).await?;
         let messages_each = busy_load.cursors().iter().sum::<u64>() / BUSY_CONVERSATIONS as u64;
@@ -382,10 +372,7 @@ fn flood_one(
     attached: AttachedStream,
     counts: &Arc<FloodCounts>,
 ) -> [AbortOnDrop<()>; 2] {
-    let AttachedStream {
-        requests,
-        mut responses,
-    } = attached;
+    let AttachedStream { requests, mut responses } = attached;
     let numbers = counts.clone();
     let writing = async move {
         let text = "again ".repeat(TEXT_BYTES / 6);
@@ -397,11 +384,7 @@ fn flood_one(
                 ..Default::default()
             };
             let request = Some(stream_conversation_request::Request::Send(send));
-            if requests
-                .send(api::StreamConversationRequest { request })
-                .await
-                .is_err()
-            {
+            if requests.send(api::StreamConversationRequest { request }).await.is_err() {
                 return;
             }
         }

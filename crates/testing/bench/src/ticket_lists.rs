@@ -100,10 +100,7 @@ async fn create(methods: &MethodTable, random: &Random) -> anyhow::Result<()> {
         account: "web".to_owned(),
         customer: format!("customer-{}", random.below(500_000)),
         subject: format!("{} {} {}", topic(random), topic(random), word(random)),
-        description: Some(NewComment {
-            text: words.join(" "),
-            ..NewComment::default()
-        }),
+        description: Some(NewComment { text: words.join(" "), ..NewComment::default() }),
         ..CreateTicketRequest::default()
     };
     call(methods, &request).await.map(drop)
@@ -119,14 +116,8 @@ fn query(random: &Random, number: usize) -> String {
 }
 
 fn search_request(query: String) -> ListTicketsRequest {
-    let filter = TicketFilter {
-        query,
-        ..TicketFilter::default()
-    };
-    ListTicketsRequest {
-        filter: Some(filter),
-        ..ListTicketsRequest::default()
-    }
+    let filter = TicketFilter { query, ..TicketFilter::default() };
+    ListTicketsRequest { filter: Some(filter), ..ListTicketsRequest::default() }
 }
 
 /// Runs the ticket benchmark.
@@ -201,9 +192,6 @@ pub fn lines(report: &TicketsReport) -> Vec<String> {
         ),
         format!("  view              {}", format_latency(&report.view_ms)),
         format!("  search            {}", format_latency(&report.search_ms)),
-        format!(
-            "  search in a view  {}",
-            format_latency(&report.view_search_ms)
-        ),
+        format!("  search in a view  {}", format_latency(&report.view_search_ms)),
     ]
 }

@@ -55,9 +55,7 @@ fn file_system<'a>(mounts: &'a str, dir: &Path) -> Option<&'a str> {
         Some((fields.next()?, fields.next()?))
     });
     let containing = parsed.filter(|(point, _)| dir.starts_with(point));
-    containing
-        .max_by_key(|(point, _)| point.len())
-        .map(|(_, kind)| kind)
+    containing.max_by_key(|(point, _)| point.len()).map(|(_, kind)| kind)
 }
 
 #[cfg(test)]
@@ -66,10 +64,7 @@ mod tests {
 
     #[test]
     fn parses_peak_memory_in_kib() {
-        assert_eq!(
-            kib("VmPeak:\t1 kB\nVmHWM:\t  2048 kB\n", "VmHWM:"),
-            Some(2_048)
-        );
+        assert_eq!(kib("VmPeak:\t1 kB\nVmHWM:\t  2048 kB\n", "VmHWM:"), Some(2_048));
     }
 
     #[test]

@@ -22,10 +22,7 @@ use crate::recover::start_node;
 
 /// Returns an environment with its own disk, as on a separate machine.
 fn machine(env: &Env) -> Env {
-    Env {
-        disk: Arc::new(MemoryDisk::default()),
-        ..env.clone()
-    }
+    Env { disk: Arc::new(MemoryDisk::default()), ..env.clone() }
 }
 
 fn has_group(status: &GetStatusResponse, name: &str) -> bool {
@@ -33,10 +30,7 @@ fn has_group(status: &GetStatusResponse, name: &str) -> bool {
 }
 
 async fn abandon_cell(client: &Client, cell: &str) -> Result<(), ErrorReason> {
-    let request = AbandonCellRequest {
-        cell: cell.to_owned(),
-        ..AbandonCellRequest::default()
-    };
+    let request = AbandonCellRequest { cell: cell.to_owned(), ..AbandonCellRequest::default() };
     let abandoned = client.operator().abandon_cell(request).await;
     abandoned.map(drop).map_err(|refused| refused.reason)
 }
@@ -62,9 +56,7 @@ async fn has_paused_queue(node: &Node, name: &str) -> bool {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    let cell = timeout(WAIT, running)
-        .await
-        .expect("the cell starts running");
+    let cell = timeout(WAIT, running).await.expect("the cell starts running");
     let paused = node.inspector().with_cell(cell, |cell, _| {
         let queue = cell.state().queue(&"city-zh".parse().unwrap());
         queue.is_some_and(|queue| queue.paused_by().is_some())
@@ -83,9 +75,7 @@ async fn cell_without_quorum_is_abandoned_and_never_serves_again() {
         ..DevOptions::default()
     };
     let dev = formed_with(&env, options).await;
-    let [sha, fra, iad] = dev.nodes() else {
-        panic!("expected three nodes")
-    };
+    let [sha, fra, iad] = dev.nodes() else { panic!("expected three nodes") };
     let client = client_of(&env, &dev.api_addresses()[..2]);
     let before = open(&client, "joao", "hello").await;
     let far = machine(&env);
@@ -100,27 +90,15 @@ async fn cell_without_quorum_is_abandoned_and_never_serves_again() {
     status_until(&env, sha, has_five_voters).await;
 
     let refused = abandon_cell(&client, "c4").await;
-    assert_eq!(
-        refused,
-        Err(ErrorReason::WrongState),
-        "a working cell cannot be abandoned"
-    );
+    assert_eq!(refused, Err(ErrorReason::WrongState), "a working cell cannot be abandoned");
     gru.kill().await;
     iad.kill().await;
     tokio::time::sleep(Duration::from_secs(10)).await;
-    abandon_cell(&client, "c4")
-        .await
-        .expect("a cell without quorum can be abandoned");
-    abandon_cell(&client, "c4")
-        .await
-        .expect("abandoning is idempotent");
+    abandon_cell(&client, "c4").await.expect("a cell without quorum can be abandoned");
+    abandon_cell(&client, "c4").await.expect("abandoning is idempotent");
     assert_conversation_lost(&env, fra, &gone.conversation_id).await;
     let begun = open(&client, "maria", "hello").await;
-    assert_ne!(
-        cell_of(&begun),
-        cell_of(&gone),
-        "the customer's region has moved to another cell"
-    );
+    assert_ne!(cell_of(&begun), cell_of(&gone), "the customer's region has moved to another cell");
 
     pause_city(&client).await;
 
@@ -135,10 +113,7 @@ async fn cell_without_quorum_is_abandoned_and_never_serves_again() {
     let status = status_until(&env, sha, |status| has_group(status, new)).await;
     assert!(!has_group(&status, "c4"));
     assert_eq!(status.abandoned_cells[0].cell, "c4");
-    assert!(
-        has_paused_queue(&gru, new).await,
-        "a new cell must inherit an earlier pause"
-    );
+    assert!(has_paused_queue(&gru, new).await, "a new cell must inherit an earlier pause");
     for node in [&gru, &iad, &mex, sha, fra] {
         node.kill().await;
     }

@@ -40,14 +40,9 @@ fn config(site: &str, port: u16, seeds: &[u16]) -> Config {
 }
 
 async fn start(env: &Env, mut config: Config) -> Node {
-    let tokens = server::JoinTokens::load(env, "/sha".as_ref())
-        .await
-        .unwrap();
+    let tokens = server::JoinTokens::load(env, "/sha".as_ref()).await.unwrap();
     config.cluster.join_token = tokens.issue(&config.site.name, u64::MAX, &env.random);
-    let env = Env {
-        random: env.random.fork(),
-        ..env.clone()
-    };
+    let env = Env { random: env.random.fork(), ..env.clone() };
     run(config, env).await.unwrap()
 }
 

@@ -14,21 +14,11 @@ use tokio::time::{sleep, timeout};
 use crate::conversations::{WAIT, client_of, formed_with};
 
 /// Starts a three-node cluster whose nodes share one log subscriber that discards its output.
-async fn logging(
-    env: &Env,
-) -> (
-    DevCluster,
-    Client,
-    LogHandles,
-    tracing::subscriber::DefaultGuard,
-) {
+async fn logging(env: &Env) -> (DevCluster, Client, LogHandles, tracing::subscriber::DefaultGuard) {
     let (subscriber, logs) = subscriber(LogOptions::new("info"), io::sink).unwrap();
     let guard = tracing::subscriber::set_default(subscriber);
     let options = DevOptions {
-        process: ProcessHandles {
-            logs: Some(logs.clone()),
-            settings: None,
-        },
+        process: ProcessHandles { logs: Some(logs.clone()), settings: None },
         ..DevOptions::default()
     };
     let dev = formed_with(env, options).await;
@@ -58,11 +48,7 @@ async fn invalid_log_filter_is_refused_without_being_logged() {
     let (log_text, _) = logs.ring.text();
     assert!(!log_text.contains("planted"), "{log_text}");
     assert_eq!(logs.levels.status().remaining, None);
-    client
-        .operator()
-        .set_log_level(filter("info,raft=debug", 60))
-        .await
-        .unwrap();
+    client.operator().set_log_level(filter("info,raft=debug", 60)).await.unwrap();
     let (log_text, _) = logs.ring.text();
     assert!(log_text.contains("overriding the log filter"), "{log_text}");
     dev.shutdown().await;
@@ -73,21 +59,11 @@ async fn repeated_filter_overrides_share_one_expiry_task() {
     let env = memory::env(62);
     let (dev, client, logs, _guard) = logging(&env).await;
     let operator = client.operator();
-    operator
-        .set_log_level(filter("debug", 24 * 3_600))
-        .await
-        .unwrap();
-    let tasks = || {
-        tokio::runtime::Handle::current()
-            .metrics()
-            .num_alive_tasks()
-    };
+    operator.set_log_level(filter("debug", 24 * 3_600)).await.unwrap();
+    let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
     let before = tasks();
     for _ in 0..200 {
-        operator
-            .set_log_level(filter("debug", 24 * 3_600))
-            .await
-            .unwrap();
+        operator.set_log_level(filter("debug", 24 * 3_600)).await.unwrap();
     }
     // Allow some slack for the short-lived tasks that serve the calls.
     assert!(tasks() < before + 50, "{} tasks, up from {before}", tasks());
@@ -106,13 +82,7 @@ async fn support_bundle_includes_metrics_and_lists_missing_files() {
     let part = timeout(WAIT, request).await.unwrap().unwrap();
     let names: Vec<&str> = part.files.iter().map(|file| file.name.as_str()).collect();
     // The admin port was assigned by the OS, so it cannot be taken from the configuration.
-    let expected = [
-        "node.json",
-        "config.json",
-        "disk.json",
-        "log.txt",
-        "metrics.txt",
-    ];
+    let expected = ["node.json", "config.json", "disk.json", "log.txt", "metrics.txt"];
     assert_eq!(names, expected);
     assert_eq!(part.missing, []);
     dev.shutdown().await;
@@ -124,10 +94,6 @@ async fn support_bundle_includes_metrics_and_lists_missing_files() {
     assert!(part.files.iter().all(|file| file.name != "log.txt"));
     let gap = &part.missing[0];
     assert_eq!(gap.name, "log.txt");
-    assert!(
-        gap.reason
-            .contains("does not control the process's logging"),
-        "{gap:?}"
-    );
+    assert!(gap.reason.contains("does not control the process's logging"), "{gap:?}");
     dev.shutdown().await;
 }

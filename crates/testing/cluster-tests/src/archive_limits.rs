@@ -28,10 +28,7 @@ pub(crate) async fn two_days(seed: u64) -> (Env, DevCluster, [ConversationId; 2]
 
 /// Returns options for an archive that has space for only the newest day.
 pub(crate) fn tiny_archive_options(config: &Config) -> ArchiveOptions {
-    ArchiveOptions {
-        archive_max_bytes: 1,
-        ..archive_options(config)
-    }
+    ArchiveOptions { archive_max_bytes: 1, ..archive_options(config) }
 }
 
 /// Like `two_days`, but with custom archive options for each node.
@@ -40,14 +37,8 @@ pub(crate) async fn two_days_with(
     archive: fn(&Config) -> ArchiveOptions,
 ) -> (Env, DevCluster, [ConversationId; 2]) {
     let clock = Arc::new(memory::ManualClock::default());
-    let env = Env {
-        clock: clock.clone(),
-        ..memory::env(seed)
-    };
-    let options = DevOptions {
-        port: 0,
-        ..slow_heartbeat_options()
-    };
+    let env = Env { clock: clock.clone(), ..memory::env(seed) };
+    let options = DevOptions { port: 0, ..slow_heartbeat_options() };
     let dev = dev_with(env.clone(), options, archive).await.unwrap();
     wait_ready(&dev).await;
     let client = client_of(&env, &dev.api_addresses());
@@ -72,33 +63,20 @@ async fn range_dropped_during_repair_is_not_fetched_again() {
         store.get(1, ids[0].index.0).await.unwrap()
     };
     let range = ours.archive_record().ranges[0];
-    assert!(
-        range.upto < ours.archive_record().upto,
-        "a newer range should exist"
-    );
-    let lost = peer
-        .shared
-        .node_archive
-        .store
-        .get(1, ids[0].index.0)
-        .await
-        .unwrap();
+    assert!(range.upto < ours.archive_record().upto, "a newer range should exist");
+    let lost = peer.shared.node_archive.store.get(1, ids[0].index.0).await.unwrap();
     let lost = lost.expect("the record should not be dropped yet");
     sleep(PRUNE_WAIT).await;
     for archive in &archives {
         assert_eq!(get(archive).await, None);
-        assert!(
-            !archive.retains(&range),
-            "the whole range should be dropped"
-        );
+        assert!(!archive.retains(&range), "the whole range should be dropped");
         until_complete(archive).await;
     }
     // Simulate a peer that has more space and still stores the record.
     let store = &peer.shared.node_archive.store;
     store.append(vec![lost.clone()]).await.unwrap();
     assert_eq!(
-        ours.repair_from_peer(&range, peer.shared.node_archive.node)
-            .await,
+        ours.repair_from_peer(&range, peer.shared.node_archive.node).await,
         Ok(RepairOutcome::Dropped)
     );
     ours.append(vec![lost]).await.unwrap();

@@ -61,42 +61,20 @@ async fn archived_cluster_with(seed: u64, options: DevOptions) -> ArchivedCluste
         }
     }
     let archives = archives(&dev);
-    assert_eq!(
-        ranges(&archives[0]).len(),
-        1,
-        "all were archived on the same day"
-    );
+    assert_eq!(ranges(&archives[0]).len(), 1, "all were archived on the same day");
     let mut records = Vec::new();
     for id in &ids {
-        records.push(
-            record(&archives[0], *id)
-                .await
-                .expect("the conversation is archived"),
-        );
+        records.push(record(&archives[0], *id).await.expect("the conversation is archived"));
     }
-    ArchivedCluster {
-        env,
-        dev,
-        ids,
-        records,
-        ends,
-    }
+    ArchivedCluster { env, dev, ids, records, ends }
 }
 
 impl ArchivedCluster {
     /// Corrupts one record in the archive at one site.
     async fn damage(&self, archive: &CellArchive, site: usize, which: usize) {
         damage(archive, site, Block::Before(self.ends[site][which])).await;
-        let found = archive
-            .shared
-            .node_archive
-            .store
-            .get(1, self.ids[which].index.0)
-            .await;
-        assert!(
-            matches!(found, Err(storage::archive::ArchiveError::Damaged { .. })),
-            "{found:?}"
-        );
+        let found = archive.shared.node_archive.store.get(1, self.ids[which].index.0).await;
+        assert!(matches!(found, Err(storage::archive::ArchiveError::Damaged { .. })), "{found:?}");
     }
 
     /// Waits until an archive has every conversation, then checks each record and the digest over
@@ -157,11 +135,7 @@ async fn record_corrupt_on_every_node_is_reported_lost_and_others_are_served() {
         assert_eq!(read(x).await, Ok(Some(x.blob.clone())));
         assert_eq!(read(y).await, Err(ArchiveError::Lost));
         assert_eq!(record(archive, three.ids[2]).await.as_ref(), Some(z));
-        assert_eq!(
-            archive.conversation(1, 1).await,
-            Ok(None),
-            "this conversation never existed"
-        );
+        assert_eq!(archive.conversation(1, 1).await, Ok(None), "this conversation never existed");
         let page = archive.find(1, query_for_ann()).await.unwrap();
         assert_eq!(page.records, [z.blob.clone(), x.blob.clone()]);
         assert_eq!((page.damaged, page.lost), (0, vec![y.conversation]));
@@ -212,10 +186,7 @@ async fn is_reported(cluster: &ArchivedCluster) {
 
 #[tokio::test(start_paused = true)]
 async fn unrelated_search_is_not_delayed_by_lost_record() {
-    let wan_options = DevOptions {
-        wan: true,
-        ..DevOptions::default()
-    };
+    let wan_options = DevOptions { wan: true, ..DevOptions::default() };
     let cluster = archived_cluster_with(67, wan_options).await;
     let all = archives(&cluster.dev);
     for (site, archive) in all.iter().enumerate() {
@@ -226,14 +197,9 @@ async fn unrelated_search_is_not_delayed_by_lost_record() {
     for archive in &all {
         until_complete(archive).await;
     }
-    let lost = all[0]
-        .conversation(1, cluster.records[1].conversation)
-        .await;
+    let lost = all[0].conversation(1, cluster.records[1].conversation).await;
     assert_eq!(lost, Err(ArchiveError::Lost));
-    let of_bob = ArchiveQuery {
-        by: ArchiveFilter::Customer("bob".into()),
-        ..query_for_ann()
-    };
+    let of_bob = ArchiveQuery { by: ArchiveFilter::Customer("bob".into()), ..query_for_ann() };
     let begun = Instant::now();
     let page = all[0].find(1, of_bob).await.unwrap();
     assert_eq!((page.records.len(), page.damaged), (0, 0));
@@ -256,15 +222,9 @@ async fn record_is_not_declared_lost_until_every_member_responds() {
             sleep(Duration::from_secs(1)).await;
         }
     });
-    assert!(
-        settled.await.is_err(),
-        "the third node may still have the record"
-    );
+    assert!(settled.await.is_err(), "the third node may still have the record");
     let read = ours.conversation(1, three.records[1].conversation).await;
-    assert!(
-        matches!(read, Err(ArchiveError::Unreachable { .. })),
-        "{read:?}"
-    );
+    assert!(matches!(read, Err(ArchiveError::Unreachable { .. })), "{read:?}");
     three.dev.shutdown().await;
 }
 
@@ -287,16 +247,9 @@ async fn dead_node_with_only_copy_keeps_its_vote_until_removed() {
     };
     let before = status_until(&three.env, near, is_reported).await;
     let lost = three.ids[1].to_string();
-    let names = |status: &GetStatusResponse| {
-        status
-            .problems
-            .iter()
-            .any(|problem| problem.contains(&lost))
-    };
-    assert!(
-        !names(&before),
-        "the dead node may still return with the record"
-    );
+    let names =
+        |status: &GetStatusResponse| status.problems.iter().any(|problem| problem.contains(&lost));
+    assert!(!names(&before), "the dead node may still return with the record");
 
     let mut operator = Stubs::at(&three.env, near).await;
     let request = remove(&mut operator);
@@ -331,10 +284,7 @@ async fn decommissioning_waits_for_live_node_whose_only_copy_is_unreadable() {
     all[1..].iter().for_each(CellArchive::invalidate);
     sleep(2 * WAIT).await;
     let read = all[1].conversation(1, three.records[1].conversation).await;
-    assert!(
-        matches!(read, Err(ArchiveError::Unreachable { .. })),
-        "{read:?}"
-    );
+    assert!(matches!(read, Err(ArchiveError::Unreachable { .. })), "{read:?}");
     new.kill().await;
     for node in three.dev.nodes() {
         node.kill().await;

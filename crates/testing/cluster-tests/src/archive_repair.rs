@@ -39,9 +39,7 @@ pub(crate) async fn record(archive: &CellArchive, id: ConversationId) -> Option<
 }
 
 async fn discard_record(archive: &CellArchive, id: ConversationId) -> ArchiveRecord {
-    let found = record(archive, id)
-        .await
-        .expect("the conversation is archived");
+    let found = record(archive, id).await.expect("the conversation is archived");
     let (store, at) = (&archive.shared.node_archive.store, found.seal_position());
     store.discard(1, at, at).await.unwrap();
     found
@@ -53,13 +51,7 @@ async fn replace_with_wrong_record(archive: &CellArchive, id: ConversationId) {
     let mut other = codec::archive::decode(&found.blob).unwrap();
     other.handled_ms += 1;
     found.blob = codec::archive::encode(&other).into();
-    archive
-        .shared
-        .node_archive
-        .store
-        .append(vec![found])
-        .await
-        .unwrap();
+    archive.shared.node_archive.store.append(vec![found]).await.unwrap();
 }
 
 fn evicted_upto(archive: &CellArchive) -> u64 {
@@ -82,9 +74,7 @@ async fn divergent_peer_supplies_valid_records_and_does_not_block_eviction() {
     let ids = close_at_intervals(&client, ["x", "y"]).await;
     let (x, y) = (evicted(&dev, &ids[0]).await, evicted(&dev, &ids[1]).await);
     let (ours, others) = leader_first(&dev).await;
-    let good = record(&ours, x)
-        .await
-        .expect("the conversation is archived");
+    let good = record(&ours, x).await.expect("the conversation is archived");
     replace_with_wrong_record(&others[0], x).await;
     let divergent = record(&others[0], x).await;
     let lost = discard_record(&others[1], y).await;
@@ -92,17 +82,9 @@ async fn divergent_peer_supplies_valid_records_and_does_not_block_eviction() {
     ours.invalidate();
     // The only remaining copy of `y` is in the archive that has the wrong `x`.
     until_complete(&ours).await;
-    assert_eq!(
-        record(&ours, x).await,
-        Some(good),
-        "our valid copy must be kept"
-    );
+    assert_eq!(record(&ours, x).await, Some(good), "our valid copy must be kept");
     assert_eq!(record(&ours, y).await, Some(lost));
-    assert_eq!(
-        record(&others[0], x).await,
-        divergent,
-        "the peer has not checked its own copy"
-    );
+    assert_eq!(record(&others[0], x).await, divergent, "the peer has not checked its own copy");
     evicted(&dev, &sealed_conversation(&client, "z").await).await;
     until_complete(&ours).await;
     dev.shutdown().await;
@@ -129,15 +111,10 @@ async fn not_found_from_halted_replica_is_not_trusted() {
             sleep(Duration::from_secs(1)).await;
         }
     };
-    timeout(WAIT, gone)
-        .await
-        .expect("the conversation is evicted");
+    timeout(WAIT, gone).await.expect("the conversation is evicted");
     discard_record(&ours, late).await;
     ours.invalidate();
-    assert_eq!(
-        texts(&at(&env, &dev, leader), &id).await.last().unwrap(),
-        "late"
-    );
+    assert_eq!(texts(&at(&env, &dev, leader), &id).await.last().unwrap(), "late");
     dev.shutdown().await;
 }
 
@@ -159,9 +136,7 @@ async fn unknown_conversation_is_not_found_immediately_during_eviction() {
             }
             ours.conversation(1, 2).await
         };
-        let found = timeout(2 * WAIT, watch)
-            .await
-            .expect("a conversation is evicted");
+        let found = timeout(2 * WAIT, watch).await.expect("a conversation is evicted");
         assert_eq!(found, Ok(None));
     }
     dev.shutdown().await;
@@ -202,13 +177,7 @@ async fn unsealed_records_are_discarded_before_range_is_evicted() {
             facts: ReportFacts::default(),
             blob: Bytes::from_static(b"of another history"),
         };
-        archive
-            .shared
-            .node_archive
-            .store
-            .append(vec![divergent])
-            .await
-            .unwrap();
+        archive.shared.node_archive.store.append(vec![divergent]).await.unwrap();
     }
     evicted(&dev, &sealed_conversation(&client, "second").await).await;
     for archive in archives(&dev) {
@@ -232,18 +201,13 @@ async fn unresponsive_peer_does_not_delay_read_from_another_peer() {
     let ours = &all[leader];
     // Choose the first peer in the list.
     let first = ours.peers()[0];
-    let silent = all
-        .iter()
-        .position(|one| one.shared.node_archive.node == first);
+    let silent = all.iter().position(|one| one.shared.node_archive.node == first);
     dev.nodes()[silent.unwrap()].shutdown().await;
     let lost = discard_record(ours, x).await;
     ours.invalidate();
     let begun = Instant::now();
     assert_eq!(ours.conversation(1, x.index.0).await, Ok(Some(lost.blob)));
-    assert_eq!(
-        ours.find(1, query_for_ann()).await.unwrap().records.len(),
-        1
-    );
+    assert_eq!(ours.find(1, query_for_ann()).await.unwrap().records.len(), 1);
     assert!(
         begun.elapsed() < Duration::from_millis(200),
         "the read waited for the unresponsive peer"
@@ -323,9 +287,7 @@ async fn mismatched_archive_holds_request_changes_nothing() {
         count: 7,
         digest: vec![9; 16].into(),
     };
-    let response = archive::HANDLERS
-        .call(&ours, &ForwardCall::new(&request))
-        .await;
+    let response = archive::HANDLERS.call(&ours, &ForwardCall::new(&request)).await;
     let response: ArchiveDigestResponse = decode_response(response).expect("a digest");
     assert!(!response.written);
     sleep(WAIT).await;
@@ -356,14 +318,7 @@ async fn page_corrupt_on_every_node_merges_all_readable_records() {
     assert_eq!(ours.find(1, query_for_ann()).await, Ok(whole_page.clone()));
     damage(&archives[1], 1, Block::First).await;
     let page = ours.find(1, query_for_ann()).await.unwrap();
-    assert_eq!(
-        page.records,
-        whole_page.records[..2],
-        "the two newest records"
-    );
-    assert_eq!(
-        page.damaged, 1,
-        "the oldest record is corrupt on every node"
-    );
+    assert_eq!(page.records, whole_page.records[..2], "the two newest records");
+    assert_eq!(page.damaged, 1, "the oldest record is corrupt on every node");
     dev.shutdown().await;
 }

@@ -26,10 +26,7 @@ pub(crate) const SEAL_WAIT: Duration = Duration::from_secs(660);
 
 pub(crate) fn archives(dev: &DevCluster) -> Vec<CellArchive> {
     let of = |node: &server::Node| {
-        let cell = node
-            .cells()
-            .get(CellId(1))
-            .expect("the node has a replica of the cell");
+        let cell = node.cells().get(CellId(1)).expect("the node has a replica of the cell");
         cell.archive.clone()
     };
     dev.nodes().iter().map(of).collect()
@@ -69,9 +66,7 @@ pub(crate) async fn evicted(dev: &DevCluster, id: &str) -> ConversationId {
             sleep(Duration::from_secs(1)).await;
         }
     };
-    timeout(CLOSE_INTERVAL + WAIT, gone)
-        .await
-        .expect("every replica evicts the conversation");
+    timeout(CLOSE_INTERVAL + WAIT, gone).await.expect("every replica evicts the conversation");
     id
 }
 
@@ -82,9 +77,7 @@ pub(crate) async fn until_complete(archive: &CellArchive) {
             sleep(Duration::from_secs(1)).await;
         }
     };
-    timeout(WAIT, until_complete)
-        .await
-        .expect("missing records are repaired");
+    timeout(WAIT, until_complete).await.expect("missing records are repaired");
 }
 
 pub(crate) async fn send_and_close(client: &Client, first: &SendRequest) -> u64 {
@@ -114,10 +107,7 @@ pub(crate) fn at(env: &Env, dev: &DevCluster, node: usize) -> Client {
 
 /// Opens a conversation for a customer with the attribute `level=gold`.
 async fn open_as_gold_customer(client: &Client) -> String {
-    let level = CustomerAttribute {
-        name: "level".to_owned(),
-        value: "gold".to_owned(),
-    };
+    let level = CustomerAttribute { name: "level".to_owned(), value: "gold".to_owned() };
     let request = OpenRequest {
         account: "web-us".to_owned(),
         customer: "ann".to_owned(),
@@ -163,10 +153,7 @@ async fn assert_searchable_during_eviction(client: &Client, id: &str) {
         let found = client.supervisor();
         let found = found.search_archive(SearchArchiveRequest::default());
         let found = found.await.unwrap().conversations;
-        let found: Vec<_> = found
-            .iter()
-            .map(|one| one.conversation_id.as_str())
-            .collect();
+        let found: Vec<_> = found.iter().map(|one| one.conversation_id.as_str()).collect();
         assert_eq!(found, [id]);
         sleep(Duration::from_secs(5)).await;
     }
@@ -190,9 +177,7 @@ async fn assert_counted_in_daily_report(env: &Env, dev: &DevCluster) {
         }
         assert_eq!(report(ReportDimension::Agent, "").await, Ok(Vec::new()));
         let rows = report(ReportDimension::Attribute, "").await.unwrap();
-        let [gold] = &rows[..] else {
-            panic!("{rows:?}")
-        };
+        let [gold] = &rows[..] else { panic!("{rows:?}") };
         assert_eq!((&*gold.name, gold.ended), ("level=gold", 1));
         let all = report(ReportDimension::Queue, "").await.unwrap();
         let [total] = &all[..] else { panic!("{all:?}") };
@@ -264,20 +249,11 @@ async fn assert_corrupt_record_found_on_peer(env: &Env, dev: &DevCluster, id: &s
     assert_eq!(found.conversations[0].conversation_id, id);
     let id: ConversationId = id.parse().unwrap();
     let repaired = async {
-        while archive
-            .shared
-            .node_archive
-            .store
-            .get(1, id.index.0)
-            .await
-            .is_err()
-        {
+        while archive.shared.node_archive.store.get(1, id.index.0).await.is_err() {
             sleep(Duration::from_secs(1)).await;
         }
     };
-    timeout(WAIT, repaired)
-        .await
-        .expect("the record is fetched from a peer");
+    timeout(WAIT, repaired).await.expect("the record is fetched from a peer");
 }
 
 /// Asserts that every node serves the transcript and answers retried requests idempotently.
@@ -292,10 +268,7 @@ async fn assert_readable_and_idempotent(
         let read = texts(&client, id).await;
         assert_eq!(read, ["hello", "where is my order?"]);
         let again = client.customer().send(sent.clone()).await.unwrap();
-        assert_eq!(
-            again.sequence, sequence,
-            "a retry returns the original response"
-        );
+        assert_eq!(again.sequence, sequence, "a retry returns the original response");
         let other = customer.send(message(id, "another", "hello?"));
         let refused = other.await.expect_err("the conversation is closed");
         assert_eq!(refused.reason, ErrorReason::ConversationClosed);
@@ -312,9 +285,7 @@ async fn assert_readable_and_idempotent(
     }
     let client = at(env, dev, 0);
     let mut attached = client.customer().stream_conversation(id, 0);
-    let first = timeout(WAIT, attached.next())
-        .await
-        .expect("the stream responds");
+    let first = timeout(WAIT, attached.next()).await.expect("the stream responds");
     assert!(first.is_some_and(|event| !matches!(event, ConversationEvent::Ended(_))));
 }
 
@@ -328,11 +299,7 @@ async fn assert_linked_and_searchable(env: &Env, dev: &DevCluster, id: &str) {
         conversation_id: next,
         ..ListEarlierConversationsRequest::default()
     };
-    let earlier = client
-        .agent()
-        .list_earlier_conversations(request)
-        .await
-        .unwrap();
+    let earlier = client.agent().list_earlier_conversations(request).await.unwrap();
     let earlier: Vec<_> = earlier.conversations.iter().collect();
     assert_eq!(earlier.len(), 1);
     assert_eq!(earlier[0].conversation_id, id);
@@ -402,9 +369,6 @@ async fn conversation_is_not_evicted_while_only_one_site_has_archived_it() {
             .view
             .with(|cell, _| { cell.conversation(id).is_some_and(|found| found.is_sealed()) })
     );
-    assert!(
-        is_in_state(archive, id),
-        "the conversation is sealed but not evicted"
-    );
+    assert!(is_in_state(archive, id), "the conversation is sealed but not evicted");
     dev.shutdown().await;
 }

@@ -29,10 +29,7 @@ fn translate(request: &Value) -> Value {
 }
 
 /// Serves [`translate`], and returns the base URL.
-#[allow(
-    clippy::disallowed_types,
-    reason = "models are called over real sockets"
-)]
+#[allow(clippy::disallowed_types, reason = "models are called over real sockets")]
 async fn start_model(env: &Env) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/v1", listener.local_addr().unwrap());
@@ -74,10 +71,7 @@ async fn enable_translation(admin: &client::Client, url: String) {
             chat_model: "fake".to_owned(),
             ..Default::default()
         }],
-        features: Some(api::AssistFeatures {
-            translation: true,
-            ..Default::default()
-        }),
+        features: Some(api::AssistFeatures { translation: true, ..Default::default() }),
         ..Default::default()
     };
     admin.call(settings).await.unwrap();
@@ -133,14 +127,8 @@ async fn shanghai_serves_a_german_customer_and_the_originals_survive_a_failover(
 
     assert_eq!(texts(&client, &id).await, [QUESTION, "In Shanghai."]);
     assert_eq!(client.call(typed).await.unwrap(), translated);
-    let list = api::ListTranslationsRequest {
-        conversation_id: id,
-        page_token: String::new(),
-    };
+    let list = api::ListTranslationsRequest { conversation_id: id, page_token: String::new() };
     let stored = client.call(list).await.unwrap().translations;
     let stored = Vec::from_iter(stored.iter().map(|it| (&*it.text, &*it.original)));
-    assert_eq!(
-        stored,
-        [("我的行李箱在哪里？", ""), ("In Shanghai.", TYPED)]
-    );
+    assert_eq!(stored, [("我的行李箱在哪里？", ""), ("In Shanghai.", TYPED)]);
 }

@@ -11,10 +11,8 @@ use tokio::time::{sleep, timeout};
 use crate::conversations::{WAIT, client_of, formed};
 
 async fn entries(client: &Client, action: &str) -> Vec<AuditEntry> {
-    let request = ListAuditEntriesRequest {
-        action: action.to_owned(),
-        ..ListAuditEntriesRequest::default()
-    };
+    let request =
+        ListAuditEntriesRequest { action: action.to_owned(), ..ListAuditEntriesRequest::default() };
     client.call(request).await.unwrap().entries
 }
 
@@ -45,9 +43,7 @@ async fn supervisor_action_with_its_reason_and_staff_read_are_recorded() {
     let reason = paused[0].details.iter().find(|it| it.name == "reason");
     assert_eq!(reason.unwrap().value, "fire drill");
 
-    let get = GetConversationRequest {
-        conversation_id: id.clone(),
-    };
+    let get = GetConversationRequest { conversation_id: id.clone() };
     client.call(get).await.unwrap();
     let flushed = async {
         loop {

@@ -29,11 +29,7 @@ use crate::recover::{is_fully_replicated, options, start_and_wait_ready};
 const MAIL: &str = "mail-us";
 
 fn destination() -> v1::Destination {
-    v1::Destination {
-        url: "/backups".to_owned(),
-        shared: true,
-        ..Default::default()
-    }
+    v1::Destination { url: "/backups".to_owned(), shared: true, ..Default::default() }
 }
 
 pub(crate) async fn back_up(admin: &Client) -> v1::Backup {
@@ -42,26 +38,15 @@ pub(crate) async fn back_up(admin: &Client) -> v1::Backup {
         encrypt: true,
         ..Default::default()
     };
-    let set = v1::SetBackupSettingsRequest {
-        settings: Some(settings),
-        ..Default::default()
-    };
+    let set = v1::SetBackupSettingsRequest { settings: Some(settings), ..Default::default() };
     admin.call(set).await.unwrap();
-    admin
-        .call(v1::CreateBackupRequest::default())
-        .await
-        .unwrap();
+    admin.call(v1::CreateBackupRequest::default()).await.unwrap();
     let finished = async || {
         let mut backups = admin.call(v1::ListBackupsRequest {}).await.unwrap().backups;
-        backups
-            .pop()
-            .filter(|it| it.state() != BackupState::Running)
+        backups.pop().filter(|it| it.state() != BackupState::Running)
     };
     let backup = until("the backup finishes", finished).await;
-    assert_eq!(
-        (backup.state(), &*backup.error),
-        (BackupState::Complete, "")
-    );
+    assert_eq!((backup.state(), &*backup.error), (BackupState::Complete, ""));
     backup
 }
 
@@ -128,11 +113,7 @@ async fn publish_image(admin: &Client) -> (String, Bytes) {
 #[tokio::test(start_paused = true)]
 async fn restored_cluster_has_the_archive_and_the_files_and_refuses_old_nodes() {
     let env = memory::env(391);
-    let options = DevOptions {
-        one_cell: true,
-        profile: Some(TimingProfile::Global),
-        ..options()
-    };
+    let options = DevOptions { one_cell: true, profile: Some(TimingProfile::Global), ..options() };
     let dev = formed_with(&env, options).await;
     let admin = client_of(&env, &dev.api_addresses());
     let closed = close_at_intervals(&admin, ["archived", "sealed", "lingering"]).await;
@@ -149,16 +130,11 @@ async fn restored_cluster_has_the_archive_and_the_files_and_refuses_old_nodes() 
     let over_existing = server::restore((&node_config(1, "fra"), &env), &backup, &[1]).await;
     assert!(matches!(over_existing, Err(BackupError::Io(_))));
     let config = node_config(1, "fra-new");
-    server::restore((&config, &env), &backup, &[1])
-        .await
-        .unwrap();
+    server::restore((&config, &env), &backup, &[1]).await.unwrap();
     let node = start_and_wait_ready(&env, config).await.unwrap();
     assert!(node.cluster_key().active() > dev.nodes()[0].cluster_key().active());
     let refused = join(&env, &node, 0, "sha").await.map(drop).unwrap_err();
-    assert!(
-        matches!(refused, NodeError::ClusterMismatch { .. }),
-        "{refused}"
-    );
+    assert!(matches!(refused, NodeError::ClusterMismatch { .. }), "{refused}");
     let others = [
         join(&env, &node, 0, "sha-new").await.unwrap(),
         join(&env, &node, 2, "iad-new").await.unwrap(),
@@ -174,11 +150,7 @@ async fn restored_cluster_has_the_archive_and_the_files_and_refuses_old_nodes() 
     for (id, text) in closed.iter().zip(["archived", "sealed", "lingering"]) {
         assert_eq!(texts(&admin, id).await, ["hello", text]);
     }
-    let found = admin
-        .call(SearchArchiveRequest::default())
-        .await
-        .unwrap()
-        .conversations;
+    let found = admin.call(SearchArchiveRequest::default()).await.unwrap().conversations;
     let ids = found.iter().map(|it| &it.conversation_id);
     assert_eq!(ids.filter(|id| closed.contains(id)).count(), 3);
     let path = admin.call(download).await.unwrap().path;
@@ -196,10 +168,8 @@ async fn restored_cluster_uses_no_channel_until_it_is_resumed() {
     env.clock = Arc::new(clock.clone());
     let dev = formed_with(&env, options()).await;
     let admin = client_of(&env, &dev.api_addresses());
-    let settings = ChannelSettings {
-        adapter: channel_simulator::ADAPTER.to_owned(),
-        ..Default::default()
-    };
+    let settings =
+        ChannelSettings { adapter: channel_simulator::ADAPTER.to_owned(), ..Default::default() };
     let set = SetChannelRequest {
         account: MAIL.to_owned(),
         settings: Some(settings),
@@ -212,9 +182,7 @@ async fn restored_cluster_uses_no_channel_until_it_is_resumed() {
 
     // The simulated provider exists only in a development cluster, which reuses this directory.
     let data = Some("/cluster/new".into());
-    server::restore((&node_config(0, "new/sha"), &env), &backup, &backup.cells())
-        .await
-        .unwrap();
+    server::restore((&node_config(0, "new/sha"), &env), &backup, &backup.cells()).await.unwrap();
     let dev = formed_with(&env, DevOptions { data, ..options() }).await;
     let admin = client_of(&env, &dev.api_addresses());
     let write = simulator::SendSimulatedMessageRequest {
@@ -224,20 +192,11 @@ async fn restored_cluster_uses_no_channel_until_it_is_resumed() {
         ..Default::default()
     };
     admin.call(write).await.unwrap();
-    let opened = async || {
-        admin
-            .call(ListConversationsRequest::default())
-            .await
-            .unwrap()
-            .conversations
-            .pop()
-    };
+    let opened =
+        async || admin.call(ListConversationsRequest::default()).await.unwrap().conversations.pop();
     sleep(Duration::from_secs(30)).await;
     assert_eq!(opened().await, None);
-    admin
-        .call(v1::ResumeOutboundRequest::default())
-        .await
-        .unwrap();
+    admin.call(v1::ResumeOutboundRequest::default()).await.unwrap();
     until("the mailbox is polled", opened).await;
     dev.shutdown().await;
 }
@@ -270,11 +229,7 @@ async fn single_node_grows_into_three_sites_while_it_serves() {
         loop {
             let text = sent.len().to_string();
             sent.push(text.clone());
-            client
-                .customer()
-                .send(message(&id, &text, &text))
-                .await
-                .unwrap();
+            client.customer().send(message(&id, &text, &text)).await.unwrap();
             sleep(Duration::from_millis(250)).await;
         }
     };

@@ -22,10 +22,7 @@ async fn until(mut holds: impl AsyncFnMut() -> bool) {
 
 /// Opens a conversation, and waits for the bot's greeting.
 async fn greeted(visitor: &Client) -> String {
-    let open = OpenRequest {
-        text: "Hello".to_owned(),
-        ..OpenRequest::default()
-    };
+    let open = OpenRequest { text: "Hello".to_owned(), ..OpenRequest::default() };
     let id = visitor.customer().open(open).await.unwrap().conversation_id;
     until(async || texts(visitor, &id).await.len() == 2).await;
     id
@@ -54,11 +51,8 @@ async fn bot_collects_a_field_and_hands_off_across_a_leader_change() {
         }],
         ..Default::default()
     };
-    let set = api::SetBotRequest {
-        account: "web-us".to_owned(),
-        bot: Some(bot),
-        ..Default::default()
-    };
+    let set =
+        api::SetBotRequest { account: "web-us".to_owned(), bot: Some(bot), ..Default::default() };
     admin.call(set).await.unwrap();
     let control = || dev.nodes()[leader].store().local_control().0;
     until(async || control().of_kind("bot_account").next().is_some()).await;
@@ -74,9 +68,7 @@ async fn bot_collects_a_field_and_hands_off_across_a_leader_change() {
     ann.call(send("0")).await.unwrap();
     dev.nodes()[leader].kill().await;
     until(async || texts(&ann, &id).await.len() == 4).await;
-    let choices = || api::GetBotChoicesRequest {
-        conversation_id: id.clone(),
-    };
+    let choices = || api::GetBotChoicesRequest { conversation_id: id.clone() };
     assert_eq!(ann.call(choices()).await.unwrap().choices, ["Skip"]);
     let foreign = bob.call(choices()).await.unwrap_err();
     assert_eq!(foreign.reason, ErrorReason::ConversationNotFound);
@@ -86,10 +78,7 @@ async fn bot_collects_a_field_and_hands_off_across_a_leader_change() {
                 Collected, not verified:\n- Booking: MT-4711";
     assert_eq!(queued(&admin, &id).await, [note]);
     assert_eq!(texts(&ann, &id).await.len(), 6);
-    let delete = api::DeleteBotRequest {
-        account: "web-us".to_owned(),
-        ..Default::default()
-    };
+    let delete = api::DeleteBotRequest { account: "web-us".to_owned(), ..Default::default() };
     admin.call(delete).await.unwrap();
     let note = "Bot handoff: the bot was disabled";
     assert_eq!(queued(&admin, &other).await, [note]);

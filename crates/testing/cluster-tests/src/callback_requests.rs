@@ -18,10 +18,7 @@ async fn visitors_ask_for_a_call_with_and_without_a_waiting_conversation() {
     let admin = client_of(&env, addresses);
     let settings = api::SetCallbackSettingsRequest {
         account: "web-us".to_owned(),
-        settings: Some(api::CallbackSettings {
-            phone: true,
-            email_account: String::new(),
-        }),
+        settings: Some(api::CallbackSettings { phone: true, email_account: String::new() }),
         ..Default::default()
     };
     admin.call(settings).await.unwrap();
@@ -34,10 +31,7 @@ async fn visitors_ask_for_a_call_with_and_without_a_waiting_conversation() {
         }
     };
     timeout(WAIT, offered).await.unwrap();
-    let open = OpenRequest {
-        text: "hello".to_owned(),
-        ..OpenRequest::default()
-    };
+    let open = OpenRequest { text: "hello".to_owned(), ..OpenRequest::default() };
     let waiting = ann.customer().open(open).await.unwrap().conversation_id;
     let call_me = |conversation_id: &str| api::RequestCallbackRequest {
         conversation_id: conversation_id.to_owned(),
@@ -56,10 +50,7 @@ async fn visitors_ask_for_a_call_with_and_without_a_waiting_conversation() {
     let listed = admin.call(api::ListCallbacksRequest {}).await.unwrap();
     assert_eq!(listed.callbacks.len(), 2);
     for callback in listed.callbacks {
-        let found = admin
-            .supervisor()
-            .transcript(&callback.conversation_id)
-            .await;
+        let found = admin.supervisor().transcript(&callback.conversation_id).await;
         assert!(found.unwrap().conversation.asynchronous);
         assert_eq!(callback.phone, "+12025550100");
     }

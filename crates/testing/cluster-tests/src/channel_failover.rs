@@ -52,10 +52,9 @@ impl Center {
         let dev = formed_with(&env, slow_heartbeat_options()).await;
         let (addresses, leader) = addresses_leader_last(&dev).await;
         let admin = client_of(&env, &addresses[..2]);
-        for (account, kind, fallback) in [
-            (MAIL, "mailbox", None),
-            (MESSENGER, "messenger", Some(MAIL.to_owned())),
-        ] {
+        for (account, kind, fallback) in
+            [(MAIL, "mailbox", None), (MESSENGER, "messenger", Some(MAIL.to_owned()))]
+        {
             let set = channel::SetChannelRequest {
                 account: account.to_owned(),
                 settings: Some(ChannelSettings {
@@ -68,13 +67,7 @@ impl Center {
             };
             admin.call(set).await.unwrap();
         }
-        Self {
-            env,
-            clock,
-            dev,
-            admin,
-            leader,
-        }
+        Self { env, clock, dev, admin, leader }
     }
 
     /// Gives a customer the verified identities `NAME` and `NAME@example.com`.
@@ -129,9 +122,7 @@ impl Center {
     }
 
     async fn summary(&self, id: &str) -> ConversationSummary {
-        let get = api::GetConversationRequest {
-            conversation_id: id.to_owned(),
-        };
+        let get = api::GetConversationRequest { conversation_id: id.to_owned() };
         self.admin.call(get).await.unwrap().conversation.unwrap()
     }
 
@@ -170,9 +161,7 @@ impl Center {
 
     async fn wait_for_route(&self, id: &str, account: &str) {
         let routed = async || {
-            let get = channel::GetDeliveryRequest {
-                conversation_id: id.to_owned(),
-            };
+            let get = channel::GetDeliveryRequest { conversation_id: id.to_owned() };
             let route = self.admin.call(get).await.unwrap().route;
             route.filter(|route| route.account == account)
         };
@@ -206,10 +195,7 @@ async fn last_reply_is_delivered_after_closing_and_the_next_message_opens_a_conv
     center.set_down(false).await;
     center.received((MESSENGER, "ann"), "goodbye").await;
 
-    let pause = api::AgentStatus {
-        ready: false,
-        reason: "break".to_owned(),
-    };
+    let pause = api::AgentStatus { ready: false, reason: "break".to_owned() };
     agent.set_status(pause).await.unwrap();
     center.write((MESSENGER, "ann"), "one more thing").await;
     let next = async || {
@@ -228,26 +214,16 @@ async fn outage_moves_conversations_with_their_agent_and_position_and_they_fail_
     center.verify("ann").await;
     center.verify("bob").await;
     let active = center.open("ann", "question").await;
-    let login = client::AgentLogin {
-        agent: AGENT.to_owned(),
-        ready: true,
-        ..Default::default()
-    };
+    let login = client::AgentLogin { agent: AGENT.to_owned(), ready: true, ..Default::default() };
     let session = center.admin.agent().start_session(login);
     let (agent, epoch) = accept_by_any(vec![session], &center.env, &active).await;
-    let pause = api::AgentStatus {
-        ready: false,
-        reason: "break".to_owned(),
-    };
+    let pause = api::AgentStatus { ready: false, reason: "break".to_owned() };
     agent.set_status(pause).await.unwrap();
     let stranger = center.open("eve", "first in line").await;
     let waiting = center.open("bob", "second in line").await;
     center.open("joe", "third in line").await;
     let places = async || {
-        let both = [
-            center.summary(&active).await,
-            center.summary(&waiting).await,
-        ];
+        let both = [center.summary(&active).await, center.summary(&waiting).await];
         both.map(|it| (it.state(), it.position, it.agent))
     };
     let before = places().await;
@@ -306,10 +282,8 @@ async fn resume_link_works_once_and_reaches_only_its_conversation() {
     let center = Center::start(3804).await;
     let own = center.open("ann", "mine").await;
     let foreign = center.open("bob", "not yours").await;
-    let create = channel::CreateResumeLinkRequest {
-        conversation_id: own.clone(),
-        ..Default::default()
-    };
+    let create =
+        channel::CreateResumeLinkRequest { conversation_id: own.clone(), ..Default::default() };
     let url = center.admin.call(create).await.unwrap().url;
     let redeem = channel::RedeemResumeLinkRequest {
         token: url.split_once('#').unwrap().1.to_owned(),
@@ -323,9 +297,6 @@ async fn resume_link_works_once_and_reaches_only_its_conversation() {
     let visitor = browser.with_token(&redeemed.visitor_token).unwrap();
     assert!(texts(&visitor, &own).await.iter().any(|it| it == "mine"));
     let refused = visitor.customer().transcript(&foreign).await;
-    assert_eq!(
-        refused.err().map(|it| it.reason),
-        Some(ErrorReason::ConversationNotFound)
-    );
+    assert_eq!(refused.err().map(|it| it.reason), Some(ErrorReason::ConversationNotFound));
     center.dev.shutdown().await;
 }

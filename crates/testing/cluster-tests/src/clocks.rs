@@ -66,15 +66,9 @@ struct Machine {
 impl Machine {
     /// Starts the first node of a cluster, or a node that joins `first`.
     async fn start(env: &Env, started: Instant, at: usize, first: Option<&Node>) -> Self {
-        let clock = Arc::new(MachineClock {
-            started,
-            error_ms: AtomicI64::new(0),
-        });
-        let env = Env {
-            clock: clock.clone(),
-            disk: Arc::new(MemoryDisk::default()),
-            ..env.clone()
-        };
+        let clock = Arc::new(MachineClock { started, error_ms: AtomicI64::new(0) });
+        let env =
+            Env { clock: clock.clone(), disk: Arc::new(MemoryDisk::default()), ..env.clone() };
         let mut config = config(&DevOptions::default(), at);
         if let Some(first) = first {
             config.cluster.join = vec![first.addresses().peer.to_string()];
@@ -88,12 +82,7 @@ impl Machine {
             init(&config, &env, options).await.unwrap();
         }
         let node = start_and_wait_ready(&env, config.clone()).await.unwrap();
-        Self {
-            clock,
-            env,
-            config,
-            node,
-        }
+        Self { clock, env, config, node }
     }
 
     fn set_error_ms(&self, error_ms: i64) {
@@ -171,10 +160,7 @@ async fn single_node_holds_deletion_after_a_jump_until_an_operator_confirms() {
         let status = machine.status().await;
         assert!(status.nodes[0].unconfirmed_wall_ms > (START_MS + jump_ms) as u64);
         let problems = status.problems.join("\n");
-        assert!(
-            problems.contains("antiphon node confirm-clock"),
-            "{problems}"
-        );
+        assert!(problems.contains("antiphon node confirm-clock"), "{problems}");
 
         let confirmed = machine.admin().call(ConfirmClockRequest::default()).await;
         assert!(confirmed.unwrap().wall_ms > (START_MS + jump_ms) as u64);

@@ -19,10 +19,7 @@ use crate::sites::site_state;
 /// Adds two sites, so that the control group has five voters while the cell keeps its original
 /// three.
 async fn add_two_sites(env: &Env, dev: &DevCluster) -> [Node; 2] {
-    let more = [
-        joined_site(env, dev, "gru").await,
-        joined_site(env, dev, "mex").await,
-    ];
+    let more = [joined_site(env, dev, "gru").await, joined_site(env, dev, "mex").await];
     let has_five_voters = |status: &GetStatusResponse| {
         let voters = status.groups[0].members.iter().filter(|one| one.voter);
         voters.count() == 5
@@ -62,10 +59,7 @@ async fn cell_keeps_serving_without_control_group_quorum() {
 async fn restarted_node_is_not_ready_until_it_knows_the_current_cells() {
     let env = memory::env(64);
     // Use fixed ports, so that the nodes keep their addresses after a restart.
-    let options = DevOptions {
-        data: Some(PathBuf::from("/cluster")),
-        ..DevOptions::default()
-    };
+    let options = DevOptions { data: Some(PathBuf::from("/cluster")), ..DevOptions::default() };
     let dev = dev(env.clone(), options.clone()).await.unwrap();
     wait_ready(&dev).await;
     let more = add_two_sites(&env, &dev).await;
@@ -75,24 +69,14 @@ async fn restarted_node_is_not_ready_until_it_knows_the_current_cells() {
     // cannot know whether the cell was abandoned in the meantime.
     let mut restarted = Vec::new();
     for at in [0, 1] {
-        let env = Env {
-            random: env.random.fork(),
-            ..env.clone()
-        };
+        let env = Env { random: env.random.fork(), ..env.clone() };
         restarted.push(run(config(&options, at), env).await.unwrap());
     }
     tokio::time::sleep(Duration::from_secs(60)).await;
-    assert!(
-        restarted.iter().any(Node::leads_a_cell),
-        "the cell has a leader"
-    );
+    assert!(restarted.iter().any(Node::leads_a_cell), "the cell has a leader");
     assert!(restarted.iter().all(|node| !*node.ready().borrow()));
 
-    restarted.push(
-        start_and_wait_ready(&env, config(&options, 2))
-            .await
-            .unwrap(),
-    );
+    restarted.push(start_and_wait_ready(&env, config(&options, 2)).await.unwrap());
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert!(restarted.iter().all(|node| *node.ready().borrow()));
     join_all(restarted.iter().map(Node::kill)).await;

@@ -41,20 +41,14 @@ pub(crate) fn anonymous_client_of(env: &Env, addresses: &[String]) -> Client {
 }
 
 pub(crate) async fn formed(env: &Env, wan: bool) -> DevCluster {
-    let options = DevOptions {
-        wan,
-        ..DevOptions::default()
-    };
+    let options = DevOptions { wan, ..DevOptions::default() };
     formed_with(env, options).await
 }
 
 /// Returns options for tests that span hours of virtual time. Heartbeats are half as frequent, so
 /// the tests run faster.
 pub(crate) fn slow_heartbeat_options() -> DevOptions {
-    DevOptions {
-        profile: Some(TimingProfile::Global),
-        ..DevOptions::default()
-    }
+    DevOptions { profile: Some(TimingProfile::Global), ..DevOptions::default() }
 }
 
 pub(crate) async fn formed_with(env: &Env, options: DevOptions) -> DevCluster {
@@ -67,9 +61,7 @@ pub(crate) async fn formed_with(env: &Env, options: DevOptions) -> DevCluster {
 /// Waits until every node is ready to serve clients.
 pub(crate) async fn wait_ready(dev: &DevCluster) {
     use_cluster_of(&dev.nodes()[0]);
-    timeout(WAIT, dev.ready())
-        .await
-        .expect("three nodes form a cluster");
+    timeout(WAIT, dev.ready()).await.expect("three nodes form a cluster");
 }
 
 /// Returns the API addresses with the cell's leader last, and the leader's index in `dev`.
@@ -102,9 +94,7 @@ pub(crate) fn start_agent_sessions(client: &Client) -> Vec<AgentSession> {
         session: 0,
         ready: true,
     };
-    names
-        .map(|(name, _)| client.agent().start_session(login(name.as_str())))
-        .collect()
+    names.map(|(name, _)| client.agent().start_session(login(name.as_str()))).collect()
 }
 
 /// Waits until one of the agents accepts the conversation. Returns that agent's session and the
@@ -135,23 +125,17 @@ pub(crate) async fn accept_by_any(
         };
         env.edge.spawn("desk", watching).detach();
     }
-    let (mut session, _) = timeout(WAIT, first.recv())
-        .await
-        .expect("an agent is offered the conversation")
-        .unwrap();
-    let epoch = timeout(WAIT, held(&mut session))
-        .await
-        .expect("the conversation is assigned to the agent");
+    let (mut session, _) =
+        timeout(WAIT, first.recv()).await.expect("an agent is offered the conversation").unwrap();
+    let epoch =
+        timeout(WAIT, held(&mut session)).await.expect("the conversation is assigned to the agent");
     (session, epoch)
 }
 
 async fn held(session: &mut AgentSession) -> u64 {
     loop {
         if let Some(AgentSessionEvent::Assigned(held)) = session.next().await {
-            return held
-                .conversation
-                .map(|summary| summary.owner_epoch)
-                .unwrap_or_default();
+            return held.conversation.map(|summary| summary.owner_epoch).unwrap_or_default();
         }
     }
 }
@@ -184,12 +168,7 @@ pub(crate) async fn open_conversation_as(client: &Client, customer: &str) -> Str
         text: "hello".to_owned(),
         ..OpenRequest::default()
     };
-    client
-        .customer()
-        .open(request)
-        .await
-        .unwrap()
-        .conversation_id
+    client.customer().open(request).await.unwrap().conversation_id
 }
 
 pub(crate) async fn texts(client: &Client, conversation: &str) -> Vec<String> {
@@ -206,11 +185,8 @@ async fn conversation_across_two_nodes_is_readable_on_the_third() {
     let env = memory::env(11);
     let dev = formed(&env, false).await;
     let (order, _) = addresses_leader_last(&dev).await;
-    let (customers, agents, readers) = (
-        client_of(&env, &order[..1]),
-        client_of(&env, &order[1..2]),
-        client_of(&env, &order[2..]),
-    );
+    let (customers, agents, readers) =
+        (client_of(&env, &order[..1]), client_of(&env, &order[1..2]), client_of(&env, &order[2..]));
     let sessions = start_agent_sessions(&agents);
     let id = open_conversation(&customers).await;
     let mut conversation = customers.customer().stream_conversation(&id, 0);
@@ -218,10 +194,7 @@ async fn conversation_across_two_nodes_is_readable_on_the_third() {
     session.reply(&id, epoch, "how can I help?").await.unwrap();
     read_until(&mut conversation, "how can I help?").await;
     conversation.send("where is my parcel?").await.unwrap();
-    assert_eq!(
-        texts(&readers, &id).await,
-        ["hello", "how can I help?", "where is my parcel?"]
-    );
+    assert_eq!(texts(&readers, &id).await, ["hello", "how can I help?", "where is my parcel?"]);
     dev.shutdown().await;
 }
 
@@ -261,9 +234,7 @@ async fn stream_on_draining_node_resumes_elsewhere_without_gaps_or_duplicates() 
     let mut conversation = customers.customer().stream_conversation(&id, 0);
     read_until(&mut conversation, "hello").await;
     let draining = dev.nodes()[leader].clone();
-    let drain = env
-        .edge
-        .spawn("drain", async move { draining.shutdown().await });
+    let drain = env.edge.spawn("drain", async move { draining.shutdown().await });
     for turn in 0..20 {
         timeout(WAIT, conversation.send(&format!("{turn}")))
             .await
@@ -271,13 +242,9 @@ async fn stream_on_draining_node_resumes_elsewhere_without_gaps_or_duplicates() 
             .unwrap();
         read_until(&mut conversation, &format!("{turn}")).await;
     }
-    timeout(WAIT, drain)
-        .await
-        .expect("the drain finishes")
-        .unwrap();
-    let expected: Vec<String> = std::iter::once("hello".to_owned())
-        .chain((0..20).map(|turn| turn.to_string()))
-        .collect();
+    timeout(WAIT, drain).await.expect("the drain finishes").unwrap();
+    let expected: Vec<String> =
+        std::iter::once("hello".to_owned()).chain((0..20).map(|turn| turn.to_string())).collect();
     assert_eq!(texts(&customers, &id).await, expected);
 }
 

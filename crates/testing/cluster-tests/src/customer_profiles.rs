@@ -24,10 +24,8 @@ async fn history(client: &Client, customer_id: &str) -> Vec<ConversationSummary>
 }
 
 async fn close(client: &Client, conversation_id: &str) {
-    let request = CloseRequest {
-        conversation_id: conversation_id.to_owned(),
-        ..CloseRequest::default()
-    };
+    let request =
+        CloseRequest { conversation_id: conversation_id.to_owned(), ..CloseRequest::default() };
     client.call(request).await.unwrap();
 }
 

@@ -12,10 +12,7 @@ async fn staff_tag_a_conversation_and_post_concurrently_through_different_nodes(
     let env = memory::env(371);
     let dev = formed(&env, false).await;
     let addresses = dev.api_addresses();
-    let clients: Vec<_> = addresses
-        .chunks(1)
-        .map(|one| client_of(&env, one))
-        .collect();
+    let clients: Vec<_> = addresses.chunks(1).map(|one| client_of(&env, one)).collect();
     let conversation_id = open_conversation(&clients[0]).await;
     let tag = TagConversationRequest {
         conversation_id: conversation_id.clone(),
@@ -26,10 +23,7 @@ async fn staff_tag_a_conversation_and_post_concurrently_through_different_nodes(
     let read = clients[2].call(GetAnnotationsRequest { conversation_id });
     assert_eq!(read.await.unwrap().tags, ["refund"]);
 
-    let directory = clients[0]
-        .call(GetDirectoryRequest::default())
-        .await
-        .unwrap();
+    let directory = clients[0].call(GetDirectoryRequest::default()).await.unwrap();
     assert!(directory.colleagues.iter().any(|it| it.agent == "li-wei"));
     assert!(directory.queues.iter().any(|it| it.waiting == 1));
 
@@ -38,11 +32,7 @@ async fn staff_tag_a_conversation_and_post_concurrently_through_different_nodes(
         text: "Who knows the refund rules?".to_owned(),
         ..PostTeamMessageRequest::default()
     };
-    let posts = clients
-        .iter()
-        .cycle()
-        .take(12)
-        .map(|client| client.call(post.clone()));
+    let posts = clients.iter().cycle().take(12).map(|client| client.call(post.clone()));
     let posted = try_join_all(posts).await.unwrap();
     let mut numbers: Vec<_> = posted.iter().map(|posted| posted.number).collect();
     numbers.sort_unstable();

@@ -20,25 +20,16 @@ use tonic::Streaming;
 use crate::credentials::{admin_channel, use_cluster_of};
 
 pub(super) async fn formed(env: &Env) -> DevCluster {
-    let options = DevOptions {
-        port: 0,
-        ..DevOptions::default()
-    };
+    let options = DevOptions { port: 0, ..DevOptions::default() };
     let dev = dev(env.clone(), options).await.unwrap();
     use_cluster_of(&dev.nodes()[0]);
-    timeout(Duration::from_secs(20), dev.ready())
-        .await
-        .expect("three nodes form a cluster");
+    timeout(Duration::from_secs(20), dev.ready()).await.expect("three nodes form a cluster");
     dev
 }
 
 pub(super) async fn status(env: &Env, node: &Node) -> GetStatusResponse {
     let channel = admin_channel(env, node).await;
-    ClusterServiceClient::new(channel)
-        .get_status(GetStatusRequest {})
-        .await
-        .unwrap()
-        .into_inner()
+    ClusterServiceClient::new(channel).get_status(GetStatusRequest {}).await.unwrap().into_inner()
 }
 
 /// Polls a node's status until it satisfies `wanted`.
@@ -69,10 +60,7 @@ pub(crate) fn cell_with_home(node: &Node, site: &str) -> String {
 /// Returns true if the cluster is healthy and the reported cell has adopted the routing
 /// configuration.
 fn is_ok(status: &GetStatusResponse) -> bool {
-    let has_routing_config = status
-        .stats
-        .as_ref()
-        .is_some_and(|stats| !stats.queues.is_empty());
+    let has_routing_config = status.stats.as_ref().is_some_and(|stats| !stats.queues.is_empty());
     status.health() == Health::Ok && has_routing_config
 }
 
@@ -83,21 +71,11 @@ async fn three_nodes_form_cluster_that_tolerates_one_site_failure() {
     for node in dev.nodes() {
         let status = status_until(&env, node, is_ok).await;
         assert_eq!(status.nodes.len(), 3);
-        let groups: Vec<&str> = status
-            .groups
-            .iter()
-            .map(|group| group.group.as_str())
-            .collect();
+        let groups: Vec<&str> = status.groups.iter().map(|group| group.group.as_str()).collect();
         assert_eq!(groups, ["control", "c1"]);
         for group in &status.groups {
-            assert_eq!(
-                group.members.iter().filter(|member| member.voter).count(),
-                3
-            );
-            assert_eq!(
-                (group.tolerated_node_failures, group.tolerated_site_failures),
-                (1, 1)
-            );
+            assert_eq!(group.members.iter().filter(|member| member.voter).count(), 3);
+            assert_eq!((group.tolerated_node_failures, group.tolerated_site_failures), (1, 1));
         }
         assert_eq!(status.routing_config_version, 1);
         assert_eq!(status.problems, Vec::<String>::new());
@@ -134,18 +112,11 @@ async fn status_names_failed_node_and_others_keep_serving() {
     };
     let status = status_until(&env, &dev.nodes()[1], wanted).await;
     assert!(
-        status
-            .problems
-            .contains(&"node sha-n1 at site sha is unreachable".to_owned()),
+        status.problems.contains(&"node sha-n1 at site sha is unreachable".to_owned()),
         "{:?}",
         status.problems
     );
-    assert!(
-        status
-            .groups
-            .iter()
-            .all(|group| group.tolerated_site_failures == 0)
-    );
+    assert!(status.groups.iter().all(|group| group.tolerated_site_failures == 0));
     dev.nodes()[1].kill().await;
     dev.nodes()[2].kill().await;
 }
@@ -156,23 +127,11 @@ async fn drain_transfers_leadership_within_deadline() {
     let dev = formed(&env).await;
     let before = status_until(&env, &dev.nodes()[2], is_ok).await;
     let leader = before.groups[1].leader.clone();
-    let led = dev
-        .nodes()
-        .iter()
-        .find(|node| node.identity().node_name == leader)
-        .unwrap();
-    let other = dev
-        .nodes()
-        .iter()
-        .find(|node| node.identity().node_name != leader)
-        .unwrap();
+    let led = dev.nodes().iter().find(|node| node.identity().node_name == leader).unwrap();
+    let other = dev.nodes().iter().find(|node| node.identity().node_name != leader).unwrap();
     let start = Instant::now();
     led.shutdown().await;
-    assert!(
-        start.elapsed() <= Duration::from_secs(3),
-        "{:?}",
-        start.elapsed()
-    );
+    assert!(start.elapsed() <= Duration::from_secs(3), "{:?}", start.elapsed());
     assert!(!*led.ready().borrow());
     let after = status_until(&env, other, |status| {
         !status.groups[1].leader.is_empty() && status.groups[1].leader != leader
@@ -187,19 +146,13 @@ pub(super) async fn join_second_node(env: &Env, dev: &DevCluster) -> Node {
 
 /// Adds a node with the given name at the site with index `at`.
 pub(super) async fn join_node_at(env: &Env, dev: &DevCluster, (at, name): (usize, &str)) -> Node {
-    let options = DevOptions {
-        port: 0,
-        ..DevOptions::default()
-    };
+    let options = DevOptions { port: 0, ..DevOptions::default() };
     let mut config = config(&options, at);
     config.node.name = name.to_owned();
     config.cluster.join = vec![dev.nodes()[2].addresses().peer.to_string()];
     config.cluster.join_token = dev.nodes()[2].join_token(&config.site.name);
-    let env = Env {
-        random: env.random.fork(),
-        disk: Arc::new(MemoryDisk::default()),
-        ..env.clone()
-    };
+    let env =
+        Env { random: env.random.fork(), disk: Arc::new(MemoryDisk::default()), ..env.clone() };
     let node = run(config, env).await.unwrap();
     let mut ready = node.ready();
     let waited = timeout(Duration::from_secs(20), ready.wait_for(|ready| *ready)).await;
@@ -209,12 +162,7 @@ pub(super) async fn join_node_at(env: &Env, dev: &DevCluster, (at, name): (usize
 
 async fn view(stream: &mut Streaming<WatchRealtimeStatsResponse>) -> RealtimeStats {
     let message = timeout(Duration::from_secs(10), stream.message()).await;
-    match message
-        .expect("an update arrives in time")
-        .unwrap()
-        .unwrap()
-        .response
-    {
+    match message.expect("an update arrives in time").unwrap().unwrap().response {
         Some(StatsResponse::Stats(view)) => view,
         other => panic!("expected a stats update, got {other:?}"),
     }
@@ -231,16 +179,10 @@ async fn node_without_replica_serves_realtime_stats_from_any_surviving_replica()
     assert!(!own.queues.is_empty() && own.applied_index > 0, "{own:?}");
     assert_eq!(own.queues.len(), expected.queues.len());
     let channel = admin_channel(&env, &fourth).await;
-    let request = WatchRealtimeStatsRequest {
-        interval_ms: 250,
-        ..WatchRealtimeStatsRequest::default()
-    };
+    let request =
+        WatchRealtimeStatsRequest { interval_ms: 250, ..WatchRealtimeStatsRequest::default() };
     let mut service = SupervisorServiceClient::new(channel);
-    let mut stream = service
-        .watch_realtime_stats(request)
-        .await
-        .unwrap()
-        .into_inner();
+    let mut stream = service.watch_realtime_stats(request).await.unwrap().into_inner();
     let first = view(&mut stream).await;
     assert_eq!(first.endpoints.len(), 3);
     assert_eq!(first.queues.len(), expected.queues.len());
@@ -255,12 +197,7 @@ async fn node_without_replica_serves_realtime_stats_from_any_surviving_replica()
     dev.nodes()[2].kill().await;
     let ended = timeout(Duration::from_secs(60), async {
         loop {
-            match stream
-                .message()
-                .await
-                .unwrap()
-                .and_then(|message| message.response)
-            {
+            match stream.message().await.unwrap().and_then(|message| message.response) {
                 Some(StatsResponse::Ended(ended)) => return ended,
                 Some(StatsResponse::Stats(_)) => {}
                 None => panic!("the stream closed without a reason"),

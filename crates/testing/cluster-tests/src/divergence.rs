@@ -28,10 +28,7 @@ pub(crate) fn cell(dev: &DevCluster, at: usize) -> Arc<LocalCell> {
 
 pub(crate) async fn message(client: &Client, id: &str, text: &str) {
     let conversation = client.customer().stream_conversation(id, 0);
-    timeout(WAIT, conversation.send(text))
-        .await
-        .expect("the message is acknowledged")
-        .unwrap();
+    timeout(WAIT, conversation.send(text)).await.expect("the message is acknowledged").unwrap();
 }
 
 /// Waits until every replica has applied an entry, which starts its hash chain.
@@ -45,9 +42,7 @@ pub(crate) async fn wait_for_hash_chain(dev: &DevCluster) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(WAIT, waiting)
-        .await
-        .expect("every replica applies an entry");
+    timeout(WAIT, waiting).await.expect("every replica applies an entry");
 }
 
 pub(crate) async fn halted(dev: &DevCluster, at: usize) -> Arc<Halt> {
@@ -86,26 +81,16 @@ async fn divergent_follower_halts_and_others_keep_serving() {
     message(&client, &id, "two").await;
     assert_eq!(texts(&client, &id).await, ["hello", "one", "two"]);
     let name = dev.nodes()[divergent].identity().node_name.clone();
-    let status = status_until(&env, &dev.nodes()[leader], |status| {
-        status.health() == Health::Degraded
-    });
+    let status =
+        status_until(&env, &dev.nodes()[leader], |status| status.health() == Health::Degraded);
     let status = status.await;
     let main = &status.groups[1];
     assert!(main.checkpoint > 0, "{main:?}");
     let member = main.members.iter().find(|member| member.node == name);
-    let halt = member
-        .unwrap()
-        .halted
-        .clone()
-        .expect("the status shows the halt");
+    let halt = member.unwrap().halted.clone().expect("the status shows the halt");
     assert!(!halt.skippable && halt.reason.contains("state machine hash"));
     let start = format!("node {name}: the replica of c1 is halted");
-    assert!(
-        status
-            .problems
-            .iter()
-            .any(|problem| problem.starts_with(&start))
-    );
+    assert!(status.problems.iter().any(|problem| problem.starts_with(&start)));
     dev.shutdown().await;
 }
 
@@ -120,10 +105,7 @@ async fn divergent_leader_halts_and_transfers_leadership() {
     let mut leadership = other.group.leadership();
     let us = dev.nodes()[leader].identity().node_id;
     let moved = leadership.wait_for(|now| now.leader.is_some_and(|leader| leader != us));
-    timeout(WAIT, moved)
-        .await
-        .expect("leadership moves to another node")
-        .unwrap();
+    timeout(WAIT, moved).await.expect("leadership moves to another node").unwrap();
     message(&client, &id, "two").await;
     assert_eq!(texts(&client, &id).await, ["hello", "one", "two"]);
     dev.shutdown().await;
@@ -137,13 +119,8 @@ async fn checkpoint_without_majority_is_not_logged_and_raises_alarm() {
     cell(&dev, (leader + 1) % 3).view.corrupt_state_hash(2);
     message(&client, &id, "one").await;
     let alarmed = status_until_alarm(&env, &dev, leader);
-    let alarm = timeout(CHECKPOINT_TIMEOUT, alarmed)
-        .await
-        .expect("an alarm is raised");
-    assert!(
-        alarm.contains("no majority of the voters agrees"),
-        "{alarm}"
-    );
+    let alarm = timeout(CHECKPOINT_TIMEOUT, alarmed).await.expect("an alarm is raised");
+    assert!(alarm.contains("no majority of the voters agrees"), "{alarm}");
     for at in 0..3 {
         let found = cell(&dev, at).view.checkpoint();
         assert_eq!(found.map(|(last, _)| last.hashes.index), None::<LogIndex>);

@@ -65,10 +65,7 @@ async fn drained_site_has_no_leaders_or_clients_until_resumed() {
     let status = status_until(&env, near, empty).await;
     let expected = "site fra was drained by system:recovery: new disks".to_owned();
     assert!(status.problems.contains(&expected), "{:?}", status.problems);
-    conversation
-        .send("it was promised for Monday")
-        .await
-        .unwrap();
+    conversation.send("it was promised for Monday").await.unwrap();
     read_until(&mut conversation, "it was promised for Monday").await;
     let refused = ConversationStream::begin(connect(&env, drained).await, &id, 0).await;
     let refused = refused.map(drop).unwrap_err().get_error_details();
@@ -110,9 +107,7 @@ async fn draining_node_leads_until_its_clients_leave_and_other_clients_stay() {
     let customers = client_of(&env, &from_fra);
     let id = open_about_flights(&customers, "web-de").await;
     let _leaving = [0, 1].map(|_| customers.customer().stream_conversation(&id, 0));
-    let mut staying = client_of(&env, &addresses)
-        .customer()
-        .stream_conversation(&id, 0);
+    let mut staying = client_of(&env, &addresses).customer().stream_conversation(&id, 0);
     assert_eq!(wait_resumed(&mut staying).await, addresses[0]);
     status_until(&env, near, |status| streams(status, "fra-n1") == 2).await;
 
@@ -139,9 +134,7 @@ async fn immediate_drain_overrides_gradual_drain() {
     let customers = client_of(&env, &dev.api_addresses());
     let id = open_about_flights(&customers, "web-de").await;
     let channel = connect(&env, drained).await;
-    let _first = ConversationStream::begin(channel.clone(), &id, 0)
-        .await
-        .unwrap();
+    let _first = ConversationStream::begin(channel.clone(), &id, 0).await.unwrap();
     let _second = ConversationStream::begin(channel, &id, 0).await.unwrap();
     status_until(&env, near, |status| streams(status, "fra-n1") == 2).await;
     drain(&mut operator, 3_600_000).await;

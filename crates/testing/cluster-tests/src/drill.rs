@@ -66,18 +66,12 @@ async fn operator_can_end_drill_from_any_other_node() {
     let env = memory::env(97);
     let (dev, _operator) = start_cluster_in_drill(&env).await;
     let mut other = Stubs::at(&env, &dev.nodes()[2]).await;
-    let end = EndDrillRequest {
-        site: "fra".to_owned(),
-        requested_by: "mia".to_owned(),
-    };
+    let end = EndDrillRequest { site: "fra".to_owned(), requested_by: "mia".to_owned() };
     other.cluster.end_drill(end.clone()).await.unwrap();
     let is_back = |status: &GetStatusResponse| ended_early(status).is_some();
     let status = status_until(&env, &dev.nodes()[0], is_back).await;
     assert_eq!(ended_early(&status), Some("ended by system:recovery"));
-    let nowhere = EndDrillRequest {
-        site: "rome".to_owned(),
-        ..end
-    };
+    let nowhere = EndDrillRequest { site: "rome".to_owned(), ..end };
     assert!(other.cluster.end_drill(nowhere).await.is_err());
     dev.shutdown().await;
 }
@@ -95,11 +89,7 @@ async fn drilled_site_fails_over_and_returns_automatically() {
     let healthy = status_until(&env, near, is_healthy).await;
     let groups = healthy.groups.iter();
     let homes = groups.filter(|group| id.starts_with(&format!("c{}-", group.cell)));
-    assert_eq!(
-        homes.count(),
-        1,
-        "the ID {id} must start with its cell number"
-    );
+    assert_eq!(homes.count(), 1, "the ID {id} must start with its cell number");
 
     let mut operator = Stubs::at(&env, near).await;
     let withdraw = StartDrillRequest {
@@ -116,10 +106,7 @@ async fn drilled_site_fails_over_and_returns_automatically() {
     status_until(&env, near, others_lead).await;
     let conversation = customers.customer().stream_conversation(&id, 0);
     let sending = conversation.send("is anyone there?");
-    timeout(WAIT, sending)
-        .await
-        .expect("the message is acknowledged")
-        .unwrap();
+    timeout(WAIT, sending).await.expect("the message is acknowledged").unwrap();
 
     let is_back = |status: &GetStatusResponse| {
         let mut nodes = status.nodes.iter();

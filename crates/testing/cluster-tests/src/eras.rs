@@ -39,10 +39,7 @@ async fn serve_requests(client: &Client, open: &str, label: &str) -> Issued {
         severity: incident::Severity::Minor.into(),
         ..Default::default()
     };
-    let incident = incident::OpenIncidentRequest {
-        details: Some(details),
-        ..Default::default()
-    };
+    let incident = incident::OpenIncidentRequest { details: Some(details), ..Default::default() };
     let post = chat::PostTeamMessageRequest {
         room: "all".to_owned(),
         text: label.to_owned(),
@@ -53,12 +50,7 @@ async fn serve_requests(client: &Client, open: &str, label: &str) -> Issued {
     names.insert(client.call(incident).await.unwrap().incident_id);
     names.insert(format!("post {}", client.call(post).await.unwrap().number));
     let events = client.call(ListEventsRequest::default()).await.unwrap();
-    Issued {
-        names,
-        conversations,
-        sequence,
-        event_cursor: events.next_cursor,
-    }
+    Issued { names, conversations, sequence, event_cursor: events.next_cursor }
 }
 
 /// Checks that the IDs and cursors from `lost` do no harm in the cluster that has issued `new`.
@@ -66,9 +58,7 @@ async fn assert_apart(client: &Client, open: &str, lost: &Issued, new: &Issued) 
     let repeated = Vec::from_iter(lost.names.intersection(&new.names));
     assert!(repeated.is_empty(), "{repeated:?}");
     for conversation_id in lost.conversations.iter().cloned() {
-        let found = client
-            .call(GetConversationRequest { conversation_id })
-            .await;
+        let found = client.call(GetConversationRequest { conversation_id }).await;
         assert_eq!(found.unwrap_err().reason, ErrorReason::ConversationNotFound);
     }
     let resume = SupervisorServiceGetTranscriptRequest {
@@ -115,9 +105,7 @@ async fn no_restore_of_a_backup_issues_a_number_again() {
     for label in ["first", "second"] {
         clock.advance_ms(60_000);
         let config = node_config(0, label);
-        server::restore((&config, &env), &backup, &[1])
-            .await
-            .unwrap();
+        server::restore((&config, &env), &backup, &[1]).await.unwrap();
         let node = start_and_wait_ready(&env, config).await.unwrap();
         let client = client_at(&env, &node);
         let new = serve_requests(&client, &open, label).await;
@@ -154,7 +142,5 @@ async fn recovery_from_a_node_that_is_behind_issues_no_number_again() {
     assert_apart(&client, &open, &lost, &new).await;
     assert_eq!(texts(&client, &open).await, ["hello", "recovered"]);
     node.shutdown().await;
-    server::plan_recovery(&config, &env)
-        .await
-        .expect("the data passes verification");
+    server::plan_recovery(&config, &env).await.expect("the data passes verification");
 }

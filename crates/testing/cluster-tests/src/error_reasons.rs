@@ -37,10 +37,8 @@ const ROUTING_CONFIG: &str = include_str!("error_reasons/routing.toml");
 /// Starts three nodes with `ROUTING_CONFIG`.
 pub(super) async fn formed(seed: u64) -> (Env, DevCluster) {
     let env = memory::env(seed);
-    let options = DevOptions {
-        routing_config: Some(ROUTING_CONFIG.to_owned()),
-        ..slow_heartbeat_options()
-    };
+    let options =
+        DevOptions { routing_config: Some(ROUTING_CONFIG.to_owned()), ..slow_heartbeat_options() };
     let dev = formed_with(&env, options).await;
     (env, dev)
 }
@@ -243,10 +241,7 @@ async fn run_scenario(scene: Scene, scenario: impl Future<Output = ObservedReaso
     let observed = scenario.await.0;
     let has = |row: &&ReasonRow| matches!(row.3, Scenario(by) if by == scene);
     let rows: BTreeSet<R> = ROWS.iter().filter(has).map(|row| row.0).collect();
-    assert_eq!(
-        observed, rows,
-        "the reasons that {scene:?} triggered must match its rows"
-    );
+    assert_eq!(observed, rows, "the reasons that {scene:?} triggered must match its rows");
 }
 
 /// Returns true if test code under `path` mentions `reason`, as a variant or by its name.
@@ -255,9 +250,7 @@ fn is_tested_in(path: &Path, reason: R) -> bool {
         return entries.any(|entry| is_tested_in(&entry.unwrap().path(), reason));
     }
     let source = std::fs::read_to_string(path).unwrap_or_default();
-    let is_test_file = ["_test.rs", ".js"]
-        .iter()
-        .any(|end| path.to_string_lossy().ends_with(end));
+    let is_test_file = ["_test.rs", ".js"].iter().any(|end| path.to_string_lossy().ends_with(end));
     let tests = match is_test_file {
         true => source.as_str(),
         false => source.split("mod tests {").nth(1).unwrap_or_default(),
@@ -268,35 +261,23 @@ fn is_tested_in(path: &Path, reason: R) -> bool {
 #[test]
 fn every_error_reason_has_one_row_with_a_trigger() {
     let schema = include_str!("../../../../proto/antiphon/api/v1/common.proto");
-    let values = schema
-        .lines()
-        .filter(|line| line.starts_with("  ERROR_REASON_"));
+    let values = schema.lines().filter(|line| line.starts_with("  ERROR_REASON_"));
     let named = values.map(|line| line.split_whitespace().next().unwrap_or_default());
     let reasons: Vec<R> = named.map(|name| R::from_str_name(name).unwrap()).collect();
-    let rows: Vec<R> = std::iter::once(R::Unspecified)
-        .chain(ROWS.iter().map(|row| row.0))
-        .collect();
+    let rows: Vec<R> =
+        std::iter::once(R::Unspecified).chain(ROWS.iter().map(|row| row.0)).collect();
     assert_eq!(reasons, rows);
     for ReasonRow(reason, code, _, by) in ROWS {
         assert_eq!(*code, requests::errors::code(*reason), "{reason:?}");
         match by {
             Scenario(_) => {}
             BlackBox(file, text, test) => {
-                assert!(
-                    text.contains(&format!("async fn {test}(")),
-                    "{file}: {test}"
-                );
-                assert!(
-                    text.contains(&format!("ErrorReason::{reason:?}")),
-                    "{file}: {reason:?}"
-                );
+                assert!(text.contains(&format!("async fn {test}(")), "{file}: {test}");
+                assert!(text.contains(&format!("ErrorReason::{reason:?}")), "{file}: {reason:?}");
             }
             Component(path) => {
                 let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-                assert!(
-                    is_tested_in(&crates.join(path), *reason),
-                    "{path}: {reason:?}"
-                );
+                assert!(is_tested_in(&crates.join(path), *reason), "{path}: {reason:?}");
             }
             Unreachable(why) => assert_eq!(*reason, R::Internal, "{why}"),
         }

@@ -32,9 +32,7 @@ type ThreadNames = Arc<Mutex<BTreeSet<String>>>;
 
 fn record_thread(io_threads: &ThreadNames) {
     let thread = std::thread::current();
-    io_threads
-        .lock()
-        .insert(thread.name().unwrap_or_default().to_owned());
+    io_threads.lock().insert(thread.name().unwrap_or_default().to_owned());
 }
 
 /// A listener whose connections record the threads that read and write after the preamble.
@@ -144,17 +142,11 @@ async fn channel(network: &Arc<dyn Network>, address: SocketAddr, purpose: ConnP
 
 #[test]
 fn each_executor_does_io_only_for_its_own_connections() {
-    let threads = Threads {
-        raft: 1,
-        edge: 2,
-        compute: 1,
-    };
+    let threads = Threads { raft: 1, edge: 2, compute: 1 };
     let production = server::production(threads).unwrap();
     let env = production.env();
-    for (purpose, executor) in [
-        (ConnPurpose::Forwarding, "edge"),
-        (ConnPurpose::Consensus, "raft"),
-    ] {
+    for (purpose, executor) in [(ConnPurpose::Forwarding, "edge"), (ConnPurpose::Consensus, "raft")]
+    {
         let io_threads = ThreadNames::default();
         let (env, watched) = (env.clone(), io_threads.clone());
         // Listen on the accepting executor. This is the worst case, because the socket is first
@@ -208,9 +200,7 @@ impl grpc::raft::v1::forward_service_server::ForwardService for StubServices {
         &self,
         _: Request<proto_internal::raft::v1::JoinRequest>,
     ) -> Result<Response<proto_internal::raft::v1::JoinResponse>, Status> {
-        Ok(Response::new(
-            proto_internal::raft::v1::JoinResponse::default(),
-        ))
+        Ok(Response::new(proto_internal::raft::v1::JoinResponse::default()))
     }
 
     async fn discover(
@@ -224,9 +214,7 @@ impl grpc::raft::v1::forward_service_server::ForwardService for StubServices {
         &self,
         _: Request<proto_internal::raft::v1::WatchDrillRequest>,
     ) -> Result<Response<proto_internal::raft::v1::WatchDrillResponse>, Status> {
-        Ok(Response::new(
-            proto_internal::raft::v1::WatchDrillResponse::default(),
-        ))
+        Ok(Response::new(proto_internal::raft::v1::WatchDrillResponse::default()))
     }
 }
 
@@ -253,12 +241,9 @@ async fn connection_reaches_only_the_services_of_its_purpose() {
         (ConnPurpose::Forwarding, Code::Unimplemented, Code::Ok),
     ] {
         let channel = channel(&env.network, address, purpose).await;
-        let exchange = RaftServiceClient::new(channel.clone())
-            .exchange(futures::stream::empty())
-            .await;
-        let forward = ForwardServiceClient::new(channel)
-            .forward(futures::stream::empty())
-            .await;
+        let exchange =
+            RaftServiceClient::new(channel.clone()).exchange(futures::stream::empty()).await;
+        let forward = ForwardServiceClient::new(channel).forward(futures::stream::empty()).await;
         let code = |status: Option<Status>| status.map_or(Code::Ok, |status| status.code());
         assert_eq!(code(exchange.err()), consensus, "{purpose:?}");
         assert_eq!(code(forward.err()), forwarding, "{purpose:?}");
@@ -297,9 +282,5 @@ async fn invalid_preamble_is_closed_immediately_and_a_missing_one_times_out() {
         assert!(answer.is_empty());
         assert_eq!(start.elapsed(), ListenerLimits::peers().handshake_timeout);
     }
-    assert_eq!(
-        server.open_connections(),
-        0,
-        "no connection should remain open"
-    );
+    assert_eq!(server.open_connections(), 0, "no connection should remain open");
 }

@@ -39,10 +39,7 @@ async fn flooding_client_is_blocked_and_others_are_served() {
     // Disable the customer rate limit, which is the harder case.
     let routing_config =
         routing_config.replace("customer_commands_max = 40", "customer_commands_max = 0");
-    let options = DevOptions {
-        routing_config: Some(routing_config),
-        ..DevOptions::default()
-    };
+    let options = DevOptions { routing_config: Some(routing_config), ..DevOptions::default() };
     let dev = formed_with(&env, options).await;
     let (_, leader) = addresses_leader_last(&dev).await;
     // Test on the leader and on a node that forwards to it.
@@ -50,19 +47,11 @@ async fn flooding_client_is_blocked_and_others_are_served() {
         let mut node = Stubs::at(&env, &dev.nodes()[at]).await;
         let id = node.open_conversation(&format!("flood-{at}")).await;
         let flooder = Stubs::at(&env, &dev.nodes()[at]).await;
-        let stream = ConversationStream::begin(flooder.channel, &id, 0)
-            .await
-            .unwrap();
+        let stream = ConversationStream::begin(flooder.channel, &id, 0).await.unwrap();
         let accepted = flood(&stream, &id).await;
-        assert!(
-            accepted <= ACCEPTED_MAX,
-            "{accepted} messages were accepted"
-        );
+        assert!(accepted <= ACCEPTED_MAX, "{accepted} messages were accepted");
         let others = Instant::now();
-        let request = OpenRequest {
-            request_id: node.id(),
-            ..opening(&format!("other-{at}"))
-        };
+        let request = OpenRequest { request_id: node.id(), ..opening(&format!("other-{at}")) };
         let opened = node.customers.open(request).await.unwrap().into_inner();
         let request = SendRequest {
             conversation_id: opened.conversation_id,
@@ -73,10 +62,8 @@ async fn flooding_client_is_blocked_and_others_are_served() {
         node.customers.send(request).await.unwrap();
         assert!(others.elapsed() <= OTHERS_WAIT, "{:?}", others.elapsed());
         // The accepted messages are stored and readable.
-        let request = GetTranscriptRequest {
-            conversation_id: id,
-            ..GetTranscriptRequest::default()
-        };
+        let request =
+            GetTranscriptRequest { conversation_id: id, ..GetTranscriptRequest::default() };
         let read = node.customers.get_transcript(request).await.unwrap();
         assert!(!read.into_inner().items.is_empty());
     }

@@ -71,21 +71,12 @@ const FELIX: &str = "felix-braun";
 /// Returns the paths of all free-text fields in requests, such as `LogInRequest.status.reason`.
 fn free_text_fields() -> BTreeSet<String> {
     let pool = DescriptorPool::decode(proto_api::DESCRIPTORS).unwrap();
-    let services = pool
-        .services()
-        .filter(|service| service.package_name() == "antiphon.api.v1");
+    let services = pool.services().filter(|service| service.package_name() == "antiphon.api.v1");
     let requests: Vec<MessageDescriptor> = services
-        .flat_map(|service| {
-            service
-                .methods()
-                .map(|method| method.input())
-                .collect::<Vec<_>>()
-        })
+        .flat_map(|service| service.methods().map(|method| method.input()).collect::<Vec<_>>())
         .collect();
-    let mut pending: Vec<_> = requests
-        .iter()
-        .map(|one| (one.name().to_owned(), one.clone()))
-        .collect();
+    let mut pending: Vec<_> =
+        requests.iter().map(|one| (one.name().to_owned(), one.clone())).collect();
     let mut found = BTreeSet::new();
     while let Some((prefix, message)) = pending.pop() {
         for field in message.fields() {
@@ -145,10 +136,7 @@ impl Markers {
     }
 
     fn not_ready(&mut self, field: &'static str) -> Option<AgentStatus> {
-        Some(AgentStatus {
-            ready: false,
-            reason: self.staff(field),
-        })
+        Some(AgentStatus { ready: false, reason: self.staff(field) })
     }
 
     /// Asserts that `read` contains every marker that has not been read back yet.
@@ -166,9 +154,7 @@ impl Markers {
 }
 
 async fn agent(client: &Client, agent: &str) -> GetAgentResponse {
-    let request = GetAgentRequest {
-        agent: agent.to_owned(),
-    };
+    let request = GetAgentRequest { agent: agent.to_owned() };
     client.supervisor().get_agent(request).await.unwrap()
 }
 
@@ -210,11 +196,8 @@ async fn write_agent_fields(client: &Client, markers: &mut Markers) {
 
 async fn write_sign_out_reason(client: &Client, markers: &mut Markers) {
     let name = "anna-becker";
-    let log_in = LogInRequest {
-        agent: name.to_owned(),
-        device_id: "desk".to_owned(),
-        ..Default::default()
-    };
+    let log_in =
+        LogInRequest { agent: name.to_owned(), device_id: "desk".to_owned(), ..Default::default() };
     client.agent().log_in(log_in).await.unwrap();
     let sign_out = SignOutAgentRequest {
         agent: name.to_owned(),
@@ -228,9 +211,7 @@ async fn write_sign_out_reason(client: &Client, markers: &mut Markers) {
 
 async fn write_queue_fields(client: &Client, markers: &mut Markers) {
     let supervisor = client.supervisor();
-    let get = GetQueueRequest {
-        queue: QUEUE.to_owned(),
-    };
+    let get = GetQueueRequest { queue: QUEUE.to_owned() };
     let pause = PauseQueueRequest {
         queue: QUEUE.to_owned(),
         supervisor: "mia".to_owned(),
@@ -269,14 +250,9 @@ async fn offered(
 ) -> (String, Offer) {
     let id = client.customer().open(open).await.unwrap().conversation_id;
     loop {
-        let event = timeout(WAIT, session.next())
-            .await
-            .expect("an offer arrives");
+        let event = timeout(WAIT, session.next()).await.expect("an offer arrives");
         if let AgentSessionEvent::Offer(offer) = event.expect("the session is open")
-            && offer
-                .conversation
-                .as_ref()
-                .is_some_and(|one| one.conversation_id == id)
+            && offer.conversation.as_ref().is_some_and(|one| one.conversation_id == id)
         {
             return (id, offer);
         }
@@ -309,10 +285,8 @@ async fn answered(client: &Client, session: &mut AgentSession, markers: &mut Mar
         display_name: markers.public("OpenRequest.display_name"),
         topics: vec![markers.public("OpenRequest.topics")],
         text: markers.public("OpenRequest.text"),
-        attachments: markers.file(
-            "OpenRequest.attachments.name",
-            "OpenRequest.attachments.content_type",
-        ),
+        attachments: markers
+            .file("OpenRequest.attachments.name", "OpenRequest.attachments.content_type"),
         ..opening("answered")
     };
     let (id, offer) = offered(client, session, open).await;
@@ -320,10 +294,8 @@ async fn answered(client: &Client, session: &mut AgentSession, markers: &mut Mar
     let send = SendRequest {
         conversation_id: id.clone(),
         text: markers.public("SendRequest.text"),
-        attachments: markers.file(
-            "SendRequest.attachments.name",
-            "SendRequest.attachments.content_type",
-        ),
+        attachments: markers
+            .file("SendRequest.attachments.name", "SendRequest.attachments.content_type"),
         ..Default::default()
     };
     client.customer().send(send).await.unwrap();
@@ -338,29 +310,14 @@ async fn answered(client: &Client, session: &mut AgentSession, markers: &mut Mar
         session: agent(client, GRACE).await.agent.unwrap().session,
         conversation_id: id.clone(),
         owner_epoch: epoch,
-        attachments: markers.file(
-            "ReplyRequest.attachments.name",
-            "ReplyRequest.attachments.content_type",
-        ),
+        attachments: markers
+            .file("ReplyRequest.attachments.name", "ReplyRequest.attachments.content_type"),
         ..Default::default()
     };
     client.agent().reply(reply).await.unwrap();
-    session
-        .reply(&id, epoch, &markers.public("ReplyRequest.text"))
-        .await
-        .unwrap();
-    session
-        .note(&id, epoch, &markers.staff("AddNoteRequest.text"))
-        .await
-        .unwrap();
-    session
-        .close(
-            &id,
-            epoch,
-            &markers.staff("CloseConversationRequest.reason"),
-        )
-        .await
-        .unwrap();
+    session.reply(&id, epoch, &markers.public("ReplyRequest.text")).await.unwrap();
+    session.note(&id, epoch, &markers.staff("AddNoteRequest.text")).await.unwrap();
+    session.close(&id, epoch, &markers.staff("CloseConversationRequest.reason")).await.unwrap();
     let rate = RateRequest {
         conversation_id: id.clone(),
         score: 4,
@@ -374,13 +331,7 @@ async fn answered(client: &Client, session: &mut AgentSession, markers: &mut Mar
 /// Plays a conversation that the agent declines and the customer abandons.
 async fn declined(client: &Client, session: &mut AgentSession, markers: &mut Markers) -> String {
     let (id, offer) = offered(client, session, opening("declined")).await;
-    session
-        .decline(
-            &offer.offer_id,
-            &markers.staff("DeclineOfferRequest.reason"),
-        )
-        .await
-        .unwrap();
+    session.decline(&offer.offer_id, &markers.staff("DeclineOfferRequest.reason")).await.unwrap();
     let close = CloseRequest {
         conversation_id: id.clone(),
         reason: markers.staff("CloseRequest.reason"),
@@ -396,12 +347,7 @@ async fn transferred(client: &Client, session: &mut AgentSession, markers: &mut 
     let epoch = session.accept(&offer).await.unwrap().owner_epoch;
     let to = TransferDestination::Queue("travel-zh".to_owned());
     session
-        .transfer(
-            &id,
-            epoch,
-            to,
-            &markers.staff("TransferConversationRequest.note"),
-        )
+        .transfer(&id, epoch, to, &markers.staff("TransferConversationRequest.note"))
         .await
         .unwrap();
     let triggers_defect = SendRequest {
@@ -416,11 +362,7 @@ async fn transferred(client: &Client, session: &mut AgentSession, markers: &mut 
         reason: markers.staff("UnquarantineConversationRequest.reason"),
         ..Default::default()
     };
-    client
-        .supervisor()
-        .unquarantine_conversation(release)
-        .await
-        .unwrap();
+    client.supervisor().unquarantine_conversation(release).await.unwrap();
     end(client, &id, "done".to_owned()).await;
     id
 }
@@ -447,11 +389,7 @@ async fn supervised(client: &Client, session: &mut AgentSession, markers: &mut M
         reason: markers.staff("RequeueConversationRequest.reason"),
         ..Default::default()
     };
-    client
-        .supervisor()
-        .requeue_conversation(requeue)
-        .await
-        .unwrap();
+    client.supervisor().requeue_conversation(requeue).await.unwrap();
     let assign = AssignConversationRequest {
         conversation_id: id.clone(),
         supervisor: "mia".to_owned(),
@@ -460,11 +398,7 @@ async fn supervised(client: &Client, session: &mut AgentSession, markers: &mut M
         reason: markers.staff("AssignConversationRequest.reason"),
         ..Default::default()
     };
-    client
-        .supervisor()
-        .assign_conversation(assign)
-        .await
-        .unwrap();
+    client.supervisor().assign_conversation(assign).await.unwrap();
     let transfer = SupervisorServiceTransferConversationRequest {
         conversation_id: id.clone(),
         supervisor: "mia".to_owned(),
@@ -472,11 +406,7 @@ async fn supervised(client: &Client, session: &mut AgentSession, markers: &mut M
         reason: markers.staff("SupervisorServiceTransferConversationRequest.reason"),
         ..Default::default()
     };
-    client
-        .supervisor()
-        .transfer_conversation(transfer)
-        .await
-        .unwrap();
+    client.supervisor().transfer_conversation(transfer).await.unwrap();
     end(client, &id, markers.staff("EndConversationRequest.reason")).await;
     id
 }
@@ -486,9 +416,7 @@ async fn supervised(client: &Client, session: &mut AgentSession, markers: &mut M
 async fn assert_readable(client: &Client, ids: &[String], markers: &Markers) {
     let (mut staff, mut customer) = (String::new(), String::new());
     for id in ids {
-        let get = GetConversationRequest {
-            conversation_id: id.clone(),
-        };
+        let get = GetConversationRequest { conversation_id: id.clone() };
         let details = client.supervisor().get_conversation(get).await.unwrap();
         let transcript = client.supervisor().transcript(id).await.unwrap();
         staff += &format!("{details:?} {transcript:?}");
@@ -538,9 +466,7 @@ async fn every_free_text_field_can_be_read_back() {
     markers.checked = markers.fields.len();
 
     let drain = DrainRequest {
-        target: Some(DrainTarget {
-            target: Some(drain_target::Target::Site("fra".to_owned())),
-        }),
+        target: Some(DrainTarget { target: Some(drain_target::Target::Site("fra".to_owned())) }),
         reason: markers.staff("DrainRequest.reason"),
         ..Default::default()
     };
@@ -551,11 +477,8 @@ async fn every_free_text_field_can_be_read_back() {
     };
     markers.read_back(&crate::dev_cluster::status_until(&env, &dev.nodes()[0], is_drained).await);
 
-    let written: BTreeSet<String> = markers
-        .fields
-        .iter()
-        .map(|(field, _)| (*field).to_owned())
-        .collect();
+    let written: BTreeSet<String> =
+        markers.fields.iter().map(|(field, _)| (*field).to_owned()).collect();
     assert_eq!(
         written,
         free_text_fields(),

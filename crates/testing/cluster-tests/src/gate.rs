@@ -29,10 +29,7 @@ const PASSWORD: &str = "correct horse battery staple";
 /// The callers that each of these RPCs admits, written independently of the schemas. `key` has only
 /// the scope `cluster:read`.
 const ADMITTED: [(&str, &str); 7] = [
-    (
-        "AuthService/SignIn",
-        "anonymous customer agent supervisor admin key",
-    ),
+    ("AuthService/SignIn", "anonymous customer agent supervisor admin key"),
     ("ConversationService/Send", "customer admin"),
     ("AgentService/AgentSession", "agent supervisor admin"),
     ("SupervisorService/WatchRealtimeStats", "supervisor admin"),
@@ -108,10 +105,7 @@ async fn callers(admin: &Client) -> [(&'static str, Option<String>); 6] {
         ("anonymous", None),
         ("customer", Some(admin.call(visitor).await.unwrap().token)),
         ("agent", Some(sign_up(admin, "gate-a", Role::Agent).await)),
-        (
-            "supervisor",
-            Some(sign_up(admin, "gate-s", Role::Supervisor).await),
-        ),
+        ("supervisor", Some(sign_up(admin, "gate-s", Role::Supervisor).await)),
         ("admin", Some(sign_up(admin, "gate-r", Role::Admin).await)),
         ("key", Some(admin.call(key).await.unwrap().key)),
     ]
@@ -129,9 +123,7 @@ async fn every_rpc_admits_exactly_the_callers_in_its_access_rule() {
     for (name, token) in callers(&client_of(&env, address)).await {
         let mut principal = None;
         if let Some(token) = &token {
-            let caller = anonymous_client_of(&env, address)
-                .with_token(token)
-                .unwrap();
+            let caller = anonymous_client_of(&env, address).with_token(token).unwrap();
             principal = caller.call(GetIdentityRequest {}).await.unwrap().principal;
         }
         pace.reset();
@@ -173,16 +165,11 @@ async fn disabling_a_user_ends_their_streams_on_every_node() {
         let user = anonymous_client_of(&env, &[address]).with_token(&token);
         user.unwrap().call(GetIdentityRequest {}).await.unwrap();
         let channel = connect_anonymously(&env, node).await;
-        let mut stream = start_call(&channel, (path, Some(&token)), &[])
-            .await
-            .unwrap();
+        let mut stream = start_call(&channel, (path, Some(&token)), &[]).await.unwrap();
         assert!(stream.message().await.unwrap().is_some());
         streams.push(final_error(Ok(stream)));
     }
-    let disable = DisableUserRequest {
-        name: "gate-s".to_owned(),
-        ..DisableUserRequest::default()
-    };
+    let disable = DisableUserRequest { name: "gate-s".to_owned(), ..DisableUserRequest::default() };
     admin.call(disable).await.unwrap();
     let ended = timeout(Duration::from_secs(5), futures::future::join_all(streams));
     for status in ended.await.expect("the streams end within 5 s") {
@@ -200,10 +187,7 @@ fn certificate() -> (String, String) {
 async fn install(env: &Env, chain: &str, key: &str) {
     env.disk.create_dir_all(Path::new("/tls")).await.unwrap();
     for (path, text) in [("/tls/chain.pem", chain), ("/tls/key.pem", key)] {
-        let options = OpenFileOptions {
-            create: CreateMode::IfMissing,
-            queue: DiskQueue::Bulk,
-        };
+        let options = OpenFileOptions { create: CreateMode::IfMissing, queue: DiskQueue::Bulk };
         let file = env.disk.open(Path::new(path), options).await.unwrap();
         file.truncate(0).await.unwrap();
         file.write_at(0, text.to_owned().into()).await.unwrap();
@@ -220,18 +204,11 @@ async fn is_trusted(env: &Env, address: &str, ca_pem: &str) -> bool {
         }),
         ..ClientDeps::default()
     };
-    let options = Options {
-        attempts: 1,
-        ca_pem: Some(ca_pem.into()),
-        ..Options::default()
-    };
+    let options = Options { attempts: 1, ca_pem: Some(ca_pem.into()), ..Options::default() };
     let client = Client::connect_with([format!("https://{address}")], options, deps).unwrap();
     let error = client.call(GetStatusRequest {}).await.unwrap_err();
     let is_answered = error.reason == ErrorReason::Unauthenticated;
-    assert!(
-        is_answered || error.kind == CallErrorKind::Unreachable,
-        "{error:?}"
-    );
+    assert!(is_answered || error.kind == CallErrorKind::Unreachable, "{error:?}");
     is_answered
 }
 
@@ -242,27 +219,18 @@ async fn certificate_that_is_about_to_expire_is_a_problem_until_it_is_replaced()
     let now = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_millis(env.clock.now_ms());
     params.not_after = now + Duration::from_secs(3 * 86_400);
     let key = rcgen::KeyPair::generate().unwrap();
-    install(
-        &env,
-        &params.self_signed(&key).unwrap().pem(),
-        &key.serialize_pem(),
-    )
-    .await;
+    install(&env, &params.self_signed(&key).unwrap().pem(), &key.serialize_pem()).await;
     let mut config = Config::default();
     config.site.name = "fra".to_owned();
     config.node.data_dir = "/fra".to_owned();
     config.limits.log_segment_mib = 1;
     config.tls.cert_file = "/tls/chain.pem".to_owned();
     config.tls.key_file = "/tls/key.pem".to_owned();
-    server::init(&config, &env, Default::default())
-        .await
-        .unwrap();
+    server::init(&config, &env, Default::default()).await.unwrap();
     let node = server::run(config, env.clone()).await.unwrap();
     let is_reported = || {
         let problems = node.service_context().problems.list();
-        problems
-            .iter()
-            .any(|problem| problem.contains("certificate expires within 3 days"))
+        problems.iter().any(|problem| problem.contains("certificate expires within 3 days"))
     };
     assert!(is_reported());
 
@@ -285,9 +253,7 @@ async fn certificate_is_reloaded_unless_the_new_files_are_invalid() {
     config.limits.log_segment_mib = 1;
     config.tls.cert_file = "/tls/chain.pem".to_owned();
     config.tls.key_file = "/tls/key.pem".to_owned();
-    server::init(&config, &env, Default::default())
-        .await
-        .unwrap();
+    server::init(&config, &env, Default::default()).await.unwrap();
     let node = server::run(config, env.clone()).await.unwrap();
     let address = node.addresses().api.to_string();
     // A client that never starts its handshake does not delay others.
@@ -297,10 +263,7 @@ async fn certificate_is_reloaded_unless_the_new_files_are_invalid() {
 
     install(&env, &new.0, &old.1).await;
     sleep(RELOAD_WAIT).await;
-    assert!(
-        is_trusted(&env, &address, &old.0).await,
-        "the key does not match"
-    );
+    assert!(is_trusted(&env, &address, &old.0).await, "the key does not match");
 
     install(&env, &new.0, &new.1).await;
     sleep(RELOAD_WAIT).await;

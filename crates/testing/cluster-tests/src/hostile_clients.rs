@@ -86,9 +86,7 @@ impl Schema {
             return Just(Vec::new()).boxed();
         };
         let fields = message.field.iter();
-        let fields: Vec<_> = fields
-            .map(|field| self.field(field, known, depth))
-            .collect();
+        let fields: Vec<_> = fields.map(|field| self.field(field, known, depth)).collect();
         fields.prop_map(|fields| fields.concat()).boxed()
     }
 
@@ -108,9 +106,7 @@ impl Schema {
                 .message(field.type_name(), known, depth + 1)
                 .prop_map(move |message| length_delimited(number, &message))
                 .boxed(),
-            _ => numbers()
-                .prop_map(move |value| varint(number, value))
-                .boxed(),
+            _ => numbers().prop_map(move |value| varint(number, value)).boxed(),
         };
         let times = match field.label() {
             Label::Repeated => 0..20_usize,
@@ -214,9 +210,7 @@ fn cases(schema: &Schema, known: &[String]) -> BoxedStrategy<Case> {
 /// Checks that a status is one of the API's own refusals and not an internal error.
 fn check_status(status: &Status) -> Result<(), String> {
     let details = status.get_error_details();
-    let info = details
-        .error_info()
-        .ok_or("the status has no error reason")?;
+    let info = details.error_info().ok_or("the status has no error reason")?;
     if info.domain != "antiphon" {
         return Err(format!("unexpected error domain {}", info.domain));
     }
@@ -239,10 +233,7 @@ fn check_stream_message(path: &str, message: &[u8]) -> Result<(), String> {
         |refusal: Option<Refusal>| check_reason(refusal.unwrap_or_default().reason());
     if path.ends_with("/Attach") {
         use stream_conversation_response::Response;
-        match StreamConversationResponse::decode(message)
-            .unwrap()
-            .response
-        {
+        match StreamConversationResponse::decode(message).unwrap().response {
             Some(Response::Refused(refused)) => check_refusal(refused.refusal),
             Some(Response::Ended(ended)) => check_reason(ended.reason()),
             _ => Ok(()),
@@ -287,15 +278,11 @@ async fn run_case(raw: &RawClient, (method, messages): Case) -> Result<(), Strin
 async fn random_requests_get_response_or_refusal_and_nodes_keep_serving() {
     let env = memory::env(71);
     let routing_config = include_str!("error_reasons/routing.toml").to_owned();
-    let options = DevOptions {
-        routing_config: Some(routing_config),
-        ..DevOptions::default()
-    };
+    let options = DevOptions { routing_config: Some(routing_config), ..DevOptions::default() };
     let dev = formed_with(&env, options).await;
     let mut node = Stubs::at(&env, &dev.nodes()[0]).await;
-    let mut known: Vec<String> = ["web", "desk", "strict", "ana", "ben", "kim", "de", "c1"]
-        .map(str::to_owned)
-        .to_vec();
+    let mut known: Vec<String> =
+        ["web", "desk", "strict", "ana", "ben", "kim", "de", "c1"].map(str::to_owned).to_vec();
     known.extend(["sha-n1", "fra-n1", "mia", "o1-1-1", "o1-1-2", "phone"].map(str::to_owned));
     for customer in ["one", "two", "three"] {
         known.push(node.open_conversation(customer).await);
@@ -339,10 +326,7 @@ async fn assert_still_serving(node: &mut Stubs) {
         reason: "on again".to_owned(),
     };
     let _ = node.supervisor.resume_queue(resume).await;
-    let request = OpenRequest {
-        request_id: node.id(),
-        queue: "strict".to_owned(),
-        ..opening("afterwards")
-    };
+    let request =
+        OpenRequest { request_id: node.id(), queue: "strict".to_owned(), ..opening("afterwards") };
     node.customers.open(request).await.unwrap();
 }

@@ -47,15 +47,10 @@ async fn incident_notifies_widgets_collects_customers_and_undoes_its_playbook() 
         ask_to_return_later: true,
         ..Playbook::default()
     });
-    let set = SetPlaybookRequest {
-        request_id: String::new(),
-        playbook,
-    };
+    let set = SetPlaybookRequest { request_id: String::new(), playbook };
     client.call(set).await.unwrap();
-    let mut watch = WatchNoticesRequest {
-        account: "web-us".to_owned(),
-        ..WatchNoticesRequest::default()
-    };
+    let mut watch =
+        WatchNoticesRequest { account: "web-us".to_owned(), ..WatchNoticesRequest::default() };
     watch.version = widget.call(watch.clone()).await.unwrap().version;
 
     let details = Some(IncidentDetails {
@@ -65,10 +60,7 @@ async fn incident_notifies_widgets_collects_customers_and_undoes_its_playbook() 
         playbook: "storm".to_owned(),
         ..IncidentDetails::default()
     });
-    let open = client.call(OpenIncidentRequest {
-        request_id: String::new(),
-        details,
-    });
+    let open = client.call(OpenIncidentRequest { request_id: String::new(), details });
     let (shown, opened) = tokio::join!(timeout(Duration::from_secs(2), widget.call(watch)), open);
     assert!(shown.unwrap().unwrap().notices[0].ask_to_return_later);
     let incident_id = opened.unwrap().incident_id;

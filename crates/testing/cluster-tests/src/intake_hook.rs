@@ -37,10 +37,7 @@ impl IntakeService for TestHook {
             _ => {}
         }
         let queue = "vip".to_owned();
-        Ok(Response::new(DecideResponse {
-            queue,
-            ..DecideResponse::default()
-        }))
+        Ok(Response::new(DecideResponse { queue, ..DecideResponse::default() }))
     }
 }
 
@@ -55,19 +52,11 @@ fn serving(env: &Env, listener: Box<dyn Listener>) -> Server {
         routes: Routes::new(IntakeServiceServer::new(TestHook)).prepare(),
         executor: env.edge.clone(),
     });
-    Server::start(
-        listener,
-        callers,
-        ListenerLimits::api(16, WAIT),
-        &env.random,
-    )
+    Server::start(listener, callers, ListenerLimits::api(16, WAIT), &env.random)
 }
 
 fn config() -> IntakeConfig {
-    IntakeConfig {
-        hook: format!("http://{SERVICE}"),
-        ..IntakeConfig::default()
-    }
+    IntakeConfig { hook: format!("http://{SERVICE}"), ..IntakeConfig::default() }
 }
 
 #[tokio::test(start_paused = true)]
@@ -91,10 +80,7 @@ async fn hook_chooses_the_queue_and_failures_fall_back_to_the_routing_config() {
         };
         let opened = client.customer().open(request).await;
         let opened = opened.expect("the conversation opens even if the hook fails");
-        let read = client
-            .supervisor()
-            .transcript(&opened.conversation_id)
-            .await;
+        let read = client.supervisor().transcript(&opened.conversation_id).await;
         read.unwrap().conversation.queue
     };
     let usual = queue_for("no").await;
@@ -108,9 +94,8 @@ async fn hook_chooses_the_queue_and_failures_fall_back_to_the_routing_config() {
 #[tokio::test(start_paused = true)]
 async fn client_reconnects_after_consecutive_timeouts() {
     let env = memory::env(82);
-    let hook = IntakeHookClient::new(&config(), &env)
-        .await
-        .expect("the hook configuration is valid");
+    let hook =
+        IntakeHookClient::new(&config(), &env).await.expect("the hook configuration is valid");
     let hook = hook.expect("a hook is configured");
     let mut listener = port(&env).await;
     let accepting = async move {
@@ -134,15 +119,11 @@ async fn client_reconnects_after_consecutive_timeouts() {
 async fn calls_over_the_concurrency_limit_are_skipped() {
     let env = memory::env(83);
     let _server = serving(&env, port(&env).await);
-    let hook = IntakeHookClient::new(&config(), &env)
-        .await
-        .expect("the hook configuration is valid");
+    let hook =
+        IntakeHookClient::new(&config(), &env).await.expect("the hook configuration is valid");
     let hook = hook.expect("a hook is configured");
     let slow = || {
-        let decide_request = DecideRequest {
-            text: "slow".to_owned(),
-            ..DecideRequest::default()
-        };
+        let decide_request = DecideRequest { text: "slow".to_owned(), ..DecideRequest::default() };
         let hook: Arc<IntakeHookClient> = hook.clone();
         async move { hook.decide(decide_request).await }
     };

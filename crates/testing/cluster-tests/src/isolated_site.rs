@@ -51,9 +51,7 @@ pub(super) async fn restart_nodes<const N: usize>(env: &Env, indexes: [usize; N]
     let nodes = indexes.map(|at| start_and_wait_ready(env, config(&options(), at)));
     let nodes = join_all(nodes).await.into_iter().map(Result::unwrap);
     let nodes: Vec<Node> = nodes.collect();
-    nodes
-        .try_into()
-        .unwrap_or_else(|_| panic!("expected one node per index"))
+    nodes.try_into().unwrap_or_else(|_| panic!("expected one node per index"))
 }
 
 /// Sends a message at an isolated site and asserts that it is spooled (stored locally for later
@@ -75,9 +73,7 @@ pub(super) async fn send_expecting_spool(
         }
         panic!("the stream has ended");
     };
-    let request_id = timeout(WAIT, spooled_event)
-        .await
-        .expect("the spooled event arrives");
+    let request_id = timeout(WAIT, spooled_event).await.expect("the spooled event arrives");
     assert_eq!(request_id, unsent.draft.request_id);
     (conversation, request_id)
 }
@@ -103,11 +99,7 @@ async fn isolated_site_spools_message_and_delivers_it_once_after_recovery() {
         problems.any(|problem| problem.contains("1 customer message is spooled on this node"))
     };
     status_until(&env, sha, waits).await;
-    assert_eq!(
-        near.inspector().spooled_messages(),
-        1,
-        "the site's other node has a copy"
-    );
+    assert_eq!(near.inspector().spooled_messages(), 1, "the site's other node has a copy");
 
     let [fra, iad] = restart_nodes(&env, [1, 2]).await;
     let acked = async {
@@ -118,12 +110,7 @@ async fn isolated_site_spools_message_and_delivers_it_once_after_recovery() {
         }
         panic!("the stream has ended");
     };
-    assert_eq!(
-        timeout(WAIT, acked)
-            .await
-            .expect("the message is delivered"),
-        request_id
-    );
+    assert_eq!(timeout(WAIT, acked).await.expect("the message is delivered"), request_id);
     let is_healthy = |status: &GetStatusResponse| status.health() == Health::Ok;
     status_until(&env, sha, is_healthy).await;
     assert_eq!(near.inspector().spooled_messages(), 0);
@@ -155,21 +142,14 @@ async fn node_without_replica_spools_through_local_node_with_replica() {
     let env = memory::env(104);
     let dev = formed(&env).await;
     let near = join_second_node(&env, &dev).await;
-    assert!(
-        near.cells().all().is_empty(),
-        "the site already has a voter"
-    );
+    assert!(near.cells().all().is_empty(), "the site already has a voter");
     let client = client_of(&env, &dev.api_addresses());
     let id = open_conversation(&client).await;
     dev.nodes()[1].kill().await;
     dev.nodes()[2].kill().await;
     assert_spooled_by(&env, &near, &id).await;
     for node in [&dev.nodes()[0], &near] {
-        assert_eq!(
-            node.inspector().spooled_messages(),
-            1,
-            "both nodes store the message"
-        );
+        assert_eq!(node.inspector().spooled_messages(), 1, "both nodes store the message");
     }
     let [fra, iad] = restart_nodes(&env, [1, 2]).await;
     let is_healthy = |status: &GetStatusResponse| status.health() == Health::Ok;
@@ -190,10 +170,7 @@ async fn former_replica_spools_through_local_voter() {
     // The site's second node is only a voter while another site also has a second node.
     let near = join_second_node(&env, &dev).await;
     let far = join_node_at(&env, &dev, (1, "fra-n2")).await;
-    status_until(&env, sha, |_| {
-        near.cells().voting_replicas().len() == SITES.len()
-    })
-    .await;
+    status_until(&env, sha, |_| near.cells().voting_replicas().len() == SITES.len()).await;
     let mut operator = Stubs::at(&env, sha).await;
     let removed = RemoveNodeRequest {
         request_id: operator.id(),
@@ -229,9 +206,7 @@ async fn message_for_unreachable_cell_is_spooled_while_other_cells_have_quorum()
 
     // Kill two of this cell's three voters. Every other cell only loses one of three.
     let cell = CellId(cell_of(&there)[1..].parse().unwrap());
-    let members = dev.nodes()[0].inspector().control().cells[&cell]
-        .members
-        .clone();
+    let members = dev.nodes()[0].inspector().control().cells[&cell].members.clone();
     let votes = |node: &&Node| members.values().any(|id| id.0 == node.identity().node_id);
     let [near, lost] = dev.nodes().iter().filter(votes).collect::<Vec<_>>()[..] else {
         panic!("two of the original sites must be voters in the new cell");
@@ -240,13 +215,9 @@ async fn message_for_unreachable_cell_is_spooled_while_other_cells_have_quorum()
     lost.kill().await;
     tokio::time::sleep(WAIT).await;
     let here = client_of(&env, &[near.addresses().api.to_string()]);
-    let reachable = here
-        .customer()
-        .stream_conversation(&before.conversation_id, 0);
+    let reachable = here.customer().stream_conversation(&before.conversation_id, 0);
     reachable.send("are you there?").await.unwrap();
-    let conversation = here
-        .customer()
-        .stream_conversation(&there.conversation_id, 0);
+    let conversation = here.customer().stream_conversation(&there.conversation_id, 0);
     let unsent = conversation.send("is anyone there?").await.unwrap_err();
     assert_eq!(unsent.error.reason, ErrorReason::Spooled, "{unsent}");
     for node in dev.nodes() {
@@ -259,10 +230,7 @@ async fn spooled_message_for_closed_conversation_opens_new_one() {
     let env = memory::env(102);
     let dev = formed(&env).await;
     let client = client_of(&env, &dev.api_addresses()[..1]);
-    let level = CustomerAttribute {
-        name: "level".to_owned(),
-        value: "gold".to_owned(),
-    };
+    let level = CustomerAttribute { name: "level".to_owned(), value: "gold".to_owned() };
     let first = OpenRequest {
         account: "web-us".to_owned(),
         customer: "ann".to_owned(),
@@ -281,10 +249,7 @@ async fn spooled_message_for_closed_conversation_opens_new_one() {
     dev.nodes()[0].kill().await;
     let [fra, iad] = restart_nodes(&env, [1, 2]).await;
     let others = client_of(&env, &dev.api_addresses()[1..]);
-    let close = CloseRequest {
-        conversation_id: id.clone(),
-        ..CloseRequest::default()
-    };
+    let close = CloseRequest { conversation_id: id.clone(), ..CloseRequest::default() };
     others.customer().close(close).await.unwrap();
     let [sha] = restart_nodes(&env, [0]).await;
     let is_healthy = |status: &GetStatusResponse| status.health() == Health::Ok;
@@ -300,9 +265,7 @@ async fn spooled_message_for_closed_conversation_opens_new_one() {
     assert_eq!(texts(&others, &id).await, ["hello"]);
     let new = texts(&others, &found.conversation_id).await;
     assert_eq!(new, ["is anyone there?"]);
-    let request = GetConversationRequest {
-        conversation_id: found.conversation_id,
-    };
+    let request = GetConversationRequest { conversation_id: found.conversation_id };
     let shown = others.supervisor().get_conversation(request).await;
     let shown = shown.unwrap().conversation.unwrap();
     assert_eq!(shown.attributes, [level]);
@@ -354,24 +317,13 @@ async fn spooled_messages_of_new_customer_form_one_conversation_in_order() {
     };
     status_until(&env, &fra, led).await;
     let others = client_of(&env, &dev.api_addresses()[1..]);
-    let begun = others
-        .customer()
-        .open(open_request("joan", 0))
-        .await
-        .unwrap();
-    assert!(
-        !begun.existing,
-        "the other sites have not received the spooled messages"
-    );
+    let begun = others.customer().open(open_request("joan", 0)).await.unwrap();
+    assert!(!begun.existing, "the other sites have not received the spooled messages");
     let [sha] = restart_nodes(&env, [0]).await;
     let is_healthy = |status: &GetStatusResponse| status.health() == Health::Ok;
     status_until(&env, &sha, is_healthy).await;
     for customer in ["joan", "lee"] {
-        let found = others
-            .customer()
-            .open(open_request(customer, 2))
-            .await
-            .unwrap();
+        let found = others.customer().open(open_request(customer, 2)).await.unwrap();
         assert!(found.existing, "{customer} has a conversation");
         assert_eq!(texts(&others, &found.conversation_id).await, MESSAGES);
         let is_joan_s = found.conversation_id == begun.conversation_id;
@@ -400,13 +352,9 @@ texts.closed = "We open again: {opens}"
 #[tokio::test(start_paused = true)]
 async fn isolated_site_refuses_closed_queue_instead_of_spooling() {
     let env = memory::env(109);
-    let routing_config = options()
-        .routing_config
-        .map(|routing_config| format!("{routing_config}{CLOSED_QUEUE}"));
-    let options = DevOptions {
-        routing_config,
-        ..options()
-    };
+    let routing_config =
+        options().routing_config.map(|routing_config| format!("{routing_config}{CLOSED_QUEUE}"));
+    let options = DevOptions { routing_config, ..options() };
     let dev = dev(env.clone(), options).await.unwrap();
     wait_ready(&dev).await;
     let sha = &dev.nodes()[0];
@@ -416,10 +364,7 @@ async fn isolated_site_refuses_closed_queue_instead_of_spooling() {
     let is_isolated = |status: &GetStatusResponse| site_state(status, "sha") == SiteState::Isolated;
     status_until(&env, sha, is_isolated).await;
     let mut here = Stubs::at(&env, sha).await;
-    let opening = OpenRequest {
-        queue: "relic".to_owned(),
-        ..open_request("joan", 0)
-    };
+    let opening = OpenRequest { queue: "relic".to_owned(), ..open_request("joan", 0) };
     let refused = here.customers.open(opening).await.unwrap_err();
     let info = refused.get_details_error_info().unwrap();
     assert_eq!(info.reason, "QUEUE_CLOSED", "{refused:?}");
@@ -487,10 +432,7 @@ async fn refused_spooled_message_does_not_block_other_customers_and_can_be_dropp
         ..DropSpooledMessageRequest::default()
     };
     for dropped in [true, false] {
-        let answer = here
-            .cluster
-            .drop_spooled_message(drop_request.clone())
-            .await;
+        let answer = here.cluster.drop_spooled_message(drop_request.clone()).await;
         assert_eq!(answer.unwrap().into_inner().dropped, dropped);
     }
     assert_eq!(sha.inspector().spooled_messages(), 0);

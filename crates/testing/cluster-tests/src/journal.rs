@@ -35,9 +35,7 @@ fn config(site: &str) -> Config {
 
 /// Starts a three-site cluster. The tests inspect the first node.
 async fn formed(env: &Env) -> [Node; 3] {
-    init(&config("sha"), env, InitOptions::default())
-        .await
-        .unwrap();
+    init(&config("sha"), env, InitOptions::default()).await.unwrap();
     let first = run(config("sha"), env.clone()).await.unwrap();
     let join = |site| {
         let mut joining = config(site);
@@ -45,11 +43,7 @@ async fn formed(env: &Env) -> [Node; 3] {
         joining.cluster.join_token = first.join_token(&joining.site.name);
         run(joining, env.clone())
     };
-    let nodes = [
-        first.clone(),
-        join("fra").await.unwrap(),
-        join("iad").await.unwrap(),
-    ];
+    let nodes = [first.clone(), join("fra").await.unwrap(), join("iad").await.unwrap()];
     for node in &nodes {
         is_ready(node).await;
     }
@@ -60,20 +54,14 @@ async fn formed(env: &Env) -> [Node; 3] {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(Duration::from_secs(60), all_started)
-        .await
-        .expect("each site gets its cell");
+    timeout(Duration::from_secs(60), all_started).await.expect("each site gets its cell");
     nodes
 }
 
 async fn is_ready(node: &Node) {
     let mut ready = node.ready();
     let wait = ready.wait_for(|ready| *ready);
-    drop(
-        timeout(Duration::from_secs(60), wait)
-            .await
-            .expect("the node becomes ready"),
-    );
+    drop(timeout(Duration::from_secs(60), wait).await.expect("the node becomes ready"));
 }
 
 /// Restarts the first node and waits until it is ready.
@@ -93,9 +81,7 @@ async fn append(log: &GroupLog, bytes: usize) {
         payload: Bytes::from(vec![0x5a; bytes]),
     };
     let (reply, answer) = oneshot::channel();
-    log.append(vec![record], |outcome| drop(reply.send(outcome)))
-        .await
-        .unwrap();
+    log.append(vec![record], |outcome| drop(reply.send(outcome))).await.unwrap();
     answer.await.unwrap().unwrap();
 }
 
@@ -114,19 +100,14 @@ async fn fill(node: &Node) {
             log.purge(log.last().unwrap(), None).await.unwrap();
         }
     };
-    timeout(Duration::from_secs(300), moved_on)
-        .await
-        .expect("the lagging groups purge their logs");
+    timeout(Duration::from_secs(300), moved_on).await.expect("the lagging groups purge their logs");
     // Wait for one maintenance sweep.
     sleep(Duration::from_secs(11)).await;
 }
 
 async fn journal_status(env: &Env, node: &Node) -> JournalView {
     let channel = admin_channel(env, node).await;
-    let answer = ClusterServiceClient::new(channel)
-        .get_status(GetStatusRequest {})
-        .await
-        .unwrap();
+    let answer = ClusterServiceClient::new(channel).get_status(GetStatusRequest {}).await.unwrap();
     let nodes = answer.into_inner().nodes;
     let view = nodes.into_iter().find(|view| view.node == "sha-n1");
     let view = view.expect("the node is listed in the status");
@@ -137,11 +118,8 @@ async fn journal_status(env: &Env, node: &Node) -> JournalView {
 #[tokio::test(start_paused = true)]
 async fn status_shows_the_journal_and_retention_limits_hold_across_a_restart() {
     let (disk, clock) = (MemoryDisk::default(), ManualClock::default());
-    let env = Env {
-        disk: Arc::new(disk.clone()),
-        clock: Arc::new(clock.clone()),
-        ..memory::env(1)
-    };
+    let env =
+        Env { disk: Arc::new(disk.clone()), clock: Arc::new(clock.clone()), ..memory::env(1) };
     let [node, fra, iad] = formed(&env).await;
     assert_eq!(journal_status(&env, &node).await.segments, 0);
     fill(&node).await;
@@ -153,18 +131,11 @@ async fn status_shows_the_journal_and_retention_limits_hold_across_a_restart() {
     assert_eq!(names, ["control", "c1", "c2", "c3", "c77"]);
     assert!(view.ranges.iter().all(|range| range.first <= range.last));
     // When disk space runs low, the journal shrinks to leave at least 64 segments free.
-    let used: u64 = disk
-        .paths()
-        .iter()
-        .map(|path| disk.content(path).unwrap().len() as u64)
-        .sum();
+    let used: u64 = disk.paths().iter().map(|path| disk.content(path).unwrap().len() as u64).sum();
     disk.faults(|faults| faults.capacity_bytes = Some(used + 60 * MIB));
     sleep(Duration::from_secs(11)).await;
     let short = journal_status(&env, &node).await;
-    assert!(
-        short.segments < view.segments && short.segments > 0,
-        "{short:?}"
-    );
+    assert!(short.segments < view.segments && short.segments > 0, "{short:?}");
     assert!(env.disk.free_space("/sha".as_ref()).await.unwrap() >= 64 * MIB);
     disk.faults(|faults| faults.capacity_bytes = None);
     // The journal survives a restart, and old segments expire based on the clock alone.
@@ -198,10 +169,7 @@ async fn node_starts_with_a_corrupt_or_missing_journal() {
         match at % 4 {
             0 => env.disk.remove(&path).await.unwrap(),
             1 => file.truncate(at as u64 * 1_000).await.unwrap(),
-            2 => file
-                .write_at(at as u64 * 2_000, Bytes::from(vec![0xa5; 512]))
-                .await
-                .unwrap(),
+            2 => file.write_at(at as u64 * 2_000, Bytes::from(vec![0xa5; 512])).await.unwrap(),
             _ => file.truncate(0).await.unwrap(),
         }
     }

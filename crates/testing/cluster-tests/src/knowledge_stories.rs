@@ -52,14 +52,8 @@ async fn visitor_finds_and_rates_an_article_that_was_published_through_another_n
     timeout(WAIT, replicated).await.unwrap();
 
     let found = search("luggage claims", false).await;
-    assert_eq!(
-        Vec::from_iter(found.iter().map(|it| &it.title)),
-        ["Lost luggage"]
-    );
-    let vote = |id: &str| api::VoteArticleRequest {
-        article_id: id.to_owned(),
-        helpful: true,
-    };
+    assert_eq!(Vec::from_iter(found.iter().map(|it| &it.title)), ["Lost luggage"]);
+    let vote = |id: &str| api::VoteArticleRequest { article_id: id.to_owned(), helpful: true };
     let hidden = ann.call(vote("luggage-claims.en")).await.unwrap_err();
     assert_eq!(hidden.reason, ErrorReason::NotFound);
     // A new token from the same address is the same voter.
@@ -67,15 +61,9 @@ async fn visitor_finds_and_rates_an_article_that_was_published_through_another_n
         voter.call(vote("lost-luggage.en")).await.unwrap();
     }
     let local = client_of(&env, &addresses[..1]);
-    let listed = local
-        .call(api::ListArticlesRequest::default())
-        .await
-        .unwrap();
+    let listed = local.call(api::ListArticlesRequest::default()).await.unwrap();
     assert_eq!(listed.articles[0].helpful_votes, 1);
     let failed = admin.call(api::ListFailedSearchesRequest {}).await.unwrap();
-    assert_eq!(
-        Vec::from_iter(failed.searches.iter().map(|it| &it.query)),
-        ["lost luggage"]
-    );
+    assert_eq!(Vec::from_iter(failed.searches.iter().map(|it| &it.query)), ["lost luggage"]);
     dev.shutdown().await;
 }

@@ -23,10 +23,7 @@ async fn full_conversation_is_archived_and_read_as_one() {
     let id = open_conversation(&client).await;
     let text = "x".repeat(TEXT_BYTES);
     for n in 2..CUSTOMER_LIMIT.bytes as usize / TEXT_BYTES {
-        let sent = client
-            .customer()
-            .send(message(&id, &format!("m{n}"), &text))
-            .await;
+        let sent = client.customer().send(message(&id, &format!("m{n}"), &text)).await;
         assert_eq!(sent.unwrap().conversation_id, id);
     }
     let last = send_and_close(&client, &message(&id, "last", &text)).await;

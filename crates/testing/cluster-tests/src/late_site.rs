@@ -41,19 +41,13 @@ languages = { en = 5 }
 }
 
 pub(super) async fn join_site(env: &Env, dev: &DevCluster, site: &str) -> Node {
-    let machine = Env {
-        disk: Arc::new(MemoryDisk::default()),
-        ..env.clone()
-    };
+    let machine = Env { disk: Arc::new(MemoryDisk::default()), ..env.clone() };
     join_site_on(&machine, dev, site).await
 }
 
 /// Starts a node at a new site, using the disk of `machine`.
 pub(super) async fn join_site_on(machine: &Env, dev: &DevCluster, site: &str) -> Node {
-    let options = DevOptions {
-        port: 0,
-        ..DevOptions::default()
-    };
+    let options = DevOptions { port: 0, ..DevOptions::default() };
     let mut config = config(&options, 0);
     config.site.name = site.to_owned();
     config.node.name = format!("{site}-n1");
@@ -153,11 +147,7 @@ async fn new_site_customers_and_agents_move_to_its_cell_and_open_conversations_s
         let queue = cell.state().queue(&"city-zh".parse().unwrap());
         queue.unwrap().paused_by().is_some()
     });
-    assert_eq!(
-        is_paused,
-        Some(true),
-        "a cluster-wide pause also applies to the new cell"
-    );
+    assert_eq!(is_paused, Some(true), "a cluster-wide pause also applies to the new cell");
 
     let again = open(&client, "joao", "are you there?").await;
     assert_eq!(again.conversation_id, before.conversation_id);
@@ -182,9 +172,7 @@ async fn new_site_customers_and_agents_move_to_its_cell_and_open_conversations_s
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(WAIT, is_there)
-        .await
-        .expect("the agent moves to the new cell");
+    timeout(WAIT, is_there).await.expect("the agent moves to the new cell");
     late.kill().await;
     dev.shutdown().await;
 }
@@ -192,10 +180,7 @@ async fn new_site_customers_and_agents_move_to_its_cell_and_open_conversations_s
 #[tokio::test(start_paused = true)]
 async fn cell_starts_although_control_leader_has_no_replica_of_it() {
     let env = memory::env(62);
-    let options = DevOptions {
-        one_cell: false,
-        ..DevOptions::default()
-    };
+    let options = DevOptions { one_cell: false, ..DevOptions::default() };
     let dev = formed_with(&env, options).await;
     // The new cell's voters are at this site, Frankfurt and Virginia, while Shanghai leads the
     // control group.
@@ -203,19 +188,14 @@ async fn cell_starts_although_control_leader_has_no_replica_of_it() {
     let runs = async {
         loop {
             let control = late.inspector().control();
-            let mut own = control
-                .cells
-                .values()
-                .filter(|cell| cell.home.as_str() == "bom");
+            let mut own = control.cells.values().filter(|cell| cell.home.as_str() == "bom");
             if own.any(|cell| cell.running) {
                 break;
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(WAIT, runs)
-        .await
-        .expect("the new site's cell starts running");
+    timeout(WAIT, runs).await.expect("the new site's cell starts running");
     late.kill().await;
     dev.shutdown().await;
 }

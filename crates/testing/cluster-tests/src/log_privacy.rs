@@ -54,10 +54,7 @@ impl io::Write for LogBuffer {
 fn capture_logs(level: &str, format: LogFormat) -> (LogBuffer, tracing::subscriber::DefaultGuard) {
     let memory = LogBuffer::default();
     let out = memory.clone();
-    let options = LogOptions {
-        json: format == LogFormat::Json,
-        ..LogOptions::new(level)
-    };
+    let options = LogOptions { json: format == LogFormat::Json, ..LogOptions::new(level) };
     let (subscriber, _) = subscriber(options, move || out.clone()).unwrap();
     (memory, tracing::subscriber::set_default(subscriber))
 }
@@ -65,18 +62,7 @@ fn capture_logs(level: &str, format: LogFormat) -> (LogBuffer, tracing::subscrib
 /// Runs a complete conversation with a canary (a marker string that must never appear in logs) in
 /// every text and name field.
 pub(crate) async fn dialogue(env: &Env, customers: &Client, agents: &Client) {
-    let [
-        key,
-        name,
-        first,
-        question,
-        reply,
-        note,
-        reason,
-        comment,
-        refused,
-        ..,
-    ] = CANARIES;
+    let [key, name, first, question, reply, note, reason, comment, refused, ..] = CANARIES;
     let sessions = start_agent_sessions(agents);
     let open = OpenRequest {
         account: "web-us".to_owned(),
@@ -95,10 +81,7 @@ pub(crate) async fn dialogue(env: &Env, customers: &Client, agents: &Client) {
     conversation.send(question).await.unwrap();
     session.note(&id, epoch, note).await.unwrap();
     let long = refused.repeat(64 * 1024 / refused.len() + 1);
-    assert!(
-        conversation.send(&long).await.is_err(),
-        "the message is too long"
-    );
+    assert!(conversation.send(&long).await.is_err(), "the message is too long");
     let elsewhere = TransferDestination::Queue("no-such-queue".to_owned());
     assert!(session.transfer(&id, epoch, elsewhere, note).await.is_err());
     let stale = session.reply(&id, epoch + 7, refused).await;
@@ -114,11 +97,8 @@ pub(crate) async fn dialogue(env: &Env, customers: &Client, agents: &Client) {
         ..RateRequest::default()
     };
     customer.rate(rating).await.unwrap();
-    let again = CloseRequest {
-        conversation_id: id,
-        reason: reason.to_owned(),
-        ..CloseRequest::default()
-    };
+    let again =
+        CloseRequest { conversation_id: id, reason: reason.to_owned(), ..CloseRequest::default() };
     // The result of the second close does not matter, only that its reason is not logged.
     let _ = customer.close(again).await;
     run_supervisor_actions(agents, (note, reason)).await;
@@ -151,10 +131,7 @@ async fn run_supervisor_actions(client: &Client, (first, second): (&str, &str)) 
 /// tokens that the cluster issued.
 async fn use_credentials(env: &Env, addresses: &[String]) -> Vec<String> {
     let (token, password) = (CANARIES[9], CANARIES[10]);
-    let (anonymous, admin) = (
-        anonymous_client_of(env, addresses),
-        client_of(env, addresses),
-    );
+    let (anonymous, admin) = (anonymous_client_of(env, addresses), client_of(env, addresses));
     let forged = anonymous.with_token(token).unwrap();
     let sign_in = |password: &str| SignInRequest {
         name: "admin".to_owned(),
@@ -213,14 +190,9 @@ async fn trace_logging_contains_no_message_text_or_tokens() {
         let (customers, agents) = (client_of(&env, &order[..1]), client_of(&env, &order[1..2]));
         dialogue(&env, &customers, &agents).await;
         let issued = use_credentials(&env, &order[..1]).await;
-        timeout(Duration::from_secs(60), dev.shutdown())
-            .await
-            .expect("the nodes shut down");
+        timeout(Duration::from_secs(60), dev.shutdown()).await.expect("the nodes shut down");
         let log_text = memory.text();
-        assert!(
-            log_text.contains("the node is ready"),
-            "the log must not be empty"
-        );
+        assert!(log_text.contains("the node is ready"), "the log must not be empty");
         for form in issued.iter().flat_map(|token| encodings(token)) {
             assert!(!log_text.contains(&form), "the log contains a token");
         }
@@ -237,14 +209,8 @@ async fn panic_message_is_absent_from_logs_status_and_support_bundle() {
     let (subscriber, logs) = subscriber(LogOptions::new(TRACE_ALL), move || out.clone()).unwrap();
     let _guard = tracing::subscriber::set_default(subscriber);
     let env = memory::env(34);
-    let process = ProcessHandles {
-        logs: Some(logs),
-        settings: None,
-    };
-    let options = DevOptions {
-        process,
-        ..DevOptions::default()
-    };
+    let process = ProcessHandles { logs: Some(logs), settings: None };
+    let options = DevOptions { process, ..DevOptions::default() };
     let dev = formed_with(&env, options).await;
     wait_for_hash_chain(&dev).await;
     let client = client_of(&env, &dev.api_addresses());
@@ -254,48 +220,29 @@ async fn panic_message_is_absent_from_logs_status_and_support_bundle() {
         text: format!("\u{2620} {defect} {}", CANARIES[2]),
         ..SendRequest::default()
     };
-    let refused = client
-        .customer()
-        .send(panicking_message("decide"))
-        .await
-        .unwrap_err();
+    let refused = client.customer().send(panicking_message("decide")).await.unwrap_err();
     assert_eq!(refused.reason_name(), "STATE_MACHINE_FAULT", "{refused:?}");
     assert!(find_canaries(&refused.message).is_empty(), "{refused:?}");
     let other = open_conversation_as(&client, "bob").await;
-    let evolve = SendRequest {
-        conversation_id: other,
-        ..panicking_message("evolve")
-    };
+    let evolve = SendRequest { conversation_id: other, ..panicking_message("evolve") };
     let customer = client.customer();
     let sending = timeout(Duration::from_millis(500), customer.send(evolve));
-    assert!(
-        !matches!(sending.await, Ok(Ok(_))),
-        "no replica can have applied the entry"
-    );
+    assert!(!matches!(sending.await, Ok(Ok(_))), "no replica can have applied the entry");
     let halt = halted(&dev, 0).await;
     assert!(halt.reason.contains("panicked in apply"), "{}", halt.reason);
     let operator = client.operator();
     let status = operator.get_status(Default::default()).await.unwrap();
     let found = find_canaries(&format!("{status:?}"));
     assert!(found.is_empty(), "{found:#?}");
-    let part = operator
-        .get_support_bundle(Default::default())
-        .await
-        .unwrap();
+    let part = operator.get_support_bundle(Default::default()).await.unwrap();
     for file in &part.files {
         let found = find_canaries(&String::from_utf8_lossy(&file.content));
         assert!(found.is_empty(), "{}: {found:#?}", file.name);
     }
-    let log = part
-        .files
-        .iter()
-        .find(|file| file.name == "log.txt")
-        .unwrap();
+    let log = part.files.iter().find(|file| file.name == "log.txt").unwrap();
     let log = String::from_utf8_lossy(&log.content).into_owned();
     assert!(log.contains("the replica is halted"), "{log}");
-    timeout(Duration::from_secs(60), dev.shutdown())
-        .await
-        .expect("the nodes shut down");
+    timeout(Duration::from_secs(60), dev.shutdown()).await.expect("the nodes shut down");
     let found = find_canaries(&memory.text());
     assert!(found.is_empty(), "{found:#?}");
 }
@@ -321,8 +268,5 @@ async fn log_lines_identify_their_node() {
     let cells = lines
         .iter()
         .filter(|line| line["fields"]["group"] == "c1" || line["fields"]["cell"] == "c1");
-    assert!(
-        cells.count() >= 3,
-        "each replica logs a line that names its cell"
-    );
+    assert!(cells.count() >= 3, "each replica logs a line that names its cell");
 }

@@ -59,11 +59,7 @@ async fn send_raw(env: &Env, dev: &DevCluster, bytes: &[u8]) -> Vec<u8> {
     let mut received = Vec::new();
     let reading = connection.read_to_end(&mut received);
     let ended = timeout(IDLE_TIMEOUT + Duration::from_secs(1), reading).await;
-    assert!(
-        ended.is_ok(),
-        "{:?} keeps the connection open",
-        Bytes::copy_from_slice(bytes)
-    );
+    assert!(ended.is_ok(), "{:?} keeps the connection open", Bytes::copy_from_slice(bytes));
     received
 }
 
@@ -107,10 +103,7 @@ async fn invalid_http2_is_answered_or_closed_and_node_keeps_serving() {
     for input in inputs {
         send_raw(&env, &dev, &input).await;
     }
-    Stubs::at(&env, &dev.nodes()[0])
-        .await
-        .open_conversation("ann")
-        .await;
+    Stubs::at(&env, &dev.nodes()[0]).await.open_conversation("ann").await;
     dev.shutdown().await;
 }
 
@@ -209,10 +202,7 @@ async fn malformed_grpc_web_is_refused_with_reason() {
         let status = Status::from_header_map(&headers).expect("the response has a gRPC status");
         assert_eq!(status.code(), Code::InvalidArgument, "{kind} {body:?}");
         let bad = [ErrorReason::MessageMalformed, ErrorReason::MessageTooLarge];
-        assert!(
-            bad.contains(&reason(&status)),
-            "{kind} {body:?}: {status:?}"
-        );
+        assert!(bad.contains(&reason(&status)), "{kind} {body:?}: {status:?}");
     }
     node.open_conversation("ann").await;
     dev.shutdown().await;

@@ -66,23 +66,14 @@ async fn dead_node_is_replaced_by_new_node_without_data_loss() {
     let request = remove(&mut near);
     let leaving = near.cluster.remove_node(request.clone()).await.unwrap();
     let votes = leaving.into_inner().replacements;
-    let passed: Vec<_> = votes
-        .iter()
-        .map(|vote| (&*vote.group, &*vote.node))
-        .collect();
+    let passed: Vec<_> = votes.iter().map(|vote| (&*vote.group, &*vote.node)).collect();
     assert_eq!(passed, [("control", "sha-n2"), ("c1", "sha-n2")]);
     status_until(&env, &dev.nodes()[1], is_replaced).await;
-    near.cluster
-        .remove_node(request)
-        .await
-        .expect("a retry returns the original response");
+    near.cluster.remove_node(request).await.expect("a retry returns the original response");
     // The new node forms a quorum with one other node and has the data from before it joined.
     dev.nodes()[1].kill().await;
     let mut other = Stubs::at(&env, &new).await;
-    let read = GetTranscriptRequest {
-        conversation_id: ann,
-        ..GetTranscriptRequest::default()
-    };
+    let read = GetTranscriptRequest { conversation_id: ann, ..GetTranscriptRequest::default() };
     let transcript = other.customers.get_transcript(read).await.unwrap();
     assert!(!transcript.into_inner().items.is_empty());
     other.open_conversation("bob").await;
@@ -109,10 +100,7 @@ async fn dead_node_is_replaced_after_peers_pruned_archive_for_space() {
     let after = status_until(&env, &dev.nodes()[1], votes).await;
     let is_lost = |line: &&String| line.contains("corrupt in every node's archive");
     let lost = after.problems.iter().find(is_lost);
-    assert_eq!(
-        lost, None,
-        "pruned conversations must not be reported as lost"
-    );
+    assert_eq!(lost, None, "pruned conversations must not be reported as lost");
     new.kill().await;
     dev.shutdown().await;
 }
@@ -150,9 +138,7 @@ async fn leadership_stays_at_home_site_when_one_of_its_two_nodes_fails() {
 fn failures_tolerated(status: &GetStatusResponse) -> (u32, u32) {
     let mut groups = status.groups.iter();
     let main = groups.find(|group| group.group == "c1");
-    main.map_or((0, 0), |main| {
-        (main.tolerated_node_failures, main.tolerated_site_failures)
-    })
+    main.map_or((0, 0), |main| (main.tolerated_node_failures, main.tolerated_site_failures))
 }
 
 #[tokio::test(start_paused = true)]
@@ -182,9 +168,7 @@ async fn cell_survives_dead_second_voter_then_loss_of_other_two_voter_site() {
 /// Returns true if exactly these nodes are the voters of both the control group and the cell.
 fn votes_in_both(status: &GetStatusResponse, nodes: [&str; 3]) -> bool {
     let wanted = BTreeSet::from(nodes.map(str::to_owned));
-    ["control", "c1"]
-        .iter()
-        .all(|group| voters(status, group) == wanted)
+    ["control", "c1"].iter().all(|group| voters(status, group) == wanted)
 }
 
 #[tokio::test(start_paused = true)]
@@ -199,10 +183,7 @@ async fn site_down_for_ten_minutes_loses_its_votes_to_another_site() {
         panic!("expected three nodes");
     };
     let gru = late_site::join_site(&env, &dev, "gru").await;
-    let client = client_of(
-        &env,
-        &[sha, &gru].map(|node| node.addresses().api.to_string()),
-    );
+    let client = client_of(&env, &[sha, &gru].map(|node| node.addresses().api.to_string()));
     let id = open_conversation(&client).await;
     iad.kill().await;
     let is_down = |status: &GetStatusResponse| site_state(status, "iad") == SiteState::Down;
@@ -212,10 +193,7 @@ async fn site_down_for_ten_minutes_loses_its_votes_to_another_site() {
     sleep(Duration::from_millis(EXTENDED_OUTAGE_AFTER_MS) - margin).await;
     let before = status(&env, sha).await;
     let is_as_before = votes_in_both(&before, ["sha-n1", "fra-n1", "iad-n1"]);
-    assert!(
-        is_as_before,
-        "votes must not move early, so that a returning site keeps its replicas"
-    );
+    assert!(is_as_before, "votes must not move early, so that a returning site keeps its replicas");
     sleep(margin).await;
     let is_replaced =
         |status: &GetStatusResponse| votes_in_both(status, ["sha-n1", "fra-n1", "gru-n1"]);
@@ -260,10 +238,7 @@ async fn replace_site_restores_votes_and_leadership_on_new_node() {
     // The site does not have to be resumed manually.
     sleep(FAILBACK_WAIT).await;
     status_until(&env, fra, |status| leads(status, "c1", "sha-n2")).await;
-    near.cluster
-        .replace_site(request)
-        .await
-        .expect("a retry has no further effect");
+    near.cluster.replace_site(request).await.expect("a retry has no further effect");
     for node in [&new, fra, iad] {
         node.kill().await;
     }
@@ -311,11 +286,7 @@ async fn successor_site_permanently_takes_over_dead_site_cell_with_its_data() {
     assert_eq!(texts(&client, &id).await, ["hello"]);
     let cell = |id: &str| id.split_once('-').map(|(cell, _)| cell.to_owned());
     let next = open_conversation_as(&client, "bob").await;
-    assert_eq!(
-        cell(&next),
-        cell(&id),
-        "the dead site's customers still use the same cell"
-    );
+    assert_eq!(cell(&next), cell(&id), "the dead site's customers still use the same cell");
     for node in [sha, fra, &gru] {
         node.kill().await;
     }
@@ -369,22 +340,13 @@ async fn former_member_keeps_records_that_most_members_pruned_for_space() {
     .await;
     sleep(PRUNE_WAIT).await;
     let archives = archives(&dev);
-    assert!(
-        record(&archives[0], old).await.is_none(),
-        "the old record was pruned"
-    );
+    assert!(record(&archives[0], old).await.is_none(), "the old record was pruned");
     let late = late_site::join_site(&env, &dev, "gru").await;
     move_vote_from_frankfurt(&env, &dev).await;
     sleep(PRUNE_WAIT).await;
     let left = &archives[1];
-    assert!(
-        record(left, old).await.is_some(),
-        "only one member has the old record"
-    );
-    assert!(
-        record(left, new).await.is_none(),
-        "all members have the new record"
-    );
+    assert!(record(left, old).await.is_some(), "only one member has the old record");
+    assert!(record(left, new).await.is_none(), "all members have the new record");
     late.kill().await;
     dev.shutdown().await;
 }

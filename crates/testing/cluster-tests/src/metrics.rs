@@ -55,10 +55,8 @@ async fn page_has_each_declared_metric_exactly_once() {
     assert_eq!(status, 200);
     let types = page.lines().filter_map(|line| line.strip_prefix("# TYPE "));
     let shown: Vec<String> = types.map(str::to_owned).collect();
-    let mut declared: Vec<String> = table()
-        .iter()
-        .map(|series| format!("{} {}", series.name, series.kind))
-        .collect();
+    let mut declared: Vec<String> =
+        table().iter().map(|series| format!("{} {}", series.name, series.kind)).collect();
     declared.sort();
     assert_eq!(shown, declared);
     let helps = page.lines().filter(|line| line.starts_with("# HELP "));
@@ -78,14 +76,8 @@ async fn page_has_each_declared_metric_exactly_once() {
 async fn joined_node_reports_the_name_of_the_cluster() {
     let env = memory::env(41);
     let dev = formed(&env, false).await;
-    let machine = Env {
-        disk: Arc::new(MemoryDisk::default()),
-        ..env.clone()
-    };
-    let options = DevOptions {
-        port: 0,
-        ..DevOptions::default()
-    };
+    let machine = Env { disk: Arc::new(MemoryDisk::default()), ..env.clone() };
+    let options = DevOptions { port: 0, ..DevOptions::default() };
     let mut config = config(&options, 0);
     config.node.name = "spare".to_owned();
     config.cluster.name = "default".to_owned();
@@ -127,20 +119,14 @@ async fn only_leader_reports_queue_metrics_and_each_node_reports_its_rpcs() {
         assert_eq!(samples["antiphon_raft_has_quorum{group=\"c1\"}"], leads);
         assert_eq!(samples["antiphon_raft_has_leader{group=\"c1\"}"], 1.0);
         assert_eq!(sum_of("antiphon_raft_voters{group=\"c1\"}"), leads * 3.0);
-        assert_eq!(
-            sum_of("antiphon_raft_voters_reachable{group=\"c1\"}"),
-            leads * 3.0
-        );
+        assert_eq!(sum_of("antiphon_raft_voters_reachable{group=\"c1\"}"), leads * 3.0);
         let opens = f64::from(u8::from(Some(at) == edge)) * 2.0;
         assert_eq!(sum_of(calls), opens, "{page}");
         assert!(samples["antiphon_raft_elections_total{group=\"c1\"}"] >= 1.0);
         assert!(samples["antiphon_store_fsync_seconds_count"] > 0.0);
         assert_eq!(samples["antiphon_node_ready"], 1.0);
         let sample_name = "antiphon_archive_backlog{cell=\"c1\"}";
-        assert_eq!(
-            samples.get(sample_name).copied(),
-            (at == leader).then_some(1.0)
-        );
+        assert_eq!(samples.get(sample_name).copied(), (at == leader).then_some(1.0));
         assert_eq!(samples["antiphon_archive_complete"], 1.0);
         let appended = samples["antiphon_raft_append_seconds_count{group=\"c1\"}"];
         assert_eq!(appended > 0.0, at == leader);
@@ -158,9 +144,8 @@ async fn longest_wait_grows_while_cell_is_idle() {
     let oldest = async || {
         let (_, page) = http_get(&env, &address, "/metrics").await;
         let samples = samples(&page);
-        let found = samples
-            .iter()
-            .filter(|(name, _)| name.starts_with("antiphon_queue_oldest_seconds{"));
+        let found =
+            samples.iter().filter(|(name, _)| name.starts_with("antiphon_queue_oldest_seconds{"));
         found.map(|(_, value)| *value).sum::<f64>()
     };
     let before = oldest().await;
@@ -179,10 +164,7 @@ async fn admin_port_serves_health_and_rejects_other_paths() {
     assert_eq!(get("/healthz").await, (200, "ok\n".to_owned()));
     assert_eq!(get("/readyz").await, (200, "ready\n".to_owned()));
     assert_eq!(get("/").await.0, 404);
-    assert_eq!(
-        get("/antiphon.api.v1.ClusterService/GetStatus").await.0,
-        404
-    );
+    assert_eq!(get("/antiphon.api.v1.ClusterService/GetStatus").await.0, 404);
     dev.shutdown().await;
 }
 
@@ -227,12 +209,7 @@ async fn node_without_quorum_is_not_ready_and_reports_isolation() {
         };
         let address = dev.nodes()[survivor].addresses().admin.unwrap().to_string();
         wait_for_readyz(&env, &address, 200).await;
-        for (_, node) in dev
-            .nodes()
-            .iter()
-            .enumerate()
-            .filter(|(at, _)| *at != survivor)
-        {
+        for (_, node) in dev.nodes().iter().enumerate().filter(|(at, _)| *at != survivor) {
             node.kill().await;
         }
         wait_for_readyz(&env, &address, 503).await;
@@ -262,9 +239,7 @@ async fn only_node_with_halted_replica_is_not_ready() {
     let client = client_of(&env, &order[..1]);
     let corrupted = (leader + 1) % 3;
     crate::divergence::wait_for_hash_chain(&dev).await;
-    crate::divergence::cell(&dev, corrupted)
-        .view
-        .corrupt_state_hash(1);
+    crate::divergence::cell(&dev, corrupted).view.corrupt_state_hash(1);
     open_conversation(&client).await;
     crate::divergence::halted(&dev, corrupted).await;
     for (at, node) in dev.nodes().iter().enumerate() {
@@ -284,10 +259,7 @@ async fn one_halted_cell_of_three_is_reported_and_node_stays_ready() {
     let corrupted = &dev.nodes()[0];
     let address = corrupted.addresses().admin.unwrap().to_string();
     wait_for_readyz(&env, &address, 200).await;
-    let cell = corrupted
-        .cells()
-        .get(opened.cell)
-        .expect("the node has a replica of the cell");
+    let cell = corrupted.cells().get(opened.cell).expect("the node has a replica of the cell");
     let chain = || cell.view.with(|cell, _| cell.state().meta().chain);
     while chain() == Default::default() {
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -305,10 +277,6 @@ async fn one_halted_cell_of_three_is_reported_and_node_stays_ready() {
         }
     };
     let result = timeout(Duration::from_secs(5), result).await;
-    assert!(
-        result.is_ok(),
-        "{:?}",
-        http_get(&env, &address, "/readyz").await
-    );
+    assert!(result.is_ok(), "{:?}", http_get(&env, &address, "/readyz").await);
     dev.shutdown().await;
 }

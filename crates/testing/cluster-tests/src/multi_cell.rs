@@ -16,16 +16,10 @@ use crate::conversations::{
 use crate::dev_cluster::status_until;
 
 pub(crate) async fn start_with_cell_per_site(env: &Env) -> DevCluster {
-    let options = DevOptions {
-        one_cell: false,
-        ..DevOptions::default()
-    };
+    let options = DevOptions { one_cell: false, ..DevOptions::default() };
     let dev = formed_with(env, options).await;
     let wanted = |status: &proto_api::v1::GetStatusResponse| {
-        let cells = status
-            .groups
-            .iter()
-            .filter(|group| group.group != "control");
+        let cells = status.groups.iter().filter(|group| group.group != "control");
         cells.filter(|group| !group.leader.is_empty()).count() == SITES.len()
     };
     status_until(env, &dev.nodes()[0], wanted).await;
@@ -54,18 +48,13 @@ async fn wait_for_event(
         }
         panic!("the session ended before the expected event");
     };
-    timeout(WAIT, reading)
-        .await
-        .expect("the expected event arrives")
+    timeout(WAIT, reading).await.expect("the expected event arrives")
 }
 
 #[tokio::test(start_paused = true)]
 async fn cells_are_created_without_waiting_for_other_cells_leaders() {
     let env = memory::env(57);
-    let options = DevOptions {
-        one_cell: false,
-        ..DevOptions::default()
-    };
+    let options = DevOptions { one_cell: false, ..DevOptions::default() };
     let dev = formed_with(&env, options).await;
     let all = async {
         while dev.nodes()[0].inspector().control().cells.len() < SITES.len() {
@@ -86,10 +75,7 @@ async fn remote_agent_serves_whole_conversation() {
     let addresses = dev.api_addresses();
     // The agent's home is Frankfurt, but she connects through Shanghai. The customer's home is
     // Virginia.
-    let (agents, customers) = (
-        client_of(&env, &addresses[..1]),
-        client_of(&env, &addresses[1..2]),
-    );
+    let (agents, customers) = (client_of(&env, &addresses[..1]), client_of(&env, &addresses[1..2]));
     let session = sign_in(&agents, "anna-becker");
     let id = open_conversation(&customers).await;
     let mut conversation = customers.customer().stream_conversation(&id, 0);
@@ -115,10 +101,7 @@ async fn remote_agent_serves_whole_conversation() {
     )
     .await;
     let readers = client_of(&env, &addresses[2..]);
-    assert_eq!(
-        texts(&readers, &id).await,
-        ["hello", "how can I help?", "where is my parcel?"]
-    );
+    assert_eq!(texts(&readers, &id).await, ["hello", "how can I help?", "where is my parcel?"]);
     dev.shutdown().await;
 }
 
@@ -170,10 +153,7 @@ async fn agent_capacity_is_enforced_across_cells() {
             _ => {}
         }
     }
-    assert_eq!(
-        most, 50,
-        "at most two conversations at a time across all cells"
-    );
+    assert_eq!(most, 50, "at most two conversations at a time across all cells");
     finished.sort();
     ids.sort();
     assert_eq!(finished, ids);
@@ -202,10 +182,7 @@ async fn conversation_survives_loss_of_customer_or_agent_site() {
             .await
             .expect("the message is acknowledged")
             .unwrap();
-        assert_eq!(
-            texts(&client, &id).await,
-            ["hello", "before", "after", "thanks"]
-        );
+        assert_eq!(texts(&client, &id).await, ["hello", "before", "after", "thanks"]);
         for at in [0, 3 - lost] {
             dev.nodes()[at].kill().await;
         }
@@ -245,18 +222,12 @@ async fn conversation_is_reassigned_when_remote_agent_cell_is_unresponsive() {
     };
     let customer = client.customer();
     let sent = timeout(Duration::from_millis(500), customer.send(poison)).await;
-    assert!(
-        !matches!(sent, Ok(Ok(_))),
-        "no replica can have applied the entry"
-    );
+    assert!(!matches!(sent, Ok(Ok(_))), "no replica can have applied the entry");
 
     tokio::time::sleep(WAIT).await;
     let (session, epoch) = accept_by_any(vec![sign_in(&client, "noah-bennett")], &env, &id).await;
     session.reply(&id, epoch, "here I am").await.unwrap();
-    assert_eq!(
-        texts(&client, &id).await,
-        ["hello", "let me see", "here I am"]
-    );
+    assert_eq!(texts(&client, &id).await, ["hello", "let me see", "here I am"]);
     for node in dev.nodes() {
         node.kill().await;
     }
@@ -273,10 +244,7 @@ async fn remote_agent_adds_note_to_conversation_they_do_not_own() {
         agent: "anna-becker".to_owned(),
         request_id: "login".to_owned(),
         device_id: "desk".to_owned(),
-        status: Some(client::api::AgentStatus {
-            ready: false,
-            reason: "training".to_owned(),
-        }),
+        status: Some(client::api::AgentStatus { ready: false, reason: "training".to_owned() }),
         ..Default::default()
     };
     let session = agent.log_in(log_in).await.unwrap().session;

@@ -42,11 +42,7 @@ impl Network for Untrusted {
 }
 
 fn options() -> DevOptions {
-    DevOptions {
-        port: 0,
-        data: Some(PathBuf::from("/cluster")),
-        ..DevOptions::default()
-    }
+    DevOptions { port: 0, data: Some(PathBuf::from("/cluster")), ..DevOptions::default() }
 }
 
 async fn cluster_with_tls(seed: u64) -> (Env, DevCluster) {
@@ -89,17 +85,12 @@ async fn join_token_admits_one_node_at_its_site_until_it_expires() {
     let (brief, elsewhere) = (create("sha", 1_000).await, create("fra", 0).await);
     let token = create("sha", 0).await;
     clock.advance_ms(1_001);
-    for (token, expected) in [
-        ("", "requires"),
-        ("x", "malformed"),
-        (&*brief, "expired"),
-        (&*elsewhere, "site fra"),
-    ] {
+    for (token, expected) in
+        [("", "requires"), ("x", "malformed"), (&*brief, "expired"), (&*elsewhere, "site fra")]
+    {
         assert_refused(&env, newcomer(&dev, "refused", token), expected).await;
     }
-    let joined = start_and_wait_ready(&env, newcomer(&dev, "sha-n2", &token))
-        .await
-        .unwrap();
+    let joined = start_and_wait_ready(&env, newcomer(&dev, "sha-n2", &token)).await.unwrap();
     assert_refused(&env, newcomer(&dev, "sha-n3", &token), "already used").await;
     assert_eq!(joined.control().latest().member_nodes().count(), 4);
     joined.kill().await;
@@ -116,9 +107,7 @@ async fn caller_without_a_member_key_cannot_discover_peers() {
         cluster_id: node.identity().cluster_id.clone(),
         peer_address: String::new(),
     };
-    let refused = ForwardServiceClient::new(channel.unwrap())
-        .discover(request)
-        .await;
+    let refused = ForwardServiceClient::new(channel.unwrap()).discover(request).await;
     assert_eq!(refused.unwrap_err().code(), tonic::Code::PermissionDenied);
     dev.shutdown().await;
 }
@@ -133,9 +122,7 @@ async fn rotation_invalidates_join_tokens_and_reaches_a_node_that_was_down() {
     let rotated = client.call(RotateKeyRequest { request_id }).await.unwrap();
     assert_eq!(rotated.pending_nodes, ["iad-n1"]);
 
-    let returned = start_and_wait_ready(&env, config(&options(), 2))
-        .await
-        .unwrap();
+    let returned = start_and_wait_ready(&env, config(&options(), 2)).await.unwrap();
     let has_new_key = async {
         let mut poll = interval(Duration::from_millis(100));
         let load = || bootstrap::cluster_key::load(&env, Path::new("/cluster/iad"));
@@ -143,9 +130,7 @@ async fn rotation_invalidates_join_tokens_and_reaches_a_node_that_was_down() {
             poll.tick().await;
         }
     };
-    timeout(WAIT, has_new_key)
-        .await
-        .expect("the node must fetch the key");
+    timeout(WAIT, has_new_key).await.expect("the node must fetch the key");
     assert_refused(&env, newcomer(&dev, "sha-n2", &old_token), "key rotation").await;
     returned.kill().await;
     dev.shutdown().await;
@@ -166,9 +151,7 @@ async fn rotation_encrypts_secrets_with_the_new_key() {
     let rotated = client.call(RotateKeyRequest { request_id }).await.unwrap();
     for node in dev.nodes() {
         let services = node.service_context();
-        let read = services
-            .store
-            .get::<SealedValue>(CONTROL_GROUP, "secret/smtp");
+        let read = services.store.get::<SealedValue>(CONTROL_GROUP, "secret/smtp");
         let sealed = read.await.unwrap().unwrap().value;
         assert_eq!(Keyring::sealed_by(&sealed.ciphertext), Some(rotated.key_id));
         assert_eq!(services.vault.open(&sealed).unwrap(), b"hunter2");
@@ -188,14 +171,9 @@ impl TimeProvider for FixedTime {
 
 /// Completes a TLS handshake as a client that trusts only the first node's CA.
 async fn handshake(env: &Env, address: SocketAddr, wall_ms: u64) -> io::Result<()> {
-    let pem = env
-        .disk
-        .read(Path::new("/cluster/sha/ca.pem"), 1 << 16)
-        .await?;
+    let pem = env.disk.read(Path::new("/cluster/sha/ca.pem"), 1 << 16).await?;
     let mut roots = rustls::RootCertStore::empty();
-    roots
-        .add(CertificateDer::from_pem_slice(&pem).unwrap())
-        .unwrap();
+    roots.add(CertificateDer::from_pem_slice(&pem).unwrap()).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let client = rustls::ClientConfig::builder_with_details(provider, Arc::new(FixedTime(wall_ms)))
         .with_safe_default_protocol_versions()

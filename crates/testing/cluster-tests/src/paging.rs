@@ -26,16 +26,8 @@ async fn read_pages(
 ) -> Vec<String> {
     let mut ids = Vec::new();
     for _ in 0..100 {
-        let page = client
-            .supervisor()
-            .list_conversations(request.clone())
-            .await
-            .unwrap();
-        ids.extend(
-            page.conversations
-                .into_iter()
-                .map(|one| one.conversation_id),
-        );
+        let page = client.supervisor().list_conversations(request.clone()).await.unwrap();
+        ids.extend(page.conversations.into_iter().map(|one| one.conversation_id));
         if page.next_page_token.is_empty() {
             return ids;
         }
@@ -58,20 +50,10 @@ async fn open_conversations_appear_once_despite_offers_transfers_and_failover() 
             queue: "travel-en".to_owned(),
             ..OpenRequest::default()
         };
-        opened.push(
-            client
-                .customer()
-                .open(request)
-                .await
-                .unwrap()
-                .conversation_id,
-        );
+        opened.push(client.customer().open(request).await.unwrap().conversation_id);
         sleep(Duration::from_millis(100)).await;
     }
-    let request = ListConversationsRequest {
-        page_size: 4,
-        ..ListConversationsRequest::default()
-    };
+    let request = ListConversationsRequest { page_size: 4, ..ListConversationsRequest::default() };
     let (mut pages, mut sessions) = (0, Vec::new());
     let mut listed = read_pages(&client, request, async |so_far| {
         pages += 1;
@@ -84,11 +66,7 @@ async fn open_conversations_appear_once_despite_offers_transfers_and_failover() 
                     reason: "wrong queue".to_owned(),
                     ..Default::default()
                 };
-                client
-                    .supervisor()
-                    .transfer_conversation(transfer)
-                    .await
-                    .unwrap();
+                client.supervisor().transfer_conversation(transfer).await.unwrap();
             }
             2 => sessions = start_agent_sessions(&client),
             4 => dev.nodes()[2].kill().await,

@@ -18,10 +18,7 @@ async fn sample_every_conversation(client: &Client) {
     let read = client.call(GetQualitySettingsRequest {}).await.unwrap();
     let request = SetQualitySettingsRequest {
         request_id: String::new(),
-        settings: Some(QualitySettings {
-            random_percent: 100,
-            ..read.settings.unwrap()
-        }),
+        settings: Some(QualitySettings { random_percent: 100, ..read.settings.unwrap() }),
         revision: read.revision,
     };
     client.call(request).await.unwrap();
@@ -48,10 +45,7 @@ async fn conversation_is_sampled_once_and_scored_after_the_leader_stops() {
     let reviews = until("the conversation is sampled", sampled).await;
     assert_eq!((reviews.len(), &reviews[0].review_id), (1, &id));
     assert_eq!(reviews[0].reason(), ReviewReason::Random);
-    let read = GetReviewTranscriptRequest {
-        review_id: id.clone(),
-        ..Default::default()
-    };
+    let read = GetReviewTranscriptRequest { review_id: id.clone(), ..Default::default() };
     let transcript = client.call(read).await.unwrap();
     assert!(format!("{transcript:?}").contains("It ships today."));
 
@@ -66,9 +60,6 @@ async fn conversation_is_sampled_once_and_scored_after_the_leader_stops() {
     assert_eq!(client.call(score).await.unwrap(), first);
     let found = client.call(GetReviewRequest { review_id: id });
     let review = found.await.unwrap().review.unwrap();
-    assert_eq!(
-        (review.state(), review.score),
-        (ReviewState::Submitted, Some(0.5))
-    );
+    assert_eq!((review.state(), review.score), (ReviewState::Submitted, Some(0.5)));
     dev.shutdown().await;
 }

@@ -32,9 +32,7 @@ impl Entity for Ticket {
 /// Creates the ticket `t1`. Returns false if it already exists.
 async fn create(store: &Store, group: u32) -> bool {
     let mut transaction = Transaction::default();
-    transaction.create(&Ticket {
-        id: "t1".to_owned(),
-    });
+    transaction.create(&Ticket { id: "t1".to_owned() });
     store.commit(group, transaction).await.unwrap().is_some()
 }
 
@@ -56,10 +54,7 @@ async fn records_and_events_survive_the_loss_of_the_leader() {
     let feed = store.query(CELL, Query::Events { after: 0, limit: 0 }, None);
     let feed = feed.await.unwrap();
     let opened = &feed.events[0].event;
-    assert_eq!(
-        (&*opened.kind, &*opened.subject),
-        ("conversation.opened", &*id)
-    );
+    assert_eq!((&*opened.kind, &*opened.subject), ("conversation.opened", &*id));
     for at in [1, 2] {
         dev.nodes()[(leader + at) % 3].kill().await;
     }
@@ -84,13 +79,7 @@ async fn recovery_keeps_the_records() {
     recover(&survivor, &env).await.unwrap();
     let node = start_node(&env, 0, "sha", &[]).await.unwrap();
     for group in [CONTROL_GROUP, CELL] {
-        assert!(
-            node.store()
-                .get::<Ticket>(group, "t1")
-                .await
-                .unwrap()
-                .is_some()
-        );
+        assert!(node.store().get::<Ticket>(group, "t1").await.unwrap().is_some());
     }
     node.shutdown().await;
 }

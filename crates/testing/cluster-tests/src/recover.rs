@@ -47,10 +47,7 @@ pub(super) async fn start_node(
 
 /// Starts a node and waits until it is ready to serve clients.
 pub(super) async fn start_and_wait_ready(env: &Env, config: Config) -> Result<Node, NodeError> {
-    let env = Env {
-        random: env.random.fork(),
-        ..env.clone()
-    };
+    let env = Env { random: env.random.fork(), ..env.clone() };
     let node = run(config, env).await?;
     use_cluster_of(&node);
     let mut ready = node.ready();
@@ -94,10 +91,7 @@ async fn surviving_node_recovers_its_data_and_new_nodes_join() {
     let seed = [node.addresses().peer.to_string()];
     let old = start_node(&env, 1, "fra", &seed).await;
     let refused = old.map(drop).unwrap_err();
-    assert!(
-        matches!(refused, NodeError::ClusterMismatch { .. }),
-        "{refused}"
-    );
+    assert!(matches!(refused, NodeError::ClusterMismatch { .. }), "{refused}");
     let mut others = Vec::new();
     for (at, data) in [(1, "fra-again"), (2, "iad-again")] {
         others.push(start_node(&env, at, data, &seed).await.unwrap());
@@ -136,10 +130,7 @@ async fn recovery_refuses_node_without_any_cell() {
 #[tokio::test(start_paused = true)]
 async fn recovery_without_one_cell_moves_its_customers_to_another_cell() {
     let env = memory::env(99);
-    let four_sites = DevOptions {
-        routing_config: Some(four_site_config()),
-        ..options()
-    };
+    let four_sites = DevOptions { routing_config: Some(four_site_config()), ..options() };
     let dev = formed_with(&env, four_sites).await;
     let customers = client_of(&env, &dev.api_addresses());
     let before = open(&customers, "joao", "hello").await;
@@ -152,11 +143,7 @@ async fn recovery_without_one_cell_moves_its_customers_to_another_cell() {
     // Frankfurt is a voter in three of the four cells.
     let config = config(&options(), 1);
     let recovery_plan = plan_recovery(&config, &env).await.unwrap();
-    assert_eq!(
-        recovery_plan.lost_cells,
-        ["c4"],
-        "lost cells are reported before recovery starts"
-    );
+    assert_eq!(recovery_plan.lost_cells, ["c4"], "lost cells are reported before recovery starts");
     assert_eq!(recover(&config, &env).await.unwrap().plan, recovery_plan);
     let node = start_node(&env, 1, "fra", &[]).await.unwrap();
     let client = client_of(&env, &[node.addresses().api.to_string()]);

@@ -22,20 +22,13 @@ use crate::membership::voters;
 use crate::recover::start_and_wait_ready;
 
 fn options() -> DevOptions {
-    DevOptions {
-        port: 0,
-        data: Some(PathBuf::from("/cluster")),
-        ..DevOptions::default()
-    }
+    DevOptions { port: 0, data: Some(PathBuf::from("/cluster")), ..DevOptions::default() }
 }
 
 /// Starts three nodes that share one in-memory disk, which tests can corrupt.
 async fn formed(seed: u64) -> (Env, MemoryDisk, DevCluster) {
     let disk = MemoryDisk::default();
-    let env = Env {
-        disk: Arc::new(disk.clone()),
-        ..memory::env(seed)
-    };
+    let env = Env { disk: Arc::new(disk.clone()), ..memory::env(seed) };
     let dev = formed_with(&env, options()).await;
     (env, disk, dev)
 }
@@ -56,9 +49,7 @@ fn damage(disk: &MemoryDisk, folder: &str) {
     };
     let paths = disk.paths().into_iter();
     let paths = paths.filter(|path| path.starts_with(folder));
-    let path = paths
-        .max_by_key(written)
-        .expect("the directory contains a file");
+    let path = paths.max_by_key(written).expect("the directory contains a file");
     // Overwrite more bytes than the padding between two records can hold.
     disk.corrupt(&path, written(&path) as u64 / 2, &[0x55; 64]);
 }
@@ -72,10 +63,7 @@ async fn node_with_corrupt_log_rejoins_under_new_id_and_regains_its_votes() {
     let id = open_conversation(&client_of(&env, &dev.api_addresses())).await;
     fra.kill().await;
     damage(&disk, "/cluster/fra/log");
-    let refused = start_and_wait_ready(&env, second(false))
-        .await
-        .map(drop)
-        .unwrap_err();
+    let refused = start_and_wait_ready(&env, second(false)).await.map(drop).unwrap_err();
     assert!(is_corruption(&refused), "{refused}");
 
     let restarted = start_and_wait_ready(&env, second(true)).await.unwrap();
@@ -120,10 +108,7 @@ async fn corrupt_snapshot_replaces_node_once_and_repeat_corruption_needs_operato
 
     restarted.kill().await;
     damage(&disk, "/cluster/fra/log");
-    let refused = start_and_wait_ready(&env, second(true))
-        .await
-        .map(drop)
-        .unwrap_err();
+    let refused = start_and_wait_ready(&env, second(true)).await.map(drop).unwrap_err();
     let named = match refused {
         NodeError::RepeatedCorruption { folder, .. } => folder,
         other => panic!("{other}"),
@@ -143,10 +128,7 @@ async fn preserved_corrupt_directory_cannot_start_without_its_log() {
         node.kill().await;
     }
     damage(&disk, "/cluster/fra/log");
-    let alone = start_and_wait_ready(&env, second(true))
-        .await
-        .map(drop)
-        .unwrap_err();
+    let alone = start_and_wait_ready(&env, second(true)).await.map(drop).unwrap_err();
     assert!(matches!(alone, NodeError::JoinTimedOut { .. }), "{alone}");
 
     let mut kept = second(false);
@@ -157,17 +139,8 @@ async fn preserved_corrupt_directory_cannot_start_without_its_log() {
         let (aside, key) = (Path::new(&kept.node.data_dir), key.unwrap().unwrap());
         storage::files::write(&env, aside, name, key).await.unwrap();
     }
-    let refused = start_and_wait_ready(&env, kept)
-        .await
-        .map(drop)
-        .unwrap_err();
-    assert!(
-        matches!(
-            refused,
-            NodeError::Replica(ReplicaStartError::LogLost { .. })
-        ),
-        "{refused}"
-    );
+    let refused = start_and_wait_ready(&env, kept).await.map(drop).unwrap_err();
+    assert!(matches!(refused, NodeError::Replica(ReplicaStartError::LogLost { .. })), "{refused}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -186,10 +159,8 @@ async fn unused_replacement_is_removed_when_original_node_returns() {
     replacement_config.node.name = format!("fra-n1-r{was}");
     replacement_config.cluster.join = vec![sha.addresses().peer.to_string()];
     replacement_config.cluster.join_token = sha.join_token("fra");
-    let nowhere = AdvertisedAddresses {
-        api: "127.0.0.1:9".to_owned(),
-        peer: "127.0.0.1:9".to_owned(),
-    };
+    let nowhere =
+        AdvertisedAddresses { api: "127.0.0.1:9".to_owned(), peer: "127.0.0.1:9".to_owned() };
     let joined = join::join(&replacement_config, &env, &aside, &nowhere).await;
     let (unused, _) = joined.unwrap();
     let is_member = |status: &GetStatusResponse| {

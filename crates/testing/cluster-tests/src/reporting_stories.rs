@@ -18,23 +18,14 @@ use crate::conversations::{
 };
 
 async fn close(client: &Client, id: &str) {
-    let close = CloseRequest {
-        conversation_id: id.to_owned(),
-        ..CloseRequest::default()
-    };
+    let close = CloseRequest { conversation_id: id.to_owned(), ..CloseRequest::default() };
     client.customer().close(close).await.unwrap();
 }
 
 /// Returns a report, unless it lacks a site.
 async fn report(client: &Client, group_by: ReportGrouping) -> Option<RunReportResponse> {
-    let query = ReportQuery {
-        group_by: group_by.into(),
-        ..ReportQuery::default()
-    };
-    let request = RunReportRequest {
-        query: Some(query),
-        compare: false,
-    };
+    let query = ReportQuery { group_by: group_by.into(), ..ReportQuery::default() };
+    let request = RunReportRequest { query: Some(query), compare: false };
     let found = client.call(request).await.ok();
     found.filter(|it| it.missing_sites.is_empty())
 }

@@ -38,15 +38,9 @@ struct Fixture {
 impl Fixture {
     async fn new(seed: u64) -> Self {
         let disk = MemoryDisk::default();
-        let env = Env {
-            disk: Arc::new(disk.clone()),
-            ..memory::env(seed)
-        };
-        let options = DevOptions {
-            port: 0,
-            data: Some(PathBuf::from("/cluster")),
-            ..DevOptions::default()
-        };
+        let env = Env { disk: Arc::new(disk.clone()), ..memory::env(seed) };
+        let options =
+            DevOptions { port: 0, data: Some(PathBuf::from("/cluster")), ..DevOptions::default() };
         let nodes = formed_with(&env, options.clone()).await.nodes().to_vec();
         let config_of = |(at, node): (usize, &Node)| {
             let mut config = config(&options, at);
@@ -57,12 +51,7 @@ impl Fixture {
             config
         };
         let configs = nodes.iter().enumerate().map(config_of).collect();
-        let fixture = Self {
-            env,
-            disk,
-            nodes,
-            configs,
-        };
+        let fixture = Self { env, disk, nodes, configs };
         fixture.status(0, |it| it.health() == Health::Ok).await;
         fixture
     }
@@ -84,12 +73,8 @@ impl Fixture {
         for (relative, content) in copy {
             let path = Path::new(dir).join(relative);
             let name = path.file_name().unwrap().to_str().unwrap();
-            let written = files::write(
-                &self.env,
-                path.parent().unwrap(),
-                name,
-                content.clone().into(),
-            );
+            let written =
+                files::write(&self.env, path.parent().unwrap(), name, content.clone().into());
             written.await.unwrap();
         }
     }
@@ -106,10 +91,7 @@ impl Fixture {
     }
 
     async fn run(&self, config: &Config) -> Result<Node, NodeError> {
-        let env = Env {
-            random: self.env.random.fork(),
-            ..self.env.clone()
-        };
+        let env = Env { random: self.env.random.fork(), ..self.env.clone() };
         server::run(config.clone(), env).await
     }
 
@@ -154,8 +136,7 @@ async fn assert_stops_as_rolled_back(node: &Node) {
 fn conflicts(status: &GetStatusResponse) -> Vec<(&str, IdentityConflict)> {
     let nodes = status.nodes.iter();
     let all = nodes.map(|node| (node.node.as_str(), node.identity_conflict()));
-    all.filter(|(_, it)| *it != IdentityConflict::Unspecified)
-        .collect()
+    all.filter(|(_, it)| *it != IdentityConflict::Unspecified).collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -172,10 +153,7 @@ async fn restored_follower_is_refused_reported_and_rebuilt() {
 
     // The node still responds here, so only the conflict can lower the fault tolerance.
     let status = cluster.status(0, |_| true).await;
-    assert_eq!(
-        conflicts(&status),
-        [("fra-n1", IdentityConflict::RolledBack)]
-    );
+    assert_eq!(conflicts(&status), [("fra-n1", IdentityConflict::RolledBack)]);
     assert_eq!(status.health(), Health::Degraded);
     assert!(status.problems[0].starts_with("node fra-n1 was rolled back"));
     assert!(status.next_steps[0].contains("node.replace_damaged=true"));
@@ -271,9 +249,7 @@ async fn rollback_without_a_witness_is_reported_as_data_loss_when_the_witness_re
     let error = error.expect("the divergence must be detected");
     assert!(matches!(*error, NodeError::Diverged { .. }), "{error}");
     let is_lost = |problem: &String| problem.starts_with("DATA LOSS: node sha-n1");
-    cluster
-        .status(2, |it| it.problems.iter().any(is_lost))
-        .await;
+    cluster.status(2, |it| it.problems.iter().any(is_lost)).await;
     let recorded = server::check_recorded_conflict(&cluster.configs[0], &cluster.env).await;
     assert!(matches!(recorded, Err(NodeError::Diverged { .. })));
 }
@@ -291,10 +267,7 @@ async fn second_process_on_a_copy_stops_and_leaves_the_original_alone() {
     let applied = cluster.nodes[0].control().latest().applied;
     let second = cluster.run(&config).await.unwrap();
     let error = refusal(&second).await;
-    assert!(
-        matches!(*error, NodeError::DuplicateProcess { .. }),
-        "{error}"
-    );
+    assert!(matches!(*error, NodeError::DuplicateProcess { .. }), "{error}");
 
     let status = cluster.status(0, |_| true).await;
     let expected = [("fra-n1", IdentityConflict::DuplicateProcess)];
@@ -302,10 +275,7 @@ async fn second_process_on_a_copy_stops_and_leaves_the_original_alone() {
     let groups = status.groups.iter();
     assert_eq!(groups.map(|it| it.tolerated_node_failures).min(), Some(1));
     let now_applied = cluster.nodes[0].control().latest().applied;
-    assert_eq!(
-        now_applied, applied,
-        "the copy must not register its address"
-    );
+    assert_eq!(now_applied, applied, "the copy must not register its address");
     second.kill().await;
     cluster.kill(0).await;
     cluster.write(1, "ann").await;

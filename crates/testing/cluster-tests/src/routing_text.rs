@@ -19,14 +19,9 @@ use crate::credentials::admin_channel;
 async fn comments_survive_apply_revert_and_restart() {
     let env = memory::env(1);
     let start = async || {
-        let options = DevOptions {
-            data: Some(PathBuf::from("/data")),
-            ..DevOptions::default()
-        };
+        let options = DevOptions { data: Some(PathBuf::from("/data")), ..DevOptions::default() };
         let cluster = dev(env.clone(), options).await.unwrap();
-        timeout(Duration::from_secs(20), cluster.ready())
-            .await
-            .expect("the cluster becomes ready");
+        timeout(Duration::from_secs(20), cluster.ready()).await.expect("the cluster becomes ready");
         let channel = admin_channel(&env, &cluster.nodes()[1]).await;
         (cluster, ClusterServiceClient::new(channel))
     };
@@ -38,11 +33,7 @@ async fn comments_survive_apply_revert_and_restart() {
         expected_version: 1,
         ..ApplyRoutingConfigRequest::default()
     };
-    let applied = client
-        .apply_routing_config(apply)
-        .await
-        .unwrap()
-        .into_inner();
+    let applied = client.apply_routing_config(apply).await.unwrap().into_inner();
     assert_eq!(applied.version, 2, "{applied:?}");
     assert_eq!(applied.changes, ["comments or layout changed"]);
     let revert = RevertRoutingConfigRequest {

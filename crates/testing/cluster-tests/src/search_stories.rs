@@ -39,15 +39,10 @@ async fn conversation_is_found_across_a_leader_change_until_its_customer_is_eras
     let later = open_conversation_as(&client, "bob").await;
     assert_eq!(found(&client, "行李遗失").await, expected);
 
-    let identity = Identity {
-        account: "web-us".to_owned(),
-        address: "ann".to_owned(),
-        ..Identity::default()
-    };
-    let create = CreateCustomerRequest {
-        identities: vec![identity],
-        ..CreateCustomerRequest::default()
-    };
+    let identity =
+        Identity { account: "web-us".to_owned(), address: "ann".to_owned(), ..Identity::default() };
+    let create =
+        CreateCustomerRequest { identities: vec![identity], ..CreateCustomerRequest::default() };
     let erase = EraseCustomerRequest {
         request_id: String::new(),
         customer_id: client.call(create).await.unwrap().customer_id,

@@ -31,11 +31,7 @@ async fn failed_site_is_down_and_site_without_quorum_is_isolated() {
     let lost = |status: &GetStatusResponse| site_state(status, "iad") == SiteState::Down;
     let seen = status_until(&env, fra, lost).await;
     assert_eq!(site_state(&seen, "sha"), SiteState::Up);
-    assert!(
-        seen.problems
-            .iter()
-            .any(|problem| problem.contains("site iad is down"))
-    );
+    assert!(seen.problems.iter().any(|problem| problem.contains("site iad is down")));
     fra.kill().await;
     let is_isolated = |status: &GetStatusResponse| site_state(status, "sha") == SiteState::Isolated;
     status_until(&env, sha, is_isolated).await;

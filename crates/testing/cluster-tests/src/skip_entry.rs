@@ -43,9 +43,7 @@ async fn skip(
         reason: "it stops every replica".to_owned(),
     };
     let skipped = ClusterServiceClient::new(channel).skip_entry(request).await;
-    skipped
-        .map(tonic::Response::into_inner)
-        .map_err(|refused| refused.message().to_owned())
+    skipped.map(tonic::Response::into_inner).map_err(|refused| refused.message().to_owned())
 }
 
 /// Returns the message that makes every replica panic and stop applying entries. It has a fixed
@@ -65,10 +63,7 @@ async fn halt_all_replicas(dev: &DevCluster, client: &Client, id: &str) -> u64 {
     acd::arm_defects();
     let customer = client.customer();
     let sending = timeout(Duration::from_millis(500), customer.send(poison(id)));
-    assert!(
-        !matches!(sending.await, Ok(Ok(_))),
-        "no replica can have applied the entry"
-    );
+    assert!(!matches!(sending.await, Ok(Ok(_))), "no replica can have applied the entry");
     let first = halted(dev, 0).await.index;
     for at in 1..3 {
         assert_eq!(halted(dev, at).await.index, first);
@@ -84,9 +79,7 @@ async fn skipping_poison_entry_resumes_all_replicas() {
     let client = client_of(&env, &dev.api_addresses());
     let id = open_conversation(&client).await;
     message(&client, &id, "before").await;
-    let healthy = skip(&env, &dev, 0, 3)
-        .await
-        .expect_err("no replica is halted");
+    let healthy = skip(&env, &dev, 0, 3).await.expect_err("no replica is halted");
     assert!(healthy.contains("cannot be skipped"), "{healthy}");
     let index = halt_all_replicas(&dev, &client, &id).await;
     let down = status_until(&env, &dev.nodes()[0], |status| {
@@ -94,35 +87,22 @@ async fn skipping_poison_entry_resumes_all_replicas() {
     });
     let down = down.await;
     let next = format!("antiphon cell skip --cell c1 --index {index}");
-    assert!(
-        down.next_steps.iter().any(|line| line.starts_with(&next)),
-        "{:?}",
-        down.next_steps
-    );
+    assert!(down.next_steps.iter().any(|line| line.starts_with(&next)), "{:?}", down.next_steps);
     for at in 0..3 {
         assert!(
             !cell(&dev, at).group.leadership().borrow().is_self,
             "no replica may serve as leader"
         );
     }
-    let other = skip(&env, &dev, 1, index - 1)
-        .await
-        .expect_err("the index is wrong");
+    let other = skip(&env, &dev, 1, index - 1).await.expect_err("the index is wrong");
     assert!(other.contains("not at"), "{other}");
     let skipped = skip(&env, &dev, 1, index).await.unwrap();
     assert!(skipped.marker_index > index);
-    assert_eq!(
-        (skipped.resumed_nodes.len(), skipped.pending_nodes.len()),
-        (3, 0),
-        "{skipped:?}"
-    );
+    assert_eq!((skipped.resumed_nodes.len(), skipped.pending_nodes.len()), (3, 0), "{skipped:?}");
     // A retry, here on another node, returns the original response.
     let repeated = skip(&env, &dev, 2, index).await.unwrap();
     assert_eq!(repeated.marker_index, skipped.marker_index);
-    assert_eq!(
-        (repeated.resumed_nodes.len(), repeated.pending_nodes.len()),
-        (3, 0)
-    );
+    assert_eq!((repeated.resumed_nodes.len(), repeated.pending_nodes.len()), (3, 0));
     message(&client, &id, "after").await;
     let again = client.customer().send(poison(&id)).await;
     let again = again.expect_err("a skipped command must not be proposed again");
@@ -163,10 +143,7 @@ async fn leader_refuses_to_skip_entry_that_it_has_applied() {
     let refused = written.expect_err("the entry was already acknowledged");
     assert_eq!(refused.reason(), ErrorReason::WrongState, "{refused:?}");
     message(&client, &id, "still here").await;
-    assert_eq!(
-        texts(&client, &id).await,
-        ["hello", "acknowledged", "still here"]
-    );
+    assert_eq!(texts(&client, &id).await, ["hello", "acknowledged", "still here"]);
     assert_eq!(led.group.skip_marker_index(index), None);
     assert!(led.group.status().last_log > before);
     dev.shutdown().await;
@@ -195,11 +172,7 @@ async fn panic_in_decide_quarantines_only_that_conversation() {
     let (order, _) = addresses_leader_last(&dev).await;
     let client = client_of(&env, &order[..2]);
     let id = quarantined_conversation(&client).await;
-    assert_eq!(
-        texts(&client, &id).await,
-        ["hello"],
-        "the transcript is still readable"
-    );
+    assert_eq!(texts(&client, &id).await, ["hello"], "the transcript is still readable");
     for at in 0..3 {
         assert_eq!(*cell(&dev, at).group.halted().borrow(), None);
     }
@@ -211,9 +184,7 @@ async fn panic_in_decide_quarantines_only_that_conversation() {
 
 /// Returns the reasons why a conversation is waiting, and its queue position, starting at 1.
 async fn explained(client: &Client, id: &str) -> (Vec<WaitCause>, u32) {
-    let request = ExplainConversationRequest {
-        conversation_id: id.to_owned(),
-    };
+    let request = ExplainConversationRequest { conversation_id: id.to_owned() };
     let explained = client.supervisor().explain_conversation(request).await;
     let explained = explained.unwrap();
     (explained.causes, explained.conversation.unwrap().position)
@@ -229,9 +200,7 @@ async fn offered_first(mut session: AgentSession) -> String {
             }
         }
     };
-    timeout(WAIT, offered)
-        .await
-        .expect("a conversation is offered")
+    timeout(WAIT, offered).await.expect("a conversation is offered")
 }
 
 #[tokio::test(start_paused = true)]
@@ -246,10 +215,7 @@ async fn quarantined_conversation_regains_queue_position_when_unquarantined() {
     assert_eq!(why[0].kind(), Kind::Quarantined, "{why:?}");
     assert!(why[0].log_index > 0, "{why:?}");
     let (_, position) = explained(&client, &later).await;
-    assert_eq!(
-        position, 1,
-        "a quarantined conversation must not block the queue"
-    );
+    assert_eq!(position, 1, "a quarantined conversation must not block the queue");
     let release = UnquarantineConversationRequest {
         conversation_id: id.clone(),
         supervisor: "mia".to_owned(),

@@ -32,11 +32,7 @@ async fn isolate_first_site(env: &Env, dev: &DevCluster) -> Stubs {
 /// Sends the `nth` message as the customer Joan, who has no conversation yet, and asserts that it
 /// is stored locally for later delivery.
 async fn assert_spooled(here: &mut Stubs, nth: usize) {
-    let refused = here
-        .customers
-        .open(open_request("joan", nth))
-        .await
-        .unwrap_err();
+    let refused = here.customers.open(open_request("joan", nth)).await.unwrap_err();
     let info = refused.get_details_error_info().unwrap();
     assert_eq!(info.reason, "SPOOLED", "{refused:?}");
 }
@@ -62,9 +58,7 @@ async fn message_to_resumed_queue_does_not_overtake_spooled_message() {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(WAIT, until_paused)
-        .await
-        .expect("the site tries to deliver the message");
+    timeout(WAIT, until_paused).await.expect("the site tries to deliver the message");
 
     // The site would not retry by itself for another 30 seconds.
     let resume = ResumeQueueRequest {
@@ -89,10 +83,7 @@ async fn full_queue_refuses_new_message_despite_earlier_spooled_message() {
     let routing_config = options().routing_config;
     let routing_config = routing_config
         .map(|routing_config| routing_config.replace("waiting_max = 2000", "waiting_max = 1"));
-    let options = DevOptions {
-        routing_config,
-        ..options()
-    };
+    let options = DevOptions { routing_config, ..options() };
     let dev = dev(env.clone(), options).await.unwrap();
     wait_ready(&dev).await;
     let client = client_of(&env, &dev.api_addresses()[1..]);
@@ -110,14 +101,9 @@ async fn full_queue_refuses_new_message_despite_earlier_spooled_message() {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(WAIT, refused_as_full)
-        .await
-        .expect("the site is no longer isolated");
+    timeout(WAIT, refused_as_full).await.expect("the site is no longer isolated");
 
-    let close = CloseRequest {
-        conversation_id: queued,
-        ..CloseRequest::default()
-    };
+    let close = CloseRequest { conversation_id: queued, ..CloseRequest::default() };
     client.customer().close(close).await.unwrap();
     let begun = here.customers.open(open_request("joan", 1)).await.unwrap();
     let id = begun.into_inner().conversation_id;
@@ -148,9 +134,7 @@ async fn reloaded_page_does_not_overtake_spooled_message() {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(WAIT, all_delivered)
-        .await
-        .expect("the spool is delivered");
+    timeout(WAIT, all_delivered).await.expect("the spool is delivered");
     let expected = ["hello", "is anyone there?", "I am back"];
     assert_eq!(texts(&page, &id).await, expected);
     for node in others.iter().chain([sha]) {
@@ -162,10 +146,7 @@ async fn reloaded_page_does_not_overtake_spooled_message() {
 async fn returning_node_receives_earlier_spooled_messages_with_the_next_one() {
     let env = memory::env(112);
     let dev = formed(&env).await;
-    let ports = DevOptions {
-        port: 9_500,
-        ..options()
-    };
+    let ports = DevOptions { port: 9_500, ..options() };
     let mut second = config(&ports, 0);
     second.node.name = "sha-n2".to_owned();
     second.node.data_dir = "/cluster/sha-n2".to_owned();
@@ -182,9 +163,7 @@ async fn returning_node_receives_earlier_spooled_messages_with_the_next_one() {
             assert_spooled(&mut here, 1).await;
         }
     };
-    timeout(WAIT, has_a_copy)
-        .await
-        .expect("the nodes reconnect");
+    timeout(WAIT, has_a_copy).await.expect("the nodes reconnect");
     assert_eq!(near.inspector().spooled_messages(), 2);
     for node in [&near, &dev.nodes()[0]] {
         node.kill().await;

@@ -37,33 +37,20 @@ async fn startup_error(config: Config, env: &Env) -> NodeError {
 }
 
 pub(super) async fn bootstrapped(env: &Env) -> Node {
-    init(&config("sha"), env, InitOptions::default())
-        .await
-        .unwrap();
+    init(&config("sha"), env, InitOptions::default()).await.unwrap();
     run(config("sha"), env.clone()).await.unwrap()
 }
 
 #[tokio::test(start_paused = true)]
 async fn data_directory_can_be_initialized_only_once() {
     let env = memory::env(1);
-    let identity = init(&config("sha"), &env, InitOptions::default())
-        .await
-        .unwrap();
+    let identity = init(&config("sha"), &env, InitOptions::default()).await.unwrap();
     assert_eq!(
-        (
-            identity.node_id,
-            identity.node_name.as_str(),
-            identity.profile.as_str()
-        ),
+        (identity.node_id, identity.node_name.as_str(), identity.profile.as_str()),
         (1, "sha-n1", "lan")
     );
-    let again = init(&config("sha"), &env, InitOptions::default())
-        .await
-        .unwrap_err();
-    assert!(
-        matches!(again, NodeError::AlreadyInitialized { .. }),
-        "{again}"
-    );
+    let again = init(&config("sha"), &env, InitOptions::default()).await.unwrap_err();
+    assert!(matches!(again, NodeError::AlreadyInitialized { .. }), "{again}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -82,16 +69,11 @@ async fn invalid_initial_routing_config_leaves_the_directory_uninitialized() {
 #[tokio::test(start_paused = true)]
 async fn site_or_profile_mismatch_is_refused() {
     let env = memory::env(1);
-    init(&config("sha"), &env, InitOptions::default())
-        .await
-        .unwrap();
+    init(&config("sha"), &env, InitOptions::default()).await.unwrap();
     let mut other = config("fra");
     other.node.data_dir = "/sha".to_owned();
     let error = startup_error(other, &env).await.to_string();
-    assert!(
-        error.starts_with("site.name is \"fra\" in the configuration but \"sha\""),
-        "{error}"
-    );
+    assert!(error.starts_with("site.name is \"fra\" in the configuration but \"sha\""), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -129,13 +111,9 @@ async fn node_with_a_lost_log_refuses_to_start() {
 #[tokio::test(start_paused = true)]
 async fn node_restarts_after_a_crash_between_marker_and_first_entry() {
     let env = memory::env(1);
-    let identity = init(&config("sha"), &env, InitOptions::default())
-        .await
-        .unwrap();
+    let identity = init(&config("sha"), &env, InitOptions::default()).await.unwrap();
     let dir = Path::new("/sha");
-    let (wal, _) = Wal::open(&env, &dir.join("log"), WalOptions::small())
-        .await
-        .unwrap();
+    let (wal, _) = Wal::open(&env, &dir.join("log"), WalOptions::small()).await.unwrap();
     let identity = raft::Identity {
         cluster_id: identity.cluster_id,
         node_id: identity.node_id,
@@ -148,15 +126,8 @@ async fn node_restarts_after_a_crash_between_marker_and_first_entry() {
         raft::RollbackGuard::disabled(),
     );
     for group in [0, 1] {
-        let context = GroupStartContext {
-            env: &env,
-            dir,
-            wal: &wal,
-            host: &host,
-        };
-        group_markers::prepare_group(context, GroupId(group), ("it", false))
-            .await
-            .unwrap();
+        let context = GroupStartContext { env: &env, dir, wal: &wal, host: &host };
+        group_markers::prepare_group(context, GroupId(group), ("it", false)).await.unwrap();
     }
     wal.close().await;
     let advertised = control_plane::watcher::AdvertisedAddresses {
@@ -183,24 +154,18 @@ async fn joined_node_ignores_a_leftover_bootstrap_file() {
     let env = memory::env(1);
     let node = bootstrapped(&env).await;
     let leftover = files::read(&env, Path::new("/sha/founding.toml")).await;
-    let leftover = leftover
-        .unwrap()
-        .expect("the bootstrap file exists at first");
+    let leftover = leftover.unwrap().expect("the bootstrap file exists at first");
     let mut joining = config("fra");
     joining.cluster.join = vec![node.addresses().peer.to_string()];
     joining.cluster.join_token = node.join_token(&joining.site.name);
     let dir = Path::new("/fra");
     env.disk.create_dir_all(dir).await.unwrap();
-    files::write(&env, dir, "founding.toml", leftover.clone())
-        .await
-        .unwrap();
+    files::write(&env, dir, "founding.toml", leftover.clone()).await.unwrap();
     let joined = run(joining, env.clone()).await.unwrap();
     assert_eq!(joined.identity().cluster_id, node.identity().cluster_id);
     let remaining = files::read(&env, &dir.join("founding.toml")).await.unwrap();
     assert_eq!(remaining, None, "joining removes the bootstrap file");
-    files::write(&env, dir, "founding.toml", leftover)
-        .await
-        .unwrap();
+    files::write(&env, dir, "founding.toml", leftover).await.unwrap();
     let load = |id| BootstrapSpec::load(&env, dir, id);
     assert_eq!(load(2).await.unwrap(), None);
     assert!(load(1).await.unwrap().is_some());
@@ -241,12 +206,8 @@ async fn repeated_join_returns_the_same_node_id() {
     joining.cluster.join_token = node.join_token(&joining.site.name);
     let dir = PathBuf::from("/fra");
     env.disk.create_dir_all(&dir).await.unwrap();
-    let (first, members) = bootstrap::join::join(&joining, &env, &dir, &advertised)
-        .await
-        .unwrap();
-    let (again, _) = bootstrap::join::join(&joining, &env, &dir, &advertised)
-        .await
-        .unwrap();
+    let (first, members) = bootstrap::join::join(&joining, &env, &dir, &advertised).await.unwrap();
+    let (again, _) = bootstrap::join::join(&joining, &env, &dir, &advertised).await.unwrap();
     assert_eq!((first.node_id, again.node_id), (2, 2));
     assert_eq!(first.cluster_id, node.identity().cluster_id);
     assert_eq!(members.len(), 2);
@@ -256,16 +217,11 @@ async fn repeated_join_returns_the_same_node_id() {
 #[tokio::test(start_paused = true)]
 async fn restarted_nodes_keep_their_cluster_identity() {
     let env = memory::env(1);
-    let options = DevOptions {
-        data: Some(PathBuf::from("/data")),
-        ..DevOptions::default()
-    };
+    let options = DevOptions { data: Some(PathBuf::from("/data")), ..DevOptions::default() };
     let mut clusters = Vec::new();
     for _ in 0..2 {
         let dev = dev(env.clone(), options.clone()).await.unwrap();
-        timeout(Duration::from_secs(20), dev.ready())
-            .await
-            .expect("the cluster becomes ready");
+        timeout(Duration::from_secs(20), dev.ready()).await.expect("the cluster becomes ready");
         let channel = admin_channel(&env, &dev.nodes()[1]).await;
         let status = ClusterServiceClient::new(channel)
             .get_status(GetStatusRequest {})
@@ -273,11 +229,7 @@ async fn restarted_nodes_keep_their_cluster_identity() {
             .unwrap()
             .into_inner();
         assert_eq!(
-            (
-                status.nodes.len(),
-                status.groups.len(),
-                status.routing_config_version
-            ),
+            (status.nodes.len(), status.groups.len(), status.routing_config_version),
             (3, 2, 1)
         );
         clusters.push(status.cluster_id);
@@ -307,10 +259,7 @@ async fn init_refuses_settings_with_which_the_node_could_not_start() {
     let env = memory::env(1);
     let mut global = config("sha");
     global.cluster.profile = "global".to_owned();
-    let other_profile = InitOptions {
-        profile: Some(TimingProfile::Lan),
-        ..InitOptions::default()
-    };
+    let other_profile = InitOptions { profile: Some(TimingProfile::Lan), ..InitOptions::default() };
     let error = init(&global, &env, other_profile).await.unwrap_err();
     assert!(matches!(error, NodeError::Config(_)), "{error}");
     let oversized = InitOptions {
@@ -374,12 +323,8 @@ async fn join_names_addresses_that_are_not_peer_ports_and_skips_them() {
 #[tokio::test(start_paused = true)]
 async fn join_keeps_retrying_a_proxy_whose_node_is_not_running() {
     let env = memory::env(1);
-    init(&config("sha"), &env, InitOptions::default())
-        .await
-        .unwrap();
-    let tokens = server::JoinTokens::load(&env, Path::new("/sha"))
-        .await
-        .unwrap();
+    init(&config("sha"), &env, InitOptions::default()).await.unwrap();
+    let tokens = server::JoinTokens::load(&env, Path::new("/sha")).await.unwrap();
     for reply in ["", "HTTP/1.1 503 Service Unavailable\r\n\r\n"] {
         let mut joining = config("fra");
         joining.cluster.join = vec![foreign_server(&env, reply).await];
@@ -417,11 +362,7 @@ async fn interrupted_join_can_be_repeated_with_another_site() {
 #[tokio::test(start_paused = true)]
 async fn minimal_example_is_a_valid_initial_routing_config() {
     let example = include_str!("../../../../deploy/routing-minimal.toml");
-    let options = InitOptions {
-        routing_config: Some(example.to_owned()),
-        ..InitOptions::default()
-    };
-    init(&config("sha"), &memory::env(1), options)
-        .await
-        .unwrap();
+    let options =
+        InitOptions { routing_config: Some(example.to_owned()), ..InitOptions::default() };
+    init(&config("sha"), &memory::env(1), options).await.unwrap();
 }

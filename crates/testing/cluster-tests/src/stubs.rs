@@ -74,11 +74,8 @@ impl Stubs {
 
     /// Opens a conversation on the `web` channel account, in the given queue.
     pub(super) async fn open_in_queue(&mut self, customer: &str, queue: &str) -> String {
-        let request = OpenRequest {
-            request_id: self.id(),
-            queue: queue.to_owned(),
-            ..opening(customer)
-        };
+        let request =
+            OpenRequest { request_id: self.id(), queue: queue.to_owned(), ..opening(customer) };
         let opened = self.customers.open(request).await.unwrap();
         opened.into_inner().conversation_id
     }
@@ -129,20 +126,14 @@ impl ConversationStream {
         let request = Some(first);
         up.try_send(StreamConversationRequest { request }).unwrap();
         let mut stub = ConversationServiceClient::new(channel);
-        let down = stub
-            .stream_conversation(ReceiverStream::new(ups))
-            .await?
-            .into_inner();
+        let down = stub.stream_conversation(ReceiverStream::new(ups)).await?.into_inner();
         Ok(Self { up, down })
     }
 
     /// Opens a customer stream at `cursor` without reading from it.
     pub(super) async fn begin(channel: AuthChannel, id: &str, cursor: u64) -> Result<Self, Status> {
-        let begin = ConversationStreamStart {
-            conversation_id: id.to_owned(),
-            cursor,
-            observe: false,
-        };
+        let begin =
+            ConversationStreamStart { conversation_id: id.to_owned(), cursor, observe: false };
         Self::open(channel, stream_conversation_request::Request::Start(begin)).await
     }
 

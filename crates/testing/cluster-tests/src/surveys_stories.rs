@@ -19,10 +19,8 @@ use crate::conversations::{WAIT, addresses_leader_last, client_of, formed, open_
 
 async fn ended_conversation(client: &Client) -> String {
     let conversation_id = open_conversation(client).await;
-    let close = CloseRequest {
-        conversation_id: conversation_id.clone(),
-        ..CloseRequest::default()
-    };
+    let close =
+        CloseRequest { conversation_id: conversation_id.clone(), ..CloseRequest::default() };
     client.customer().close(close).await.unwrap();
     conversation_id
 }
@@ -48,10 +46,7 @@ async fn assert_only_score_on_wallboard(client: &Client, score: u32) {
     };
     let board = until("the score reaches the wallboard", rated).await;
     let total = board.total.unwrap();
-    assert_eq!(
-        (total.ratings, total.csat_hundredths),
-        (1, Some(score * 100))
-    );
+    assert_eq!((total.ratings, total.csat_hundredths), (1, Some(score * 100)));
     let ratings = |row: &NamedFigures| row.figures.unwrap().ratings;
     for rows in [board.sites, board.queues] {
         assert_eq!(rows.iter().map(ratings).sum::<u64>(), 1, "{rows:?}");
@@ -64,10 +59,8 @@ async fn follow_up_with(client: &Client, text: &str) -> String {
         let listed = client.call(ListSurveysRequest::default()).await.unwrap();
         let mut ids = listed.surveys.into_iter().map(|it| it.follow_up_ticket_id);
         if let Some(ticket_id) = ids.find(|id| !id.is_empty()) {
-            let get = GetTicketRequest {
-                ticket_id: ticket_id.clone(),
-                ..GetTicketRequest::default()
-            };
+            let get =
+                GetTicketRequest { ticket_id: ticket_id.clone(), ..GetTicketRequest::default() };
             if format!("{:?}", client.call(get).await.unwrap()).contains(text) {
                 return ticket_id;
             }
@@ -92,9 +85,7 @@ async fn bad_score_has_one_follow_up_with_the_late_comment_after_the_leader_stop
     let tickets = client.call(ListTicketsRequest::default());
     let tickets = tickets.await.unwrap().tickets;
     assert_eq!((tickets.len(), &tickets[0].ticket_id), (1, &ticket_id));
-    let get = GetConversationRequest {
-        conversation_id: id,
-    };
+    let get = GetConversationRequest { conversation_id: id };
     let found = client.call(get).await.unwrap().conversation.unwrap();
     assert_eq!(found.score, 1);
     assert_only_score_on_wallboard(&client, 1).await;
@@ -125,9 +116,7 @@ async fn resolved_ticket_has_a_survey_in_its_customers_language() {
         ..UpdateTicketRequest::default()
     };
     client.call(resolve).await.unwrap();
-    let get = GetSurveyRequest {
-        survey_id: ticket.ticket_id,
-    };
+    let get = GetSurveyRequest { survey_id: ticket.ticket_id };
     let opened = async {
         while client.call(get.clone()).await.is_err() {
             sleep(Duration::from_millis(100)).await;

@@ -21,16 +21,9 @@ async fn rated(client: &Client, customer: &str, synthetic: bool) -> String {
         ..OpenRequest::default()
     };
     let id = client.customer().open(open).await.unwrap().conversation_id;
-    let close = CloseRequest {
-        conversation_id: id.clone(),
-        ..CloseRequest::default()
-    };
+    let close = CloseRequest { conversation_id: id.clone(), ..CloseRequest::default() };
     client.customer().close(close).await.unwrap();
-    let rate = RateRequest {
-        conversation_id: id.clone(),
-        score: 5,
-        ..RateRequest::default()
-    };
+    let rate = RateRequest { conversation_id: id.clone(), score: 5, ..RateRequest::default() };
     client.customer().rate(rate).await.unwrap();
     id
 }
@@ -53,10 +46,8 @@ async fn assert_newest(client: &Client, real: &str, synthetic: &str) {
         };
         let listed = client.supervisor().list_conversations(list).await.unwrap();
         for rows in [found.conversations, listed.conversations] {
-            let rows: Vec<_> = rows
-                .iter()
-                .map(|row| (&*row.conversation_id, row.synthetic))
-                .collect();
+            let rows: Vec<_> =
+                rows.iter().map(|row| (&*row.conversation_id, row.synthetic)).collect();
             assert_eq!(rows, [(expected, include_synthetic)]);
         }
     }
@@ -75,20 +66,9 @@ async fn history_includes_synthetic_conversations_only_on_request() {
     evicted(&dev, &synthetic).await;
     assert_newest(&client, &real, &synthetic).await;
     for (node, include_synthetic, expected) in [(0, false, 1), (1, true, 3)] {
-        let request = GetReportRequest {
-            include_synthetic,
-            ..GetReportRequest::default()
-        };
-        let report = at(&env, &dev, node)
-            .supervisor()
-            .get_report(request)
-            .await
-            .unwrap();
-        let rows: Vec<_> = report
-            .rows
-            .iter()
-            .map(|row| (row.ended, row.ratings))
-            .collect();
+        let request = GetReportRequest { include_synthetic, ..GetReportRequest::default() };
+        let report = at(&env, &dev, node).supervisor().get_report(request).await.unwrap();
+        let rows: Vec<_> = report.rows.iter().map(|row| (row.ended, row.ratings)).collect();
         assert_eq!(rows, [(expected, expected)]);
     }
     dev.shutdown().await;

@@ -22,10 +22,7 @@ async fn until(
     id: &str,
     is_ready: fn(&api::Ticket) -> bool,
 ) -> api::GetTicketResponse {
-    let request = api::GetTicketRequest {
-        ticket_id: id.to_owned(),
-        before_sequence: 0,
-    };
+    let request = api::GetTicketRequest { ticket_id: id.to_owned(), before_sequence: 0 };
     let polling = async {
         loop {
             let found = client.call(request.clone()).await.unwrap();
@@ -71,14 +68,8 @@ async fn timers_fire_once_across_a_leader_change_and_the_customer_reopens_the_ti
     env.clock = Arc::new(clock.clone());
     let dev = formed(&env, false).await;
     let (addresses, leader) = addresses_leader_last(&dev).await;
-    let (admin, ann) = (
-        client_of(&env, &addresses[..1]),
-        visitor(&env, &addresses[..1]).await,
-    );
-    let open = OpenRequest {
-        text: "My bag is lost".to_owned(),
-        ..Default::default()
-    };
+    let (admin, ann) = (client_of(&env, &addresses[..1]), visitor(&env, &addresses[..1]).await);
+    let open = OpenRequest { text: "My bag is lost".to_owned(), ..Default::default() };
     let conversation_id = ann.customer().open(open).await.unwrap().conversation_id;
     let create = api::CreateTicketRequest {
         conversation_id: conversation_id.clone(),
@@ -90,19 +81,13 @@ async fn timers_fire_once_across_a_leader_change_and_the_customer_reopens_the_ti
         ..Default::default()
     };
     let id = admin.call(create).await.unwrap().ticket.unwrap().ticket_id;
-    let close = client::api::CloseRequest {
-        conversation_id,
-        ..Default::default()
-    };
+    let close = client::api::CloseRequest { conversation_id, ..Default::default() };
     ann.customer().close(close).await.unwrap();
     schedule_follow_up(&admin, &id, clock.now_ms() + HOUR_MS).await;
 
     clock.advance_ms(HOUR_MS);
     dev.nodes()[leader].kill().await;
-    let found = until(&admin, &id, |it| {
-        it.tier == 2 && it.conversation_ids.len() == 2
-    })
-    .await;
+    let found = until(&admin, &id, |it| it.tier == 2 && it.conversation_ids.len() == 2).await;
 
     let ticket = found.ticket.unwrap();
     let conversation_id = ticket.follow_ups[0].conversation_id.clone();
@@ -134,25 +119,9 @@ async fn timers_fire_once_across_a_leader_change_and_the_customer_reopens_the_ti
 async fn assert_announced_once(admin: &Client, id: &str) {
     let entries = until(admin, id, |_| true).await.entries;
     let count = |kind| entries.iter().filter(|it| it.kind() == kind).count();
-    let kinds = [
-        EntryKind::SlaBreached,
-        EntryKind::Escalated,
-        EntryKind::FollowUp,
-    ];
+    let kinds = [EntryKind::SlaBreached, EntryKind::Escalated, EntryKind::FollowUp];
     assert_eq!(kinds.map(count), [1, 1, 2]);
-    let listed = admin
-        .call(api::ListTicketNotificationsRequest {})
-        .await
-        .unwrap();
-    let count = |kind| {
-        listed
-            .notifications
-            .iter()
-            .filter(|it| it.kind() == kind)
-            .count()
-    };
-    assert_eq!(
-        [NotificationKind::SlaBreached, NotificationKind::Escalated].map(count),
-        [1, 1]
-    );
+    let listed = admin.call(api::ListTicketNotificationsRequest {}).await.unwrap();
+    let count = |kind| listed.notifications.iter().filter(|it| it.kind() == kind).count();
+    assert_eq!([NotificationKind::SlaBreached, NotificationKind::Escalated].map(count), [1, 1]);
 }

@@ -57,15 +57,9 @@ impl TraceService for Collector {
         self.raw_requests.lock().push_str(&format!("{request:?}\n"));
         for node_spans in request.resource_spans {
             let attributes = node_spans.resource.unwrap_or_default().attributes;
-            let node = attributes
-                .iter()
-                .find(|attribute| attribute.key == "service.instance.id");
+            let node = attributes.iter().find(|attribute| attribute.key == "service.instance.id");
             let node = format!("{:?}", node.and_then(|node| node.value.clone()));
-            for span in node_spans
-                .scope_spans
-                .into_iter()
-                .flat_map(|scope| scope.spans)
-            {
+            for span in node_spans.scope_spans.into_iter().flat_map(|scope| scope.spans) {
                 let node = node.clone();
                 self.received.lock().push(ReceivedSpan { node, span });
             }
@@ -78,22 +72,13 @@ impl Collector {
     /// Starts a collector on the network of `env`.
     async fn start(env: &Env) -> (Self, Server) {
         let collector = Self::default();
-        let listener = env
-            .network
-            .listen(COLLECTOR.parse().unwrap())
-            .await
-            .unwrap();
+        let listener = env.network.listen(COLLECTOR.parse().unwrap()).await.unwrap();
         let callers = ListenerRole::Clients(ServiceSet {
             metrics: None,
             routes: Routes::new(TraceServiceServer::new(collector.clone())).prepare(),
             executor: env.edge.clone(),
         });
-        let server = Server::start(
-            listener,
-            callers,
-            ListenerLimits::api(16, WAIT),
-            &env.random,
-        );
+        let server = Server::start(listener, callers, ListenerLimits::api(16, WAIT), &env.random);
         (collector, server)
     }
 
@@ -120,19 +105,12 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 fn is_in_test_trace(received: &ReceivedSpan) -> bool {
-    let linked = received
-        .span
-        .links
-        .iter()
-        .any(|link| hex(&link.trace_id) == TRACE_ID);
+    let linked = received.span.links.iter().any(|link| hex(&link.trace_id) == TRACE_ID);
     linked || hex(&received.span.trace_id) == TRACE_ID
 }
 
 fn spans_named<'s>(received: &'s [ReceivedSpan], name: &str) -> Vec<&'s ReceivedSpan> {
-    received
-        .iter()
-        .filter(|received| received.span.name == name)
-        .collect()
+    received.iter().filter(|received| received.span.name == name).collect()
 }
 
 async fn traced_cluster(env: &Env, sample: f64) -> DevCluster {
@@ -145,10 +123,8 @@ async fn traced_cluster(env: &Env, sample: f64) -> DevCluster {
 /// Returns true if there are spans from the edge, from the leader, and from all three replicas that
 /// applied the entry.
 fn is_trace_complete(received: &[ReceivedSpan], edge: &str, owner: &str) -> bool {
-    let nodes: BTreeSet<&str> = spans_named(received, "apply")
-        .iter()
-        .map(|received| &*received.node)
-        .collect();
+    let nodes: BTreeSet<&str> =
+        spans_named(received, "apply").iter().map(|received| &*received.node).collect();
     !spans_named(received, edge).is_empty()
         && !spans_named(received, owner).is_empty()
         && nodes.len() == 3
@@ -171,24 +147,17 @@ async fn call_is_traced_through_edge_leader_and_replicas() {
     let find_span = |name: &str, span_id: &[u8]| {
         let found = spans_named(&received, name).into_iter();
         let mut found = found.filter(|one| one.span.span_id == span_id);
-        found
-            .next()
-            .unwrap_or_else(|| panic!("{name}: {received:#?}"))
+        found.next().unwrap_or_else(|| panic!("{name}: {received:#?}"))
     };
-    let answer = find_span(
-        "handle request",
-        &spans_named(&received, "apply")[0].span.links[0].span_id,
-    );
+    let answer =
+        find_span("handle request", &spans_named(&received, "apply")[0].span.links[0].span_id);
     let call = find_span(edge, &answer.span.parent_span_id);
     assert_eq!(hex(&call.span.parent_span_id), CLIENT_SPAN);
     assert_eq!(answer.span.parent_span_id, call.span.span_id);
     assert_eq!(hex(&answer.span.trace_id), TRACE_ID);
     let leading = dev.nodes()[leader].identity().node_name.clone();
     assert!(answer.node.contains(&leading), "{answer:?}");
-    assert!(
-        !call.node.contains(&leading),
-        "the call entered through a follower"
-    );
+    assert!(!call.node.contains(&leading), "the call entered through a follower");
     for apply in spans_named(&received, "apply") {
         assert_ne!(
             hex(&apply.span.trace_id),
@@ -209,11 +178,7 @@ async fn stream_message_has_a_span_on_each_node_it_passes() {
     let (order, _) = addresses_leader_last(&dev).await;
     let client = client_of(&env, &order[..1]);
     let id = open_conversation(&client).await;
-    let conversation = client
-        .traced(TRACEPARENT)
-        .unwrap()
-        .customer()
-        .stream_conversation(&id, 0);
+    let conversation = client.traced(TRACEPARENT).unwrap().customer().stream_conversation(&id, 0);
     conversation.send("one").await.unwrap();
     conversation.send("two").await.unwrap();
     let enough = |received: &[ReceivedSpan]| {
@@ -221,19 +186,12 @@ async fn stream_message_has_a_span_on_each_node_it_passes() {
             && spans_named(received, "handle action").len() >= 2
     };
     let received = collector.wait_for_trace(enough).await;
-    let (up, actions) = (
-        spans_named(&received, "stream send"),
-        spans_named(&received, "handle action"),
-    );
+    let (up, actions) =
+        (spans_named(&received, "stream send"), spans_named(&received, "handle action"));
     assert_eq!((up.len(), actions.len()), (2, 2), "{received:#?}");
     for action in actions {
-        let parent = up
-            .iter()
-            .find(|up| up.span.span_id == action.span.parent_span_id);
-        assert!(
-            parent.is_some_and(|up| up.node != action.node),
-            "{received:#?}"
-        );
+        let parent = up.iter().find(|up| up.span.span_id == action.span.parent_span_id);
+        assert!(parent.is_some_and(|up| up.node != action.node), "{received:#?}");
     }
     dev.shutdown().await;
 }
@@ -250,10 +208,7 @@ async fn sampling_follows_ratio_and_spans_contain_no_personal_data() {
         dev.shutdown().await;
         sleep(BATCH_WAIT * 2).await;
         let received = collector.received.lock().clone();
-        let ours = received
-            .iter()
-            .filter(|received| received.span.name.contains("stream"))
-            .count();
+        let ours = received.iter().filter(|received| received.span.name.contains("stream")).count();
         assert_eq!(ours > 0, sample > 0.0, "{received:#?}");
         let found = find_canaries(&collector.raw_requests.lock());
         assert!(found.is_empty(), "{found:#?}");
@@ -320,9 +275,6 @@ async fn missing_or_hanging_collector_only_drops_spans() {
         assert!(dropped > 0, "dropped spans must be counted; hangs: {hangs}");
         let started_at = Instant::now();
         dev.shutdown().await;
-        assert!(
-            started_at.elapsed() < Duration::from_secs(5),
-            "hangs: {hangs}"
-        );
+        assert!(started_at.elapsed() < Duration::from_secs(5), "hangs: {hangs}");
     }
 }

@@ -30,10 +30,7 @@ async fn older_node_cannot_join_and_a_newer_one_raises_nothing() {
     };
     let mut nodes = ForwardServiceClient::new(channel);
     let refused = nodes.join(older.clone()).await.unwrap_err();
-    assert!(
-        refused.message().contains("fra-old must be upgraded"),
-        "{refused}"
-    );
+    assert!(refused.message().contains("fra-old must be upgraded"), "{refused}");
     let newer = JoinRequest {
         node: "fra-new".to_owned(),
         version: "99.0.0".to_owned(),
@@ -43,17 +40,11 @@ async fn older_node_cannot_join_and_a_newer_one_raises_nothing() {
     nodes.join(newer).await.unwrap();
 
     let client = client_of(&env, &dev.api_addresses());
-    let refused = client
-        .call(FinalizeUpgradeRequest::default())
-        .await
-        .unwrap_err();
+    let refused = client.call(FinalizeUpgradeRequest::default()).await.unwrap_err();
     assert_eq!(refused.reason, ErrorReason::WrongState, "{refused:?}");
     assert!(refused.message.contains("sha-n1"), "{refused:?}");
     let upgrade = client.call(GetUpgradeRequest {}).await.unwrap();
-    assert_eq!(
-        (upgrade.state(), upgrade.machine_version),
-        (UpgradeState::Mixed, NEWEST_VERSION.0)
-    );
+    assert_eq!((upgrade.state(), upgrade.machine_version), (UpgradeState::Mixed, NEWEST_VERSION.0));
     for node in dev.nodes() {
         node.kill().await;
     }

@@ -33,16 +33,11 @@ const MARKED: &str = "the parcel is in Leipzig";
 
 /// Starts three sites on one disk and runs a conversation for more than a minute.
 async fn cluster_with_traffic(env: &Env) -> (DevCluster, String) {
-    let options = DevOptions {
-        port: 0,
-        data: Some(PathBuf::from("/data")),
-        ..DevOptions::default()
-    };
+    let options =
+        DevOptions { port: 0, data: Some(PathBuf::from("/data")), ..DevOptions::default() };
     let dev = dev(env.clone(), options).await.unwrap();
     use_cluster_of(&dev.nodes()[0]);
-    timeout(WAIT, dev.ready())
-        .await
-        .expect("the cluster should form");
+    timeout(WAIT, dev.ready()).await.expect("the cluster should form");
     wait_for_hash_chain(&dev).await;
     let client = client_of(env, &dev.api_addresses());
     let id = open_conversation(&client).await;
@@ -55,17 +50,12 @@ async fn cluster_with_traffic(env: &Env) -> (DevCluster, String) {
 }
 
 fn env_on(disk: &Arc<MemoryDisk>, seed: u64) -> Env {
-    Env {
-        disk: disk.clone(),
-        ..memory::env(seed)
-    }
+    Env { disk: disk.clone(), ..memory::env(seed) }
 }
 
 fn contents(disk: &MemoryDisk) -> BTreeMap<PathBuf, Vec<u8>> {
     let paths = disk.paths().into_iter();
-    paths
-        .filter_map(|path| Some((path.clone(), disk.content(&path)?)))
-        .collect()
+    paths.filter_map(|path| Some((path.clone(), disk.content(&path)?))).collect()
 }
 
 async fn verify_site(disk: &Arc<MemoryDisk>, site: &str) -> Vec<VerifyReport> {
@@ -90,12 +80,8 @@ async fn observed_messages(disk: &Arc<MemoryDisk>, site: &str) -> usize {
     let directory = DataDirectory::open(disk, &dir).await.unwrap();
     let cells = directory.cells().into_keys().collect();
     let replayed = directory.replay(&cells, &mut observer).await.unwrap();
-    let control = replayed
-        .control
-        .expect("every node should have the control state");
-    let node = replayed
-        .node
-        .expect("the directory should have a node identity");
+    let control = replayed.control.expect("every node should have the control state");
+    let node = replayed.node.expect("the directory should have a node identity");
     assert_eq!(control.state().nodes[&node].site.as_str(), site);
     assert_eq!(control.state().cells.len() + 1, replayed.groups.len());
     messages
@@ -114,10 +100,7 @@ async fn intact_directory_passes_and_is_not_modified() {
         assert_eq!(reports.len(), 2, "expected the control group and one cell");
         for proof in &reports {
             assert_eq!(proof.violation, None);
-            assert!(
-                proof.entries > 0 && proof.from_snapshot.is_none(),
-                "{proof:?}"
-            );
+            assert!(proof.entries > 0 && proof.from_snapshot.is_none(), "{proof:?}");
         }
         let main = &reports[1];
         assert_eq!((main.conversations, main.messages), (1, 22));
@@ -127,15 +110,10 @@ async fn intact_directory_passes_and_is_not_modified() {
         assert_eq!(observed_messages(&disk, site).await, 22);
     }
     let same = |(last, hash): &(u64, String)| {
-        hashes
-            .iter()
-            .all(|(other, theirs)| last != other || hash == theirs)
+        hashes.iter().all(|(other, theirs)| last != other || hash == theirs)
     };
     assert!(hashes.iter().all(same), "{hashes:?}");
-    assert!(
-        contents(&disk) == before,
-        "verification modified the directory"
-    );
+    assert!(contents(&disk) == before, "verification modified the directory");
 }
 
 #[tokio::test(start_paused = true)]
@@ -167,9 +145,7 @@ fn find(disk: &MemoryDisk, site: &str, text: &str) -> (PathBuf, usize) {
     files.sort();
     let found = files.into_iter().find_map(|path| {
         let content = disk.content(&path)?;
-        let at = content
-            .windows(text.len())
-            .position(|window| window == text.as_bytes())?;
+        let at = content.windows(text.len()).position(|window| window == text.as_bytes())?;
         Some((path, at))
     });
     found.expect("the text should be in the log")
@@ -202,23 +178,11 @@ async fn altered_entry_with_a_valid_checksum_is_reported() {
     let location = find(&disk, "fra", MARKED);
     let index = rewrite(&disk, &location);
     let reports = verify_site(&disk, "fra").await;
-    let violation = reports[1]
-        .violation
-        .clone()
-        .expect("the altered entry should be detected");
-    assert_eq!(
-        (violation.index, violation.rule.as_str()),
-        (index, rules::LOG_CHAIN)
-    );
+    let violation = reports[1].violation.clone().expect("the altered entry should be detected");
+    assert_eq!((violation.index, violation.rule.as_str()), (index, rules::LOG_CHAIN));
     let file = format!("file {}", location.0.display());
-    assert!(
-        violation.location.as_ref().unwrap().starts_with(&file),
-        "{violation}"
-    );
-    assert_eq!(
-        reports[0].violation, None,
-        "the control group should be unaffected"
-    );
+    assert!(violation.location.as_ref().unwrap().starts_with(&file), "{violation}");
+    assert_eq!(reports[0].violation, None, "the control group should be unaffected");
     assert_eq!(verify_site(&disk, "sha").await[1].violation, None);
 }
 
@@ -226,14 +190,8 @@ async fn altered_entry_with_a_valid_checksum_is_reported() {
 async fn snapshot_of_control(env: &Env, site: &str, (index, control): (u64, &ControlStateMachine)) {
     let dir = Path::new("/data").join(site).join("snapshots");
     let snapshots = SnapshotStore::open(env, &dir).await.unwrap();
-    let last = LogId {
-        index,
-        ..LogId::default()
-    };
-    let meta = SnapshotMeta {
-        last_log_id: Some(last),
-        ..SnapshotMeta::default()
-    };
+    let last = LogId { index, ..LogId::default() };
+    let meta = SnapshotMeta { last_log_id: Some(last), ..SnapshotMeta::default() };
     let meta = meta.encode_to_vec().into();
     let mut writer = snapshots.begin(GroupId(CONTROL_GROUP), meta).await.unwrap();
     for chunk in ControlChunks::new(control) {
@@ -246,16 +204,11 @@ async fn snapshot_of_control(env: &Env, site: &str, (index, control): (u64, &Con
 async fn control_snapshot_that_differs_from_the_log_is_reported() {
     let disk = Arc::new(MemoryDisk::default());
     let env = env_on(&disk, 45);
-    let options = DevOptions {
-        port: 0,
-        data: Some(PathBuf::from("/data")),
-        ..DevOptions::default()
-    };
+    let options =
+        DevOptions { port: 0, data: Some(PathBuf::from("/data")), ..DevOptions::default() };
     let dev = dev(env.clone(), options).await.unwrap();
     use_cluster_of(&dev.nodes()[0]);
-    timeout(WAIT, dev.ready())
-        .await
-        .expect("the cluster should form");
+    timeout(WAIT, dev.ready()).await.expect("the cluster should form");
     dev.shutdown().await;
     let whole = verify_directory(disk.clone(), Path::new("/data/fra")).await;
     let whole = whole.unwrap();
@@ -264,37 +217,21 @@ async fn control_snapshot_that_differs_from_the_log_is_reported() {
     assert_eq!(verify_site(&disk, "fra").await[0].violation, None);
     let mut state = control.state().clone();
     state.cluster.as_mut().unwrap().name.push_str(" of others");
-    snapshot_of_control(
-        &env,
-        "fra",
-        (index, &ControlStateMachine::from_state(state)),
-    )
-    .await;
+    snapshot_of_control(&env, "fra", (index, &ControlStateMachine::from_state(state))).await;
     let reports = verify_site(&disk, "fra").await;
-    let violation = reports[0]
-        .violation
-        .clone()
-        .expect("the altered snapshot should be detected");
-    assert_eq!(
-        (violation.index, violation.rule.as_str()),
-        (index, rules::SNAPSHOT)
-    );
+    let violation = reports[0].violation.clone().expect("the altered snapshot should be detected");
+    assert_eq!((violation.index, violation.rule.as_str()), (index, rules::SNAPSHOT));
 }
 
 #[tokio::test(start_paused = true)]
 async fn directory_in_use_or_without_a_log_is_refused() {
     let disk = Arc::new(MemoryDisk::default());
     let env = env_on(&disk, 43);
-    let options = DevOptions {
-        port: 0,
-        data: Some(PathBuf::from("/data")),
-        ..DevOptions::default()
-    };
+    let options =
+        DevOptions { port: 0, data: Some(PathBuf::from("/data")), ..DevOptions::default() };
     let dev = dev(env.clone(), options).await.unwrap();
     use_cluster_of(&dev.nodes()[0]);
-    timeout(WAIT, dev.ready())
-        .await
-        .expect("the cluster should form");
+    timeout(WAIT, dev.ready()).await.expect("the cluster should form");
     let refused = verify_directory(disk.clone(), Path::new("/data/sha")).await;
     assert!(refused.unwrap_err().to_string().contains("in use"));
     dev.shutdown().await;
@@ -306,17 +243,10 @@ async fn directory_in_use_or_without_a_log_is_refused() {
 async fn poll_verification(env: &Env, dev: &DevCluster, proof: &str) -> Vec<ReplicaVerification> {
     let channel = admin_channel(env, &dev.nodes()[0]).await;
     let mut client = ClusterServiceClient::new(channel);
-    let mut request = VerifyCellRequest {
-        cell: "c1".to_owned(),
-        verification_id: proof.to_owned(),
-        index: 0,
-    };
+    let mut request =
+        VerifyCellRequest { cell: "c1".to_owned(), verification_id: proof.to_owned(), index: 0 };
     loop {
-        let answer = client
-            .verify_cell(request.clone())
-            .await
-            .unwrap()
-            .into_inner();
+        let answer = client.verify_cell(request.clone()).await.unwrap().into_inner();
         request.index = answer.index;
         let runs = |one: &ReplicaVerification| matches!(one.state(), State::Running | State::Busy);
         if !answer.replicas.iter().any(runs) {
@@ -331,52 +261,31 @@ async fn live_verification_compares_replicas_and_reports_the_diverged_one() {
     let disk = Arc::new(MemoryDisk::default());
     let env = env_on(&disk, 44);
     let (dev, _) = cluster_with_traffic(&env).await;
-    let reports = timeout(WAIT, poll_verification(&env, &dev, "one"))
-        .await
-        .unwrap();
+    let reports = timeout(WAIT, poll_verification(&env, &dev, "one")).await.unwrap();
     assert_eq!(reports.len(), 3);
     for proof in &reports {
         assert_eq!(proof.state(), State::Passed, "{proof:?}");
         assert_eq!(proof.state_hash, reports[0].state_hash);
         assert_eq!(proof.machine_chain, reports[0].machine_chain);
         assert_eq!(proof.log_chain, reports[0].log_chain);
-        assert!(
-            !proof.state_hash.is_empty() && proof.messages == 22,
-            "{proof:?}"
-        );
+        assert!(!proof.state_hash.is_empty() && proof.messages == 22, "{proof:?}");
     }
     cell(&dev, 1).view.corrupt_state_hash(1);
-    let reports = timeout(WAIT, poll_verification(&env, &dev, "two"))
-        .await
-        .unwrap();
+    let reports = timeout(WAIT, poll_verification(&env, &dev, "two")).await.unwrap();
     let diverged = dev.nodes()[1].identity().node_name.clone();
     for proof in &reports {
-        let wanted = if proof.node == diverged {
-            State::Violation
-        } else {
-            State::Passed
-        };
+        let wanted = if proof.node == diverged { State::Violation } else { State::Passed };
         assert_eq!(proof.state(), wanted, "{proof:?}");
     }
     // Verify from a snapshot, after the log before it has been compacted.
     for at in [0, 2] {
         cell(&dev, at).group.snapshot().await.unwrap();
     }
-    let reports = timeout(WAIT, poll_verification(&env, &dev, "three"))
-        .await
-        .unwrap();
-    let whole: Vec<_> = reports
-        .iter()
-        .filter(|proof| proof.node != diverged)
-        .collect();
-    assert!(
-        whole.iter().all(|proof| proof.state() == State::Passed),
-        "{whole:?}"
-    );
+    let reports = timeout(WAIT, poll_verification(&env, &dev, "three")).await.unwrap();
+    let whole: Vec<_> = reports.iter().filter(|proof| proof.node != diverged).collect();
+    assert!(whole.iter().all(|proof| proof.state() == State::Passed), "{whole:?}");
     dev.nodes()[2].kill().await;
-    let reports = timeout(WAIT, poll_verification(&env, &dev, "four"))
-        .await
-        .unwrap();
+    let reports = timeout(WAIT, poll_verification(&env, &dev, "four")).await.unwrap();
     let gone = reports.iter().find(|proof| proof.node == "iad-n1").unwrap();
     assert_eq!(gone.state(), State::Unreachable);
     dev.nodes()[0].kill().await;

@@ -41,10 +41,7 @@ async fn open(visitor: &Client) -> Result<String, CallError> {
 async fn assert_not_found(stranger: &Client, id: &str) {
     let customer = stranger.customer();
     let read = customer.transcript(id).await.unwrap_err();
-    let sent = customer
-        .send(message(id, "m1", "forged"))
-        .await
-        .unwrap_err();
+    let sent = customer.send(message(id, "m1", "forged")).await.unwrap_err();
     let event = customer.stream_conversation(id, 0).next().await;
     let Some(ConversationEvent::Ended(streamed)) = event else {
         panic!("the stream was not refused: {event:?}");

@@ -36,10 +36,7 @@ async fn ratings_overflow_and_trend_survive_the_loss_of_a_site() {
     let env = env_with_running_clock(370);
     let dev = formed_with(&env, slow_heartbeat_options()).await;
     let addresses = dev.api_addresses();
-    let (shanghai, others) = (
-        client_of(&env, &addresses[..1]),
-        client_of(&env, &addresses[1..]),
-    );
+    let (shanghai, others) = (client_of(&env, &addresses[..1]), client_of(&env, &addresses[1..]));
     let session = others.agent().start_session(AgentLogin {
         agent: "grace-miller".to_owned(),
         device_id: String::new(),
@@ -48,16 +45,9 @@ async fn ratings_overflow_and_trend_survive_the_loss_of_a_site() {
     });
     let id = open_conversation_as(&shanghai, "ann").await;
     let _session = accept_by_any(vec![session], &env, &id).await;
-    let close = CloseRequest {
-        conversation_id: id.clone(),
-        ..CloseRequest::default()
-    };
+    let close = CloseRequest { conversation_id: id.clone(), ..CloseRequest::default() };
     shanghai.customer().close(close).await.unwrap();
-    let rate = RateRequest {
-        conversation_id: id,
-        score: 4,
-        ..RateRequest::default()
-    };
+    let rate = RateRequest { conversation_id: id, score: 4, ..RateRequest::default() };
     shanghai.customer().rate(rate).await.unwrap();
     sleep(TWO_SAMPLES).await;
     let before = others.call(GetTrendRequest::default()).await.unwrap();
@@ -71,11 +61,8 @@ async fn ratings_overflow_and_trend_survive_the_loss_of_a_site() {
     assert!(after.points.starts_with(&before.points) && after.points.len() > before.points.len());
     let board = others.call(GetWallboardRequest {}).await.unwrap();
     assert_eq!(board.total.unwrap().csat_hundredths, Some(400));
-    let flow = Overflow {
-        from_site: "sha".to_owned(),
-        to_site: "iad".to_owned(),
-        conversations: 1,
-    };
+    let flow =
+        Overflow { from_site: "sha".to_owned(), to_site: "iad".to_owned(), conversations: 1 };
     assert_eq!(board.overflow, [flow]);
     let alert = &board.alerts[0];
     assert_eq!((alert.kind(), &*alert.site), (AlertKind::SiteDown, "sha"));

@@ -78,25 +78,16 @@ async fn new_leader_retries_a_rejected_delivery_and_continues_the_event_listing(
     let (receiver, url) = Receiver::start(&env).await;
     let event_types = vec!["conversation.opened".to_owned()];
     let origin = url.split('/').take(3).collect::<Vec<_>>().join("/");
-    let add = AddWebhookRequest {
-        url,
-        event_types: event_types.clone(),
-        ..AddWebhookRequest::default()
-    };
+    let add =
+        AddWebhookRequest { url, event_types: event_types.clone(), ..AddWebhookRequest::default() };
     client.call(add).await.unwrap();
     let audited = audit::v1::ListAuditEntriesRequest {
         action: "AddWebhook".to_owned(),
         ..Default::default()
     };
-    assert_eq!(
-        client.call(audited).await.unwrap().entries[0].target,
-        origin
-    );
-    let mut list = ListEventsRequest {
-        event_types,
-        wait_ms: 1_000,
-        ..ListEventsRequest::default()
-    };
+    assert_eq!(client.call(audited).await.unwrap().entries[0].target, origin);
+    let mut list =
+        ListEventsRequest { event_types, wait_ms: 1_000, ..ListEventsRequest::default() };
     list.cursor = client.call(list.clone()).await.unwrap().next_cursor;
 
     let conversation = open_conversation(&client).await;

@@ -15,10 +15,7 @@ mod schedules {
 
     /// Gives the agent a shift on Thursday, and publishes it.
     async fn publish(client: &Client, template: &str) {
-        let read = GetScheduleRequest {
-            week: WEEK.to_owned(),
-            ..GetScheduleRequest::default()
-        };
+        let read = GetScheduleRequest { week: WEEK.to_owned(), ..GetScheduleRequest::default() };
         let set = SetShiftRequest {
             week: WEEK.to_owned(),
             agent: AGENT.to_owned(),
@@ -42,10 +39,7 @@ mod schedules {
         let reached = async {
             loop {
                 let agents = watcher.next().await.unwrap().agents;
-                if agents
-                    .iter()
-                    .any(|it| it.agent == AGENT && it.availability() == wanted)
-                {
+                if agents.iter().any(|it| it.agent == AGENT && it.availability() == wanted) {
                     return;
                 }
             }
@@ -157,10 +151,7 @@ mod limits {
     }
 
     async fn close(client: &Client, conversation_id: String) {
-        let request = CloseRequest {
-            conversation_id,
-            ..CloseRequest::default()
-        };
+        let request = CloseRequest { conversation_id, ..CloseRequest::default() };
         client.customer().close(request).await.unwrap();
     }
 

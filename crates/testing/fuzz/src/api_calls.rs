@@ -61,10 +61,7 @@ pub fn forward_frame(data: &[u8]) {
 fn request_frame(bytes: &[u8]) {
     use forward_request::Frame;
     assert_round_trip::<ForwardRequest>(bytes);
-    let Some(frame) = ForwardRequest::decode(bytes)
-        .ok()
-        .and_then(|frame| frame.frame)
-    else {
+    let Some(frame) = ForwardRequest::decode(bytes).ok().and_then(|frame| frame.frame) else {
         return;
     };
     match frame {
@@ -196,22 +193,14 @@ fn action_command(work: AgentSessionRequest) -> Option<Result<Command, Refusal>>
         Ok(agent) => agent,
         Err(refusal) => return Some(Err(refusal)),
     };
-    let caller = convert::AgentIdentity {
-        agent,
-        session: Session(1),
-    };
+    let caller = convert::AgentIdentity { agent, session: Session(1) };
     convert::action(&request, &caller, || AgentStatus::Ready).transpose()
 }
 
 /// Asserts that a log entry with this command round-trips and that its size is bounded by the size
 /// of the request.
 fn assert_entry_round_trip(command: Command, request_bytes: usize) {
-    let entry = Entry {
-        at: CellTime(1),
-        wall_ms: 1,
-        command,
-        txn: None,
-    };
+    let entry = Entry { at: CellTime(1), wall_ms: 1, command, txn: None };
     let bytes = codec::cell::encode_entry(&entry);
     assert!(
         bytes.len() <= 2 * request_bytes + ENTRY_OVERHEAD_BYTES,

@@ -24,11 +24,8 @@ const CELL: u32 = 1;
 const DAY_MS: u64 = 20_454 * 86_400_000;
 /// Number of records in the archive fixture that all targets use.
 const RECORDS: u64 = 12;
-const OPTIONS: ArchiveOptions = ArchiveOptions {
-    segment_bytes: 64 << 10,
-    archive_days: 90,
-    archive_max_bytes: 1 << 30,
-};
+const OPTIONS: ArchiveOptions =
+    ArchiveOptions { segment_bytes: 64 << 10, archive_days: 90, archive_max_bytes: 1 << 30 };
 
 fn dir() -> &'static Path {
     Path::new("/archive")
@@ -148,18 +145,9 @@ fn fixture() -> ArchiveFixture {
         let (disk, index) = (MemoryDisk::default(), InspectableIndex::default());
         let opened = Archive::open(&env(&disk), dir(), Arc::new(index.clone()), OPTIONS).await;
         let (archive, _) = opened.ok()?;
-        archive
-            .append((1..=RECORDS / 2).map(record).collect())
-            .await
-            .ok()?;
-        archive
-            .append((RECORDS / 2 + 1..=RECORDS).map(record).collect())
-            .await
-            .ok()?;
-        let at = |number: u64| SealPosition {
-            sealed: 10 * number,
-            conversation: number,
-        };
+        archive.append((1..=RECORDS / 2).map(record).collect()).await.ok()?;
+        archive.append((RECORDS / 2 + 1..=RECORDS).map(record).collect()).await.ok()?;
+        let at = |number: u64| SealPosition { sealed: 10 * number, conversation: number };
         archive.discard(CELL, at(3), at(4)).await.ok()?;
         archive.close().await;
         run_pending_tasks().await;
@@ -184,59 +172,36 @@ fn content(path: &Path) -> Vec<u8> {
 
 /// Runs every kind of query and asserts that each returned record was archived.
 async fn run_all_queries(archive: &Archive) {
-    let page = || PageRequest {
-        after: None,
-        records_max: 5,
-    };
+    let page = || PageRequest { after: None, records_max: 5 };
     let mut served = Vec::new();
     let mut next = Some(page());
     // Fetch the maximum possible number of pages, plus one.
     for _ in 0..=RECORDS {
         let Some(page) = next.take() else { break };
         if let Ok(found) = archive.by_time(SearchScope::default(), page).await {
-            next = found.next.map(|after| PageRequest {
-                after: Some(after),
-                ..page
-            });
+            next = found.next.map(|after| PageRequest { after: Some(after), ..page });
             served.extend(found.records);
         }
     }
     assert!(next.is_none(), "pagination must terminate");
     for found in [
-        archive
-            .by_customer(b"web/customer-1", SearchScope::default(), page())
-            .await,
-        archive
-            .by_agent("agent-1", SearchScope::default(), page())
-            .await,
+        archive.by_customer(b"web/customer-1", SearchScope::default(), page()).await,
+        archive.by_agent("agent-1", SearchScope::default(), page()).await,
     ] {
         served.extend(found.map(|found| found.records).unwrap_or_default());
     }
     for number in [0, 1, RECORDS, u64::MAX] {
         served.extend(archive.get(CELL, number).await.ok().flatten());
     }
-    let sealed = archive
-        .in_seal_order(CELL, SealPosition::default(), u64::MAX)
-        .await;
+    let sealed = archive.in_seal_order(CELL, SealPosition::default(), u64::MAX).await;
     served.extend(sealed.map(|sealed| sealed.records).unwrap_or_default());
-    drop(
-        archive
-            .hashes(CELL, SealPosition::default(), u64::MAX)
-            .await,
-    );
+    drop(archive.hashes(CELL, SealPosition::default(), u64::MAX).await);
     drop(archive.chain(CELL, 0, u64::MAX, [0; 16]).await);
-    drop(
-        archive
-            .report_totals(CELL, Dimension::Queue, 0..=u32::MAX)
-            .await,
-    );
+    drop(archive.report_totals(CELL, Dimension::Queue, 0..=u32::MAX).await);
     drop(archive.scrub_step(1).await);
     for found in served {
         let number = found.conversation;
-        assert!(
-            (1..=RECORDS).contains(&number),
-            "record {number} was never archived"
-        );
+        assert!((1..=RECORDS).contains(&number), "record {number} was never archived");
         assert_eq!(
             found.blob,
             record(number).blob,
@@ -277,10 +242,7 @@ pub fn archive_files(data: &[u8]) {
 /// Queries an archive with a fuzzed segment file. The fuzzer can produce new records whose content
 /// hash is valid, so this only checks that the results are bounded and readable.
 async fn read_through(archive: &Archive, bytes: usize) {
-    let page = PageRequest {
-        after: None,
-        records_max: 64,
-    };
+    let page = PageRequest { after: None, records_max: 64 };
     if let Ok(found) = archive.by_time(SearchScope::default(), page).await {
         assert!(found.records.len() <= 64);
         for record in &found.records {
@@ -288,22 +250,10 @@ async fn read_through(archive: &Archive, bytes: usize) {
             assert!(again.is_ok(), "a record in a result page must be readable");
         }
     }
-    drop(
-        archive
-            .in_seal_order(CELL, SealPosition::default(), u64::MAX)
-            .await,
-    );
-    drop(
-        archive
-            .hashes(CELL, SealPosition::default(), u64::MAX)
-            .await,
-    );
+    drop(archive.in_seal_order(CELL, SealPosition::default(), u64::MAX).await);
+    drop(archive.hashes(CELL, SealPosition::default(), u64::MAX).await);
     drop(archive.chain(CELL, 0, u64::MAX, [0; 16]).await);
-    drop(
-        archive
-            .report_totals(CELL, Dimension::Queue, 0..=u32::MAX)
-            .await,
-    );
+    drop(archive.report_totals(CELL, Dimension::Queue, 0..=u32::MAX).await);
     let scrubbed = archive.scrub_step(1).await;
     assert!(scrubbed.is_err() || bytes < 1 << 20);
 }
@@ -362,9 +312,7 @@ pub fn archive_search(data: &[u8]) {
         closed_ms: number(20)..=number(28),
     };
     let page = PageRequest {
-        after: (head[36] & 2 != 0)
-            .then(|| PageToken::from_bytes(&head[..20]))
-            .flatten(),
+        after: (head[36] & 2 != 0).then(|| PageToken::from_bytes(&head[..20])).flatten(),
         records_max: usize::from(head[37]),
     };
     let archive = SEARCH_ARCHIVE.with(|cached| cached.get_or_init(open_search_archive).clone());
@@ -372,16 +320,9 @@ pub fn archive_search(data: &[u8]) {
         match head[38] % 4 {
             0 => archive.by_time(within.clone(), page).await,
             1 => archive.by_customer(name, within.clone(), page).await,
-            2 => {
-                archive
-                    .by_agent(&String::from_utf8_lossy(name), within.clone(), page)
-                    .await
-            }
+            2 => archive.by_agent(&String::from_utf8_lossy(name), within.clone(), page).await,
             _ => {
-                let after = SealPosition {
-                    sealed: number(0),
-                    conversation: number(8),
-                };
+                let after = SealPosition { sealed: number(0), conversation: number(8) };
                 let sealed = archive.in_seal_order(CELL, after, number(20)).await;
                 drop(archive.hashes(CELL, after, number(20)).await);
                 drop(archive.chain(CELL, number(20), number(28), [0; 16]).await);
@@ -396,15 +337,8 @@ pub fn archive_search(data: &[u8]) {
         .ok()
     });
     let Some(found) = found else { return };
-    let times: Vec<u64> = found
-        .records
-        .iter()
-        .map(|record| record.closed_wall_ms)
-        .collect();
-    assert!(
-        times.is_sorted_by(|later, earlier| later >= earlier),
-        "newest first"
-    );
+    let times: Vec<u64> = found.records.iter().map(|record| record.closed_wall_ms).collect();
+    assert!(times.is_sorted_by(|later, earlier| later >= earlier), "newest first");
     assert!(times.iter().all(|time| within.closed_ms.contains(time)));
     assert!(times.len() <= page.records_max.max(1));
 }
@@ -422,10 +356,7 @@ fn open_search_archive() -> Archive {
 
 /// Returns a valid segment and a valid file of discarded ranges.
 pub fn file_seeds() -> Vec<Vec<u8>> {
-    vec![
-        [&[1], &content(&segment())[..]].concat(),
-        [&[3], &content(&discards())[..]].concat(),
-    ]
+    vec![[&[1], &content(&segment())[..]].concat(), [&[3], &content(&discards())[..]].concat()]
 }
 
 /// Returns the valid index of a segment.
@@ -451,10 +382,5 @@ pub fn search_seeds() -> Vec<Vec<u8>> {
         seed.extend_from_slice(name.as_bytes());
         seed
     };
-    vec![
-        seed(0, ""),
-        seed(1, "web/customer-1"),
-        seed(2, "agent-1"),
-        seed(3, ""),
-    ]
+    vec![seed(0, ""), seed(1, "web/customer-1"), seed(2, "agent-1"), seed(3, "")]
 }

@@ -125,10 +125,7 @@ mod tests {
                 seal(&mut sealed);
                 sealed != damaged
             });
-            assert!(
-                repaired.count() >= 4,
-                "most mutations must get a new checksum"
-            );
+            assert!(repaired.count() >= 4, "most mutations must get a new checksum");
         }
     }
 

@@ -31,27 +31,17 @@ pub fn first_message(data: &[u8]) {
     }
     let mut parts = text.split('\0');
     let message = NormalizedText::new(parts.next().unwrap_or_default());
-    let keyword = parts.next().map(|word| Rule {
-        keywords: vec![word.to_owned()],
-        ..Rule::default()
-    });
-    let pattern = parts.next().map(|pattern| Rule {
-        pattern: Some(pattern.to_owned()),
-        ..Rule::default()
-    });
+    let keyword =
+        parts.next().map(|word| Rule { keywords: vec![word.to_owned()], ..Rule::default() });
+    let pattern =
+        parts.next().map(|pattern| Rule { pattern: Some(pattern.to_owned()), ..Rule::default() });
     INTENTS.with(|intents| {
         let prediction = intents.predict(&message);
         if let Some(prediction) = prediction {
             let known = intents.names().iter().any(|name| name == prediction.intent);
-            assert!(
-                known && prediction.confidence_permille <= 1_000,
-                "{prediction:?}"
-            );
+            assert!(known && prediction.confidence_permille <= 1_000, "{prediction:?}");
         }
-        let contact = Contact {
-            prediction,
-            ..Contact::new(&message)
-        };
+        let contact = Contact { prediction, ..Contact::new(&message) };
         for rule in keyword.iter().chain(&pattern) {
             check_rule(rule, &contact);
         }
@@ -63,10 +53,7 @@ fn check_rule(rule: &Rule, contact: &Contact<'_>) {
     let rules = match RuleSet::compile([rule.clone(), Rule::default()]) {
         Ok(rules) => rules,
         Err(error) => {
-            assert!(
-                !error.to_string().is_empty(),
-                "an error must have a message"
-            );
+            assert!(!error.to_string().is_empty(), "an error must have a message");
             return;
         }
     };
@@ -75,11 +62,7 @@ fn check_rule(rule: &Rule, contact: &Contact<'_>) {
     for word in &rule.keywords {
         let word = word.trim();
         let itself = NormalizedText::new(word.strip_suffix('*').unwrap_or(word));
-        assert_eq!(
-            rules.first_match(&Contact::new(&itself)),
-            Some(0),
-            "{word:?}"
-        );
+        assert_eq!(rules.first_match(&Contact::new(&itself)), Some(0), "{word:?}");
     }
 }
 

@@ -38,11 +38,7 @@ pub fn with_control(action: impl FnOnce(&mut ControlStateMachine)) {
 /// Returns one encoded cell log entry of each kind.
 pub fn cell_entries() -> Vec<Vec<u8>> {
     let (_, entries) = cell_history();
-    entries
-        .iter()
-        .chain(&other_commands())
-        .map(codec::cell::encode_entry)
-        .collect()
+    entries.iter().chain(&other_commands()).map(codec::cell::encode_entry).collect()
 }
 
 /// Returns one encoded control group log entry of each kind.
@@ -64,10 +60,7 @@ pub fn cell_snapshots() -> Vec<Vec<u8>> {
 /// Returns control group snapshots, each as a single chunk and as small chunks.
 pub fn control_snapshots() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
-    for control in [
-        ControlStateMachine::new(),
-        CONTROL.with(ControlStateMachine::clone),
-    ] {
+    for control in [ControlStateMachine::new(), CONTROL.with(ControlStateMachine::clone)] {
         let whole: Vec<u8> = ControlChunks::new(&control).flatten().collect();
         seeds.extend([0, 3].map(|size| [&[size], &whole[..]].concat()));
     }

@@ -15,9 +15,7 @@ pub fn sim_history(data: &[u8]) {
         return;
     };
     let mut written = Vec::new();
-    history
-        .write(&mut written)
-        .expect("writing to a buffer cannot fail");
+    history.write(&mut written).expect("writing to a buffer cannot fail");
     let again = History::read(&written[..]).expect("encoded output must decode");
     assert_eq!(again.calls(), history.calls());
     if history.calls().len() <= CALLS_CHECKED_MAX {
@@ -76,21 +74,11 @@ pub fn seeds() -> Vec<Vec<u8>> {
         r#""call_ns":10,"return_ns":11,"outcome":"ok""#,
         r#"{"messages":[[1,"m1"],[2,"m2"]],"last":2,"ended":false,"epoch":2}"#,
     );
-    let close = call(
-        6,
-        "customer-1",
-        "close",
-        "{}",
-        r#""call_ns":12,"outcome":"unknown""#,
-        "null",
-    );
+    let close = call(6, "customer-1", "close", "{}", r#""call_ns":12,"outcome":"unknown""#, "null");
     let wrong = read.replace("m2", "m9");
     let lines = |lines: &[&String]| {
         let text: String = lines.iter().map(|line| format!("{line}\n")).collect();
         text.into_bytes()
     };
-    vec![
-        lines(&[&open, &accept, &send, &reply, &read, &close]),
-        lines(&[&open, &send, &wrong]),
-    ]
+    vec![lines(&[&open, &accept, &send, &reply, &read, &close]), lines(&[&open, &send, &wrong])]
 }

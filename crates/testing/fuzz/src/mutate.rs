@@ -7,16 +7,8 @@ use platform::Random;
 use crate::INPUT_BYTES_MAX;
 
 /// Boundary values that are likely to break a length, count or offset.
-const BOUNDARY_VALUES: [u64; 8] = [
-    0,
-    1,
-    0x7f,
-    0xff,
-    0xffff,
-    0x7fff_ffff,
-    u32::MAX as u64,
-    u64::MAX,
-];
+const BOUNDARY_VALUES: [u64; 8] =
+    [0, 1, 0x7f, 0xff, 0xffff, 0x7fff_ffff, u32::MAX as u64, u64::MAX];
 /// Maximum number of changes applied to one input.
 const CHANGES_MAX: u64 = 4;
 
@@ -31,10 +23,7 @@ pub fn mutated(seeds: &[Vec<u8>], number: u64) -> Vec<u8> {
     let random = Random::from_seed(number);
     let empty = Vec::new();
     let other = seeds.get(below(&random, seeds.len())).unwrap_or(&empty);
-    let mut input = seeds
-        .get(below(&random, seeds.len()))
-        .unwrap_or(&empty)
-        .clone();
+    let mut input = seeds.get(below(&random, seeds.len())).unwrap_or(&empty).clone();
     for _ in 0..=random.next_u64() % CHANGES_MAX {
         change(&mut input, other, &random);
     }
@@ -54,8 +43,7 @@ fn change(input: &mut Vec<u8>, other: &[u8], random: &Random) {
             let edge = BOUNDARY_VALUES[below(random, BOUNDARY_VALUES.len())].to_le_bytes();
             let width = 1 << below(random, 4);
             let spot = input.iter_mut().skip(at);
-            spot.zip(&edge[..width])
-                .for_each(|(byte, new)| *byte = *new);
+            spot.zip(&edge[..width]).for_each(|(byte, new)| *byte = *new);
         }
         5 => input.truncate(at),
         6 => {

@@ -16,16 +16,10 @@ pub fn raft_frame(data: &[u8]) {
         return;
     };
     if kind.is_multiple_of(2) {
-        if let Some(call) = ExchangeRequest::decode(bytes)
-            .ok()
-            .and_then(|frame| frame.body)
-        {
+        if let Some(call) = ExchangeRequest::decode(bytes).ok().and_then(|frame| frame.body) {
             read_call(call);
         }
-    } else if let Some(answer) = ExchangeResponse::decode(bytes)
-        .ok()
-        .and_then(|frame| frame.body)
-    {
+    } else if let Some(answer) = ExchangeResponse::decode(bytes).ok().and_then(|frame| frame.body) {
         read_answer(answer);
     }
 }
@@ -44,11 +38,7 @@ macro_rules! comes_back {
 fn read_call(call: Call) {
     match call {
         Call::Vote(vote) | Call::PreVote(vote) => {
-            comes_back!(
-                vote,
-                wire::vote_request_from_proto,
-                wire::vote_request_to_proto
-            );
+            comes_back!(vote, wire::vote_request_from_proto, wire::vote_request_to_proto);
         }
         Call::Transfer(transfer) => {
             comes_back!(transfer, wire::transfer_from_proto, wire::transfer_to_proto);
@@ -72,18 +62,10 @@ fn read_call(call: Call) {
 fn read_answer(answer: Answer) {
     match answer {
         Answer::Vote(vote) => {
-            comes_back!(
-                vote,
-                wire::vote_response_from_proto,
-                wire::vote_response_to_proto
-            );
+            comes_back!(vote, wire::vote_response_from_proto, wire::vote_response_to_proto);
         }
         Answer::Append(append) => {
-            comes_back!(
-                append,
-                wire::append_response_from_proto,
-                wire::append_response_to_proto
-            );
+            comes_back!(append, wire::append_response_from_proto, wire::append_response_to_proto);
         }
         Answer::Transfer(transfer) => {
             comes_back!(

@@ -38,18 +38,12 @@ pub async fn run_pending_tasks() {
 
 /// Creates an environment that uses `disk`. Must be called inside [`block_on`].
 pub fn env(disk: &MemoryDisk) -> Env {
-    Env {
-        disk: Arc::new(disk.clone()),
-        ..memory::env(1)
-    }
+    Env { disk: Arc::new(disk.clone()), ..memory::env(1) }
 }
 
 /// Writes a file to the disk.
 pub async fn write_file(disk: &MemoryDisk, path: &Path, content: &[u8]) {
-    let open = OpenFileOptions {
-        create: CreateMode::IfMissing,
-        queue: DiskQueue::Bulk,
-    };
+    let open = OpenFileOptions { create: CreateMode::IfMissing, queue: DiskQueue::Bulk };
     let written = async {
         if let Some(dir) = path.parent() {
             disk.create_dir_all(dir).await?;

@@ -123,8 +123,7 @@ impl ScriptedServer {
             pieces.push(Ok(Frame::data(framed(message))));
         }
         let mut trailers = HeaderMap::new();
-        end.add_header(&mut trailers)
-            .expect("a status can be encoded as headers");
+        end.add_header(&mut trailers).expect("a status can be encoded as headers");
         pieces.push(Ok(Frame::trailers(trailers)));
         Response::new(StreamBody::new(stream::iter(pieces)))
     }
@@ -142,10 +141,7 @@ fn framed(message: &[u8]) -> Bytes {
 /// Connects the SDK to a scripted server that sends the given responses.
 fn connect(answers: Vec<Vec<Vec<u8>>>, end: Status) -> Client {
     let env = env(&MemoryDisk::default());
-    let script = Arc::new(ScriptedServer {
-        responses: Mutex::new(answers.into()),
-        end,
-    });
+    let script = Arc::new(ScriptedServer { responses: Mutex::new(answers.into()), end });
     let (servers, executor, random) = (env.edge.clone(), env.edge.clone(), env.random.fork());
     let seams = ClientDeps {
         dial: Arc::new(move |_address: String| {
@@ -183,10 +179,7 @@ async fn transcript(client: Client) {
     match client.supervisor().transcript(CONVERSATION).await {
         Ok(read) => {
             let numbers = read.items.iter().map(|item| item.sequence);
-            assert!(
-                numbers.eq(1..=read.items.len() as u64),
-                "gap or duplicate in the sequence"
-            );
+            assert!(numbers.eq(1..=read.items.len() as u64), "gap or duplicate in the sequence");
         }
         Err(error) => check_error(&error),
     }
@@ -244,10 +237,7 @@ async fn agent_session(client: Client) {
     let reading = async {
         let mut screen = Screen::default();
         while let Some(event) = agent_session.next().await {
-            assert!(
-                !screen.is_over,
-                "event after the end of the session: {event:?}"
-            );
+            assert!(!screen.is_over, "event after the end of the session: {event:?}");
             screen.show(event);
         }
         assert!(screen.is_over, "the session must end with a reason");
@@ -280,10 +270,7 @@ impl Screen {
                 let known = self.assigned.insert(id, last);
                 assert_eq!(known, None, "a conversation was delivered twice");
             }
-            AgentSessionEvent::Item {
-                conversation_id,
-                item,
-            } => {
+            AgentSessionEvent::Item { conversation_id, item } => {
                 if let Some(last) = self.assigned.get_mut(&conversation_id) {
                     assert_eq!(
                         Some(item.sequence),
@@ -403,10 +390,7 @@ fn pages() -> Vec<Vec<u8>> {
         has_more,
         ..SupervisorServiceGetTranscriptResponse::default()
     };
-    let pages = [
-        page(vec![item(1), item(2)], true),
-        page(vec![item(3)], false),
-    ];
+    let pages = [page(vec![item(1), item(2)], true), page(vec![item(3)], false)];
     pages.map(|page| page.encode_to_vec()).to_vec()
 }
 
@@ -433,12 +417,8 @@ fn customer_responses() -> Vec<Vec<u8>> {
         Response::Interrupted(Interrupted { since_ms: 500 }),
         Response::Ended(ended()),
     ];
-    let message = |response| StreamConversationResponse {
-        response: Some(response),
-    };
-    payload
-        .map(|response| message(response).encode_to_vec())
-        .to_vec()
+    let message = |response| StreamConversationResponse { response: Some(response) };
+    payload.map(|response| message(response).encode_to_vec()).to_vec()
 }
 
 fn ended() -> StreamEnded {
@@ -485,10 +465,7 @@ fn agent_responses() -> Vec<Vec<u8>> {
             sequence: 4,
             ..ActionDone::default()
         }),
-        Response::OfferEnded(OfferEnded {
-            offer_id: "o1-1-3".to_owned(),
-            ..OfferEnded::default()
-        }),
+        Response::OfferEnded(OfferEnded { offer_id: "o1-1-3".to_owned(), ..OfferEnded::default() }),
         Response::Removed(ConversationRemoved {
             conversation_id: CONVERSATION.to_owned(),
             reason: "closed".to_owned(),

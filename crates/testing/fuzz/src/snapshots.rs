@@ -43,19 +43,12 @@ async fn read(file: &[u8]) {
     let (mut chunks, mut bytes) = (0, snapshot.meta().len());
     while let Ok(chunk) = reader.next_chunk().await {
         let Some(chunk) = chunk else {
-            assert_eq!(
-                chunks,
-                snapshot.chunks(),
-                "a complete snapshot must have all its chunks"
-            );
+            assert_eq!(chunks, snapshot.chunks(), "a complete snapshot must have all its chunks");
             return;
         };
         chunks += 1;
         bytes += chunk.len();
-        assert!(
-            bytes < file.len(),
-            "chunks must not be larger than their file"
-        );
+        assert!(bytes < file.len(), "chunks must not be larger than their file");
     }
 }
 
@@ -74,9 +67,6 @@ pub fn seeds() -> Vec<Vec<u8>> {
         let path = disk.paths().pop();
         Ok::<_, storage::SnapshotError>(path.and_then(|path| disk.content(&path)))
     });
-    let file = written
-        .ok()
-        .flatten()
-        .expect("writing a snapshot to an in-memory disk cannot fail");
+    let file = written.ok().flatten().expect("writing a snapshot to an in-memory disk cannot fail");
     vec![[&[1], &file[..]].concat()]
 }

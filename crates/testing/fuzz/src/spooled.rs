@@ -57,9 +57,7 @@ async fn load_spool(disk: &MemoryDisk) -> Vec<SpoolRecord> {
     let spool = SpoolStore::open(&env(disk), dir()).await;
     let spool = spool.expect("no spool file may prevent a node from starting");
     let customers = spool.by_customer().into_iter().flatten();
-    customers
-        .map(|(_, message)| SpoolRecord::clone(&message))
-        .collect()
+    customers.map(|(_, message)| SpoolRecord::clone(&message)).collect()
 }
 
 /// Returns spool files for a message that opens a conversation and for a message in an existing

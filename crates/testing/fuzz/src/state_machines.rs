@@ -18,10 +18,7 @@ pub fn cell_entry(data: &[u8]) {
         return;
     };
     let written = codec::cell::encode_traced(&entry, trace.clone());
-    assert_eq!(
-        codec::cell::decode_traced(&written),
-        Ok((entry.clone(), trace))
-    );
+    assert_eq!(codec::cell::decode_traced(&written), Ok((entry.clone(), trace)));
     // Only valid routing configurations are ever proposed.
     if let Command::ActivateRoutingConfig(adopted) = &entry.command
         && !codec::routing_config::validate_routing_config(&adopted.config).is_empty()
@@ -97,8 +94,6 @@ pub fn archived_conversation(data: &[u8]) {
     assert_eq!(again.as_ref(), Ok(&conversation));
     // Exercise the accessors that readers use.
     let last = conversation.last_sequence();
-    let items = conversation
-        .items_after(types::ids::Sequence(0), usize::MAX)
-        .count() as u64;
+    let items = conversation.items_after(types::ids::Sequence(0), usize::MAX).count() as u64;
     assert!(items <= last.0, "sequence numbers start at 1");
 }

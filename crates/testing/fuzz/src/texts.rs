@@ -30,20 +30,14 @@ pub fn routing_config(data: &[u8]) {
     match codec::routing_toml::parse_unchecked(text) {
         Ok(config) => {
             let stored = codec::routing_config::encode_routing_config(&config);
-            assert_eq!(
-                codec::routing_config::decode_routing_config(&stored).as_ref(),
-                Ok(&config)
-            );
+            assert_eq!(codec::routing_config::decode_routing_config(&stored).as_ref(), Ok(&config));
             let rendered = codec::routing_toml::render(&config);
             let again = codec::routing_toml::parse_unchecked(&rendered);
             assert_eq!(again.as_ref(), Ok(&config), "{rendered}");
             assert!(codec::routing_toml::differences(Some(&config), &config).is_empty());
         }
         Err(faults) => {
-            assert!(
-                !faults.is_empty(),
-                "a failure must report at least one error"
-            );
+            assert!(!faults.is_empty(), "a failure must report at least one error");
             assert!(faults.iter().all(|fault| (1..=lines).contains(&fault.line)));
         }
     }
@@ -70,9 +64,7 @@ pub fn config(data: &[u8]) {
     };
     let mut parts = text.split('\0');
     let mut sources = ConfigSources {
-        file: parts
-            .next()
-            .map(|file| ("antiphon.toml".to_owned(), file.to_owned())),
+        file: parts.next().map(|file| ("antiphon.toml".to_owned(), file.to_owned())),
         ..ConfigSources::default()
     };
     for (name, value) in parts.filter_map(|part| part.split_once('=')) {
@@ -90,15 +82,10 @@ pub fn config(data: &[u8]) {
             assert!(layered.changes(&layered.config).is_empty());
             assert_eq!(
                 layered.values().len(),
-                LayeredConfig::from_program(Config::default())
-                    .values()
-                    .len()
+                LayeredConfig::from_program(Config::default()).values().len()
             );
         }
-        Err(faults) => assert!(
-            !faults.is_empty(),
-            "a failure must report at least one error"
-        ),
+        Err(faults) => assert!(!faults.is_empty(), "a failure must report at least one error"),
     }
 }
 
@@ -118,15 +105,9 @@ pub fn identity(data: &[u8]) {
         let Ok(mut opened) = DataDir::open(&env(&disk), dir).await else {
             return;
         };
-        let found = opened
-            .identity()
-            .cloned()
-            .expect("the identity file exists");
+        let found = opened.identity().cloned().expect("the identity file exists");
         let claimed = opened.claim(found).await;
-        assert!(
-            claimed.is_ok(),
-            "a directory must accept its own identity: {claimed:?}"
-        );
+        assert!(claimed.is_ok(), "a directory must accept its own identity: {claimed:?}");
     });
 }
 
@@ -165,23 +146,15 @@ pub fn tokens(data: &[u8]) {
         requests::validate::offer(text),
     ));
     if let Ok(Some(cursor)) = cell_handlers::PageCursor::parse(text) {
-        assert_eq!(
-            cell_handlers::PageCursor::parse(&cursor.token()),
-            Ok(Some(cursor))
-        );
+        assert_eq!(cell_handlers::PageCursor::parse(&cursor.token()), Ok(Some(cursor)));
     }
     let cells = [1, 2, u32::MAX].map(CellId);
     if let Ok(cursors) = merge_pages::cell_cursors(&cells, text) {
         assert!(cursors.keys().all(|cell| cells.contains(cell)));
-        assert_eq!(
-            merge_pages::cell_cursors(&cells, &merge_pages::token(&cursors)),
-            Ok(cursors)
-        );
+        assert_eq!(merge_pages::cell_cursors(&cells, &merge_pages::token(&cursors)), Ok(cursors));
     }
-    let search = SearchArchiveRequest {
-        page_token: text.to_owned(),
-        ..SearchArchiveRequest::default()
-    };
+    let search =
+        SearchArchiveRequest { page_token: text.to_owned(), ..SearchArchiveRequest::default() };
     if let Ok(query) = cell_handlers::archive_query(&search) {
         assert_eq!(query.after.is_none(), text.is_empty());
     }
@@ -194,9 +167,7 @@ pub fn tokens(data: &[u8]) {
 pub fn connection_head(data: &[u8]) {
     block_on(async {
         let (mut far, near) = tokio::io::duplex(data.len().max(1));
-        far.write_all(data)
-            .await
-            .expect("the pipe fits the whole input");
+        far.write_all(data).await.expect("the pipe fits the whole input");
         drop(far);
         let mut conn: BoxConn = Box::new(near);
         if let Ok(purpose) = ConnPurpose::read_from(&mut conn).await {
@@ -207,11 +178,7 @@ pub fn connection_head(data: &[u8]) {
             let mut rest = Vec::new();
             let read = conn.read_to_end(&mut rest).await;
             assert!(read.is_ok());
-            assert_eq!(
-                rest,
-                data[PREAMBLE_BYTES..],
-                "bytes after the preamble must remain unread"
-            );
+            assert_eq!(rest, data[PREAMBLE_BYTES..], "bytes after the preamble must remain unread");
         }
     });
 }

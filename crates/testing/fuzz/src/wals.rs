@@ -27,10 +27,7 @@ fn segment() -> PathBuf {
 }
 
 fn options() -> WalOptions {
-    WalOptions {
-        segment_bytes: SEGMENT_BYTES,
-        ..WalOptions::small()
-    }
+    WalOptions { segment_bytes: SEGMENT_BYTES, ..WalOptions::small() }
 }
 
 /// Builds a segment file from an input. In the first byte, bit 0 enables checksum repair, and bit 1
@@ -60,15 +57,8 @@ pub fn wal_scan(data: &[u8]) {
         };
         let mut found = 0;
         while let Ok(true) = scan.next_segment(&mut |_, _, _| found += 1).await {}
-        assert!(
-            found * 24 <= file.len(),
-            "each scanned item must have its own frame"
-        );
-        assert_eq!(
-            disk.content(&segment()),
-            Some(file),
-            "a scan must not modify the disk"
-        );
+        assert!(found * 24 <= file.len(), "each scanned item must have its own frame");
+        assert_eq!(disk.content(&segment()), Some(file), "a scan must not modify the disk");
     });
 }
 
@@ -91,9 +81,7 @@ pub fn wal_open(data: &[u8]) {
             return;
         };
         let disk = disk.crash(&Unsynced::Kept);
-        let second = read_log_state(&disk)
-            .await
-            .expect("a log that opened once must reopen");
+        let second = read_log_state(&disk).await.expect("a log that opened once must reopen");
         assert_eq!(first, second, "reopening must not change the log's content");
     });
 }
@@ -118,12 +106,7 @@ async fn read_log_state(disk: &MemoryDisk) -> Option<Vec<GroupLogState>> {
             next = last.index.checked_add(1);
             records.extend(read.unwrap_or_default());
         }
-        all.push(GroupLogState {
-            group,
-            purged,
-            vote: log.vote(),
-            records,
-        });
+        all.push(GroupLogState { group, purged, vote: log.vote(), records });
     }
     wal.close().await;
     run_pending_tasks().await;
@@ -142,10 +125,7 @@ pub fn wal_journal(data: &[u8]) {
         assert_eq!((content.segments, content.bytes), (1, file.len() as u64));
         for group in content.groups {
             assert!(group.indexes.start() <= group.indexes.end());
-            assert!(
-                group.entries * 64 <= file.len() as u64,
-                "each entry must have its own frame"
-            );
+            assert!(group.entries * 64 <= file.len() as u64, "each entry must have its own frame");
         }
     });
 }
@@ -167,24 +147,16 @@ pub fn seeds() -> Vec<Vec<u8>> {
         log.save_vote(Bytes::from_static(b"vote")).await.ok()?;
         log.save_committed(Bytes::from_static(b"mark"));
         log.truncate_after(Some(2)).await.ok()?;
-        other
-            .append(vec![entry(0, fixtures::blob(3))], |_| {})
-            .await
-            .ok()?;
+        other.append(vec![entry(0, fixtures::blob(3))], |_| {}).await.ok()?;
         let upto = log.entry_id(1)?;
         log.purge(upto, log.chain(1)).await.ok()?;
-        log.append(vec![entry(3, fixtures::blob(70))], |_| {})
-            .await
-            .ok()?;
+        log.append(vec![entry(3, fixtures::blob(70))], |_| {}).await.ok()?;
         wal.close().await;
         run_pending_tasks().await;
         disk.content(&segment())
     });
     let mut file = whole.expect("writing a log to an in-memory disk cannot fail");
-    let used = file
-        .iter()
-        .rposition(|byte| *byte != 0)
-        .map_or(0, |last| last + 1);
+    let used = file.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     file.truncate(used.next_multiple_of(8));
     vec![[&[3], &file[..]].concat()]
 }

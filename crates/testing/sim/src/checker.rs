@@ -63,12 +63,7 @@ pub struct ViolationReport {
 impl ViolationReport {
     /// Creates a report with no context lines.
     pub fn new(rule: &'static str, subject: impl Into<String>, detail: impl Into<String>) -> Self {
-        Self {
-            rule,
-            subject: subject.into(),
-            detail: detail.into(),
-            context: Vec::new(),
-        }
+        Self { rule, subject: subject.into(), detail: detail.into(), context: Vec::new() }
     }
 }
 
@@ -240,9 +235,7 @@ impl Checker {
             return recent(&ViolationSubject::Agent(name), None);
         }
         let group = after("group").and_then(|group| group.parse().ok());
-        group.map_or_else(Vec::new, |group| {
-            recent(&ViolationSubject::Cell, Some(group))
-        })
+        group.map_or_else(Vec::new, |group| recent(&ViolationSubject::Cell, Some(group)))
     }
 
     /// Records a violation. If it has no context, attaches the recent events of its subject.
@@ -275,11 +268,7 @@ impl Checker {
             let message = panic.payload_as_str().unwrap_or("(no message)");
             let (rule, detail) = no_panics::panicked(message);
             // Skip the context lookup, because the panicking code may hold the lock on the groups.
-            checker.store(ViolationReport::new(
-                rule,
-                location.unwrap_or_default(),
-                detail,
-            ));
+            checker.store(ViolationReport::new(rule, location.unwrap_or_default(), detail));
         }));
     }
 
@@ -328,9 +317,7 @@ mod tests {
         assert!(caught.is_err());
         // Other tests in this process may panic concurrently.
         let result = checker.violations();
-        let ours = result
-            .iter()
-            .find(|result| result.detail.ends_with("out of order"));
+        let ours = result.iter().find(|result| result.detail.ends_with("out of order"));
         let ours = ours.expect("the panic should be recorded");
         assert_eq!(ours.rule, no_panics::RULE);
         assert!(ours.subject.contains(concat!(file!(), ":")), "{ours}");
@@ -345,15 +332,9 @@ mod tests {
         for subject in ["conversation c1-5", "conversation c1-6", "node 1"] {
             checker.report(ViolationReport::new("a rule", subject, "it is broken"));
         }
-        let before = checker
-            .violations()
-            .into_iter()
-            .map(|result| result.context);
+        let before = checker.violations().into_iter().map(|result| result.context);
         let before: Vec<Vec<String>> = before.collect();
-        assert!(
-            before[0][0].ends_with("a acknowledged at sequence 2"),
-            "{before:?}"
-        );
+        assert!(before[0][0].ends_with("a acknowledged at sequence 2"), "{before:?}");
         assert!(before[1..].iter().all(Vec::is_empty), "{before:?}");
     }
 
@@ -367,11 +348,7 @@ mod tests {
         }
         let result = checker.violations();
         assert_eq!(result[0].context.len(), CLUSTER_EVENTS_MAX);
-        assert!(
-            result[0].context[0].ends_with(" s fault 1"),
-            "{}",
-            result[0]
-        );
+        assert!(result[0].context[0].ends_with(" s fault 1"), "{}", result[0]);
         assert!(result[1].context.is_empty());
     }
 }

@@ -163,9 +163,7 @@ impl Cluster {
     pub fn api_addresses(&self, site: usize) -> Vec<String> {
         let mut nodes: Vec<&NodeHost> = self.nodes.iter().collect();
         nodes.sort_by_key(|node| (node.site != site, node.host));
-        let addresses = nodes
-            .iter()
-            .map(|node| address(node.host, API_PORT).to_string());
+        let addresses = nodes.iter().map(|node| address(node.host, API_PORT).to_string());
         addresses.collect()
     }
 
@@ -177,8 +175,7 @@ impl Cluster {
     /// Returns the indexes of the nodes that bootstrap the cluster.
     pub fn initial_nodes(&self) -> Vec<usize> {
         let all = 0..self.nodes.len();
-        all.filter(|index| self.late_joiner != Some(*index))
-            .collect()
+        all.filter(|index| self.late_joiner != Some(*index)).collect()
     }
 
     /// Starts the late-joining node. Returns false if there is none or it has already started.
@@ -207,9 +204,7 @@ impl Cluster {
     /// `leader` does not lead the first cell.
     pub fn successor(&self, leader: usize) -> Option<usize> {
         let id = |index: usize| self.inspector(index).map(|inspector| inspector.node_id());
-        let leading = self
-            .inspector(leader)
-            .filter(|_| self.leader() == Some(leader))?;
+        let leading = self.inspector(leader).filter(|_| self.leader() == Some(leader))?;
         let (us, voters) = (leading.node_id(), leading.status(FIRST_CELL)?.voters);
         let site = self.nodes[leader].site;
         let others = (0..self.nodes.len()).filter(|index| *index != leader);
@@ -239,8 +234,7 @@ impl Cluster {
     /// if `same_name` is set, or else under a new name.
     pub fn wipe_disk(&mut self, world: &mut World, index: usize, same_name: bool) {
         self.terminate(world, index, Termination::PowerCut, &Unsynced::Lost);
-        self.checker
-            .replicas(|replicas| replicas.record_disk_loss(index));
+        self.checker.replicas(|replicas| replicas.record_disk_loss(index));
         let join = self.peers_of(index);
         let node = &mut self.nodes[index];
         node.disk = MemoryDisk::default();
@@ -282,8 +276,7 @@ impl Cluster {
         if !others.all(is_witness) {
             return;
         }
-        self.checker
-            .record_event(|| format!("node {index} restarts from a snapshot of its disk"));
+        self.checker.record_event(|| format!("node {index} restarts from a snapshot of its disk"));
         self.terminate(world, index, Termination::PowerCut, &Unsynced::Lost);
         self.nodes[index].disk = snapshot.disk;
         self.nodes[index].is_rolled_back = true;
@@ -330,9 +323,7 @@ impl Cluster {
     pub fn lost_nodes(&self) -> Vec<(String, String)> {
         let lost = self.nodes.iter().flat_map(|node| {
             let now = &node.config.node.name;
-            node.former_names
-                .iter()
-                .map(|name| (name.clone(), now.clone()))
+            node.former_names.iter().map(|name| (name.clone(), now.clone()))
         });
         lost.collect()
     }
@@ -395,14 +386,8 @@ impl Cluster {
 
     /// Returns the peer addresses of all other nodes.
     fn peers_of(&self, index: usize) -> Vec<String> {
-        let others = self
-            .nodes
-            .iter()
-            .enumerate()
-            .filter(|(other, _)| *other != index);
-        others
-            .map(|(_, node)| address(node.host, PEER_PORT).to_string())
-            .collect()
+        let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != index);
+        others.map(|(_, node)| address(node.host, PEER_PORT).to_string()).collect()
     }
 
     /// Starts a node's process, unless the node has left permanently.
@@ -418,8 +403,7 @@ impl Cluster {
         let node = &mut self.nodes[index];
         node.state = Arc::default();
         let sync = self.sync_latency;
-        node.disk
-            .faults(|faults: &mut Faults| faults.sync_delay = sync);
+        node.disk.faults(|faults: &mut Faults| faults.sync_delay = sync);
         let process = Process {
             index,
             config: node.config.clone(),
@@ -453,8 +437,7 @@ impl Cluster {
         world.terminate(node.host, end);
         node.disk = node.disk.crash(unsynced);
         if !matches!(unsynced, Unsynced::Kept) {
-            self.checker
-                .groups(|groups| groups.record_power_loss(index));
+            self.checker.groups(|groups| groups.record_power_loss(index));
         }
         *node.state.inspector.lock() = None;
         *node.state.ready.lock() = false;
@@ -489,9 +472,7 @@ impl Cluster {
     /// Returns true if every log on the node is compacted to within its configured limits.
     pub fn logs_are_bounded(&self, index: usize) -> bool {
         let raft_config = &self.nodes[index].config.raft;
-        let found = self
-            .checker
-            .replicas(|replicas| replicas.check_compaction(index, raft_config));
+        let found = self.checker.replicas(|replicas| replicas.check_compaction(index, raft_config));
         found.is_ok()
     }
 
@@ -535,10 +516,8 @@ fn config(site: usize, name: &str, host: HostId, first: Option<&NodeHost>) -> Co
     config.tls.api = "proxy".to_owned();
     config.listen.advertise_api = address(host, API_PORT).to_string();
     config.listen.advertise_peer = address(host, PEER_PORT).to_string();
-    config.cluster.join = first
-        .map(|first| address(first.host, PEER_PORT).to_string())
-        .into_iter()
-        .collect();
+    config.cluster.join =
+        first.map(|first| address(first.host, PEER_PORT).to_string()).into_iter().collect();
     config
 }
 
@@ -652,8 +631,7 @@ impl Process {
             return;
         }
         *self.state.failed.lock() = true;
-        self.checker
-            .check(check_fatal_error(self.index, &self.disk, error));
+        self.checker.check(check_fatal_error(self.index, &self.disk, error));
     }
 
     /// Registers the process with the checker. Must be called before any fault can terminate it.

@@ -44,11 +44,7 @@ pub async fn redeliver(checker: &Checker, inspector: &NodeInspector, random: &Ra
                 continue;
             };
             checker.trace(|| format!("redelivering to cell {cell}: {}", request.method));
-            let call = ForwardCall {
-                group: cell,
-                deadline_ms: DEADLINE_MS,
-                ..request
-            };
+            let call = ForwardCall { group: cell, deadline_ms: DEADLINE_MS, ..request };
             // The response is discarded because the original sender received one long ago.
             inspector.inject_call(call).await;
         }

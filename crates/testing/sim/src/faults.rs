@@ -153,9 +153,7 @@ impl FaultInjector {
                     cluster.replace(world, *index, params);
                 }
                 let lost = cluster.lost_nodes();
-                let out = self
-                    .repairs
-                    .spawn(world, cluster, |ctx| load::remove_nodes(ctx, lost));
+                let out = self.repairs.spawn(world, cluster, |ctx| load::remove_nodes(ctx, lost));
                 damaged.replaced = Some(out);
             }
             Some(out) if out.load(Ordering::Relaxed) && cluster.is_fully_replicated() => {
@@ -229,10 +227,7 @@ impl FaultInjector {
         let Some(until_ms) = now_ms.checked_add(ISOLATE_CORRUPTED_MS) else {
             return;
         };
-        let alone = Fault {
-            kind: FaultKind::Isolate,
-            ..fault.clone()
-        };
+        let alone = Fault { kind: FaultKind::Isolate, ..fault.clone() };
         change_links(world, cluster, &alone, true);
         self.active.push((until_ms, alone));
     }
@@ -264,16 +259,13 @@ impl FaultInjector {
                     restart(world, cluster, params, index);
                 }
             }
-            FaultKind::Drain => drop(
-                self.drains
-                    .spawn(world, cluster, load::resume_drained_sites),
-            ),
+            FaultKind::Drain => drop(self.drains.spawn(world, cluster, load::resume_drained_sites)),
             FaultKind::ArchivesFull => reject_archive_writes(cluster, false),
             FaultKind::Freeze if world.is_frozen(host) => world.wake(host),
             FaultKind::Freeze | FaultKind::Join | FaultKind::Leave => {}
-            FaultKind::Clock | FaultKind::FarClock => world
-                .clock(host)
-                .set_offset_ms(params.clock_offsets_ms[fault.node]),
+            FaultKind::Clock | FaultKind::FarClock => {
+                world.clock(host).set_offset_ms(params.clock_offsets_ms[fault.node])
+            }
             FaultKind::Drift => world.set_drift_ppm(host, params.drifts_ppm[fault.node]),
             FaultKind::SlowDisk
             | FaultKind::SyncFails
@@ -374,9 +366,7 @@ impl FaultInjector {
 fn resolve_targets(cluster: &Cluster, fault: &Fault) -> Fault {
     let mut fault = fault.clone();
     let is_partial_append = fault.kind == FaultKind::PartialAppend;
-    let leader = cluster
-        .leader()
-        .filter(|_| fault.at_leader || is_partial_append);
+    let leader = cluster.leader().filter(|_| fault.at_leader || is_partial_append);
     if let Some(leader) = leader.filter(|leader| *leader != fault.node) {
         if fault.peer == leader {
             fault.peer = fault.node;
@@ -411,12 +401,7 @@ fn schedule_power_cut(world: &mut World, cluster: &mut Cluster, fault: &Fault) {
 /// Terminates the fault's host if its disk has lost power.
 fn cut_power(world: &mut World, cluster: &mut Cluster, fault: &Fault) {
     if !cluster.nodes()[fault.node].disk.has_power() {
-        cluster.terminate(
-            world,
-            fault.node,
-            Termination::PowerCut,
-            &unsynced(fault.draw),
-        );
+        cluster.terminate(world, fault.node, Termination::PowerCut, &unsynced(fault.draw));
     }
 }
 
@@ -451,11 +436,7 @@ mod tests {
 
     /// Builds a cluster whose nodes have not been started.
     fn stopped_cluster() -> (RunParams, World, Cluster, FaultInjector) {
-        let params = RunParams::draw(&RunOptions {
-            seed: 3,
-            hours: 0.1,
-            sites: None,
-        });
+        let params = RunParams::draw(&RunOptions { seed: 3, hours: 0.1, sites: None });
         let checker = Checker::new(Trace::default());
         let mut world = World::new(3, 1, 1 << 16, Trace::default());
         let cluster = Cluster::new(&mut world, &params, &checker);
@@ -493,12 +474,8 @@ mod tests {
         for now_ms in [0, 1_000, 2_000] {
             faults.heal_expired(&mut world, &mut cluster, &params, now_ms);
             let (mut extra_delay_us, mut capacity_bytes) = (0, None);
-            world
-                .net()
-                .link(host, other, |link| extra_delay_us = link.extra_delay_us);
-            cluster.nodes()[0]
-                .disk
-                .faults(|faults| capacity_bytes = faults.capacity_bytes);
+            world.net().link(host, other, |link| extra_delay_us = link.extra_delay_us);
+            cluster.nodes()[0].disk.faults(|faults| capacity_bytes = faults.capacity_bytes);
             seen.push((extra_delay_us, capacity_bytes));
         }
         assert_eq!(seen, [(100_016, Some(0)), (50_009, Some(0)), (0, None)]);
@@ -515,10 +492,7 @@ mod tests {
         };
         let fault = fault(FaultKind::ReadsFail, 0, 6);
         let injected = faults.inject(&mut world, &mut cluster, &params, (&fault, 1_000));
-        assert!(
-            !injected && each() == 0,
-            "the fault needs a running process"
-        );
+        assert!(!injected && each() == 0, "the fault needs a running process");
         world.start(host, disk.clone(), |_env| std::future::pending());
         assert!(faults.inject(&mut world, &mut cluster, &params, (&fault, 1_000)));
         assert_eq!(each(), 3);

@@ -43,9 +43,8 @@ pub use readers::read_everything;
 pub use routing_config::{RoutingParams, agent_name, render_routing_config};
 
 /// Site names, by site index.
-pub const SITES: [&str; 10] = [
-    "sha", "fra", "iad", "gru", "syd", "sin", "nrt", "bom", "jnb", "lhr",
-];
+pub const SITES: [&str; 10] =
+    ["sha", "fra", "iad", "gru", "syd", "sin", "nrt", "bom", "jnb", "lhr"];
 /// Upper bound on the mean pause between client actions at the end of a run, while open
 /// conversations are finished, in milliseconds.
 const WIND_DOWN_PACE_MS_MAX: u64 = 20_000;
@@ -113,8 +112,7 @@ impl WorkloadState {
     /// finish the open ones.
     pub fn wind_down(&self) {
         self.winding_down.store(true, Ordering::Relaxed);
-        self.pace_ms
-            .fetch_min(WIND_DOWN_PACE_MS_MAX, Ordering::Relaxed);
+        self.pace_ms.fetch_min(WIND_DOWN_PACE_MS_MAX, Ordering::Relaxed);
     }
 
     /// Returns true if no customer is still waiting for an agent.
@@ -178,19 +176,12 @@ impl ClientProfile {
         let (call_budget, attempt_timeout) = match self {
             Self::Standard | Self::NoRetry => return Options::default(),
             Self::Sticky | Self::SiteLocal => {
-                return Options {
-                    learn_endpoints: false,
-                    ..Options::default()
-                };
+                return Options { learn_endpoints: false, ..Options::default() };
             }
             Self::ShortTimeouts => (Duration::from_millis(1_500), Duration::from_millis(700)),
             Self::LongTimeouts => (Duration::from_secs(60), Duration::from_secs(30)),
         };
-        Options {
-            call_budget,
-            attempt_timeout,
-            ..Options::default()
-        }
+        Options { call_budget, attempt_timeout, ..Options::default() }
     }
 
     fn attempts_max(self) -> usize {
@@ -220,11 +211,7 @@ pub fn start(
         let own: Vec<String> = own.map(|node| cluster.api_address(node.host)).collect();
         let (shared, customers) = (shared.clone(), params.customers);
         let size = routing_params(params);
-        let agents = if params.unstaffed == Some(site) {
-            0
-        } else {
-            AGENTS
-        };
+        let agents = if params.unstaffed == Some(site) { 0 } else { AGENTS };
         let agent: ClientTask = match params.is_crowded {
             true => |ctx, _, _| Box::pin(agents::run_in_shifts(ctx)),
             false => |ctx, _, _| Box::pin(agents::run(ctx)),
@@ -244,15 +231,11 @@ pub fn start(
             for number in 0..agents {
                 spawn(agent_name(site_name, number), agent);
             }
-            spawn(format!("reader-{site}"), |ctx, _, _| {
-                Box::pin(readers::run(ctx))
-            });
+            spawn(format!("reader-{site}"), |ctx, _, _| Box::pin(readers::run(ctx)));
             spawn(format!("staff-{site}"), |ctx, site, size| {
                 Box::pin(supervisors::run(ctx, site, size))
             });
-            spawn(format!("keys-{site}"), |ctx, site, _| {
-                Box::pin(credentials::run(ctx, site))
-            });
+            spawn(format!("keys-{site}"), |ctx, site, _| Box::pin(credentials::run(ctx, site)));
             let near = ClientCtx::new(
                 &env,
                 &own,
@@ -264,9 +247,7 @@ pub fn start(
             for (number, address) in own.into_iter().enumerate() {
                 let name = format!("sticky-{site}-{number}");
                 let ctx = ClientCtx::new(&env, &[address], &shared, (&name, ClientProfile::Sticky));
-                env.edge
-                    .spawn("client", readers::run_sticky(ctx, site))
-                    .detach();
+                env.edge.spawn("client", readers::run_sticky(ctx, site)).detach();
             }
             std::future::pending::<()>().await;
         });
@@ -299,10 +280,7 @@ impl ClientCtx {
                 .and_then(|client| client.with_token(&shared.token.lock()))
                 .expect("simulated host addresses and the token should be valid")
         };
-        let single = Options {
-            attempts: 1,
-            ..profile.options()
-        };
+        let single = Options { attempts: 1, ..profile.options() };
         Self {
             random,
             client: connect(profile.options()),
@@ -391,8 +369,7 @@ impl ClientCtx {
     fn check(&self, conversation: &str, found: CheckResult) {
         if let Err((rule, detail)) = found {
             let subject = format!("conversation {conversation}");
-            self.checker()
-                .report(ViolationReport::new(rule, subject, detail));
+            self.checker().report(ViolationReport::new(rule, subject, detail));
         }
     }
 
@@ -401,8 +378,7 @@ impl ClientCtx {
     fn record_if_spooled(&self, request_id: &str, error: &CallError) {
         if error.reason == ErrorReason::Spooled {
             let id = request_id.to_owned();
-            self.checker()
-                .guarantees(|guarantees| guarantees.spooled.insert(id));
+            self.checker().guarantees(|guarantees| guarantees.spooled.insert(id));
         }
     }
 
@@ -449,8 +425,7 @@ impl ClientCtx {
         called_us: u64,
         end: (Outcome, Value),
     ) {
-        self.start_call_at(called_us, op, conversation, args)
-            .finish(end);
+        self.start_call_at(called_us, op, conversation, args).finish(end);
     }
 }
 

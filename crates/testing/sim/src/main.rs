@@ -96,21 +96,13 @@ fn main() -> anyhow::Result<ExitCode> {
     // Always install the subscriber. Its hash maps consume random numbers, so omitting it would
     // change the run.
     log_to(&trace, filter.unwrap_or("off"))?;
-    let options = RunOptions {
-        seed,
-        hours: args.hours,
-        sites: args.sites.map(usize::from),
-    };
+    let options = RunOptions { seed, hours: args.hours, sites: args.sites.map(usize::from) };
     let params = RunParams::draw(&options);
     println!("{params}");
     let schedule = faults::schedule(&params, &parse_kinds(&args.faults)?);
     let schedule: Vec<_> = schedule
         .into_iter()
-        .filter(|fault| {
-            args.only
-                .as_ref()
-                .is_none_or(|only| only.contains(&fault.number))
-        })
+        .filter(|fault| args.only.as_ref().is_none_or(|only| only.contains(&fault.number)))
         .collect();
     if args.shrink {
         return run_shrink(&args, seed, &schedule);
@@ -136,11 +128,8 @@ fn main() -> anyhow::Result<ExitCode> {
 
 fn list_mutants() {
     for mutant in mutants::ALL {
-        let (name, minutes, faults) = (
-            mutant.name,
-            mutant.fault_minutes(),
-            mutant.required_faults(),
-        );
+        let (name, minutes, faults) =
+            (mutant.name, mutant.fault_minutes(), mutant.required_faults());
         println!("{name}\t{minutes}\t{}\t{faults}", mutant.breaks);
     }
 }
@@ -221,9 +210,8 @@ fn replay_command(args: &Args, seed: u64) -> String {
         let only: Vec<String> = only.iter().map(ToString::to_string).collect();
         format!(" --only {}", only.join(","))
     });
-    let mutant_args = args
-        .mutant
-        .map(|mutant| (" --features mutants", format!(" --mutant {mutant}")));
+    let mutant_args =
+        args.mutant.map(|mutant| (" --features mutants", format!(" --mutant {mutant}")));
     let (features, mutant) = mutant_args.unwrap_or_default();
     let sites = args.sites.map(|sites| format!(" --sites {sites}"));
     format!(
@@ -273,18 +261,11 @@ fn run_shrink(args: &Args, seed: u64, schedule: &[Fault]) -> anyhow::Result<Exit
         same
     };
     let needed = shrink(&all, fails);
-    for fault in schedule
-        .iter()
-        .filter(|fault| needed.contains(&fault.number))
-    {
+    for fault in schedule.iter().filter(|fault| needed.contains(&fault.number)) {
         println!("{fault}");
     }
     let ended = play(&needed).args(output_args(args)).status()?;
-    Ok(if ended.success() {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
+    Ok(if ended.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Returns the arguments for a run that injects only the faults in `numbers`.
@@ -329,10 +310,7 @@ fn parse_kinds(requested: &str) -> anyhow::Result<Vec<FaultKind>> {
     match requested {
         "all" => Ok(KINDS.iter().map(|(kind, _)| *kind).collect()),
         "none" => Ok(Vec::new()),
-        names => names
-            .split(',')
-            .map(|name| name.parse().map_err(anyhow::Error::msg))
-            .collect(),
+        names => names.split(',').map(|name| name.parse().map_err(anyhow::Error::msg)).collect(),
     }
 }
 
@@ -389,10 +367,7 @@ fn log_to(trace: &Trace, filter: &str) -> anyhow::Result<()> {
         .with_ansi(false)
         .with_writer(move || TraceWriter(trace.clone()));
     let filter = tracing_subscriber::EnvFilter::try_new(filter)?;
-    tracing_subscriber::registry()
-        .with(filter)
-        .with(lines)
-        .init();
+    tracing_subscriber::registry().with(filter).with(lines).init();
     Ok(())
 }
 
@@ -413,10 +388,7 @@ impl Write for TraceWriter {
 /// are simulated.
 fn uptime_s() -> f64 {
     let text = std::fs::read_to_string("/proc/uptime").unwrap_or_default();
-    text.split(' ')
-        .next()
-        .and_then(|first| first.parse().ok())
-        .unwrap_or(0.0)
+    text.split(' ').next().and_then(|first| first.parse().ok()).unwrap_or(0.0)
 }
 
 #[cfg(test)]
@@ -434,9 +406,7 @@ mod tests {
     #[test]
     fn minimized_run_receives_output_arguments() {
         let requested = ["--trace", "t.txt", "--history", "h.jsonl", "--log", "info"];
-        let argv = ["sim", "--seed", "7", "--shrink"]
-            .into_iter()
-            .chain(requested);
+        let argv = ["sim", "--seed", "7", "--shrink"].into_iter().chain(requested);
         assert_eq!(output_args(&Args::parse_from(argv)), requested);
         let plain = Args::parse_from(["sim", "--seed", "7", "--shrink"]);
         assert!(output_args(&plain).is_empty());
@@ -452,11 +422,7 @@ mod tests {
     #[test]
     fn replay_command_uses_same_build_profile() {
         let argv = ["sim", "--seed", "7", "--hours", "0.02", "--only", "3,5"];
-        let profile = if cfg!(debug_assertions) {
-            ""
-        } else {
-            " --release"
-        };
+        let profile = if cfg!(debug_assertions) { "" } else { " --release" };
         assert_eq!(
             replay_command(&Args::parse_from(argv), 7),
             format!("cargo run{profile} -p sim -- --seed 7 --hours 0.02 --faults all --only 3,5")

@@ -211,11 +211,7 @@ impl fmt::Display for RunParams {
                 Some(site) => format!(", no agents at site {site}"),
                 None => String::new(),
             },
-            if self.joins_late {
-                ", the last node joins late"
-            } else {
-                ""
-            },
+            if self.joins_late { ", the last node joins late" } else { "" },
             self.profile,
             self.tick_ms,
             self.delay_us.0,
@@ -242,21 +238,13 @@ mod tests {
     const MATCHES_MAX: usize = 64;
 
     fn params_for(seed: u64) -> RunParams {
-        RunParams::draw(&RunOptions {
-            seed,
-            hours: 0.1,
-            sites: None,
-        })
+        RunParams::draw(&RunOptions { seed, hours: 0.1, sites: None })
     }
 
     #[test]
     fn requested_sites_all_have_a_cell_and_agents_from_the_start() {
         for seed in 1..=40 {
-            let params = RunParams::draw(&RunOptions {
-                seed,
-                hours: 0.1,
-                sites: Some(10),
-            });
+            let params = RunParams::draw(&RunOptions { seed, hours: 0.1, sites: Some(10) });
             assert_eq!(params.sites.len(), 10);
             assert!(!params.one_cell && params.unstaffed.is_none(), "{params}");
             assert!(!params.joins_late || params.sites[9] > 1, "{params}");
@@ -266,15 +254,8 @@ mod tests {
     #[test]
     fn long_run_has_little_traffic_and_infrequent_faults() {
         for seed in 1..=40 {
-            let night = RunParams::draw(&RunOptions {
-                seed,
-                hours: 4.0,
-                sites: None,
-            });
-            assert!(
-                night.pace_ms >= 20_000 && night.fault_every_ms >= 40_000,
-                "{night}"
-            );
+            let night = RunParams::draw(&RunOptions { seed, hours: 4.0, sites: None });
+            assert!(night.pace_ms >= 20_000 && night.fault_every_ms >= 40_000, "{night}");
             assert!(params_for(seed).pace_ms <= 20_000);
         }
     }
@@ -302,10 +283,7 @@ mod tests {
         }
         let right = |params: &&RunParams| params.clock_offsets_ms.iter().all(|off| *off == 0);
         let right = all.iter().filter(right).count();
-        assert!(
-            (10..=30).contains(&right),
-            "{right} seeds have exact clocks"
-        );
+        assert!((10..=30).contains(&right), "{right} seeds have exact clocks");
         assert_eq!(params_for(7), params_for(7));
     }
 

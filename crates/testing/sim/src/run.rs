@@ -128,11 +128,7 @@ fn check_coverage(
         }
         _ => return Ok(()),
     };
-    Err(ViolationReport::new(
-        "every run exercises the cluster",
-        "the run",
-        detail,
-    ))
+    Err(ViolationReport::new("every run exercises the cluster", "the run", detail))
 }
 
 impl Simulation {
@@ -171,8 +167,7 @@ impl Simulation {
     fn phases(&mut self, schedule: &[Fault]) -> Result<(), Violated> {
         self.bootstrap()?;
         let token = self.cluster.admin_token();
-        self.shared
-            .authenticate(token.expect("the nodes are running"));
+        self.shared.authenticate(token.expect("the nodes are running"));
         load::start(&mut self.world, &self.cluster, &self.params, &self.shared);
         self.set_links();
         self.fault_phase(schedule)?;
@@ -194,9 +189,7 @@ impl Simulation {
         if self.faults.has_damaged() || !self.cluster.lost_nodes().is_empty() {
             return;
         }
-        let spooled = self
-            .checker
-            .guarantees(|guarantees| guarantees.spooled.clone());
+        let spooled = self.checker.guarantees(|guarantees| guarantees.spooled.clone());
         let found = self
             .checker
             .groups(|groups| spool_delivered::check(&spooled, |id| groups.has_message(id)));
@@ -243,11 +236,7 @@ impl Simulation {
                 && run.checker.groups(|groups| groups.running_cell_count())
                     >= run.params.initial_cells
         };
-        self.run_until(
-            BOOTSTRAP_TIMEOUT_MS,
-            "the cluster bootstraps",
-            is_bootstrapped,
-        )
+        self.run_until(BOOTSTRAP_TIMEOUT_MS, "the cluster bootstraps", is_bootstrapped)
     }
 
     fn fault_phase(&mut self, schedule: &[Fault]) -> Result<(), Violated> {
@@ -272,8 +261,7 @@ impl Simulation {
             self.heal_expired(now_ms);
             if now_ms >= next_poll_ms {
                 next_poll_ms = now_ms + self.params.poll_ms;
-                self.faults
-                    .repair(&mut self.world, &mut self.cluster, &self.params);
+                self.faults.repair(&mut self.world, &mut self.cluster, &self.params);
             }
             self.step()?;
         }
@@ -282,12 +270,10 @@ impl Simulation {
 
     fn heal_expired(&mut self, now_ms: u64) {
         let over =
-            self.faults
-                .heal_expired(&mut self.world, &mut self.cluster, &self.params, now_ms);
+            self.faults.heal_expired(&mut self.world, &mut self.cluster, &self.params, now_ms);
         for fault in over {
             let (number, kind) = (fault.number, fault.kind);
-            self.checker
-                .record_event(|| format!("end of fault {number}: {kind}"));
+            self.checker.record_event(|| format!("end of fault {number}: {kind}"));
         }
     }
 
@@ -313,16 +299,13 @@ impl Simulation {
     fn wait_until_ready(&mut self) -> Result<(), Violated> {
         let all_ready = |run: &Self| run.node_indexes().all(|index| run.cluster.is_ready(index));
         loop {
-            self.run_until(
-                READY_TIMEOUT_MS,
-                "every node becomes ready after faults end",
-                |run| run.cluster.failed_node().is_some() || all_ready(run),
-            )?;
+            self.run_until(READY_TIMEOUT_MS, "every node becomes ready after faults end", |run| {
+                run.cluster.failed_node().is_some() || all_ready(run)
+            })?;
             let Some(index) = self.cluster.failed_node() else {
                 return Ok(());
             };
-            self.checker
-                .record_event(|| format!("node {index} is replaced with an empty disk"));
+            self.checker.record_event(|| format!("node {index} is replaced with an empty disk"));
             self.down_since.remove(&index);
             self.cluster.replace(&mut self.world, index, &self.params);
         }
@@ -334,9 +317,8 @@ impl Simulation {
         self.wait_until_ready()?;
         let lost = self.cluster.lost_nodes();
         let mut operator = SimOperator::new("operator", &self.shared);
-        let is_removed = operator.spawn(&mut self.world, &self.cluster, |ctx| {
-            load::remove_nodes(ctx, lost)
-        });
+        let is_removed =
+            operator.spawn(&mut self.world, &self.cluster, |ctx| load::remove_nodes(ctx, lost));
         let replaced = |run: &Self| {
             let cluster = &run.cluster;
             let is_done =
@@ -350,20 +332,15 @@ impl Simulation {
         self.shared.wind_down();
         self.replace_lost()?;
         let drained = |run: &Self| {
-            let over = run.checker.groups(|groups| {
-                groups
-                    .cells()
-                    .all(|(_, cell)| cell.state().meta().open == 0)
-            });
+            let over = run
+                .checker
+                .groups(|groups| groups.cells().all(|(_, cell)| cell.state().meta().open == 0));
             // An unserved conversation also ends once its customer leaves, so check the waiting
             // customers too.
             over && run.shared.all_served()
         };
         self.run_until_done(
-            (
-                DRAIN_TIMEOUT_MS,
-                "all open conversations are served after faults end",
-            ),
+            (DRAIN_TIMEOUT_MS, "all open conversations are served after faults end"),
             drained,
             Self::any_open_conversation,
         )?;
@@ -373,34 +350,20 @@ impl Simulation {
             Self::any_remote_request,
         )?;
         let spool_empty = |run: &Self| {
-            let kept = run
-                .node_indexes()
-                .filter_map(|index| run.cluster.inspector(index));
-            kept.map(|inspector| inspector.spooled_messages())
-                .sum::<usize>()
-                == 0
+            let kept = run.node_indexes().filter_map(|index| run.cluster.inspector(index));
+            kept.map(|inspector| inspector.spooled_messages()).sum::<usize>() == 0
         };
-        self.run_until(
-            SPOOL_TIMEOUT_MS,
-            "spooled messages are delivered",
-            spool_empty,
-        )?;
-        let bounded = |run: &Self| {
-            run.node_indexes()
-                .all(|index| run.cluster.logs_are_bounded(index))
-        };
+        self.run_until(SPOOL_TIMEOUT_MS, "spooled messages are delivered", spool_empty)?;
+        let bounded =
+            |run: &Self| run.node_indexes().all(|index| run.cluster.logs_are_bounded(index));
         self.run_until(RELEASE_TIMEOUT_MS, "every log is compacted", bounded)
     }
 
     /// Returns any conversation that has not ended.
     fn any_open_conversation(&self) -> Option<ConversationId> {
         self.checker.groups(|groups| {
-            let all = groups
-                .cells()
-                .flat_map(|(_, cell)| cell.state().conversations());
-            all.filter(|one| !one.phase.is_over())
-                .map(|one| one.id)
-                .next()
+            let all = groups.cells().flat_map(|(_, cell)| cell.state().conversations());
+            all.filter(|one| !one.phase.is_over()).map(|one| one.id).next()
         })
     }
 
@@ -411,20 +374,12 @@ impl Simulation {
             let mut cells = groups.cells();
             cells.find_map(|(group, cell)| {
                 let (across, cell) = (cell.state().cross_cell(), CellId(group));
-                let claim =
-                    across
-                        .all_remote_requests(cell)
-                        .next()
-                        .map(|(_, claim)| ConversationId {
-                            cell,
-                            index: claim.conversation,
-                        });
-                let slot = || {
-                    across
-                        .all_reservations(cell)
-                        .next()
-                        .map(|(_, slot)| slot.conversation)
-                };
+                let claim = across
+                    .all_remote_requests(cell)
+                    .next()
+                    .map(|(_, claim)| ConversationId { cell, index: claim.conversation });
+                let slot =
+                    || across.all_reservations(cell).next().map(|(_, slot)| slot.conversation);
                 claim.or_else(slot)
             })
         })
@@ -439,33 +394,28 @@ impl Simulation {
     fn wait_for_workers(&mut self) -> Result<(), Violated> {
         let ends: Vec<(u32, u64)> = self.checker.groups(|groups| {
             let cells = groups.cells();
-            cells
-                .map(|(group, cell)| (group, *cell.state().records().feed_range().end()))
-                .collect()
+            cells.map(|(group, cell)| (group, *cell.state().records().feed_range().end())).collect()
         });
         self.run_until(RELEASE_TIMEOUT_MS, "workers see every event", |run| {
-            run.checker
-                .records(|facts| ends.iter().all(|(group, end)| facts.seen(*group) >= *end))
+            run.checker.records(|facts| ends.iter().all(|(group, end)| facts.seen(*group) >= *end))
         })
     }
 
     /// Reads every conversation through every node.
     fn final_reads(&mut self) -> Result<(), Violated> {
         let nodes = self.cluster.nodes().iter();
-        let addresses: Vec<String> = nodes
-            .map(|node| self.cluster.api_address(node.host))
-            .collect();
+        let addresses: Vec<String> =
+            nodes.map(|node| self.cluster.api_address(node.host)).collect();
         let remaining = Arc::new(AtomicUsize::new(addresses.len()));
         for (index, address) in addresses.into_iter().enumerate() {
             let host = self.world.add_host(&format!("reader-{index}"));
             let (shared, remaining) = (self.shared.clone(), remaining.clone());
-            self.world
-                .start(host, MemoryDisk::default(), move |env| async move {
-                    let done = move || {
-                        remaining.fetch_sub(1, Ordering::Relaxed);
-                    };
-                    load::read_everything(env, shared, address, done).await;
-                });
+            self.world.start(host, MemoryDisk::default(), move |env| async move {
+                let done = move || {
+                    remaining.fetch_sub(1, Ordering::Relaxed);
+                };
+                load::read_everything(env, shared, address, done).await;
+            });
         }
         let count = self.checker.guarantees(|known| known.conversations().len());
         let within_ms = READS_TIMEOUT_MS + count as u64 * READ_MS;
@@ -510,9 +460,7 @@ impl Simulation {
                 let detail = format!("timed out after {within_s} s: {cluster_status}");
                 let mut violation = ViolationReport::new("liveness", &*subject, detail);
                 violation.context.push(format!("rule: {what}"));
-                violation
-                    .context
-                    .extend(self.checker.recent_events(&subject));
+                violation.context.extend(self.checker.recent_events(&subject));
                 self.checker.report(violation);
                 return Err(Violated);
             }
@@ -524,10 +472,7 @@ impl Simulation {
     fn cluster_status(&self) -> String {
         let node = |index: usize| {
             let up = self.world.is_up(self.cluster.nodes()[index].host);
-            let (ready, ended) = (
-                self.cluster.is_ready(index),
-                self.cluster.exit_reason(index),
-            );
+            let (ready, ended) = (self.cluster.is_ready(index), self.cluster.exit_reason(index));
             let status = self.cluster.inspector(index).map(|inspector| {
                 let groups = inspector.groups();
                 let status = |group: &u32| {
@@ -547,10 +492,8 @@ impl Simulation {
 
     fn step(&mut self) -> Result<(), Violated> {
         self.world.advance(IDLE_STEP_MS);
-        self.faults
-            .apply_power_cuts(&mut self.world, &mut self.cluster);
-        self.faults
-            .isolate_partial_leaders(&self.world, &self.cluster);
+        self.faults.apply_power_cuts(&mut self.world, &mut self.cluster);
+        self.faults.isolate_partial_leaders(&self.world, &self.cluster);
         let now_ms = self.world.now_ms();
         self.checker.set_now_us(now_ms * 1_000);
         self.supervise_processes(now_ms);
@@ -580,11 +523,9 @@ impl Simulation {
             };
             let node = &self.cluster.nodes()[index];
             if self.world.is_up(node.host) {
-                self.checker
-                    .record_event(|| format!("node {index} exited: {ended}"));
+                self.checker.record_event(|| format!("node {index} exited: {ended}"));
                 if let ExitReason::Fatal(error) = &ended {
-                    self.checker
-                        .check(check_fatal_error(index, &node.disk, error));
+                    self.checker.check(check_fatal_error(index, &node.disk, error));
                 }
                 *self.exits.entry(ended.to_string()).or_default() += 1;
                 self.cluster.terminate(
@@ -628,11 +569,7 @@ impl Simulation {
             exits: self.exits.clone(),
             conversations: checker.guarantees(|guarantees| guarantees.conversations().len()),
             messages: checker.guarantees(|guarantees| guarantees.messages()),
-            calls: [
-                count(Outcome::Ok),
-                count(Outcome::Refused),
-                count(Outcome::Unknown),
-            ],
+            calls: [count(Outcome::Ok), count(Outcome::Refused), count(Outcome::Unknown)],
             network,
             linearizability,
             violations: checker.violations(),
@@ -655,11 +592,7 @@ mod tests {
         let params = RunParams {
             fault_phase_ms: 90_000,
             pace_ms: 20_000,
-            ..RunParams::draw(&RunOptions {
-                seed: 1,
-                hours: 0.1,
-                sites: None,
-            })
+            ..RunParams::draw(&RunOptions { seed: 1, hours: 0.1, sites: None })
         };
         let coverage = |messages, planned, injected: Option<FaultKind>| {
             let report = RunReport {
@@ -671,10 +604,7 @@ mod tests {
             check_coverage(&params, planned, &report).is_ok()
         };
         assert!(coverage(2, 9, Some(FaultKind::Crash)));
-        assert!(
-            coverage(2, 1, None),
-            "a single scheduled fault may be skipped"
-        );
+        assert!(coverage(2, 1, None), "a single scheduled fault may be skipped");
         assert!(!coverage(1, 9, Some(FaultKind::Crash)));
         assert!(!coverage(2, 9, None));
     }

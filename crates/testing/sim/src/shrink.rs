@@ -76,10 +76,7 @@ mod tests {
         assert_eq!(first_violation(passed), None);
         let one = "ran 5 s\nviolation: state machine invariants\n  group 1: x\n    rule: deadlines\n    \
          entry 5\nviolation: liveness\n  the cluster: y\n    rule: it forms\n";
-        assert_eq!(
-            first_violation(one).as_deref(),
-            Some("state machine invariants, deadlines")
-        );
+        assert_eq!(first_violation(one).as_deref(), Some("state machine invariants, deadlines"));
         let plain = "violation: log matching\n  entry 5: z\nreplay: cargo run\n";
         assert_eq!(first_violation(plain).as_deref(), Some("log matching"));
     }

@@ -30,9 +30,8 @@ pub async fn propose(checker: &Checker, inspector: &NodeInspector) {
                 continue;
             }
             let term = leadership.term;
-            let Some(previous_term) = led
-                .insert(cell, term)
-                .filter(|previous_term| *previous_term < term)
+            let Some(previous_term) =
+                led.insert(cell, term).filter(|previous_term| *previous_term < term)
             else {
                 continue;
             };

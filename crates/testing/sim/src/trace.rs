@@ -61,16 +61,9 @@ impl Trace {
         inner.hasher.update(bytes);
         inner.write(|| {
             let hash = blake3::hash(bytes).to_hex();
-            let shown: String = bytes
-                .iter()
-                .take(SHOWN_BYTES)
-                .map(|byte| format!("{byte:02x}"))
-                .collect();
-            format!(
-                "{now_us} packet {from} {to} {} {} {shown}",
-                bytes.len(),
-                &hash[..16]
-            )
+            let shown: String =
+                bytes.iter().take(SHOWN_BYTES).map(|byte| format!("{byte:02x}")).collect();
+            format!("{now_us} packet {from} {to} {} {} {shown}", bytes.len(), &hash[..16])
         });
     }
 

@@ -180,8 +180,7 @@ impl World {
         at.runtime = Some(runtime);
         (at.frozen, at.frozen_ms, at.drifted) = (false, 0, 0);
         (at.behind_ms, at.idle_ms) = (0, 0);
-        self.trace
-            .record(self.now_us, || format!("start {}", self.hosts[host].name));
+        self.trace.record(self.now_us, || format!("start {}", self.hosts[host].name));
     }
 
     /// Terminates the process on a host.
@@ -189,9 +188,7 @@ impl World {
         if end == Termination::PowerCut {
             self.net.power_off(host);
         }
-        self.trace.record(self.now_us, || {
-            format!("end {} {end:?}", self.hosts[host].name)
-        });
+        self.trace.record(self.now_us, || format!("end {} {end:?}", self.hosts[host].name));
         let at = &mut self.hosts[host];
         at.frozen = false;
         // Dropping the runtime drops every task, along with its connections and files.
@@ -201,8 +198,7 @@ impl World {
     /// Suspends a host until `wake` is called.
     pub fn freeze(&mut self, host: HostId) {
         self.hosts[host].frozen = true;
-        self.trace
-            .record(self.now_us, || format!("freeze {}", self.hosts[host].name));
+        self.trace.record(self.now_us, || format!("freeze {}", self.hosts[host].name));
     }
 
     /// Resumes a frozen host. Its clock jumps forward and all pending input becomes available
@@ -214,8 +210,7 @@ impl World {
         if let Some(runtime) = &at.runtime {
             runtime.block_on(async { tokio::time::advance(owed).await });
         }
-        self.trace
-            .record(self.now_us, || format!("wake {}", self.hosts[host].name));
+        self.trace.record(self.now_us, || format!("wake {}", self.hosts[host].name));
     }
 
     /// Advances time by one tick.

@@ -19,10 +19,7 @@ fn with_overhead(size: usize) -> usize {
     ((size + 8 + 15) & !15).max(32)
 }
 
-#[expect(
-    unsafe_code,
-    reason = "implementing `GlobalAlloc` requires unsafe code"
-)]
+#[expect(unsafe_code, reason = "implementing `GlobalAlloc` requires unsafe code")]
 // SAFETY: every call is forwarded unchanged to the system allocator.
 unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -42,8 +39,5 @@ unsafe impl GlobalAlloc for CountingAllocator {
 
 /// Returns the live heap bytes as requested, and the same including estimated allocator overhead.
 pub fn live_bytes() -> (usize, usize) {
-    (
-        REQUESTED_BYTES.load(Ordering::Relaxed),
-        ALLOCATED_BYTES.load(Ordering::Relaxed),
-    )
+    (REQUESTED_BYTES.load(Ordering::Relaxed), ALLOCATED_BYTES.load(Ordering::Relaxed))
 }

@@ -213,14 +213,8 @@ impl CellFixture {
     /// Returns an agent from the sample configuration who is eligible for the conversation's queue.
     pub fn eligible_agent(&self, conversation: ConversationId) -> AgentId {
         self.cell.view().with(|cell, _| {
-            let queue = &cell
-                .conversation(conversation)
-                .expect("the conversation is open")
-                .queue;
-            let config = cell
-                .state()
-                .routing_config()
-                .expect("a routing configuration is active");
+            let queue = &cell.conversation(conversation).expect("the conversation is open").queue;
+            let config = cell.state().routing_config().expect("a routing configuration is active");
             let requires = &config.queues[queue].requires;
             let mut agents = cell.state().agents();
             let found = agents.find(|agent| acd::capacity::is_eligible(agent, requires));

@@ -196,15 +196,10 @@ impl LocalCluster {
     pub async fn join_token(&self, member: usize, site: &str) -> anyhow::Result<String> {
         let node = &self.nodes[member];
         let mut command = node.location.run(&self.binary);
-        command
-            .args(["token", "join", "--site", site, "--data"])
-            .arg(&node.data);
+        command.args(["token", "join", "--site", site, "--data"]).arg(&node.data);
         let output = command.output().await?;
         if !output.status.success() {
-            bail!(
-                "`antiphon token join` failed: {}",
-                String::from_utf8_lossy(&output.stderr)
-            );
+            bail!("`antiphon token join` failed: {}", String::from_utf8_lossy(&output.stderr));
         }
         Ok(String::from_utf8(output.stdout)?.trim().to_owned())
     }
@@ -280,11 +275,7 @@ impl LocalCluster {
         let node = names.find(|name| !dir.join(name).exists());
         let node = node.context("no unused node name is left")?;
         prepare_dir(&dir.join(&node))?;
-        let location = NodeLocation {
-            node,
-            port_offset,
-            ..existing.location.clone()
-        };
+        let location = NodeLocation { node, port_offset, ..existing.location.clone() };
         LocalNode::prepare(dir, location)
     }
 
@@ -303,10 +294,8 @@ impl LocalCluster {
         let others = (0..self.nodes.len()).filter(|other| *other != at);
         let others: Vec<usize> = others.collect();
         let operator = self.client(&others)?.operator();
-        let request = api::RemoveNodeRequest {
-            node: name.clone(),
-            ..api::RemoveNodeRequest::default()
-        };
+        let request =
+            api::RemoveNodeRequest { node: name.clone(), ..api::RemoveNodeRequest::default() };
         operator.remove_node(request).await?;
         let deadline = Instant::now() + REMOVE_TIMEOUT;
         let mut poll = poll_interval();
@@ -321,10 +310,7 @@ impl LocalCluster {
                 break;
             }
             if Instant::now() >= deadline {
-                bail!(
-                    "{name} was not removed within {REMOVE_TIMEOUT:?}\n{}",
-                    self.logs()
-                );
+                bail!("{name} was not removed within {REMOVE_TIMEOUT:?}\n{}", self.logs());
             }
         }
         self.kill(at).await?;
@@ -371,21 +357,12 @@ impl LocalCluster {
 
     /// Sends SIGTERM to a node's process, as an init system would, and returns its exit status.
     pub async fn terminate(&mut self, at: usize, within: Duration) -> anyhow::Result<ExitStatus> {
-        let mut child = self.nodes[at]
-            .child
-            .take()
-            .context("the node is not running")?;
-        let pid = child
-            .id()
-            .context("the node has already exited")?
-            .to_string();
+        let mut child = self.nodes[at].child.take().context("the node is not running")?;
+        let pid = child.id().context("the node has already exited")?.to_string();
         Command::new("kill").args(["-TERM", &pid]).status().await?;
         let waited = timeout(within, child.wait()).await;
         let ended = waited.with_context(|| {
-            format!(
-                "the node is still running after {within:?}\n{}",
-                self.logs()
-            )
+            format!("the node is still running after {within:?}\n{}", self.logs())
         });
         Ok(ended??)
     }
@@ -396,16 +373,10 @@ impl LocalCluster {
         at: usize,
         within: Duration,
     ) -> anyhow::Result<ExitStatus> {
-        let mut child = self.nodes[at]
-            .child
-            .take()
-            .context("the node is not running")?;
+        let mut child = self.nodes[at].child.take().context("the node is not running")?;
         let waited = timeout(within, child.wait()).await;
         let ended = waited.with_context(|| {
-            format!(
-                "the node is still running after {within:?}\n{}",
-                self.logs()
-            )
+            format!("the node is still running after {within:?}\n{}", self.logs())
         });
         Ok(ended??)
     }
@@ -430,15 +401,10 @@ impl LocalCluster {
     /// Returns an admin client that connects only to `nodes`. Its timeout is short, which suits
     /// status polls but not real traffic.
     pub fn client(&self, nodes: &[usize]) -> anyhow::Result<Client> {
-        let options = Options {
-            call_budget: STATUS_TIMEOUT,
-            learn_endpoints: false,
-            ..Options::default()
-        };
+        let options =
+            Options { call_budget: STATUS_TIMEOUT, learn_endpoints: false, ..Options::default() };
         let addresses = nodes.iter().map(|at| self.nodes[*at].api.clone());
-        let mut client_deps = nodes
-            .iter()
-            .map(|at| self.nodes[*at].location.client_deps.clone());
+        let mut client_deps = nodes.iter().map(|at| self.nodes[*at].location.client_deps.clone());
         let client_deps = client_deps.next().flatten().unwrap_or_default();
         Ok(Client::connect_with(addresses, options, client_deps)?.with_token(&self.token)?)
     }
@@ -540,11 +506,7 @@ impl LocalCluster {
             let log_output = self.log_output(at);
             let from = log_output.len().saturating_sub(LOG_TAIL_BYTES);
             let from = (from..=log_output.len()).find(|at| log_output.is_char_boundary(*at));
-            format!(
-                "--- log of {}:\n{}\n",
-                self.nodes[at].name,
-                &log_output[from.unwrap_or(0)..]
-            )
+            format!("--- log of {}:\n{}\n", self.nodes[at].name, &log_output[from.unwrap_or(0)..])
         };
         (0..self.nodes.len()).map(tail).collect()
     }
@@ -584,13 +546,7 @@ impl LocalNode {
     }
 
     fn configure(&self) -> anyhow::Result<()> {
-        let Self {
-            name,
-            api,
-            peer,
-            admin,
-            ..
-        } = self;
+        let Self { name, api, peer, admin, .. } = self;
         let NodeLocation { site, region, .. } = &self.location;
         let data = self.data.display();
         let text = format!(
@@ -606,10 +562,7 @@ impl LocalNode {
     }
 
     fn log_file(&self) -> Stdio {
-        let opened = std::fs::File::options()
-            .create(true)
-            .append(true)
-            .open(&self.log);
+        let opened = std::fs::File::options().create(true).append(true).open(&self.log);
         opened.map_or_else(|_| Stdio::null(), Stdio::from)
     }
 }
@@ -656,10 +609,7 @@ pub async fn admin_token(binary: &Path, data: &Path) -> anyhow::Result<String> {
     let output = command.arg(data).stdin(Stdio::null()).output().await?;
     if !output.status.success() {
         let stderr = String::from_utf8_lossy(&output.stderr);
-        bail!(
-            "`antiphon token admin` failed with {}: {stderr}",
-            output.status
-        );
+        bail!("`antiphon token admin` failed with {}: {stderr}", output.status);
     }
     Ok(String::from_utf8(output.stdout)?.trim().to_owned())
 }
@@ -689,10 +639,7 @@ pub fn free_port() -> anyhow::Result<SocketAddr> {
             return Ok(listener.local_addr()?);
         }
     }
-    anyhow::bail!(
-        "no port between {FIRST_PORT} and {} is free",
-        FIRST_PORT + PORT_COUNT
-    )
+    anyhow::bail!("no port between {FIRST_PORT} and {} is free", FIRST_PORT + PORT_COUNT)
 }
 
 /// The lowest port to try. The range is below Linux's ephemeral ports (32768 and up), so an

@@ -43,20 +43,12 @@ impl LocalGroup {
 
     /// Makes this replica the leader of `term`.
     pub fn lead(&self, term: u64) {
-        self.leadership.send_replace(Leadership {
-            term,
-            leader: Some(1),
-            is_self: true,
-        });
+        self.leadership.send_replace(Leadership { term, leader: Some(1), is_self: true });
     }
 
     /// Makes this replica a follower of `leader` in `term`.
     pub fn follow(&self, term: u64, leader: Option<u64>) {
-        self.leadership.send_replace(Leadership {
-            term,
-            leader,
-            is_self: false,
-        });
+        self.leadership.send_replace(Leadership { term, leader, is_self: false });
     }
 
     /// Sets whether the group has a quorum. Without one, proposals are accepted but commit only

@@ -7,10 +7,7 @@ use std::path::Path;
 ///
 /// # Panics
 /// Panics if the page is stale or cannot be written.
-#[allow(
-    clippy::disallowed_methods,
-    reason = "a developer sets UPDATE_DOCS to regenerate the page"
-)]
+#[allow(clippy::disallowed_methods, reason = "a developer sets UPDATE_DOCS to regenerate the page")]
 pub fn assert_page(name: &str, expected: &str) {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference");
     let path = directory.join(name);

@@ -21,12 +21,7 @@ pub struct Finding {
 impl Finding {
     /// Creates a finding for one line of a file.
     pub fn at(file: &str, line: usize, rule: &'static str, text: impl Into<String>) -> Self {
-        Self {
-            file: file.to_owned(),
-            line,
-            rule,
-            text: text.into(),
-        }
+        Self { file: file.to_owned(), line, rule, text: text.into() }
     }
 
     /// Creates a finding for a whole file.

@@ -12,24 +12,11 @@ use anyhow::{Context, Result};
 /// Cargo arguments that check formatting without modifying files.
 const FORMAT_CHECK: &[&str] = &["fmt", "--all", "--check"];
 /// Cargo arguments that lint every target, including tests and benchmarks.
-const LINT_CHECK: &[&str] = &[
-    "clippy",
-    "--workspace",
-    "--all-targets",
-    "--locked",
-    "--",
-    "-D",
-    "warnings",
-];
+const LINT_CHECK: &[&str] =
+    &["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
 /// Cargo arguments that apply clippy's automatic fixes, even with uncommitted changes.
-const LINT_FIX: &[&str] = &[
-    "clippy",
-    "--workspace",
-    "--all-targets",
-    "--fix",
-    "--allow-dirty",
-    "--allow-staged",
-];
+const LINT_FIX: &[&str] =
+    &["clippy", "--workspace", "--all-targets", "--fix", "--allow-dirty", "--allow-staged"];
 /// Cargo arguments that format the code. Runs after the lint fixes.
 const FORMAT_FIX: &[&str] = &["fmt", "--all"];
 

@@ -14,17 +14,8 @@ pub use check::check;
 pub use graph::Graph;
 
 /// The groups in layer order. A crate may depend only on its own group and on earlier groups.
-pub const GROUPS: &[&str] = &[
-    "base",
-    "protocol",
-    "model",
-    "consensus",
-    "routing",
-    "node",
-    "services",
-    "apps",
-    "testing",
-];
+pub const GROUPS: &[&str] =
+    &["base", "protocol", "model", "consensus", "routing", "node", "services", "apps", "testing"];
 /// The one crate that any other may list as a dev-dependency, regardless of group.
 pub const TESTKIT: &str = "testkit";
 /// The one crate in `services` that the other services may depend on.

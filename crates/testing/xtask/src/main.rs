@@ -76,9 +76,5 @@ fn layers(root: &Path) -> Result<bool> {
 /// Returns the root of the repository that this binary was built from.
 fn root() -> PathBuf {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR"));
-    manifest
-        .ancestors()
-        .nth(3)
-        .unwrap_or(manifest)
-        .to_path_buf()
+    manifest.ancestors().nth(3).unwrap_or(manifest).to_path_buf()
 }

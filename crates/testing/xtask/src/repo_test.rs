@@ -5,10 +5,7 @@ use crate::finding::Finding;
 use crate::{layers, root, tidy, tree};
 
 fn format_findings(findings: &[Finding]) -> String {
-    findings
-        .iter()
-        .map(|finding| format!("\n{finding}"))
-        .collect()
+    findings.iter().map(|finding| format!("\n{finding}")).collect()
 }
 
 #[test]
@@ -36,10 +33,7 @@ fn every_path_in_a_tidy_rule_exists() {
 #[test]
 fn workspace_passes_layer_check() {
     let graph = layers::Graph::read(&root()).unwrap();
-    assert!(
-        graph.members().count() > 1,
-        "the graph must cover the whole workspace"
-    );
+    assert!(graph.members().count() > 1, "the graph must cover the whole workspace");
     let findings = layers::check(&graph);
     assert!(findings.is_empty(), "{}", format_findings(&findings));
 }

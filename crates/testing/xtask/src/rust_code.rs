@@ -114,24 +114,15 @@ impl RustCode {
 
     /// Returns the innermost function that contains `line`.
     pub fn function_at(&self, line: usize) -> Option<&Function> {
-        let around = self
-            .functions
-            .iter()
-            .filter(|function| function.lines.contains(line));
+        let around = self.functions.iter().filter(|function| function.lines.contains(line));
         around.min_by_key(|function| function.lines.count())
     }
 
     /// Returns the clock in effect at `line`. A non-test function counts as paused if all async
     /// tests in the file are paused.
     pub fn clock_at(&self, line: usize) -> TestClock {
-        let own = self
-            .function_at(line)
-            .map_or(TestClock::Inherited, |function| function.clock);
-        let has = |clock: TestClock| {
-            self.functions
-                .iter()
-                .any(|function| function.clock == clock)
-        };
+        let own = self.function_at(line).map_or(TestClock::Inherited, |function| function.clock);
+        let has = |clock: TestClock| self.functions.iter().any(|function| function.clock == clock);
         match own {
             TestClock::Inherited if has(TestClock::Paused) && !has(TestClock::Running) => {
                 TestClock::Paused
@@ -148,16 +139,9 @@ impl RustCode {
     /// Returns the lines on which the token sequence `pattern` starts.
     pub fn find_sequence(&self, pattern: &[&str]) -> Vec<usize> {
         let same = |window: &&[Token]| {
-            window
-                .iter()
-                .map(|token| token.text.as_str())
-                .eq(pattern.iter().copied())
+            window.iter().map(|token| token.text.as_str()).eq(pattern.iter().copied())
         };
-        self.tokens
-            .windows(pattern.len())
-            .filter(same)
-            .map(|window| window[0].line)
-            .collect()
+        self.tokens.windows(pattern.len()).filter(same).map(|window| window[0].line).collect()
     }
 
     fn add_function(&mut self, sig: &syn::Signature, attrs: &[syn::Attribute], body: &syn::Block) {
@@ -173,10 +157,7 @@ impl RustCode {
     }
 
     fn add_name(&mut self, ident: &syn::Ident) {
-        self.names.push(DeclaredName {
-            name: ident.to_string(),
-            line: ident.span().start().line,
-        });
+        self.names.push(DeclaredName { name: ident.to_string(), line: ident.span().start().line });
     }
 }
 
@@ -202,10 +183,7 @@ impl<'a> Visit<'a> for RustCode {
         self.add_name(&item.ident);
         if let (Some((brace, _)), true) = (&item.content, item.attrs.iter().any(is_cfg_test)) {
             let first = item.mod_token.span.start().line;
-            self.test_modules.push(LineRange {
-                first,
-                last: brace.span.close().end().line,
-            });
+            self.test_modules.push(LineRange { first, last: brace.span.close().end().line });
         }
         visit::visit_item_mod(self, item);
     }
@@ -246,12 +224,7 @@ fn flatten(stream: TokenStream, tokens: &mut Vec<Token>) {
                 let (open, close) = brackets(group.delimiter());
                 push(tokens, TokenKind::Open, open.to_owned(), line);
                 flatten(group.stream(), tokens);
-                push(
-                    tokens,
-                    TokenKind::Close,
-                    close.to_owned(),
-                    group.span_close().end().line,
-                );
+                push(tokens, TokenKind::Close, close.to_owned(), group.span_close().end().line);
             }
         }
     }
@@ -287,10 +260,7 @@ fn starts_paused(attr: &syn::Attribute) -> bool {
     let syn::Meta::List(list) = &attr.meta else {
         return false;
     };
-    list.tokens
-        .to_string()
-        .replace(' ', "")
-        .contains("start_paused=true")
+    list.tokens.to_string().replace(' ', "").contains("start_paused=true")
 }
 
 fn is_cfg_test(attr: &syn::Attribute) -> bool {

@@ -47,9 +47,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
 
 /// Returns advice that does not fail the check.
 pub fn warnings(tree: &Tree) -> Vec<Finding> {
-    tree.with_extension("rs")
-        .filter_map(shape::length_warning)
-        .collect()
+    tree.with_extension("rs").filter_map(shape::length_warning).collect()
 }
 
 /// Returns the paths that rules apply to or exempt, so that a test notices when one has moved.
@@ -101,10 +99,7 @@ mod fixture {
     /// Runs tidy on a single file and returns the findings as (line, rule).
     pub fn found(path: &str, text: &str) -> Vec<(usize, &'static str)> {
         let findings = check(&Tree::from_pairs(&[(path, text)]));
-        findings
-            .iter()
-            .map(|finding| (finding.line, finding.rule))
-            .collect()
+        findings.iter().map(|finding| (finding.line, finding.rule)).collect()
     }
 
     /// Prepends a valid module header to `code`, runs tidy on it, and returns the findings as

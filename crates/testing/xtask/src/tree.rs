@@ -57,10 +57,8 @@ impl Tree {
     /// Builds a test tree from (path, text) pairs.
     #[cfg(test)]
     pub fn from_pairs(pairs: &[(&str, &str)]) -> Self {
-        let file = |(path, text): &(&str, &str)| TextFile {
-            path: (*path).into(),
-            text: (*text).into(),
-        };
+        let file =
+            |(path, text): &(&str, &str)| TextFile { path: (*path).into(), text: (*text).into() };
         Self {
             files: pairs.iter().map(file).collect(),
             names: pairs.iter().map(|(path, _)| (*path).to_owned()).collect(),
@@ -74,9 +72,7 @@ impl Tree {
 
     /// Returns the text files with the given extension.
     pub fn with_extension<'a>(&'a self, extension: &'a str) -> impl Iterator<Item = &'a TextFile> {
-        self.files
-            .iter()
-            .filter(move |file| extension_of(&file.path) == extension)
+        self.files.iter().filter(move |file| extension_of(&file.path) == extension)
     }
 
     /// Returns the text file at `path`, if there is one.
@@ -95,9 +91,7 @@ impl Tree {
 
 /// Returns the extension of the file name, or an empty string if it has none.
 pub fn extension_of(path: &str) -> &str {
-    file_name(path)
-        .rsplit_once('.')
-        .map_or("", |(_, extension)| extension)
+    file_name(path).rsplit_once('.').map_or("", |(_, extension)| extension)
 }
 
 /// Returns the last component of `path`.
@@ -108,30 +102,13 @@ pub fn file_name(path: &str) -> &str {
 /// Lists the tracked files and the untracked files that are not ignored. Returns `None` if git is
 /// unavailable or `root` is not in a repository.
 fn git_paths(root: &Path) -> Option<BTreeSet<String>> {
-    let listing = [
-        "ls-files",
-        "-z",
-        "--cached",
-        "--others",
-        "--exclude-standard",
-    ];
-    let output = Command::new("git")
-        .arg("-C")
-        .arg(root)
-        .args(listing)
-        .output()
-        .ok()?;
+    let listing = ["ls-files", "-z", "--cached", "--others", "--exclude-standard"];
+    let output = Command::new("git").arg("-C").arg(root).args(listing).output().ok()?;
     if !output.status.success() {
         return None;
     }
     let names = String::from_utf8(output.stdout).ok()?;
-    Some(
-        names
-            .split('\0')
-            .filter(|name| !name.is_empty())
-            .map(str::to_owned)
-            .collect(),
-    )
+    Some(names.split('\0').filter(|name| !name.is_empty()).map(str::to_owned).collect())
 }
 
 fn walk_paths(root: &Path) -> Result<BTreeSet<String>> {
@@ -145,11 +122,7 @@ fn walk_paths(root: &Path) -> Result<BTreeSet<String>> {
             let Ok(name) = entry.file_name().into_string() else {
                 continue;
             };
-            let path = if folder.is_empty() {
-                name.clone()
-            } else {
-                format!("{folder}/{name}")
-            };
+            let path = if folder.is_empty() { name.clone() } else { format!("{folder}/{name}") };
             if !entry.file_type()?.is_dir() {
                 names.insert(path);
             } else if !SKIPPED.contains(&name.as_str()) && path != NODE_DATA {
@@ -167,10 +140,7 @@ mod tests {
     #[test]
     fn directory_walk_skips_build_output() {
         let folder = tempfile::tempdir().unwrap();
-        for (path, text) in [
-            ("crates/a/src/lib.rs", "//! A."),
-            ("target/junk.rs", "junk"),
-        ] {
+        for (path, text) in [("crates/a/src/lib.rs", "//! A."), ("target/junk.rs", "junk")] {
             let path = folder.path().join(path);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
@@ -181,14 +151,8 @@ mod tests {
 
         let paths: Vec<&str> = tree.files().iter().map(|file| file.path.as_str()).collect();
         assert_eq!(paths, ["crates/a/src/lib.rs"]);
-        assert!(
-            tree.contains("picture.png"),
-            "binary files are listed by path"
-        );
-        assert!(
-            tree.contains("crates/a"),
-            "directories are part of the tree"
-        );
+        assert!(tree.contains("picture.png"), "binary files are listed by path");
+        assert!(tree.contains("crates/a"), "directories are part of the tree");
         assert!(!tree.contains("crates/b"));
     }
 

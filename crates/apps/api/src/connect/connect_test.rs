@@ -38,10 +38,7 @@ fn post(path: &str, content_type: &str) -> http::request::Builder {
 
 async fn call(request: http::request::Builder, body: impl Into<AxumBody>) -> (u16, Value) {
     let (parts, body) = send(request, body).await;
-    (
-        parts.status.as_u16(),
-        serde_json::from_slice(&body).unwrap(),
-    )
+    (parts.status.as_u16(), serde_json::from_slice(&body).unwrap())
 }
 
 #[tokio::test]
@@ -53,25 +50,15 @@ async fn json_is_translated_in_both_directions() {
     .await;
     assert_eq!(
         answer,
-        (
-            200,
-            json!({"requestId": "a", "conversationId": "b", "sequence": "0", "wallMs": "0"})
-        )
+        (200, json!({"requestId": "a", "conversationId": "b", "sequence": "0", "wallMs": "0"}))
     );
 }
 
 #[tokio::test]
 async fn bad_bodies_get_a_typed_refusal() {
-    let large = format!(
-        r#"{{"text":"{}"}}"#,
-        "x".repeat(requests::limits::RECEIVE_BYTES_MAX)
-    );
+    let large = format!(r#"{{"text":"{}"}}"#, "x".repeat(requests::limits::RECEIVE_BYTES_MAX));
     let cases = [
-        (
-            r#"{"conversatio":"a"}"#.to_owned(),
-            "MESSAGE_MALFORMED",
-            "conversatio",
-        ),
+        (r#"{"conversatio":"a"}"#.to_owned(), "MESSAGE_MALFORMED", "conversatio"),
         ("{} {}".to_owned(), "MESSAGE_MALFORMED", "trailing"),
         ("[".repeat(10_000), "MESSAGE_MALFORMED", "SendRequest"),
         (large, "MESSAGE_TOO_LARGE", "at most"),
@@ -92,10 +79,7 @@ async fn refusal_shows_its_reason_retry_hint_and_customer_text_without_parsing_t
         (429, &HeaderValue::from(2))
     );
     assert_eq!(parts.headers["antiphon-reason"], "RATE_LIMITED");
-    assert_eq!(
-        (&error["customerText"], &error["retryAfterMs"]),
-        (&json!("请稍候"), &json!(1_500))
-    );
+    assert_eq!((&error["customerText"], &error["retryAfterMs"]), (&json!("请稍候"), &json!(1_500)));
     assert_eq!(error["details"].as_array().unwrap().len(), 2);
 }
 
@@ -105,22 +89,14 @@ async fn requests_that_are_not_calls_get_an_http_status() {
     assert_eq!(call(http::Request::get(SEND), "").await.0, 405);
     assert_eq!(call(post(SEND, "text/plain"), "").await.0, 415);
     assert_eq!(call(post(WATCH, JSON), "").await.0, 415);
-    assert_eq!(
-        call(post(SEND, JSON).header("connect-timeout-ms", "soon"), "")
-            .await
-            .0,
-        400
-    );
+    assert_eq!(call(post(SEND, JSON).header("connect-timeout-ms", "soon"), "").await.0, 400);
 }
 
 #[tokio::test]
 async fn stream_ends_with_a_message_that_holds_its_error() {
     let watch = || post(WATCH, "application/connect+proto");
     let (_, body) = send(watch(), envelope(0, b"")).await;
-    assert_eq!(
-        body,
-        [envelope(0, b""), envelope(END_STREAM, b"{}")].concat()
-    );
+    assert_eq!(body, [envelope(0, b""), envelope(END_STREAM, b"{}")].concat());
 
     let (parts, body) = send(watch(), &b"\0\0\0\0\x09cut"[..]).await;
     let end: Value = serde_json::from_slice(&body[messages::PREFIX_BYTES..]).unwrap();
@@ -131,17 +107,11 @@ async fn stream_ends_with_a_message_that_holds_its_error() {
 #[tokio::test]
 async fn openapi_document_has_every_rpc_and_resolves_its_references() {
     let (_, document) = call(http::Request::get(OPENAPI_PATH), "").await;
-    assert_eq!(
-        document["paths"].as_object().unwrap().len(),
-        SCHEMA.rpcs.len()
-    );
+    assert_eq!(document["paths"].as_object().unwrap().len(), SCHEMA.rpcs.len());
     let text = document.to_string();
     for rest in text.split("#/components/schemas/").skip(1) {
         let name = rest.split('"').next().unwrap();
-        assert!(
-            document["components"]["schemas"][name].is_object(),
-            "{name}"
-        );
+        assert!(document["components"]["schemas"][name].is_object(), "{name}");
     }
 }
 

@@ -53,9 +53,7 @@ fn to_json(failed: &Status) -> Value {
     if let Some(delay) = retry_after_ms(failed) {
         error["retryAfterMs"] = json!(delay);
     }
-    let details = tonic_types::pb::Status::decode(failed.details())
-        .unwrap_or_default()
-        .details;
+    let details = tonic_types::pb::Status::decode(failed.details()).unwrap_or_default().details;
     let detail = |any: &prost_types::Any| json!({"type": any.type_url.rsplit('/').next(), "value": STANDARD_NO_PAD.encode(&any.value)});
     error["details"] = details.iter().map(detail).collect();
     error

@@ -51,19 +51,10 @@ impl Encoding {
         }
         let mut json = serde_json::Deserializer::from_slice(&message);
         let parsed = DynamicMessage::deserialize(descriptor.clone(), &mut json);
-        let parsed = parsed
-            .and_then(|parsed| json.end().map(|()| parsed))
-            .map_err(|error| {
-                let problem: String = error
-                    .to_string()
-                    .chars()
-                    .take(PARSE_ERROR_CHARS_MAX)
-                    .collect();
-                malformed(format!(
-                    "the body is not a valid {} in JSON: {problem}",
-                    descriptor.name()
-                ))
-            })?;
+        let parsed = parsed.and_then(|parsed| json.end().map(|()| parsed)).map_err(|error| {
+            let problem: String = error.to_string().chars().take(PARSE_ERROR_CHARS_MAX).collect();
+            malformed(format!("the body is not a valid {} in JSON: {problem}", descriptor.name()))
+        })?;
         Ok(parsed.encode_to_vec().into())
     }
 
@@ -77,17 +68,13 @@ impl Encoding {
             return Ok(message);
         }
         let failed = |error: &dyn std::fmt::Display| {
-            status(internal(format!(
-                "cannot convert the response to JSON: {error}"
-            )))
+            status(internal(format!("cannot convert the response to JSON: {error}")))
         };
         let message =
             DynamicMessage::decode(descriptor.clone(), message).map_err(|error| failed(&error))?;
         let mut json = serde_json::Serializer::new(Vec::new());
         let options = SerializeOptions::new().skip_default_fields(false);
-        message
-            .serialize_with_options(&mut json, &options)
-            .map_err(|error| failed(&error))?;
+        message.serialize_with_options(&mut json, &options).map_err(|error| failed(&error))?;
         Ok(json.into_inner().into())
     }
 }
@@ -150,12 +137,7 @@ pub(super) struct Envelopes {
 
 impl Envelopes {
     pub(super) fn new(body: AxumBody, limit: usize) -> Self {
-        Self {
-            body,
-            buffer: BytesMut::new(),
-            limit,
-            trailers: HeaderMap::new(),
-        }
+        Self { body, buffer: BytesMut::new(), limit, trailers: HeaderMap::new() }
     }
 
     /// Returns the next message, or `None` at the end of the body.
@@ -164,11 +146,7 @@ impl Envelopes {
             malformed("each message on a stream needs a zero byte and its 32-bit length in front")
         };
         if !self.fill(PREFIX_BYTES).await? {
-            return if self.buffer.is_empty() {
-                Ok(None)
-            } else {
-                Err(truncated())
-            };
+            return if self.buffer.is_empty() { Ok(None) } else { Err(truncated()) };
         }
         let (flags, length) = (self.buffer.get_u8(), self.buffer.get_u32() as usize);
         if flags == 0 && length > self.limit {
@@ -186,10 +164,7 @@ impl Envelopes {
             let Some(frame) = self.body.frame().await else {
                 return Ok(false);
             };
-            match frame
-                .map_err(|error| Status::from_error(error.into()))?
-                .into_data()
-            {
+            match frame.map_err(|error| Status::from_error(error.into()))?.into_data() {
                 Ok(data) => self.buffer.extend_from_slice(&data),
                 Err(frame) => self.trailers = frame.into_trailers().unwrap_or_default(),
             }

@@ -16,15 +16,10 @@ pub(super) fn document(pool: &DescriptorPool, schemas: &[&Schema]) -> Value {
         tags.push(json!({"name": service.name(), "description": comment(&service.parent_file(), service.path())}));
         for method in service.methods() {
             let path = format!("/{}/{}", service.full_name(), method.name());
-            if let Some(rpc) = schemas
-                .iter()
-                .flat_map(|schema| schema.rpcs)
-                .find(|rpc| rpc.path == path)
+            if let Some(rpc) =
+                schemas.iter().flat_map(|schema| schema.rpcs).find(|rpc| rpc.path == path)
             {
-                paths.insert(
-                    path,
-                    json!({"post": operation(&method, rpc, &mut components)}),
-                );
+                paths.insert(path, json!({"post": operation(&method, rpc, &mut components)}));
             }
         }
     }
@@ -85,10 +80,7 @@ fn reference(message: &MessageDescriptor, components: &mut Map<String, Value>) -
         // The placeholder ends the recursion for a message that contains itself.
         components.insert(name.to_owned(), Value::Null);
         let property = |field: FieldDescriptor| {
-            (
-                field.json_name().to_owned(),
-                field_schema(&field, components),
-            )
+            (field.json_name().to_owned(), field_schema(&field, components))
         };
         let properties: Map<_, _> = message.fields().map(property).collect();
         let schema = json!({
@@ -112,18 +104,9 @@ fn field_schema(field: &FieldDescriptor, components: &mut Map<String, Value>) ->
         kind => kind_schema(kind, components),
     };
     let mut description = comment(&field.parent_file(), field.path());
-    if let Some(oneof) = field
-        .containing_oneof()
-        .filter(|oneof| !oneof.is_synthetic())
-    {
-        let names: Vec<_> = oneof
-            .fields()
-            .map(|field| field.json_name().to_owned())
-            .collect();
-        description += &format!(
-            "\n\nAt most one of these fields is set: {}.",
-            names.join(", ")
-        );
+    if let Some(oneof) = field.containing_oneof().filter(|oneof| !oneof.is_synthetic()) {
+        let names: Vec<_> = oneof.fields().map(|field| field.json_name().to_owned()).collect();
+        description += &format!("\n\nAt most one of these fields is set: {}.", names.join(", "));
     }
     schema["description"] = description.into();
     schema
@@ -133,10 +116,7 @@ fn kind_schema(kind: Kind, components: &mut Map<String, Value>) -> Value {
     match kind {
         Kind::Message(message) => reference(&message, components),
         Kind::Enum(values) => {
-            let names: Vec<_> = values
-                .values()
-                .map(|value| value.name().to_owned())
-                .collect();
+            let names: Vec<_> = values.values().map(|value| value.name().to_owned()).collect();
             json!({"type": "string", "enum": names})
         }
         Kind::String => json!({"type": "string"}),

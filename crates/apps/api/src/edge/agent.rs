@@ -89,9 +89,7 @@ impl Edge {
         let agent = validate::action_fields(&action).agent;
         let cell =
             validate::target_cell(&action).unwrap_or_else(|| self.locator().cell_for_agent(agent));
-        let action = Some(AgentSessionRequest {
-            request: Some(action),
-        });
+        let action = Some(AgentSessionRequest { request: Some(action) });
         let request = AgentActionRequest { action };
         let mut result = self.forward(cell.0, &request, call).await;
         if let (Err(refused), true) = (&mut result, acts_as_self(principal)) {

@@ -69,12 +69,7 @@ pub(super) fn join(
             remote_actions: remote_actions.clone(),
         };
         Box::pin(AgentFanIn {
-            connector: CellConnector {
-                edge,
-                agent,
-                principal,
-                session: 0,
-            },
+            connector: CellConnector { edge, agent, principal, session: 0 },
             home,
             home_stream: own.join(Box::pin(requests)),
             remote_actions,
@@ -309,10 +304,7 @@ impl RemoteCellStream {
                     let (requests, read) = mailbox::bounded("guest", limits::STREAM_ACTIONS_MAX);
                     let responses = opened.join(Box::pin(read));
                     self.delivered.begin_snapshot();
-                    self.state = RemoteStreamState::Open {
-                        responses,
-                        requests,
-                    };
+                    self.state = RemoteStreamState::Open { responses, requests };
                 }
                 Err(refusal) if refusal.reason() == ErrorReason::ConversationLost => {
                     self.on_cell_lost(out)
@@ -323,10 +315,7 @@ impl RemoteCellStream {
                 match ready!(responses.poll_next_unpin(context)) {
                     Some(StreamResponse::Message(message)) => {
                         if let forward_stream_response::Response::AgentSession(
-                            AgentSessionResponse {
-                                response: Some(response),
-                                ..
-                            },
+                            AgentSessionResponse { response: Some(response), .. },
                         ) = *message
                         {
                             self.on_response(response, connector, out);
@@ -348,12 +337,7 @@ impl RemoteCellStream {
         match &response {
             Response::SnapshotComplete(_) => {
                 (self.has_snapshot, self.tries) = (true, 0);
-                out.extend(
-                    self.delivered
-                        .finish_snapshot()
-                        .into_iter()
-                        .map(work_message),
-                );
+                out.extend(self.delivered.finish_snapshot().into_iter().map(work_message));
                 return;
             }
             // The cell ends the stream when it has no work for the agent, or when the client has
@@ -378,12 +362,7 @@ impl RemoteCellStream {
     fn on_cell_lost(&mut self, out: &mut VecDeque<StreamResponse>) {
         self.fail_pending(out);
         self.delivered.begin_snapshot();
-        out.extend(
-            self.delivered
-                .finish_snapshot()
-                .into_iter()
-                .map(work_message),
-        );
+        out.extend(self.delivered.finish_snapshot().into_iter().map(work_message));
         self.has_snapshot = true;
         (self.state, self.expected) = (RemoteStreamState::Idle, false);
     }
@@ -391,9 +370,7 @@ impl RemoteCellStream {
     fn on_disconnect(&mut self, connector: &CellConnector, out: &mut VecDeque<StreamResponse>) {
         self.fail_pending(out);
         if self.tries == 0 && !self.delivered.is_empty() {
-            out.push_back(work_message(Response::Interrupted(Interrupted {
-                since_ms: 0,
-            })));
+            out.push_back(work_message(Response::Interrupted(Interrupted { since_ms: 0 })));
         }
         self.state = RemoteStreamState::BackingOff(connector.backoff(self.tries));
         self.tries = self.tries.saturating_add(1);
@@ -446,11 +423,7 @@ impl RemoteCellStream {
             _ => refuse(not_leader(None)),
         };
         // An indicator has no request ID, and the client expects no response to it.
-        out.extend(
-            rejection
-                .filter(|_| !request_id.is_empty())
-                .map(work_message),
-        );
+        out.extend(rejection.filter(|_| !request_id.is_empty()).map(work_message));
         self.expect(connector);
     }
 
@@ -459,9 +432,7 @@ impl RemoteCellStream {
             RemoteStreamState::Open { requests, .. } if !self.pending.is_empty() => {
                 // If the mailbox is full, the leader reads it to its end, which has the same
                 // effect.
-                drop(requests.try_send(StreamRequest::Stop {
-                    server_caused: our_fault,
-                }));
+                drop(requests.try_send(StreamRequest::Stop { server_caused: our_fault }));
             }
             _ => self.state = RemoteStreamState::Idle,
         }
@@ -523,8 +494,7 @@ impl AgentFanIn {
                 self.connector.session = welcome.session;
                 let others = self.connector.edge.locator().cells().into_iter();
                 for cell in others.filter(|cell| *cell != self.home) {
-                    self.remotes
-                        .insert(cell, RemoteCellStream::new(&self.connector, cell, false));
+                    self.remotes.insert(cell, RemoteCellStream::new(&self.connector, cell, false));
                 }
             }
             Some(Response::SnapshotComplete(_)) => {
@@ -543,19 +513,16 @@ impl AgentFanIn {
     fn expect(&mut self, cell: CellId) {
         match self.remotes.get_mut(&cell) {
             Some(remote) => remote.expect(&self.connector),
-            None => drop(
-                self.remotes
-                    .insert(cell, RemoteCellStream::new(&self.connector, cell, true)),
-            ),
+            None => {
+                drop(self.remotes.insert(cell, RemoteCellStream::new(&self.connector, cell, true)))
+            }
         }
     }
 
     fn poll_remotes(&mut self, context: &mut Context<'_>) -> bool {
         let mut polled = false;
         for remote in self.remotes.values_mut() {
-            polled |= remote
-                .poll(&self.connector, context, &mut self.out)
-                .is_ready();
+            polled |= remote.poll(&self.connector, context, &mut self.out).is_ready();
         }
         polled
     }
@@ -573,9 +540,7 @@ impl AgentFanIn {
         }
         let stopped = self.remote_actions.stopped();
         if let Some(our_fault) = stopped {
-            self.remotes
-                .values_mut()
-                .for_each(|remote| remote.stop(our_fault));
+            self.remotes.values_mut().for_each(|remote| remote.stop(our_fault));
         }
         any || stopped.is_some()
     }
@@ -583,8 +548,7 @@ impl AgentFanIn {
     fn emit_ready(&mut self) {
         let missing_cells = self.silent.iter().map(|cell| cell.0).collect();
         let ready = SnapshotComplete { missing_cells };
-        self.out
-            .push_back(work_message(Response::SnapshotComplete(ready)));
+        self.out.push_back(work_message(Response::SnapshotComplete(ready)));
     }
 
     /// Emits a withheld `Ready` (end of the initial snapshot) or stream-ending message once it no
@@ -602,18 +566,12 @@ impl AgentFanIn {
         }
         let silent = self.silent.len();
         let remotes = &self.remotes;
-        self.silent
-            .retain(|cell| remotes.get(cell).is_some_and(|remote| !remote.has_snapshot));
+        self.silent.retain(|cell| remotes.get(cell).is_some_and(|remote| !remote.has_snapshot));
         if self.silent.len() < silent {
             self.emit_ready();
             return true;
         }
-        if self.last.is_some()
-            && self
-                .remotes
-                .values()
-                .all(|remote| remote.pending.is_empty())
-        {
+        if self.last.is_some() && self.remotes.values().all(|remote| remote.pending.is_empty()) {
             self.out.extend(self.last.take());
             self.finished = true;
             return true;
@@ -650,16 +608,11 @@ impl Stream for AgentFanIn {
 }
 
 fn work_message(response: Response) -> StreamResponse {
-    wrap_response(AgentSessionResponse {
-        number: 0,
-        response: Some(response),
-    })
+    wrap_response(AgentSessionResponse { number: 0, response: Some(response) })
 }
 
 fn wrap_response(work: AgentSessionResponse) -> StreamResponse {
-    StreamResponse::Message(Box::new(forward_stream_response::Response::AgentSession(
-        work,
-    )))
+    StreamResponse::Message(Box::new(forward_stream_response::Response::AgentSession(work)))
 }
 
 #[cfg(test)]

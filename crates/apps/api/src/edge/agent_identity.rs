@@ -33,9 +33,7 @@ pub(super) fn bind(principal: Option<&Principal>, action: &mut Action) -> Result
 
 /// Returns the refusal for naming an agent other than `own`.
 pub(super) fn other_agent(own: &str) -> Refusal {
-    permission_denied(format!(
-        "you can act only as the agent {own}; leave the agent field empty"
-    ))
+    permission_denied(format!("you can act only as the agent {own}; leave the agent field empty"))
 }
 
 /// Removes what a refusal says about the work of other agents, such as who has a conversation.
@@ -83,15 +81,8 @@ mod tests {
     use super::*;
 
     fn bound(role: Role, own: &str, named: &str) -> Result<String, ErrorReason> {
-        let principal = Principal {
-            role: role.into(),
-            agent: own.into(),
-            ..Principal::default()
-        };
-        let mut action = Action::Heartbeat(HeartbeatRequest {
-            agent: named.into(),
-            session: 1,
-        });
+        let principal = Principal { role: role.into(), agent: own.into(), ..Principal::default() };
+        let mut action = Action::Heartbeat(HeartbeatRequest { agent: named.into(), session: 1 });
         bind(Some(&principal), &mut action).map_err(|refused| refused.reason())?;
         Ok(agent_mut(&mut action).clone())
     }

@@ -50,9 +50,7 @@ impl StreamKind for AgentStreamKind {
             agent_identity::bind(principal, hello)?;
         }
         let Some(request @ Request::Hello(hello)) = &first.request else {
-            return Err(stream_protocol(
-                "the first message on this stream must be `hello`",
-            ));
+            return Err(stream_protocol("the first message on this stream must be `hello`"));
         };
         validate::action(request)?;
         let agent = hello.agent.clone();
@@ -64,14 +62,7 @@ impl StreamKind for AgentStreamKind {
             ..ForwardStreamRequest::default()
         };
         let principal = principal.cloned();
-        Ok((
-            AgentStreamParams {
-                agent,
-                home,
-                principal,
-            },
-            first,
-        ))
+        Ok((AgentStreamParams { agent, home, principal }, first))
     }
 
     fn fan_in(edge: &Edge, params: &AgentStreamParams, opened: OpenedStream) -> OpenedStream {
@@ -166,10 +157,7 @@ fn check_same_agent(params: &AgentStreamParams, request: &Request) -> Result<(),
     }
     Err(field_invalid(
         "agent",
-        format!(
-            "must be empty or match the stream's agent, {}",
-            params.agent
-        ),
+        format!("must be empty or match the stream's agent, {}", params.agent),
     ))
 }
 
@@ -186,10 +174,7 @@ fn conceal(mut response: StreamResponse) -> StreamResponse {
 }
 
 fn response(response: Response) -> AgentSessionResponse {
-    AgentSessionResponse {
-        number: 0,
-        response: Some(response),
-    }
+    AgentSessionResponse { number: 0, response: Some(response) }
 }
 
 #[cfg(test)]

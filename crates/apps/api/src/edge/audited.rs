@@ -191,9 +191,7 @@ impl CallAudit {
         let position = |field: &&str| details.iter().position(|(name, _)| name == field);
         let target = TARGET_FIELDS.iter().find_map(position);
         // Reads of transcripts grow with the traffic, so each cell stores its own.
-        let read = details
-            .iter()
-            .find(|(name, _)| is_read && name == "conversation_id");
+        let read = details.iter().find(|(name, _)| is_read && name == "conversation_id");
         let read = read.and_then(|(_, id)| validate::conversation(id).ok());
         let event = AuditEvent {
             group: read.map_or(CONTROL_GROUP, |id| id.cell.0),
@@ -204,11 +202,7 @@ impl CallAudit {
             refusal: None,
             details,
         };
-        Ok(Some(AuditedCall {
-            log: &*self.log,
-            mode: rpc.mode,
-            event: Some(event),
-        }))
+        Ok(Some(AuditedCall { log: &*self.log, mode: rpc.mode, event: Some(event) }))
     }
 }
 
@@ -221,9 +215,7 @@ fn is_accountable(principal: &Principal) -> bool {
 /// Returns the start of the reason that a supervisor or an operator gave for the call to `path`.
 fn given_reason(path: &str, request: &DynamicMessage) -> Option<String> {
     let is_recorded = REASON_SERVICES.iter().any(|it| path.starts_with(*it));
-    let value = request
-        .get_field_by_name("reason")
-        .filter(|_| is_recorded)?;
+    let value = request.get_field_by_name("reason").filter(|_| is_recorded)?;
     let reason = value.as_str().filter(|reason| !reason.is_empty())?;
     Some(reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned())
 }
@@ -275,11 +267,7 @@ pub(super) struct AuditedCall<'a> {
 impl AuditedCall<'_> {
     /// Makes a call to `group` carry the entry, if it commits together with the change.
     pub(super) fn attach(&self, group: u32, call: &mut ForwardCall) {
-        if let Some(event) = self
-            .event
-            .clone()
-            .filter(|_| self.mode == AuditMode::Atomic)
-        {
+        if let Some(event) = self.event.clone().filter(|_| self.mode == AuditMode::Atomic) {
             call.attached_txn = self.log.attachment(&AuditEvent { group, ..event }).into();
         }
     }
@@ -306,11 +294,7 @@ impl AuditedCall<'_> {
 /// Records a call that the client canceled, because it may still take effect.
 impl Drop for AuditedCall<'_> {
     fn drop(&mut self) {
-        if let Some(mut event) = self
-            .event
-            .take()
-            .filter(|_| self.mode == AuditMode::Buffered)
-        {
+        if let Some(mut event) = self.event.take().filter(|_| self.mode == AuditMode::Buffered) {
             event.refusal = Some(ErrorReason::OutcomeUnknown);
             self.log.record(event).now_or_never();
         }
@@ -335,14 +319,10 @@ mod tests {
             queues: vec!["help".into()],
             ..Principal::default()
         };
-        let caller = ports::Caller {
-            principal: Some(principal),
-            address: None,
-        };
+        let caller = ports::Caller { principal: Some(principal), address: None };
         let table = edge.full_method_table();
         let method = table.get(R::PATH).unwrap();
-        edge.call(method, encode(&request), (&MetadataMap::new(), caller))
-            .await
+        edge.call(method, encode(&request), (&MetadataMap::new(), caller)).await
     }
 
     #[tokio::test]
@@ -366,10 +346,7 @@ mod tests {
             principal: "user:mia".into(),
             action: "SupervisorService.AssignConversation".into(),
             target: "c1-7".into(),
-            details: vec![
-                ("agent".into(), "ana".into()),
-                ("reason".into(), "好".repeat(53)),
-            ],
+            details: vec![("agent".into(), "ana".into()), ("reason".into(), "好".repeat(53))],
             ..AuditEvent::default()
         };
         assert_eq!(forwarded.attached_txn, format!("{expected:?}"));
@@ -410,14 +387,10 @@ mod tests {
     #[tokio::test]
     async fn reads_are_recorded_for_users_and_keys_but_not_for_customers_or_services() {
         let (edge, fake) = edge();
-        let transcript = GetTranscriptRequest {
-            conversation_id: "c1-7".into(),
-            ..Default::default()
-        };
-        let search = SearchArchiveRequest {
-            customer: "zoe@example.com".into(),
-            ..Default::default()
-        };
+        let transcript =
+            GetTranscriptRequest { conversation_id: "c1-7".into(), ..Default::default() };
+        let search =
+            SearchArchiveRequest { customer: "zoe@example.com".into(), ..Default::default() };
         let list = ListConversationsRequest::default();
         for (role, name, mut call) in [
             (Role::Customer, "zoe", ForwardCall::new(&transcript)),

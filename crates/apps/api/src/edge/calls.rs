@@ -92,10 +92,7 @@ impl Edge {
     ) -> CallResult {
         if method.path.starts_with("/antiphon.api.v1.ClusterService/") {
             let scope = StaffScope::of(call.principal.as_deref());
-            StaffScope::require(
-                scope.is_unlimited(),
-                "the cluster's status and configuration",
-            )?;
+            StaffScope::require(scope.is_unlimited(), "the cluster's status and configuration")?;
         }
         let (target, payload) = match &method.dispatch {
             Dispatch::Local(handlers) => {
@@ -168,10 +165,7 @@ impl Edge {
 
 /// Returns a copy of `call` with its timeout capped at `limit`.
 pub(super) fn with_timeout_at_most(call: &ForwardCall, limit: Duration) -> ForwardCall {
-    ForwardCall {
-        deadline_ms: call.deadline_ms.min(millis(limit)),
-        ..call.clone()
-    }
+    ForwardCall { deadline_ms: call.deadline_ms.min(millis(limit)), ..call.clone() }
 }
 
 fn millis(duration: Duration) -> u64 {
@@ -180,10 +174,8 @@ fn millis(duration: Duration) -> u64 {
 
 /// Returns the client's `grpc-timeout` minus a margin for delivering the response, capped at 10 s.
 fn time(metadata: &MetadataMap) -> Duration {
-    let requested = metadata
-        .get("grpc-timeout")
-        .and_then(|value| value.to_str().ok())
-        .and_then(grpc_timeout);
+    let requested =
+        metadata.get("grpc-timeout").and_then(|value| value.to_str().ok()).and_then(grpc_timeout);
     let Some(requested) = requested else {
         return limits::UNARY_DEADLINE;
     };

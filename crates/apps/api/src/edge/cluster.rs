@@ -71,10 +71,9 @@ impl Edge {
         // If the control group is unreachable, fall back to the configuration that the local cell
         // has adopted.
         let (current_version, current) = match active {
-            Ok(versioned) => (
-                versioned.version,
-                codec::routing_toml::parse_unchecked(&versioned.toml).ok(),
-            ),
+            Ok(versioned) => {
+                (versioned.version, codec::routing_toml::parse_unchecked(&versioned.toml).ok())
+            }
             Err(_) => match self.stats_source().routing_config() {
                 Some(versioned) => (versioned.version.0, Some((*versioned.config).clone())),
                 None => (0, None),

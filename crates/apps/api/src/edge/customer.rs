@@ -36,9 +36,7 @@ impl Edge {
         }
         let request = &request;
         validate::open(request)?;
-        let cell = self
-            .locator()
-            .cell_for_customer(&request.account, &request.customer)?;
+        let cell = self.locator().cell_for_customer(&request.account, &request.customer)?;
         let mut opened = self.forward(cell.0, request, call).await?;
         opened.endpoints = self.cluster().endpoints();
         Ok(opened)

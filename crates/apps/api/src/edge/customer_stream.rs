@@ -42,9 +42,7 @@ impl StreamKind for CustomerStreamKind {
         _principal: Option<&proto_api::v1::Principal>,
     ) -> Result<(CustomerStreamParams, ForwardStreamRequest), Refusal> {
         let Some(Request::Start(begin)) = &first.request else {
-            return Err(stream_protocol(
-                "the first message on this stream must be `begin`",
-            ));
+            return Err(stream_protocol("the first message on this stream must be `begin`"));
         };
         let conversation = validate::conversation(&begin.conversation_id)?;
         let params = CustomerStreamParams {
@@ -162,10 +160,7 @@ fn check_same_conversation(params: &CustomerStreamParams, named: &str) -> Result
     }
     Err(field_invalid(
         "conversation_id",
-        format!(
-            "must be empty or match the stream's conversation, {}",
-            params.conversation_id
-        ),
+        format!("must be empty or match the stream's conversation, {}", params.conversation_id),
     ))
 }
 
@@ -188,7 +183,5 @@ fn refused(request_id: &str, refusal: Refusal) -> StreamConversationResponse {
 }
 
 fn response(response: Response) -> StreamConversationResponse {
-    StreamConversationResponse {
-        response: Some(response),
-    }
+    StreamConversationResponse { response: Some(response) }
 }

@@ -42,8 +42,7 @@ impl DeliveredWork {
             Response::Offer(offer) => {
                 let conversation = offer.conversation.as_ref();
                 let id = conversation.map(|summary| summary.conversation_id.clone());
-                self.offers
-                    .insert(offer.offer_id.clone(), id.unwrap_or_default());
+                self.offers.insert(offer.offer_id.clone(), id.unwrap_or_default());
                 self.in_snapshot.insert(offer.offer_id.clone());
             }
             Response::OfferEnded(ended) => drop(self.offers.remove(&ended.offer_id)),
@@ -56,9 +55,8 @@ impl DeliveredWork {
     /// conversation and offer that the client has but the snapshot omitted.
     pub(super) fn finish_snapshot(&mut self) -> Vec<Response> {
         let in_snapshot = std::mem::take(&mut self.in_snapshot);
-        let (assigned, gone) = std::mem::take(&mut self.assigned)
-            .into_iter()
-            .partition(|id| in_snapshot.contains(id));
+        let (assigned, gone) =
+            std::mem::take(&mut self.assigned).into_iter().partition(|id| in_snapshot.contains(id));
         self.assigned = assigned;
         let (offers, ended) = std::mem::take(&mut self.offers)
             .into_iter()

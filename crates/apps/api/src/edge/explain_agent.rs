@@ -78,8 +78,7 @@ fn merge_explanations(
     own.routing_decisions
         .sort_by_key(|one| Reverse(one.decision.as_ref().map_or(0, |receipt| receipt.at_ms)));
     own.routing_decisions.truncate(DECISIONS_MAX);
-    own.causes
-        .retain(|cause| !matches!(cause.kind(), Kind::NoWaitingWork | Kind::NoMatchingWork));
+    own.causes.retain(|cause| !matches!(cause.kind(), Kind::NoWaitingWork | Kind::NoMatchingWork));
     let nothing = match own.work.is_empty() {
         true => Some(Kind::NoWaitingWork),
         false => {
@@ -89,10 +88,7 @@ fn merge_explanations(
             own.work.iter().all(lacks).then_some(Kind::NoMatchingWork)
         }
     };
-    own.causes.extend(nothing.map(|kind| IdleCause {
-        kind: kind.into(),
-        ..IdleCause::default()
-    }));
+    own.causes.extend(nothing.map(|kind| IdleCause { kind: kind.into(), ..IdleCause::default() }));
     own
 }
 

@@ -67,24 +67,16 @@ impl LeaderClient for FakeDeps {
     }
 
     async fn open(&self, first: ForwardStreamRequest) -> Result<OpenedStream, Refusal> {
-        if let Some(refusal) = self
-            .refuse_open
-            .lock()
-            .expect("lock is not poisoned")
-            .take()
-        {
+        if let Some(refusal) = self.refuse_open.lock().expect("lock is not poisoned").take() {
             return Err(refusal);
         }
         let (up, up_end) = mailbox::bounded("fake.up", 8);
         let (down_end, mut down) = mailbox::bounded("fake.down", 8);
-        self.opened
-            .lock()
-            .expect("lock is not poisoned")
-            .push_back(LeaderEnds {
-                first,
-                up: up_end,
-                down: down_end,
-            });
+        self.opened.lock().expect("lock is not poisoned").push_back(LeaderEnds {
+            first,
+            up: up_end,
+            down: down_end,
+        });
         Ok(OpenedStream::new(move |mut ups| {
             let pulling = async move {
                 while let Some(message) = ups.next().await
@@ -116,11 +108,7 @@ impl ports::AuditLog for FakeDeps {
 
 /// Returns the endpoint of a node at another site.
 pub(crate) fn remote_endpoint() -> Endpoint {
-    Endpoint {
-        site: "sha".into(),
-        node: "sha-n1".into(),
-        address: "127.0.0.1:7402".into(),
-    }
+    Endpoint { site: "sha".into(), node: "sha-n1".into(), address: "127.0.0.1:7402".into() }
 }
 
 impl ClusterInfo for FakeDeps {
@@ -144,17 +132,11 @@ impl ClusterInfo for FakeDeps {
 #[async_trait::async_trait]
 impl ClusterAdmin for FakeDeps {
     async fn status(&self) -> GetStatusResponse {
-        GetStatusResponse {
-            cluster: "test".into(),
-            ..GetStatusResponse::default()
-        }
+        GetStatusResponse { cluster: "test".into(), ..GetStatusResponse::default() }
     }
 
     async fn verify_cell(&self, request: VerifyCellRequest) -> Result<VerifyCellResponse, Refusal> {
-        Ok(VerifyCellResponse {
-            index: request.index,
-            replicas: Vec::new(),
-        })
+        Ok(VerifyCellResponse { index: request.index, replicas: Vec::new() })
     }
 
     async fn start_drill(
@@ -169,10 +151,7 @@ impl ClusterAdmin for FakeDeps {
     }
 
     async fn skip_entry(&self, request: SkipEntryRequest) -> Result<SkipEntryResponse, Refusal> {
-        Ok(SkipEntryResponse {
-            marker_index: request.index + 1,
-            ..SkipEntryResponse::default()
-        })
+        Ok(SkipEntryResponse { marker_index: request.index + 1, ..SkipEntryResponse::default() })
     }
 }
 
@@ -184,15 +163,8 @@ impl NodeAdmin for FakeDeps {
 
     async fn execute(&self, node: &str, call: ForwardCall) -> CallResult {
         let asked = (node.to_owned(), call);
-        self.admin_calls
-            .lock()
-            .expect("lock is not poisoned")
-            .push(asked);
-        let answer = self
-            .answers
-            .lock()
-            .expect("lock is not poisoned")
-            .pop_front();
+        self.admin_calls.lock().expect("lock is not poisoned").push(asked);
+        let answer = self.answers.lock().expect("lock is not poisoned").pop_front();
         answer.expect("the test queued a response")
     }
 }
@@ -200,11 +172,7 @@ impl NodeAdmin for FakeDeps {
 #[tonic::async_trait]
 impl StatsSource for FakeDeps {
     async fn realtime_stats(&self, _detail: StatsDetail) -> Option<RealtimeStats> {
-        Some(RealtimeStats {
-            cell: "main".into(),
-            applied_index: 7,
-            ..RealtimeStats::default()
-        })
+        Some(RealtimeStats { cell: "main".into(), applied_index: 7, ..RealtimeStats::default() })
     }
 
     fn routing_config(&self) -> Option<types::routing_config::VersionedRoutingConfig> {
@@ -276,10 +244,7 @@ pub(crate) fn client<Up>() -> (Client<Up>, ClientMessages<Up>) {
 
 impl<Up: Send + 'static> Client<Up> {
     pub(crate) fn send(&self, message: Up) {
-        assert!(
-            self.0.try_send(Ok(message)).is_ok(),
-            "the fake client's mailbox is full"
-        );
+        assert!(self.0.try_send(Ok(message)).is_ok(), "the fake client's mailbox is full");
     }
 }
 

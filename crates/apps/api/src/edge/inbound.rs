@@ -33,10 +33,7 @@ pub(crate) struct EdgeRefusals<Down> {
 
 impl<Down> EdgeRefusals<Down> {
     pub(crate) fn new(signal: Arc<StreamSignal>) -> Self {
-        Self {
-            signal,
-            waiting: Mutex::default(),
-        }
+        Self { signal, waiting: Mutex::default() }
     }
 
     fn waiting(&self) -> MutexGuard<'_, VecDeque<Down>> {
@@ -80,15 +77,13 @@ impl StreamTracing {
         let name = span_name(&message).filter(|_| self.tracer.is_enabled());
         let span = name.and_then(|name| {
             let trace_parent = self.trace_parent;
-            self.tracer
-                .start_span(trace_parent, name, SpanKind::Producer)
+            self.tracer.start_span(trace_parent, name, SpanKind::Producer)
         });
         match span {
             None => StreamRequest::Message(Box::new(message)),
-            Some(span) => StreamRequest::Traced(Box::new(TracedRequest {
-                trace: span.trace(),
-                message,
-            })),
+            Some(span) => {
+                StreamRequest::Traced(Box::new(TracedRequest { trace: span.trace(), message }))
+            }
         }
     }
 }
@@ -130,13 +125,7 @@ impl<K: StreamKind, I: Inbound<K::Up>> ClientRequests<K, I> {
         refused: Arc<EdgeRefusals<K::Down>>,
         tracing: StreamTracing,
     ) -> Self {
-        Self {
-            params,
-            inbound,
-            refused,
-            stopped: false,
-            tracing,
-        }
+        Self { params, inbound, refused, stopped: false, tracing }
     }
 
     fn signal(&self) -> &StreamSignal {
@@ -174,9 +163,7 @@ impl<K: StreamKind, I: Inbound<K::Up>> Stream for ClientRequests<K, I> {
             if phase != ClientStreamPhase::Open {
                 this.stopped = true;
                 let our_fault = phase == ClientStreamPhase::Draining;
-                return Poll::Ready(Some(StreamRequest::Stop {
-                    server_caused: our_fault,
-                }));
+                return Poll::Ready(Some(StreamRequest::Stop { server_caused: our_fault }));
             }
             // Backpressure: stop reading from a client that is not reading its refusals.
             if this.refused.is_full() {

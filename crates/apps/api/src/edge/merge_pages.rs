@@ -42,9 +42,7 @@ pub fn cell_cursors(cells: &[CellId], token: &str) -> Result<CellCursors, Refusa
 /// Encodes per-cell cursors as a page token.
 #[must_use]
 pub fn token(cell_cursors: &CellCursors) -> String {
-    let pages = cell_cursors
-        .iter()
-        .map(|(cell, cursor)| format!("{cell}:{cursor}"));
+    let pages = cell_cursors.iter().map(|(cell, cursor)| format!("{cell}:{cursor}"));
     pages.collect::<Vec<_>>().join(",")
 }
 
@@ -76,10 +74,7 @@ pub(super) fn merge(
     let mut page = Vec::new();
     let mut bytes = 0;
     while page.len() < size && bytes <= limits::LIST_PAGE_BYTES {
-        if heads
-            .iter()
-            .any(|(_, head, _, next)| head.is_none() && !next.is_empty())
-        {
+        if heads.iter().any(|(_, head, _, next)| head.is_none() && !next.is_empty()) {
             break;
         }
         let with_more = heads.iter_mut().filter(|(_, head, ..)| head.is_some());
@@ -151,11 +146,7 @@ mod tests {
         let rest = &all[at.map_or(0, |at| at + 1)..];
         let rows: Vec<_> = rest.iter().take(2).cloned().collect();
         let last = rows.last().filter(|_| rest.len() > 2);
-        CellPage {
-            cell,
-            next: last.map(|row| row.cursor.clone()).unwrap_or_default(),
-            rows,
-        }
+        CellPage { cell, next: last.map(|row| row.cursor.clone()).unwrap_or_default(), rows }
     }
 
     #[test]
@@ -200,11 +191,7 @@ mod tests {
     #[test]
     fn empty_page_keeps_the_next_token() {
         let queried = cell_cursors(&CELLS, "").expect("empty token is valid");
-        let part = CellPage {
-            cell: CELLS[0],
-            rows: Vec::new(),
-            next: "further".to_owned(),
-        };
+        let part = CellPage { cell: CELLS[0], rows: Vec::new(), next: "further".to_owned() };
         let (rows, next) = merge(&queried, vec![part], 2, newest_end_first);
         assert!(rows.is_empty());
         let resumed = cell_cursors(&CELLS, &next).expect("valid token");

@@ -76,11 +76,7 @@ impl StreamRegistry {
         let key = self.shared.next.fetch_add(1, Ordering::Relaxed);
         let signal = Arc::new(StreamSignal::default());
         open.insert(key, signal.clone());
-        Ok(StreamPermit {
-            streams: self.clone(),
-            key,
-            signal,
-        })
+        Ok(StreamPermit { streams: self.clone(), key, signal })
     }
 }
 
@@ -217,17 +213,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn drain_is_spread_over_the_period() {
         let streams = StreamRegistry::new(4);
-        let permits: Vec<_> = (0..4)
-            .map(|_| streams.admit("fra-n1").expect("there is room"))
-            .collect();
+        let permits: Vec<_> =
+            (0..4).map(|_| streams.admit("fra-n1").expect("there is room")).collect();
         let start = Instant::now();
         streams.drain(Duration::from_secs(4)).await;
         assert_eq!(start.elapsed(), Duration::from_secs(3));
-        assert!(
-            permits
-                .iter()
-                .all(|permit| permit.signal.phase() == ClientStreamPhase::Draining)
-        );
+        assert!(permits.iter().all(|permit| permit.signal.phase() == ClientStreamPhase::Draining));
     }
 
     #[test]

@@ -59,10 +59,7 @@ pub(crate) fn start(
             Ok(view) => (Response::Stats(view), silence_ms_max, Some(watcher)),
             Err(ended) => (Response::Ended(ended), 0, None),
         };
-        let response = WatchRealtimeStatsResponse {
-            response: Some(response),
-            next_within_ms,
-        };
+        let response = WatchRealtimeStatsResponse { response: Some(response), next_within_ms };
         Some((Ok(response), next_state))
     });
     Ok(Box::pin(responses))
@@ -105,10 +102,7 @@ impl StatsWatcher {
                 Err(ended) => ended,
             },
         };
-        Err(StreamEnded {
-            endpoints: edge.cluster().endpoints(),
-            ..ended
-        })
+        Err(StreamEnded { endpoints: edge.cluster().endpoints(), ..ended })
     }
 
     async fn view(&mut self) -> Result<RealtimeStats, StreamEnded> {

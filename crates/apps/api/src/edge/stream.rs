@@ -148,13 +148,7 @@ pub(crate) fn start<K: StreamKind + Default>(
     }
     let permit = edge.streams().admit(&node).map_err(errors::status)?;
     let refused = Arc::new(EdgeRefusals::new(permit.signal.clone()));
-    let opening = open::<K, _>(
-        edge.clone(),
-        inbound,
-        refused.clone(),
-        trace_parent,
-        principal,
-    );
+    let opening = open::<K, _>(edge.clone(), inbound, refused.clone(), trace_parent, principal);
     Ok(Box::pin(ClientResponseStream {
         kind: K::default(),
         edge: edge.clone(),
@@ -194,10 +188,7 @@ async fn open<K: StreamKind, I: Inbound<K::Up>>(
         .map_err(|_| not_leader(None))??;
     let cursor = K::first_cursor(&params);
     let opened = K::fan_in(&edge, &params, opened);
-    let tracing = StreamTracing {
-        tracer: edge.tracer().clone(),
-        trace_parent,
-    };
+    let tracing = StreamTracing { tracer: edge.tracer().clone(), trace_parent };
     let requests = ClientRequests::<K, I>::new(params, inbound, refused, tracing);
     let responses = opened.join(Box::pin(requests));
     Ok(AcceptedStream { responses, cursor })
@@ -271,9 +262,9 @@ impl<K: StreamKind> ClientResponseStream<K> {
             UpstreamState::Opening(opening) => {
                 opening.poll_unpin(context).map(EdgeStreamEvent::Opened)
             }
-            UpstreamState::Open(responses) | UpstreamState::Draining(responses, _) => responses
-                .poll_next_unpin(context)
-                .map(EdgeStreamEvent::Leader),
+            UpstreamState::Open(responses) | UpstreamState::Draining(responses, _) => {
+                responses.poll_next_unpin(context).map(EdgeStreamEvent::Leader)
+            }
             UpstreamState::Finished => Poll::Pending,
         };
         match polled {
@@ -303,10 +294,9 @@ impl<K: StreamKind> ClientResponseStream<K> {
     fn poll_termination(&mut self, context: &mut Context<'_>) -> Option<EdgeStreamEvent<K::Down>> {
         match (self.permit.signal.phase(), &mut self.source) {
             (ClientStreamPhase::Violated, _) => Some(EdgeStreamEvent::Violated),
-            (_, UpstreamState::Draining(_, deadline)) => deadline
-                .poll_unpin(context)
-                .is_ready()
-                .then_some(EdgeStreamEvent::DrainTimeout),
+            (_, UpstreamState::Draining(_, deadline)) => {
+                deadline.poll_unpin(context).is_ready().then_some(EdgeStreamEvent::DrainTimeout)
+            }
             (ClientStreamPhase::Draining, _) => Some(EdgeStreamEvent::Draining),
             _ => None,
         }
@@ -343,9 +333,7 @@ impl<K: StreamKind> ClientResponseStream<K> {
         self.last_response_at = Instant::now();
         self.has_responded = true;
         let Some(message) = self.kind.on_response(&self.edge, message) else {
-            self.fail(internal(
-                "the leader's response does not match the stream type",
-            ));
+            self.fail(internal("the leader's response does not match the stream type"));
             return None;
         };
         match K::end_kind(&message) {

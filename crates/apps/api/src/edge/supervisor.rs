@@ -63,11 +63,7 @@ pub(super) fn declare(handlers: &mut Handlers<Edge>) {
 ///
 /// Panics if the cells have no handler for the method, which fails every test that builds the table.
 fn all_cells<R: Rpc>(handlers: &mut Handlers<Edge>, handler: Handler<Edge, R>) {
-    assert!(
-        cell_handlers::HANDLERS.contains(R::PATH),
-        "cells do not handle {}",
-        R::PATH
-    );
+    assert!(cell_handlers::HANDLERS.contains(R::PATH), "cells do not handle {}", R::PATH);
     handlers.add::<R>(handler);
 }
 
@@ -116,10 +112,8 @@ impl Edge {
             let answer = self.forward(cell.0, &request, call).await;
             (cell, answer)
         });
-        let mut answers = CellResponses {
-            responses: Vec::new(),
-            missing: Vec::from_iter(unsynced),
-        };
+        let mut answers =
+            CellResponses { responses: Vec::new(), missing: Vec::from_iter(unsynced) };
         let mut refused = None;
         for (cell, answer) in join_all(pending).await {
             match answer {
@@ -213,10 +207,8 @@ impl Edge {
         let requests = self.cells().await.into_iter();
         let requests = requests.map(|cell| (cell, request.clone()));
         let answers = self.fan_out(requests.collect(), call).await?;
-        let mut result = GetQueueResponse {
-            missing_cells: answers.missing,
-            ..GetQueueResponse::default()
-        };
+        let mut result =
+            GetQueueResponse { missing_cells: answers.missing, ..GetQueueResponse::default() };
         let mut queues = Vec::new();
         for (_, answer) in answers.responses {
             result.applied_index += answer.applied_index;
@@ -224,9 +216,7 @@ impl Edge {
             queues.push(Vec::from_iter(answer.queue));
         }
         result.queue = convert::merge_queues(queues).pop();
-        result
-            .waiting
-            .sort_by_key(|waiting| Reverse(waiting.waited_ms));
+        result.waiting.sort_by_key(|waiting| Reverse(waiting.waited_ms));
         result.waiting.truncate(limits::QUEUE_HEAD_MAX);
         Ok(result)
     }
@@ -242,10 +232,8 @@ impl Edge {
         let cells = self.cells().await;
         let requests = cells.iter().map(|cell| (*cell, request.clone()));
         let answers = self.fan_out(requests.collect(), call).await?;
-        let mut result = ListAgentsResponse {
-            missing_cells: answers.missing,
-            ..ListAgentsResponse::default()
-        };
+        let mut result =
+            ListAgentsResponse { missing_cells: answers.missing, ..ListAgentsResponse::default() };
         // Every cell lists all configured agents, but only an agent's home cell is authoritative.
         // The merged page ends at the earliest page end of any cell, even if some agents on it
         // belong to a cell that did not respond.
@@ -264,13 +252,9 @@ impl Edge {
                 }
             }
         }
-        let forming = forming
-            .into_iter()
-            .map(|cell| self.locator().cell_name(cell));
+        let forming = forming.into_iter().map(|cell| self.locator().cell_name(cell));
         result.missing_cells.extend(forming);
-        result
-            .agents
-            .sort_by(|one, other| one.agent.cmp(&other.agent));
+        result.agents.sort_by(|one, other| one.agent.cmp(&other.agent));
         if let Some(last) = &ends {
             result.agents.retain(|agent| agent.agent <= *last);
         }
@@ -293,10 +277,7 @@ impl Edge {
         if request.at_wall_ms == 0 {
             request.at_wall_ms = self.clock().now_ms();
         }
-        let config = self
-            .stats_source()
-            .routing_config()
-            .ok_or_else(no_routing_config)?;
+        let config = self.stats_source().routing_config().ok_or_else(no_routing_config)?;
         let scope = StaffScope::of(call.principal.as_deref());
         let plans = router::AgentPlans::read(&self.stats_source().control_records());
         Ok(shifts::shifts(&config, &plans, &request, &scope))
@@ -334,26 +315,17 @@ impl Edge {
         let cursors = merge_pages::cell_cursors(&self.cells().await, &request.page_token)?;
         let requests = cursors.iter().map(|(cell, cursor)| {
             let page_token = cursor.clone();
-            let request = ListConversationsRequest {
-                page_token,
-                ..request.clone()
-            };
+            let request = ListConversationsRequest { page_token, ..request.clone() };
             (*cell, request)
         });
         let answers = self.fan_out(requests.collect(), call).await?;
-        let applied = answers
-            .responses
-            .iter()
-            .map(|(_, answer)| answer.applied_index);
+        let applied = answers.responses.iter().map(|(_, answer)| answer.applied_index);
         let applied_index = applied.sum();
-        let parts = answers
-            .responses
-            .into_iter()
-            .map(|(cell, answer)| CellPage {
-                cell,
-                rows: answer.conversations,
-                next: answer.next_page_token,
-            });
+        let parts = answers.responses.into_iter().map(|(cell, answer)| CellPage {
+            cell,
+            rows: answer.conversations,
+            next: answer.next_page_token,
+        });
         let size = limits::CONVERSATIONS_PAGE.size(request.page_size);
         let (conversations, next_page_token) =
             merge_pages::merge(&cursors, parts.collect(), size, merge_pages::list_order);
@@ -380,10 +352,7 @@ impl Edge {
         let cursors = merge_pages::cell_cursors(&self.cells().await, &request.page_token)?;
         let requests = cursors.iter().map(|(cell, cursor)| {
             let page_token = cursor.clone();
-            let request = SearchArchiveRequest {
-                page_token,
-                ..request.clone()
-            };
+            let request = SearchArchiveRequest { page_token, ..request.clone() };
             (*cell, request)
         });
         let answers = self.fan_out(requests.collect(), call).await?;
@@ -395,11 +364,7 @@ impl Edge {
         for (cell, answer) in answers.responses {
             found.damaged += answer.damaged;
             found.lost.extend(answer.lost);
-            parts.push(CellPage {
-                cell,
-                rows: answer.conversations,
-                next: answer.next_page_token,
-            });
+            parts.push(CellPage { cell, rows: answer.conversations, next: answer.next_page_token });
         }
         let size = limits::ARCHIVE_PAGE.size(request.page_size);
         (found.conversations, found.next_page_token) =
@@ -416,24 +381,14 @@ impl Edge {
         let requests = self.cells().await.into_iter();
         let requests = requests.map(|cell| (cell, request.clone()));
         let answers = self.fan_out(requests.collect(), call).await?;
-        let oldest_day_ms = answers
-            .responses
-            .iter()
-            .map(|(_, answer)| answer.oldest_day_ms);
+        let oldest_day_ms = answers.responses.iter().map(|(_, answer)| answer.oldest_day_ms);
         let oldest_day_ms = oldest_day_ms.max().unwrap_or(0);
         let rows = answers.responses.into_iter().map(|(_, answer)| answer.rows);
         let mut rows = convert::merge_report(rows);
-        if matches!(
-            request.group_by(),
-            ReportDimension::Unspecified | ReportDimension::Queue
-        ) {
+        if matches!(request.group_by(), ReportDimension::Unspecified | ReportDimension::Queue) {
             convert::set_service_levels(&mut rows, self.stats_source().routing_config().as_ref());
         }
-        Ok(GetReportResponse {
-            oldest_day_ms,
-            rows,
-            missing_cells: answers.missing,
-        })
+        Ok(GetReportResponse { oldest_day_ms, rows, missing_cells: answers.missing })
     }
 
     async fn pause_queue(
@@ -442,8 +397,7 @@ impl Edge {
         call: &ForwardCall,
     ) -> Result<PauseQueueResponse, Refusal> {
         validate::supervisor::pause(request)?;
-        self.broadcast(request, &[ErrorReason::QueuePaused], call)
-            .await?;
+        self.broadcast(request, &[ErrorReason::QueuePaused], call).await?;
         Ok(PauseQueueResponse {})
     }
 

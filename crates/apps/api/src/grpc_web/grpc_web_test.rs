@@ -25,9 +25,7 @@ use crate::server::open_access::admin_routes;
 async fn next_frame(body: &mut Body) -> Option<Bytes> {
     let frame = std::future::poll_fn(|context| std::pin::Pin::new(&mut *body).poll_frame(context));
     let frame = timeout(Duration::from_secs(1), frame).await.ok()?;
-    let frame = frame
-        .expect("response body is still open")
-        .expect("no error");
+    let frame = frame.expect("response body is still open").expect("no error");
     frame.into_data().ok()
 }
 
@@ -46,23 +44,14 @@ async fn grpc_web_stream_stays_open_after_request_body_ends() {
     let body = [&[0, 0, 0, 0, length], &begin[..]].concat();
     let request = HttpRequest::post("/antiphon.api.v1.ConversationService/StreamConversation")
         .header("content-type", "application/grpc-web+proto")
-        .body(Body::new(
-            String::from_utf8(body).expect("body is valid UTF-8"),
-        ));
+        .body(Body::new(String::from_utf8(body).expect("body is valid UTF-8")));
     let answer = node.call(request.expect("a request")).await;
     let mut page = answer.expect("an answer").into_body();
     assert_eq!(next_frame(&mut page).await, None);
-    let leader = fake
-        .opened
-        .lock()
-        .expect("lock is not poisoned")
-        .pop_front();
+    let leader = fake.opened.lock().expect("lock is not poisoned").pop_front();
     let mut leader = leader.expect("the edge opened the stream");
     let received = timeout(Duration::from_secs(60), leader.up.next()).await;
-    assert!(
-        received.is_err(),
-        "the leader must not see the client disconnect"
-    );
+    assert!(received.is_err(), "the leader must not see the client disconnect");
     let item = StreamConversationResponse {
         response: Some(CustomerResponse::Item(CustomerTranscriptItem {
             sequence: 1,
@@ -72,8 +61,6 @@ async fn grpc_web_stream_stays_open_after_request_body_ends() {
     let live = forward_stream_response::Response::Conversation(item.clone());
     let live = StreamResponse::Message(Box::new(live));
     leader.down.try_send(live).expect("has capacity");
-    let shown = next_frame(&mut page)
-        .await
-        .expect("the item reaches the browser");
+    let shown = next_frame(&mut page).await.expect("the item reaches the browser");
     assert!(shown.ends_with(&item.encode_to_vec()));
 }

@@ -39,10 +39,8 @@ use crate::edge::calls::LONG_POLL;
 /// would take a refusal for a dead node.
 const HEALTH: &str = "/grpc.health.v1.Health/";
 /// The path prefixes of the reflection services.
-const REFLECTION: [&str; 2] = [
-    "/grpc.reflection.v1.ServerReflection/",
-    "/grpc.reflection.v1alpha.ServerReflection/",
-];
+const REFLECTION: [&str; 2] =
+    ["/grpc.reflection.v1.ServerReflection/", "/grpc.reflection.v1alpha.ServerReflection/"];
 
 /// Determines who may call the API, and how often.
 #[derive(Clone)]
@@ -78,10 +76,7 @@ impl<S> Layer<S> for GateLayer {
     type Service = GateService<S>;
 
     fn layer(&self, inner: S) -> GateService<S> {
-        GateService {
-            gate: self.0.clone(),
-            inner,
-        }
+        GateService { gate: self.0.clone(), inner }
     }
 }
 
@@ -104,10 +99,7 @@ impl Gate {
         let remote = request.extensions().get::<RemoteAddress>();
         let proxies = &self.access.trusted_proxies;
         let address = remote.map(|from| client_address(from.0.ip(), request.headers(), proxies));
-        let mut caller = Caller {
-            principal: None,
-            address,
-        };
+        let mut caller = Caller { principal: None, address };
         let (is_stream, credential) = match self.rpcs.get(path) {
             Some(rpc) => {
                 let credential = self.authorize(rpc, request.headers(), &mut caller);

@@ -111,10 +111,7 @@ impl UnaryService<Bytes> for Unary {
 }
 
 /// Starts a stream of `Out` messages for a request with the body `In`.
-struct StartStream<In, Out>(
-    Edge,
-    fn(&Edge, Request<In>) -> Result<Responses<Out>, Status>,
-);
+struct StartStream<In, Out>(Edge, fn(&Edge, Request<In>) -> Result<Responses<Out>, Status>);
 
 impl<In, Out> StreamingService<In> for StartStream<Streaming<In>, Out> {
     type Response = Out;

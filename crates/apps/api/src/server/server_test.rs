@@ -31,11 +31,7 @@ fn reflection_exposes_only_the_public_package_and_error_details() {
     );
     let mut messages = schema.file.iter().flat_map(|file| &file.message_type);
     assert!(messages.any(|message| message.name() == "ErrorInfo"));
-    let names: Vec<_> = schema
-        .file
-        .iter()
-        .map(|file| file.name().to_owned())
-        .collect();
+    let names: Vec<_> = schema.file.iter().map(|file| file.name().to_owned()).collect();
     for file in &schema.file {
         for needed in &file.dependency {
             assert!(names.contains(needed), "{} needs {needed}", file.name());
@@ -70,16 +66,10 @@ fn too_large(limit: usize) -> (Code, String, String) {
 async fn oversized_request_is_refused_with_reason_and_limit() {
     let mut client = ConversationServiceClient::new(node().await);
     let text = "x".repeat(limits::RECEIVE_BYTES_MAX);
-    let send = SendRequest {
-        text: text.clone(),
-        ..SendRequest::default()
-    };
+    let send = SendRequest { text: text.clone(), ..SendRequest::default() };
     let expected = too_large(limits::RECEIVE_BYTES_MAX);
     assert_eq!(refused(client.send(send).await), expected);
-    let open = OpenRequest {
-        text,
-        ..OpenRequest::default()
-    };
+    let open = OpenRequest { text, ..OpenRequest::default() };
     assert_eq!(refused(client.open(open).await), expected);
 }
 
@@ -108,14 +98,10 @@ async fn size_refusal_reports_the_real_size() {
 #[tokio::test]
 async fn routing_config_has_a_larger_size_limit() {
     let mut client = ClusterServiceClient::new(node().await);
-    let check_request = CheckRoutingConfigRequest {
-        toml: "x".repeat(limits::RECEIVE_CLUSTER_BYTES_MAX),
-    };
+    let check_request =
+        CheckRoutingConfigRequest { toml: "x".repeat(limits::RECEIVE_CLUSTER_BYTES_MAX) };
     let expected = too_large(limits::RECEIVE_CLUSTER_BYTES_MAX);
-    assert_eq!(
-        refused(client.check_routing_config(check_request).await),
-        expected
-    );
+    assert_eq!(refused(client.check_routing_config(check_request).await), expected);
 }
 
 /// Sends a request with an empty gRPC message and returns the HTTP status and headers.
@@ -137,24 +123,15 @@ fn drain_request(content_type: &str) -> request::Builder {
 async fn only_allowed_origins_can_call() {
     let preflight = Request::options("/antiphon.api.v1.ClusterService/Drain")
         .header("access-control-request-method", "POST")
-        .header(
-            "access-control-request-headers",
-            "authorization,content-type,x-grpc-web",
-        );
+        .header("access-control-request-headers", "authorization,content-type,x-grpc-web");
     let (status, headers) = http_call(preflight.header("origin", ALLOWED_ORIGIN)).await;
     assert_eq!(status, StatusCode::OK);
     assert_eq!(headers["access-control-allow-origin"], ALLOWED_ORIGIN);
     assert_eq!(headers["access-control-allow-methods"], "GET,POST,PUT");
-    assert_eq!(
-        headers["access-control-allow-headers"],
-        "authorization,content-type,x-grpc-web"
-    );
+    assert_eq!(headers["access-control-allow-headers"], "authorization,content-type,x-grpc-web");
     let (status, headers) =
         http_call(drain_request("application/grpc-web").header("origin", ALLOWED_ORIGIN)).await;
-    assert_eq!(
-        (status, headers["grpc-status"].as_bytes()),
-        (StatusCode::OK, &b"3"[..])
-    );
+    assert_eq!((status, headers["grpc-status"].as_bytes()), (StatusCode::OK, &b"3"[..]));
     let exposed = "antiphon-reason,antiphon-customer-text-bin,retry-after,\
                    grpc-status,grpc-message,grpc-status-details-bin";
     assert_eq!(headers["access-control-expose-headers"], exposed);
@@ -172,13 +149,7 @@ async fn only_allowed_origins_can_call() {
 #[tokio::test]
 async fn request_without_origin_gets_no_cors_headers() {
     let (status, headers) = http_call(drain_request("application/grpc")).await;
-    assert_eq!(
-        (status, headers["grpc-status"].as_bytes()),
-        (StatusCode::OK, &b"3"[..])
-    );
+    assert_eq!((status, headers["grpc-status"].as_bytes()), (StatusCode::OK, &b"3"[..]));
     let is_cors_header = |name: &str| name.starts_with("access-control") || name == "vary";
-    assert!(
-        !headers.keys().any(|name| is_cors_header(name.as_str())),
-        "{headers:?}"
-    );
+    assert!(!headers.keys().any(|name| is_cors_header(name.as_str())), "{headers:?}");
 }

@@ -247,8 +247,5 @@ fn parse_reinforcement(text: &str) -> Result<incidents::v1::Reinforcement, Strin
     let parts = text.split_once('=');
     let (queues, pools) = parts.ok_or("expected QUEUES=POOLS, such as travel-en=reserve")?;
     let list = |names: &str| names.split(',').map(str::to_owned).collect();
-    Ok(incidents::v1::Reinforcement {
-        queues: list(queues),
-        pools: list(pools),
-    })
+    Ok(incidents::v1::Reinforcement { queues: list(queues), pools: list(pools) })
 }

@@ -64,12 +64,7 @@ pub struct WebhookAddArgs {
     #[command(flatten)]
     pub filter: EventTypeArgs,
     /// What the webhook is for. Listings show this and the host, but not the rest of the URL.
-    #[arg(
-        long,
-        default_value = "",
-        hide_default_value = true,
-        value_name = "TEXT"
-    )]
+    #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     pub description: String,
     #[command(flatten)]
     pub idempotency: IdempotencyArgs,

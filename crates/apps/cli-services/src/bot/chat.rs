@@ -34,13 +34,8 @@ pub(super) async fn run(
         return Err(error.with_hint(format!("run `antiphon bot enable {account}`")));
     }
     let customer = customer.unwrap_or_else(|| format!("test-{}", conn.client.request_id()));
-    let open = api::OpenRequest {
-        account,
-        customer,
-        language,
-        synthetic: true,
-        ..Default::default()
-    };
+    let open =
+        api::OpenRequest { account, customer, language, synthetic: true, ..Default::default() };
     let opened = conn.client.customer().open(open).await?;
     let conversation_id = opened.conversation_id;
     if opened.existing {

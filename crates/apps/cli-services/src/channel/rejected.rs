@@ -26,10 +26,7 @@ pub async fn run(args: ChannelRejectedArgs) -> Result<Exit, CliError> {
     }
     if let Some(id) = args.delete {
         let message = format!("deleted {id}");
-        let request = api::DeleteRejectedMessageRequest {
-            request_id: String::new(),
-            id,
-        };
+        let request = api::DeleteRejectedMessageRequest { request_id: String::new(), id };
         let done = conn.client.call(request).await?;
         super::confirm(&conn, ("DeleteRejectedMessageResponse", &done), &message)?;
         return Ok(Exit::Ok);

@@ -17,9 +17,7 @@ const LINE_BYTES_MAX: u64 = 64 * 1024;
 pub async fn run(args: ChannelSetArgs, terminal: Terminal) -> Result<(), CliError> {
     let conn = CliConnection::from_args(&args.target.conn)?;
     let account = args.target.account.clone();
-    let read = api::GetChannelRequest {
-        account: account.clone(),
-    };
+    let read = api::GetChannelRequest { account: account.clone() };
     let found = conn.client.call(read).await?;
     let mut settings = merge(found.settings.unwrap_or_default(), &args);
     if settings.adapter.is_empty() {

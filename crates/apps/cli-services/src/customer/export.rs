@@ -65,10 +65,7 @@ pub async fn run(args: &ConnectionArgs, customer: &str, to: &Path) -> Result<Exi
     }
     fs::rename(dir, to).map_err(|error| CliError::unwritable(to, &error))?;
     match args.output {
-        OutputFormat::Json => outln!(
-            "{}",
-            json!({"conversations": conversations, "files": files})
-        ),
+        OutputFormat::Json => outln!("{}", json!({"conversations": conversations, "files": files})),
         OutputFormat::Table => {
             let to = to.display();
             eprintln!("wrote {to}; conversations: {conversations}, files: {files}");

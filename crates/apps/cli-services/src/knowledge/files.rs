@@ -45,17 +45,8 @@ pub(super) fn document(found: api::GetArticleResponse, version: u32) -> Document
 /// Replaces an image's source in an inline image or a reference definition.
 fn replace_source(body: &mut String, from: &str, to: &str) {
     body.push('\n');
-    for (before, after) in [
-        ("(", ")"),
-        ("(", " "),
-        ("<", ">"),
-        ("]: ", "\n"),
-        ("]: ", " "),
-    ] {
-        *body = body.replace(
-            &format!("{before}{from}{after}"),
-            &format!("{before}{to}{after}"),
-        );
+    for (before, after) in [("(", ")"), ("(", " "), ("<", ">"), ("]: ", "\n"), ("]: ", " ")] {
+        *body = body.replace(&format!("{before}{from}{after}"), &format!("{before}{to}{after}"));
     }
     body.pop();
 }
@@ -75,9 +66,7 @@ fn read(file: &Path, root: &Path, language: &str) -> Result<Source, CliError> {
             }
             continue;
         }
-        let path = file
-            .with_file_name(source.replace("%20", " "))
-            .canonicalize();
+        let path = file.with_file_name(source.replace("%20", " ")).canonicalize();
         let path = path.ok().filter(|path| path.starts_with(&root));
         let missing = || invalid(format!("the image {source} is not in {}", root.display()));
         images.insert(source.clone(), path.ok_or_else(missing)?);
@@ -268,32 +257,19 @@ async fn export_one(
         let Some(id) = source.strip_prefix(IMAGE_PATH).filter(|id| id.len() == 64) else {
             continue;
         };
-        let request = api::GetArticleImageRequest {
-            image_id: id.to_owned(),
-        };
+        let request = api::GetArticleImageRequest { image_id: id.to_owned() };
         let image = client.call(request).await?;
         let name = format!("{id}.{}", image.content_type.trim_start_matches("image/"));
         write(&folder.join(IMAGES), &name, &image.data)?;
-        replace_source(
-            &mut document.content.body,
-            &source,
-            &format!("{up}{IMAGES}/{name}"),
-        );
+        replace_source(&mut document.content.body, &source, &format!("{up}{IMAGES}/{name}"));
     }
-    write(
-        &parent,
-        &format!("{}.md", document.id()),
-        document.to_string().as_bytes(),
-    )
+    write(&parent, &format!("{}.md", document.id()), document.to_string().as_bytes())
 }
 
 pub(super) async fn export(folder: &Path, conn: &ConnectionArgs) -> Result<(), CliError> {
     let conn = CliConnection::from_args(conn)?;
     if fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some()) {
-        return Err(CliError::usage(format!(
-            "{} is not empty",
-            folder.display()
-        )));
+        return Err(CliError::usage(format!("{} is not empty", folder.display())));
     }
     let articles = list_all(&conn.client, Default::default()).await?.articles;
     for article in &articles {
@@ -319,15 +295,9 @@ mod tests {
     #[test]
     fn stale_export_and_stored_draft_are_conflicts() {
         let is_accepted = |version, state: ArticleState| {
-            let document = Document {
-                version,
-                ..Document::default()
-            };
-            let article = api::Article {
-                published_version: 2,
-                state: state.into(),
-                ..Default::default()
-            };
+            let document = Document { version, ..Document::default() };
+            let article =
+                api::Article { published_version: 2, state: state.into(), ..Default::default() };
             check_no_conflict(&document, &article).is_ok()
         };
         assert!(is_accepted(0, ArticleState::Published) && is_accepted(2, ArticleState::Published));

@@ -42,30 +42,13 @@ fn sla(ticket: &api::Ticket) -> String {
 }
 
 fn print_tickets(tickets: &[api::Ticket]) {
-    let mut table = new_table(&[
-        "ID",
-        "STATUS",
-        "PRIORITY",
-        "DEPARTMENT",
-        "ASSIGNEE",
-        "SLA",
-        "SUBJECT",
-    ]);
+    let mut table =
+        new_table(&["ID", "STATUS", "PRIORITY", "DEPARTMENT", "ASSIGNEE", "SLA", "SUBJECT"]);
     for it in tickets {
-        let (status, priority, subject) = (
-            label(it.status()),
-            label(it.priority()),
-            truncate(&it.subject, 60),
-        );
-        let row = [
-            &it.ticket_id,
-            &status,
-            &priority,
-            &it.department,
-            &it.assignee,
-            &sla(it),
-            &subject,
-        ];
+        let (status, priority, subject) =
+            (label(it.status()), label(it.priority()), truncate(&it.subject, 60));
+        let row =
+            [&it.ticket_id, &status, &priority, &it.department, &it.assignee, &sla(it), &subject];
         table.add_row(row.map(|cell| or_dash(cell)));
     }
     out!("{}", render_table(&table));
@@ -136,12 +119,8 @@ fn print_details(it: &api::Ticket) {
         rows.push((format!("compensation {}", it.number), value));
     }
     for it in &it.follow_ups {
-        let value = format!(
-            "{} by {}, {}",
-            format_timestamp(it.due_wall_ms),
-            it.user,
-            label(it.state())
-        );
+        let value =
+            format!("{} by {}, {}", format_timestamp(it.due_wall_ms), it.user, label(it.state()));
         rows.push((format!("follow-up {}", it.number), value));
     }
     let mut table = new_table(&["TICKET", &it.ticket_id]);
@@ -152,10 +131,8 @@ fn print_details(it: &api::Ticket) {
 }
 
 pub(super) async fn show(conn: &CliConnection, ticket_id: String) -> Result<Exit, CliError> {
-    let request = |before_sequence| api::GetTicketRequest {
-        ticket_id: ticket_id.clone(),
-        before_sequence,
-    };
+    let request =
+        |before_sequence| api::GetTicketRequest { ticket_id: ticket_id.clone(), before_sequence };
     let mut found = conn.client.call(request(0)).await?;
     while let Some(first) = found.entries.first().filter(|_| found.has_earlier_entries) {
         let earlier = conn.client.call(request(first.sequence)).await?;
@@ -177,21 +154,10 @@ pub(super) async fn show(conn: &CliConnection, ticket_id: String) -> Result<Exit
             true => label(it.actor_kind()),
             false => it.actor_name,
         };
-        let changes = it
-            .changes
-            .iter()
-            .map(|it| format!("{}: {}", it.field, or_dash(&it.to)));
+        let changes = it.changes.iter().map(|it| format!("{}: {}", it.field, or_dash(&it.to)));
         let files = it.attachments.into_iter().map(|file| file.name);
-        let details = changes
-            .chain([it.text])
-            .chain(files)
-            .filter(|it| !it.is_empty());
-        table.add_row([
-            format_timestamp(it.wall_ms),
-            by,
-            what,
-            Vec::from_iter(details).join("; "),
-        ]);
+        let details = changes.chain([it.text]).chain(files).filter(|it| !it.is_empty());
+        table.add_row([format_timestamp(it.wall_ms), by, what, Vec::from_iter(details).join("; ")]);
     }
     out!("{}", render_table(&table));
     if !found.subtasks.is_empty() {
@@ -216,10 +182,7 @@ pub(super) async fn views(conn: &CliConnection) -> Result<Exit, CliError> {
 }
 
 pub(super) async fn notifications(conn: &CliConnection) -> Result<Exit, CliError> {
-    let listed = conn
-        .client
-        .call(api::ListTicketNotificationsRequest {})
-        .await?;
+    let listed = conn.client.call(api::ListTicketNotificationsRequest {}).await?;
     let mut table = new_table(&["TIME", "WHAT", "TICKET", "SUBJECT"]);
     for it in &listed.notifications {
         let (time, what) = (format_timestamp(it.wall_ms), label(it.kind()));

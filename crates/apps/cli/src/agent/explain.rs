@@ -38,10 +38,7 @@ fn print(explanation: &api::ExplainAgentResponse) {
     );
     for cause in &explanation.causes {
         let unreachable_cells = &explanation.missing_cells;
-        outln!(
-            "  {}",
-            describe_idle_cause(cause, &agent.agent, unreachable_cells)
-        );
+        outln!("  {}", describe_idle_cause(cause, &agent.agent, unreachable_cells));
     }
     for pause in &explanation.backoffs {
         outln!("  {}", describe_backoff(pause));
@@ -50,10 +47,7 @@ fn print(explanation: &api::ExplainAgentResponse) {
     if !explanation.routing_decisions.is_empty() {
         outln!("RECENT ROUTING DECISIONS INVOLVING {}", agent.agent);
         for entry in &explanation.routing_decisions {
-            outln!(
-                "  {}",
-                format_decision(entry, &agent.agent, explanation.at_ms)
-            );
+            outln!("  {}", format_decision(entry, &agent.agent, explanation.at_ms));
         }
     }
     for command in suggested_commands(explanation, &agent.agent) {
@@ -151,10 +145,7 @@ fn describe_ineligibility(work: &api::WaitingWork) -> String {
 /// Formats a routing decision on one line, including why this agent was not chosen.
 fn format_decision(entry: &api::AgentRoutingDecision, agent: &str, now_ms: u64) -> String {
     let decision = entry.decision.clone().unwrap_or_default();
-    let exclusion = decision
-        .excluded
-        .iter()
-        .find(|exclusion| exclusion.agent == agent);
+    let exclusion = decision.excluded.iter().find(|exclusion| exclusion.agent == agent);
     let suffix = match exclusion {
         Some(exclusion) => format!("; skipped {agent}: {}", exclusion.reason),
         None => describe_ranking(&decision, agent),
@@ -220,26 +211,15 @@ mod tests {
             describe(Kind::NotReady, "mia"),
             "mia set ana to not ready 4 min ago: training. Reason: new product."
         );
-        let lunch = IdleCause {
-            supervisor_reason: "training".into(),
-            ..cause(Kind::NotReady, "mia")
-        };
+        let lunch =
+            IdleCause { supervisor_reason: "training".into(), ..cause(Kind::NotReady, "mia") };
         assert_eq!(
             describe_idle_cause(&lunch, "ana", &[]),
             "mia set ana to not ready 4 min ago: training."
         );
-        assert_eq!(
-            describe(Kind::NotReady, ""),
-            "ana has been not ready for 4 min: training."
-        );
-        assert_eq!(
-            describe(Kind::LoggedOut, ""),
-            "ana has been logged out for 4 min."
-        );
-        assert_eq!(
-            describe(Kind::Unreachable, ""),
-            "ana's client has been unreachable for 4 min."
-        );
+        assert_eq!(describe(Kind::NotReady, ""), "ana has been not ready for 4 min: training.");
+        assert_eq!(describe(Kind::LoggedOut, ""), "ana has been logged out for 4 min.");
+        assert_eq!(describe(Kind::Unreachable, ""), "ana's client has been unreachable for 4 min.");
     }
 
     #[test]
@@ -287,10 +267,7 @@ mod tests {
             ..Default::default()
         }]);
         let row: Vec<&str> = text.lines().nth(1).unwrap().split_whitespace().collect();
-        assert_eq!(
-            row.join(" "),
-            "fra-c1 sales web 9 eligible, but that cell's agents go first"
-        );
+        assert_eq!(row.join(" "), "fra-c1 sales web 9 eligible, but that cell's agents go first");
     }
 
     #[test]
@@ -303,10 +280,7 @@ mod tests {
                 not_responding,
             })
         };
-        assert_eq!(
-            pause(0, true),
-            "Not responding on web: missed 2 consecutive offers."
-        );
+        assert_eq!(pause(0, true), "Not responding on web: missed 2 consecutive offers.");
         assert_eq!(
             pause(9_000, false),
             "Offers on web resume in 9 s (backoff after a missed offer)."

@@ -122,10 +122,7 @@ mod tests {
             agent: name.to_owned(),
             site: site.to_owned(),
             availability: AgentAvailability::Ready.into(),
-            occupancy: Some(api::Occupancy {
-                used_units: 75,
-                total_units: 100,
-            }),
+            occupancy: Some(api::Occupancy { used_units: 75, total_units: 100 }),
             conversations: 3,
             waiting: 1,
             longest_wait_ms: 65_000,
@@ -152,10 +149,7 @@ mod tests {
         let text = agent_table(&filter_by_site(view, "fra").agents, Terminal::plain());
         let shown: Vec<&str> = text.lines().skip(1).collect();
         let words: Vec<&str> = shown[0].split_whitespace().collect();
-        assert_eq!(
-            words.join(" "),
-            "ana fra o ready 75% 3 1 1:05 - 12 2:05:11 10:25"
-        );
+        assert_eq!(words.join(" "), "ana fra o ready 75% 3 1 1:05 - 12 2:05:11 10:25");
         assert_eq!(shown.len(), 1, "{text}");
     }
 }

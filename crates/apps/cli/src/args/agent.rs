@@ -115,12 +115,8 @@ pub struct AssignmentArgs {
 }
 
 fn parse_skill(text: &str) -> Result<(String, u32), String> {
-    let (name, level) = text
-        .split_once('=')
-        .ok_or("expected SKILL=LEVEL, such as travel=3")?;
-    let level = level
-        .parse()
-        .map_err(|_| "the skill level must be a number")?;
+    let (name, level) = text.split_once('=').ok_or("expected SKILL=LEVEL, such as travel=3")?;
+    let level = level.parse().map_err(|_| "the skill level must be a number")?;
     Ok((name.to_owned(), level))
 }
 
@@ -136,13 +132,9 @@ mod tests {
             let line = format!("antiphon agent move ana --reason rush {rest}");
             Cli::try_parse_from(line.split_whitespace())
         };
-        for invalid in [
-            "",
-            "--reset --team night",
-            "--skill travel",
-            "--pool sales",
-            "--pool outsourcer",
-        ] {
+        for invalid in
+            ["", "--reset --team night", "--skill travel", "--pool sales", "--pool outsourcer"]
+        {
             assert!(parse(invalid).is_err(), "{invalid}");
         }
         assert!(parse("--reset").is_ok());
@@ -151,13 +143,8 @@ mod tests {
         else {
             panic!("expected the agent command")
         };
-        let AgentCommand::Move(args) = args.command else {
-            panic!("expected the move subcommand")
-        };
+        let AgentCommand::Move(args) = args.command else { panic!("expected the move subcommand") };
         let skills = [("travel".to_owned(), 3), ("city".to_owned(), 0)];
-        assert_eq!(
-            (args.to.team.as_deref(), args.to.skills),
-            (Some("night"), skills.to_vec())
-        );
+        assert_eq!((args.to.team.as_deref(), args.to.skills), (Some("night"), skills.to_vec()));
     }
 }

@@ -77,12 +77,8 @@ pub struct RestoreArgs {
 }
 
 fn parse_cell(text: &str) -> Result<u32, &'static str> {
-    let number = text
-        .strip_prefix('c')
-        .and_then(|number| number.parse().ok());
-    number
-        .filter(|number| *number > 0)
-        .ok_or("expected a cell's name, such as c1")
+    let number = text.strip_prefix('c').and_then(|number| number.parse().ok());
+    number.filter(|number| *number > 0).ok_or("expected a cell's name, such as c1")
 }
 
 #[derive(Debug, Args)]
@@ -108,12 +104,7 @@ pub enum UpgradeCommand {
 #[derive(Debug, Args)]
 pub struct BootstrapSecretArgs {
     /// A site whose nodes may join. Repeat it for every site.
-    #[arg(
-        long = "site",
-        value_name = "SITE",
-        value_delimiter = ',',
-        required = true
-    )]
+    #[arg(long = "site", value_name = "SITE", value_delimiter = ',', required = true)]
     pub sites: Vec<String>,
     /// What to print.
     #[arg(long, value_enum, default_value_t = SecretFormat::Kubernetes)]

@@ -224,12 +224,7 @@ pub struct SiteReplaceArgs {
     ///
     /// Without this option, only unreachable nodes are removed, and newly joined nodes at the same
     /// site take over.
-    #[arg(
-        long = "with",
-        default_value = "",
-        hide_default_value = true,
-        value_name = "SITE"
-    )]
+    #[arg(long = "with", default_value = "", hide_default_value = true, value_name = "SITE")]
     pub replacement: String,
     #[command(flatten)]
     pub operation: LongOperationArgs,

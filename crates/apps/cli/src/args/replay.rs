@@ -21,9 +21,7 @@ fn speed(text: &str) -> Result<ReplaySpeed, String> {
         "max" => Ok(ReplaySpeed::Max),
         number => match number.parse::<f64>() {
             Ok(times) if times > 0.0 && times.is_finite() => Ok(ReplaySpeed::Times(times)),
-            Ok(_) | Err(_) => Err(format!(
-                "expected a positive number or `max`, got `{number}`"
-            )),
+            Ok(_) | Err(_) => Err(format!("expected a positive number or `max`, got `{number}`")),
         },
     }
 }

@@ -162,20 +162,14 @@ mod tests {
     fn transfer_without_target_lists_both_options() {
         let error = parse("antiphon conversation transfer c1-7 --reason x").unwrap_err();
         let actual = error.to_string();
-        assert!(
-            actual.contains("--to-queue <QUEUE>|--to-agent <AGENT>"),
-            "{actual}"
-        );
+        assert!(actual.contains("--to-queue <QUEUE>|--to-agent <AGENT>"), "{actual}");
     }
 
     #[test]
     fn rejects_blank_reason_and_accepts_request_id() {
         let parsed = |argv: [&str; 7]| Cli::try_parse_from(argv);
-        let queue = |reason, id| {
-            parsed([
-                "antiphon", "queue", "resume", "sales", "--reason", reason, id,
-            ])
-        };
+        let queue =
+            |reason, id| parsed(["antiphon", "queue", "resume", "sales", "--reason", reason, id]);
         assert!(queue(" \t", "--yes").is_err());
         let Ok(Command::Queue(args)) =
             queue(" it is over ", "--request-id=r-1").map(|cli| cli.command)
@@ -185,14 +179,9 @@ mod tests {
         let QueueCommand::Resume(resume) = args.command else {
             panic!("expected the resume subcommand")
         };
-        let actual = (
-            resume.reason.as_str(),
-            resume.idempotency.request_id.as_str(),
-        );
+        let actual = (resume.reason.as_str(), resume.idempotency.request_id.as_str());
         assert_eq!(actual, ("it is over", "r-1"));
-        let blank = [
-            "antiphon", "agent", "set", "ana", "--ready", "--reason", " ",
-        ];
+        let blank = ["antiphon", "agent", "set", "ana", "--ready", "--reason", " "];
         assert!(parsed(blank).is_err());
     }
 
@@ -201,9 +190,7 @@ mod tests {
         let Ok(Command::Agent(args)) = parse("antiphon agent set ana --not-ready tea") else {
             panic!("expected the agent command")
         };
-        let AgentCommand::Set(set) = args.command else {
-            panic!("expected the set subcommand")
-        };
+        let AgentCommand::Set(set) = args.command else { panic!("expected the set subcommand") };
         assert_eq!((set.not_ready.as_deref(), set.reason), (Some("tea"), None));
         let Ok(Command::Conversation(args)) = parse("antiphon conversation end c1-7 --reason over")
         else {

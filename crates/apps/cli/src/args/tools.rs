@@ -172,9 +172,6 @@ mod tests {
             args.data
         };
         assert!(data("").is_empty());
-        assert_eq!(
-            data("--data /a --data /b"),
-            [PathBuf::from("/a"), PathBuf::from("/b")]
-        );
+        assert_eq!(data("--data /a --data /b"), [PathBuf::from("/a"), PathBuf::from("/b")]);
     }
 }

@@ -27,9 +27,7 @@ pub async fn run(command: ConversationCommand, terminal: Terminal) -> Result<Exi
         ConversationCommand::Assign(args) => assign(args, terminal).await,
         ConversationCommand::Unquarantine(args) => unquarantine(args, terminal).await,
         ConversationCommand::Close(args) => close(args, terminal).await,
-        _ => Err(CliError::usage(
-            "this subcommand is not a supervisor action",
-        )),
+        _ => Err(CliError::usage("this subcommand is not a supervisor action")),
     }
 }
 
@@ -91,13 +89,7 @@ async fn take_over(args: ConversationActionArgs, terminal: Terminal) -> Result<E
 }
 
 async fn transfer(args: TransferArgs, terminal: Terminal) -> Result<Exit, CliError> {
-    let ConversationActionArgs {
-        id,
-        reason,
-        yes,
-        idempotency,
-        conn,
-    } = args.action;
+    let ConversationActionArgs { id, reason, yes, idempotency, conn } = args.action;
     let conn = CliConnection::from_args(&conn)?;
     let id = prefix::conversation(&conn, id, ResolveMode::for_change(yes)).await?;
     let (target, to) = match (args.to.to_site, args.to.to_queue, args.to.to_agent) {
@@ -111,12 +103,9 @@ async fn transfer(args: TransferArgs, terminal: Terminal) -> Result<Exit, CliErr
             (Target::ToQueue(queue), to)
         }
         (None, None, agent) => {
-            let agent = prefix::agent(
-                &conn,
-                agent.unwrap_or_default(),
-                ResolveMode::for_change(yes),
-            )
-            .await?;
+            let agent =
+                prefix::agent(&conn, agent.unwrap_or_default(), ResolveMode::for_change(yes))
+                    .await?;
             let to = format!("agent {agent}");
             (Target::ToAgent(agent), to)
         }
@@ -154,13 +143,7 @@ async fn requeue(args: ConversationActionArgs, terminal: Terminal) -> Result<Exi
 }
 
 async fn assign(args: AssignArgs, terminal: Terminal) -> Result<Exit, CliError> {
-    let ConversationActionArgs {
-        id,
-        reason,
-        yes,
-        idempotency,
-        conn,
-    } = args.action;
+    let ConversationActionArgs { id, reason, yes, idempotency, conn } = args.action;
     let conn = CliConnection::from_args(&conn)?;
     let id = prefix::conversation(&conn, id, ResolveMode::for_change(yes)).await?;
     let agent = prefix::agent(&conn, args.to_agent, ResolveMode::for_change(yes)).await?;
@@ -196,12 +179,7 @@ async fn unquarantine(args: ConversationActionArgs, terminal: Terminal) -> Resul
     let supervisor = conn.client.supervisor();
     let response = supervisor.unquarantine_conversation(request).await?;
     let message = format!("returned {id} to its original queue position");
-    print_result(
-        &conn,
-        "UnquarantineConversationResponse",
-        &response,
-        &message,
-    )
+    print_result(&conn, "UnquarantineConversationResponse", &response, &message)
 }
 
 async fn close(args: ConversationActionArgs, terminal: Terminal) -> Result<Exit, CliError> {
@@ -215,10 +193,5 @@ async fn close(args: ConversationActionArgs, terminal: Terminal) -> Result<Exit,
         request_id: args.idempotency.request_id,
     };
     let ended = conn.client.supervisor().end_conversation(request).await?;
-    print_result(
-        &conn,
-        "EndConversationResponse",
-        &ended,
-        "closed the conversation",
-    )
+    print_result(&conn, "EndConversationResponse", &ended, "closed the conversation")
 }

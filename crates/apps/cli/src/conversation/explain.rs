@@ -43,16 +43,10 @@ fn print(explanation: &api::ExplainConversationResponse) {
     if !explanation.causes.is_empty() {
         outln!("WHY IT IS WAITING");
         for cause in &explanation.causes {
-            outln!(
-                "  {}",
-                describe_wait_cause(cause, &entry, home_cell(explanation))
-            );
+            outln!("  {}", describe_wait_cause(cause, &entry, home_cell(explanation)));
         }
         outln!("  {}", describe_staffing(explanation));
-        explanation
-            .cells
-            .iter()
-            .for_each(|cell| outln!("  {}", describe_remote_cell(cell)));
+        explanation.cells.iter().for_each(|cell| outln!("  {}", describe_remote_cell(cell)));
         print_agents(explanation);
     }
     outln!("HISTORY");
@@ -81,10 +75,7 @@ fn describe_state(
             entry.position, explanation.queue_depth
         ),
         ConversationState::Offered => {
-            format!(
-                "Offered to {} for {since}.",
-                offered_agents(entry, explanation)
-            )
+            format!("Offered to {} for {since}.", offered_agents(entry, explanation))
         }
         ConversationState::Active => format!("Active with {agent} for {since}."),
         ConversationState::OnHold => format!("On hold with {agent} for {since}."),
@@ -92,10 +83,7 @@ fn describe_state(
         ConversationState::Closed | ConversationState::Abandoned => {
             format!("Ended {since} ago.")
         }
-        state => format!(
-            "In state {} in queue {queue} for {since}.",
-            state_label(state)
-        ),
+        state => format!("In state {} in queue {queue} for {since}.", state_label(state)),
     }
 }
 
@@ -105,10 +93,7 @@ fn offered_agents(
     entry: &api::ConversationSummary,
     explanation: &api::ExplainConversationResponse,
 ) -> String {
-    let last = explanation
-        .routing_decisions
-        .last()
-        .map(|decision| decision.log_index);
+    let last = explanation.routing_decisions.last().map(|decision| decision.log_index);
     let decisions = explanation.routing_decisions.iter();
     let open = decisions
         .filter(|decision| Some(decision.log_index) == last && decision.outcome.is_empty());
@@ -200,10 +185,7 @@ fn describe_remote_cell(remote: &api::CellAvailability) -> String {
 /// Describes the conversation's requirements and how many agents meet them.
 fn describe_staffing(explanation: &api::ExplainConversationResponse) -> String {
     // The default pool is implied, so omit it.
-    let special = explanation
-        .requires
-        .iter()
-        .filter(|entry| entry.name != "frontline");
+    let special = explanation.requires.iter().filter(|entry| entry.name != "frontline");
     let special: Vec<String> = special.map(format_requirement).collect();
     let needs = match special.is_empty() {
         true => "It has no special requirements".to_owned(),
@@ -341,11 +323,7 @@ pub fn decision_lines(decision: &api::RoutingDecision) -> Vec<String> {
     let mut lines = vec![describe_decision(decision)];
     if decision.considered.len() > 1 {
         lines.extend(decision.considered.iter().map(|entry| {
-            let role = if entry.agent == decision.agent {
-                ""
-            } else {
-                "runner-up "
-            };
+            let role = if entry.agent == decision.agent { "" } else { "runner-up " };
             format!("  {role}{}: {}", entry.agent, entry.reason)
         }));
     }
@@ -378,10 +356,9 @@ pub fn describe_decision(receipt: &api::RoutingDecision) -> String {
         receipt.log_index, receipt.routing_config_version
     );
     let what = match (receipt.decision.as_str(), receipt.to_queue.as_str()) {
-        ("offered", _) => format!(
-            "offered to {agent}: {rule}, {} available ({at})",
-            receipt.candidates
-        ),
+        ("offered", _) => {
+            format!("offered to {agent}: {rule}, {} available ({at})", receipt.candidates)
+        }
         ("preferred", _) => format!("offered to {agent}: {rule} ({at})"),
         ("transferred", "") | ("assigned", _) => format!("{} to {agent} ({at})", receipt.decision),
         ("transferred", queue) => format!("transferred to queue {queue} ({at})"),
@@ -415,13 +392,10 @@ fn suggested_commands(explanation: &api::ExplainConversationResponse) -> Vec<Str
     let entry = explanation.conversation.clone().unwrap_or_default();
     let id = &entry.conversation_id;
     let next = |cause: &WaitCause| match cause.kind() {
-        Kind::Quarantined => Some(format!(
-            "antiphon conversation unquarantine {id} --reason TEXT"
-        )),
-        Kind::PausedBySupervisor => Some(format!(
-            "antiphon queue resume {} --reason TEXT",
-            entry.queue
-        )),
+        Kind::Quarantined => Some(format!("antiphon conversation unquarantine {id} --reason TEXT")),
+        Kind::PausedBySupervisor => {
+            Some(format!("antiphon queue resume {} --reason TEXT", entry.queue))
+        }
         Kind::PausedByConfig => Some("antiphon routing show".to_owned()),
         Kind::PersonalQueue => Some(format!("antiphon conversation requeue {id} --reason TEXT")),
         Kind::NoEligibleAgents => Some("antiphon routing show".to_owned()),

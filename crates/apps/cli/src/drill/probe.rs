@@ -80,12 +80,7 @@ impl Probes {
             tasks.collect::<Vec<_>>()
         };
         let (via_others, via_site) = (ask(&self.via_others), ask(&self.via_site));
-        RunningProbes {
-            probes: self,
-            stop,
-            via_others,
-            via_site,
-        }
+        RunningProbes { probes: self, stop, via_others, via_site }
     }
 }
 
@@ -95,22 +90,14 @@ impl RunningProbes {
     pub async fn end(self) -> ProbeResults {
         self.stop.send_replace(true);
         let mut results = ProbeResults::default();
-        for (tasks, times) in [
-            (self.via_others, &mut results.via_others),
-            (self.via_site, &mut results.via_site),
-        ] {
+        for (tasks, times) in
+            [(self.via_others, &mut results.via_others), (self.via_site, &mut results.via_site)]
+        {
             let longest = join_all(tasks).await;
-            longest
-                .into_iter()
-                .flatten()
-                .for_each(|it| times.record(it));
+            longest.into_iter().flatten().for_each(|it| times.record(it));
         }
         let client = &self.probes.via_others;
-        let reads = self
-            .probes
-            .transcripts
-            .iter()
-            .map(|(id, _)| read(client, id));
+        let reads = self.probes.transcripts.iter().map(|(id, _)| read(client, id));
         let reads = join_all(reads).await;
         for ((_, before), after) in self.probes.transcripts.iter().zip(reads) {
             let Ok(after) = after else {

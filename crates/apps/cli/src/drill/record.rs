@@ -93,9 +93,7 @@ impl DrillSnapshot {
         }
         let open = listed.conversations;
         let queues = supervisor.list_queues(api::ListQueuesRequest {}).await?;
-        let waiting = open
-            .iter()
-            .filter(|one| one.state() == ConversationState::Queued);
+        let waiting = open.iter().filter(|one| one.state() == ConversationState::Queued);
         let mut waited_ms: Vec<u64> = waiting.map(|one| one.waited_ms).collect();
         waited_ms.sort_unstable();
         let touched = open.iter().filter(|one| footprint.affects(one));
@@ -113,11 +111,7 @@ impl DrillSnapshot {
             let last = self.waited_ms.get(rank.saturating_sub(1));
             last.copied().unwrap_or(0)
         };
-        WaitPercentiles {
-            p50_ms: at(50),
-            p90_ms: at(90),
-            max_ms: at(100),
-        }
+        WaitPercentiles { p50_ms: at(50), p90_ms: at(90), max_ms: at(100) }
     }
 }
 
@@ -208,10 +202,8 @@ impl DrillRecord {
 
     /// Formats the record as a table, with the previous drill in a second column.
     pub fn render(&self, last: Option<&Self>) -> String {
-        let then = last.map_or_else(
-            || "LAST DRILL".to_owned(),
-            |last| date::format_timestamp(last.wall_ms),
-        );
+        let then = last
+            .map_or_else(|| "LAST DRILL".to_owned(), |last| date::format_timestamp(last.wall_ms));
         let mut table = new_table(&["", "NOW>", &format!("{then}>")]);
         let before = last.map(Self::rows).unwrap_or_default();
         for (at, (name, now)) in self.rows().into_iter().enumerate() {
@@ -254,22 +246,10 @@ impl DrillRecord {
             ("reason for early end", or_dash(&self.ended_early)),
             ("groups failed over", or_dash(&self.moved.join(", "))),
             ("open conversations", self.conversations.to_string()),
-            (
-                "affected (led, served or started at the site)",
-                self.touched.to_string(),
-            ),
-            (
-                "downtime, clients of other sites (median / max)",
-                longest(&self.elsewhere_ms),
-            ),
-            (
-                "downtime, clients of this site (median / max)",
-                longest(&self.through_ms),
-            ),
-            (
-                "messages and events lost",
-                format!("{} of {}", self.lost, self.compared),
-            ),
+            ("affected (led, served or started at the site)", self.touched.to_string()),
+            ("downtime, clients of other sites (median / max)", longest(&self.elsewhere_ms)),
+            ("downtime, clients of this site (median / max)", longest(&self.through_ms)),
+            ("messages and events lost", format!("{} of {}", self.lost, self.compared)),
             ("added queue wait (median / p90 / max)", added),
             ("service level drop (percentage points)", points),
         ]
@@ -300,26 +280,17 @@ impl DrillHistory {
             if let Some(folder) = file.parent() {
                 std::fs::create_dir_all(folder)?;
             }
-            let mut file = std::fs::OpenOptions::new()
-                .create(true)
-                .append(true)
-                .open(file)?;
+            let mut file = std::fs::OpenOptions::new().create(true).append(true).open(file)?;
             writeln!(file, "{}", serde_json::to_string(record)?)
         };
         if let Err(error) = write() {
-            eprintln!(
-                "cannot save the drill record to {}: {error}",
-                file.display()
-            );
+            eprintln!("cannot save the drill record to {}: {error}", file.display());
         }
     }
 }
 
 /// Returns the default history path, following the XDG Base Directory Specification.
-#[allow(
-    clippy::disallowed_methods,
-    reason = "the CLI may read environment variables"
-)]
+#[allow(clippy::disallowed_methods, reason = "the CLI may read environment variables")]
 fn default_path() -> Option<PathBuf> {
     let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
     let home = || Some(PathBuf::from(std::env::var_os("HOME")?).join(".local/state"));
@@ -337,10 +308,7 @@ mod tests {
             affected: vec!["c1-7".to_owned()],
             open: 3,
             waited_ms,
-            answered: Some(AnswerCounts {
-                total,
-                within_target,
-            }),
+            answered: Some(AnswerCounts { total, within_target }),
         }
     }
 
@@ -350,10 +318,7 @@ mod tests {
             wall_ms: 1_766_200_000_000,
             ..GetStatusResponse::default()
         };
-        let mut probe_results = ProbeResults {
-            items: 12,
-            ..ProbeResults::default()
-        };
+        let mut probe_results = ProbeResults { items: 12, ..ProbeResults::default() };
         probe_results.via_others.record(Duration::from_millis(900));
         probe_results.via_site.record(Duration::from_millis(4_100));
         let moved = vec!["fra-c1".to_owned()];
@@ -364,12 +329,7 @@ mod tests {
             early_end_reason: "mia ended it".to_owned(),
             ..DrillView::default()
         };
-        DrillRecord::new(
-            (&status, "fra", drill),
-            moved,
-            probe_results,
-            (&before, &during),
-        )
+        DrillRecord::new((&status, "fra", drill), moved, probe_results, (&before, &during))
     }
 
     #[test]
@@ -391,10 +351,7 @@ mod tests {
         assert!(affects("c2-7", "sha", "mia"));
         assert!(affects("c2-7", "fra", "tom"));
         assert!(!affects("c12-1", "sha", "tom"));
-        assert!(
-            !affects("c2-1", "sha", ""),
-            "the conversation is queued at another site"
-        );
+        assert!(!affects("c2-1", "sha", ""), "the conversation is queued at another site");
     }
 
     #[test]
@@ -403,9 +360,7 @@ mod tests {
         let line = |begin: &str| {
             let mut lines = text.lines().map(str::trim);
             let found = lines.find(|line| line.starts_with(begin));
-            found
-                .unwrap_or_else(|| panic!("{begin} in {text}"))
-                .to_owned()
+            found.unwrap_or_else(|| panic!("{begin} in {text}")).to_owned()
         };
         assert!(line("outage duration").contains("41 s"));
         assert!(line("reason for early end").contains("mia ended it"));
@@ -415,10 +370,7 @@ mod tests {
         assert!(line("downtime, clients of this").contains("4.1 s / 4.1 s"));
         assert!(line("messages and events lost").contains("0 of 12"));
         assert!(line("added queue wait").contains("0:09 / 0:23 / 0:23"));
-        assert!(
-            line("service level drop").ends_with("40.0"),
-            "90 % before, 50 % during"
-        );
+        assert!(line("service level drop").ends_with("40.0"), "90 % before, 50 % during");
     }
 
     #[test]
@@ -447,11 +399,7 @@ mod tests {
             let mut lines = text.lines().map(str::trim);
             let line = lines.find(|line| line.starts_with(row)).expect("a row");
             let last_words: Vec<&str> = line.split_whitespace().rev().take(2).collect();
-            assert_eq!(
-                last_words,
-                ["-", "-"],
-                "current and previous values: {line}"
-            );
+            assert_eq!(last_words, ["-", "-"], "current and previous values: {line}");
         }
     }
 
@@ -461,10 +409,7 @@ mod tests {
         let records = DrillHistory::new(Some(folder.path().join("new/drills.jsonl")));
         let now = record();
         assert_eq!(records.last(&now), None);
-        let other = DrillRecord {
-            site: "sha".to_owned(),
-            ..now.clone()
-        };
+        let other = DrillRecord { site: "sha".to_owned(), ..now.clone() };
         records.append(&now);
         records.append(&other);
         assert_eq!(records.last(&now), Some(now));

@@ -51,20 +51,18 @@ fn offline(command: impl AsyncFnOnce(&Env) -> Result<Exit, CliError>) -> Result<
 pub fn failure(error: BackupError) -> CliError {
     let list = "antiphon backup list --from URL";
     let (reason, hint) = match &error {
-        BackupError::Damaged(_) => (
-            "BACKUP_DAMAGED",
-            "an earlier backup from antiphon backup list --from URL",
-        ),
+        BackupError::Damaged(_) => {
+            ("BACKUP_DAMAGED", "an earlier backup from antiphon backup list --from URL")
+        }
         BackupError::WrongKey { .. } => (
             "RECOVERY_KEY_WRONG",
             "the same command with the key that was current when the backup was made",
         ),
         BackupError::TooNew(_) => ("RELEASE_TOO_OLD", "the same command with a newer release"),
         BackupError::NotFound(_) => ("NOT_FOUND", list),
-        BackupError::Io(error) if error.kind() == ErrorKind::AlreadyExists => (
-            "DATA_EXISTS",
-            "the same command with --data DIR and an empty directory",
-        ),
+        BackupError::Io(error) if error.kind() == ErrorKind::AlreadyExists => {
+            ("DATA_EXISTS", "the same command with --data DIR and an empty directory")
+        }
         BackupError::Io(error) if error.kind() == ErrorKind::InvalidInput => {
             ("FIELD_INVALID", "the same command with --help")
         }
@@ -74,10 +72,7 @@ pub fn failure(error: BackupError) -> CliError {
             return CliError::new(error.to_string()).with_hint(hint);
         }
     };
-    CliError::new(error.to_string())
-        .with_exit(Exit::Refused)
-        .with_reason(reason)
-        .with_hint(hint)
+    CliError::new(error.to_string()).with_exit(Exit::Refused).with_reason(reason).with_hint(hint)
 }
 
 async fn sources(env: &Env, args: &SourceArgs) -> Result<Sources, CliError> {
@@ -89,17 +84,13 @@ async fn sources(env: &Env, args: &SourceArgs) -> Result<Sources, CliError> {
         if !url.starts_with("s3://") {
             std::fs::read_dir(url).map_err(|error| CliError::unreadable(Path::new(url), &error))?;
         } else if key_id.is_empty() || secret.is_empty() {
-            return Err(CliError::usage(
-                "S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
-            ));
+            return Err(CliError::usage("S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"));
         }
         let mut destination = args.s3.destination(url);
         destination.access_key_id.clone_from(&key_id);
         destinations.push(destination);
     }
-    Sources::open(env, &destinations, &secret)
-        .await
-        .map_err(failure)
+    Sources::open(env, &destinations, &secret).await.map_err(failure)
 }
 
 fn recovery_key(file: Option<&Path>) -> Result<RecoveryKey, CliError> {
@@ -113,9 +104,7 @@ fn recovery_key(file: Option<&Path>) -> Result<RecoveryKey, CliError> {
             rpassword::prompt_password("Recovery key: ")?
         }
         (None, None) => {
-            return Err(CliError::usage(
-                "set ANTIPHON_RECOVERY_KEY, or pass --recovery-key-file",
-            ));
+            return Err(CliError::usage("set ANTIPHON_RECOVERY_KEY, or pass --recovery-key-file"));
         }
     };
     text.parse().map_err(CliError::usage)
@@ -125,10 +114,7 @@ fn recovery_key(file: Option<&Path>) -> Result<RecoveryKey, CliError> {
 pub async fn open(env: &Env, args: &StoredBackupArgs) -> Result<StoredBackup, CliError> {
     let sources = sources(env, &args.sources).await?;
     let key = recovery_key(args.recovery_key_file.as_deref())?;
-    sources
-        .backup(args.id.as_deref(), key)
-        .await
-        .map_err(failure)
+    sources.backup(args.id.as_deref(), key).await.map_err(failure)
 }
 
 async fn list(env: &Env, args: &SourceArgs, output: OutputFormat) -> Result<Exit, CliError> {
@@ -159,10 +145,7 @@ async fn verify(
 
 async fn restore(env: &Env, args: RestoreArgs) -> Result<Exit, CliError> {
     let node = settings::with_default_api_tls(args.node)?;
-    let (file, layered) = (
-        settings::config_path(&node),
-        settings::load_new(&node, &[])?,
-    );
+    let (file, layered) = (settings::config_path(&node), settings::load_new(&node, &[])?);
     let (config, problems) = (&layered.config, layered.config.problems());
     if !problems.is_empty() {
         return Err(super::node_failure(NodeError::Config(problems)));
@@ -173,21 +156,15 @@ async fn restore(env: &Env, args: RestoreArgs) -> Result<Exit, CliError> {
         let message = format!("the backup has no cell c{unknown}");
         return Err(failure(BackupError::NotFound(message)));
     }
-    let cells = Some(args.cells)
-        .filter(|cells| !cells.is_empty())
-        .unwrap_or_else(|| backup.cells());
-    let restored = server::restore((config, env), &backup, &cells)
-        .await
-        .map_err(failure)?;
+    let cells =
+        Some(args.cells).filter(|cells| !cells.is_empty()).unwrap_or_else(|| backup.cells());
+    let restored = server::restore((config, env), &backup, &cells).await.map_err(failure)?;
     pending.as_ref().map(PendingFile::save).transpose()?;
     if let Some(warning) = restrict_data_dir(Path::new(&config.node.data_dir)) {
         eprintln!("warning: {warning}");
     }
     let (summary, identity) = (backup.summary(), restored.identity);
-    eprintln!(
-        "restored backup {} as the new cluster {}",
-        summary.backup_id, identity.cluster_id
-    );
+    eprintln!("restored backup {} as the new cluster {}", summary.backup_id, identity.cluster_id);
     eprintln!(
         "  it has everything that was acknowledged before {} UTC",
         format_timestamp(summary.started_wall_ms)
@@ -201,10 +178,7 @@ async fn restore(env: &Env, args: RestoreArgs) -> Result<Exit, CliError> {
     if !config.cluster.join.is_empty() {
         eprintln!("make sure that cluster.join lists no node of the old cluster");
     }
-    eprintln!(
-        "next, start this node: antiphon serve --config {}",
-        file.display()
-    );
+    eprintln!("next, start this node: antiphon serve --config {}", file.display());
     super::print_join_steps(config);
     eprintln!(
         "channels, webhooks and scheduled backups are paused; once the old cluster is off: antiphon backup resume"

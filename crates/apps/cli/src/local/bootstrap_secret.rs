@@ -24,11 +24,8 @@ pub fn bootstrap_secret(args: &BootstrapSecretArgs) -> Result<Exit, CliError> {
     }
     let production = server::production(Threads::default())?;
     let env = production.env();
-    let secret = production.block_on(BootstrapSecret::create(
-        &env,
-        &args.sites,
-        args.data.as_deref(),
-    ))?;
+    let secret =
+        production.block_on(BootstrapSecret::create(&env, &args.sites, args.data.as_deref()))?;
     match args.format {
         SecretFormat::File => out!("{}", secret.to_toml()),
         SecretFormat::Kubernetes => {
@@ -36,10 +33,9 @@ pub fn bootstrap_secret(args: &BootstrapSecretArgs) -> Result<Exit, CliError> {
             out!(
                 "apiVersion: v1\nkind: Secret\nmetadata:\n  name: {name}\ntype: Opaque\nstringData:\n"
             );
-            for (key, text) in [
-                ("bootstrap.toml", &secret.to_toml()),
-                ("ca.pem", &secret.ca_certificate),
-            ] {
+            for (key, text) in
+                [("bootstrap.toml", &secret.to_toml()), ("ca.pem", &secret.ca_certificate)]
+            {
                 outln!("  {key}: |");
                 text.lines().for_each(|line| outln!("    {line}"));
             }

@@ -67,10 +67,7 @@ pub async fn play(addresses: Vec<String>, random: Random) {
 
 /// Returns a client that prefers one site and fails over to the others.
 fn site_client(addresses: &[String], site: usize) -> Result<Client, CallError> {
-    let options = Options {
-        call_budget: CALL_BUDGET,
-        ..Options::default()
-    };
+    let options = Options { call_budget: CALL_BUDGET, ..Options::default() };
     let nearest_first = addresses.iter().cycle().skip(site).take(addresses.len());
     Client::connect(nearest_first, options)?.with_token(auth::DEV_TOKEN)
 }

@@ -31,10 +31,7 @@ pub fn dev(args: DevArgs, terminal: Terminal) -> Result<Exit, CliError> {
 /// Returns `ANTIPHON_LOG_LEVEL`, or by default only errors, because logs from three nodes would
 /// bury the startup message with the addresses. The warnings of bots are included, because nothing
 /// else tells a bot's developer why it failed.
-#[allow(
-    clippy::disallowed_methods,
-    reason = "the CLI may read environment variables"
-)]
+#[allow(clippy::disallowed_methods, reason = "the CLI may read environment variables")]
 fn log_level() -> String {
     std::env::var("ANTIPHON_LOG_LEVEL").unwrap_or_else(|_| "error,bots=warn".to_owned())
 }
@@ -45,12 +42,8 @@ async fn run(
     (terminal, logs): (Terminal, LogHandles),
 ) -> Result<Exit, CliError> {
     let mut signals = ShutdownSignals::listen()?;
-    let prefixes = [
-        "ANTIPHON_ATTACHMENTS_",
-        "ANTIPHON_OIDC_",
-        "ANTIPHON_WEBHOOKS_",
-        "ANTIPHON_LISTEN_SIP",
-    ];
+    let prefixes =
+        ["ANTIPHON_ATTACHMENTS_", "ANTIPHON_OIDC_", "ANTIPHON_WEBHOOKS_", "ANTIPHON_LISTEN_SIP"];
     let configured = settings::from_environment(&prefixes)?;
     let options = DevOptions {
         attachments: configured.attachments,
@@ -64,10 +57,7 @@ async fn run(
         routing_config: (!args.no_demo).then(demo::routing_config),
         drills_reset_clients: true,
         origins: args.origins.clone(),
-        process: ProcessHandles {
-            logs: Some(logs),
-            settings: None,
-        },
+        process: ProcessHandles { logs: Some(logs), settings: None },
         ..DevOptions::default()
     };
     let dev = tokio::select! {
@@ -107,12 +97,8 @@ async fn run(
 
 /// Returns the directory for the sample backups, which is in memory if the cluster's data is.
 fn backup_dir(args: &DevArgs) -> std::path::PathBuf {
-    let data = args
-        .data
-        .as_ref()
-        .and_then(|dir| std::path::absolute(dir).ok());
-    data.unwrap_or_else(|| server::dev::MEMORY_ROOT.into())
-        .join("backups")
+    let data = args.data.as_ref().and_then(|dir| std::path::absolute(dir).ok());
+    data.unwrap_or_else(|| server::dev::MEMORY_ROOT.into()).join("backups")
 }
 
 /// Waits until the cluster runs, and stores the sample users and the demo's data. Failures are only
@@ -168,10 +154,7 @@ impl DevAddresses {
         let admins = dev.nodes().iter().map(|node| node.addresses().admin);
         Self {
             api: dev.api_addresses(),
-            admin: admins
-                .flatten()
-                .map(|address| format!("http://{address}/metrics"))
-                .collect(),
+            admin: admins.flatten().map(|address| format!("http://{address}/metrics")).collect(),
         }
     }
 }
@@ -179,11 +162,8 @@ impl DevAddresses {
 fn banner(args: &DevArgs, endpoints: &DevAddresses, terminal: Terminal) -> String {
     let sites: Vec<&str> = SITES.iter().map(|(site, _)| *site).collect();
     let addresses = &endpoints.api;
-    let labeled: Vec<String> = sites
-        .iter()
-        .zip(addresses)
-        .map(|(site, address)| format!("{address} ({site})"))
-        .collect();
+    let labeled: Vec<String> =
+        sites.iter().zip(addresses).map(|(site, address)| format!("{address} ({site})")).collect();
     let api = format!("  API   {}\n", labeled.join("   "));
     if args.headless {
         return api;
@@ -193,11 +173,7 @@ fn banner(args: &DevArgs, endpoints: &DevAddresses, terminal: Terminal) -> Strin
         Some(folder) => format!("stored in {}", folder.display()),
         None => "in memory".to_owned(),
     };
-    let latency_note = if args.wan {
-        ", with simulated intercontinental latency"
-    } else {
-        ""
-    };
+    let latency_note = if args.wan { ", with simulated intercontinental latency" } else { "" };
     let title = format!(
         "antiphon dev - 3 sites ({}) in one process, {state}{latency_note}",
         sites.join(", ")

@@ -49,11 +49,7 @@ struct PreflightFinding {
 
 impl PreflightFinding {
     fn new(name: &str, verdict: CheckOutcome, details: impl Into<String>) -> Self {
-        Self {
-            name: name.to_owned(),
-            verdict,
-            details: details.into(),
-        }
+        Self { name: name.to_owned(), verdict, details: details.into() }
     }
 }
 
@@ -63,10 +59,7 @@ pub fn check(args: PreflightArgs, terminal: Terminal) -> Result<Exit, CliError> 
     let findings = production.block_on(run_checks(&layered.config, &production.env()));
     process::shutdown_executors(production);
     print(&findings, args.output, terminal);
-    let failed = findings
-        .iter()
-        .filter(|finding| finding.verdict == CheckOutcome::Failed)
-        .count();
+    let failed = findings.iter().filter(|finding| finding.verdict == CheckOutcome::Failed).count();
     let message = match failed {
         0 => return Ok(Exit::Ok),
         1 => "1 check failed; this node cannot start".to_owned(),
@@ -168,19 +161,14 @@ async fn check_peer(env: &Env, member: &str) -> (PreflightFinding, Option<Durati
     }
     let problem = match server::identify_port(&env.network, member).await {
         Some(kind) => kind.join_problem(member),
-        None => Some(format!(
-            "{member} accepts connections but does not respond as a node"
-        )),
+        None => Some(format!("{member} accepts connections but does not respond as a node")),
     };
     if let Some(problem) = problem {
         return peer_failure(problem);
     }
     let ms = fastest.unwrap_or_default().as_millis();
     let details = format!("{member} responded in {ms} ms");
-    (
-        PreflightFinding::new("cluster.join", CheckOutcome::Ok, details),
-        fastest,
-    )
+    (PreflightFinding::new("cluster.join", CheckOutcome::Ok, details), fastest)
 }
 
 /// Finds the timing profile (set of Raft timeouts) that suits the round-trip time to the farthest
@@ -190,11 +178,7 @@ fn check_profile(expected: &str, (took, member): (Duration, &str)) -> PreflightF
     let rtt_text = format!("round-trip time to {member}: {} ms", took.as_millis());
     let fits = profiles.iter().find(|(_, max_rtt)| took <= *max_rtt);
     // `dedicated` supports the same latency as `lan`.
-    let alias = if expected == "dedicated" {
-        "lan"
-    } else {
-        expected
-    };
+    let alias = if expected == "dedicated" { "lan" } else { expected };
     let known = profiles.iter().find(|(name, _)| *name == alias);
     let (verdict, details) = match (fits, known) {
         (None, _) => {
@@ -268,9 +252,7 @@ fn median_fsync_latency(folder: &Path) -> std::io::Result<Duration> {
 
 fn check_open_files() -> PreflightFinding {
     let limits = std::fs::read_to_string("/proc/self/limits").unwrap_or_default();
-    let line = limits
-        .lines()
-        .find_map(|line| line.strip_prefix("Max open files"));
+    let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"));
     // A node raises its soft limit to the hard limit, which is the second column.
     let hard = line
         .and_then(|line| line.split_whitespace().nth(1))
@@ -282,11 +264,9 @@ fn check_open_files() -> PreflightFinding {
             );
             PreflightFinding::new("open files", CheckOutcome::Warning, details)
         }
-        Some(files) => PreflightFinding::new(
-            "open files",
-            CheckOutcome::Ok,
-            format!("the limit is {files}"),
-        ),
+        Some(files) => {
+            PreflightFinding::new("open files", CheckOutcome::Ok, format!("the limit is {files}"))
+        }
         None => PreflightFinding::new("open files", CheckOutcome::Ok, "no limit detected"),
     }
 }
@@ -336,11 +316,7 @@ mod tests {
     fn reports_directory_under_a_file() {
         let finding = check_disk(Path::new("/dev/null/data"));
         assert_eq!(finding.verdict, CheckOutcome::Failed);
-        assert!(
-            finding
-                .details
-                .starts_with("/dev/null/data is not writable")
-        );
+        assert!(finding.details.starts_with("/dev/null/data is not writable"));
     }
 
     #[test]
@@ -351,10 +327,7 @@ mod tests {
         };
         let (verdict, details) = evaluate("", 84);
         assert_eq!(verdict, CheckOutcome::Ok);
-        assert_eq!(
-            details,
-            "round-trip time to fra:7402: 84 ms; profile global is suitable"
-        );
+        assert_eq!(details, "round-trip time to fra:7402: 84 ms; profile global is suitable");
         assert_eq!(
             evaluate("global", 2).0,
             CheckOutcome::Ok,
@@ -362,10 +335,7 @@ mod tests {
         );
         let (verdict, details) = evaluate("lan", 50);
         assert_eq!(verdict, CheckOutcome::Warning);
-        assert!(
-            details.contains("choose regional with antiphon init --profile"),
-            "{details}"
-        );
+        assert!(details.contains("choose regional with antiphon init --profile"), "{details}");
         assert_eq!(evaluate("global", 400).0, CheckOutcome::Warning);
     }
 
@@ -373,16 +343,9 @@ mod tests {
     async fn reports_used_port_and_unreachable_member() {
         let production = server::production(Threads::default()).unwrap();
         let env = production.env();
-        let taken = env
-            .network
-            .listen(([127, 0, 0, 1], 0).into())
-            .await
-            .unwrap();
+        let taken = env.network.listen(([127, 0, 0, 1], 0).into()).await.unwrap();
         let address = taken.local_addr().unwrap();
-        assert_eq!(
-            check_port(&env, "listen.api", address).await.verdict,
-            CheckOutcome::Failed
-        );
+        assert_eq!(check_port(&env, "listen.api", address).await.verdict, CheckOutcome::Failed);
         let (finding, rtt) = check_peer(&env, &address.to_string()).await;
         assert_eq!((finding.verdict, rtt), (CheckOutcome::Failed, None));
         assert!(finding.details.ends_with("does not respond as a node"));

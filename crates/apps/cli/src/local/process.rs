@@ -36,10 +36,7 @@ pub fn run(
     on_started: impl FnOnce(),
 ) -> Result<Exit, CliError> {
     let config = &layered.config;
-    let context = LogContext {
-        site: config.site.name.clone(),
-        node: config.node_name(),
-    };
+    let context = LogContext { site: config.site.name.clone(), node: config.node_name() };
     let process = ProcessHandles {
         logs: Some(init_logging(config, context)?),
         settings: Some(Arc::new(layers)),
@@ -137,13 +134,8 @@ async fn serve(
 fn print_ready(node: &Node) {
     let addresses = node.addresses();
     let name = &node.identity().node_name;
-    let admin = addresses
-        .admin
-        .map_or_else(|| "off".to_owned(), |address| address.to_string());
-    eprintln!(
-        "ready api={} peer={} admin={admin} node={name}",
-        addresses.api, addresses.peer
-    );
+    let admin = addresses.admin.map_or_else(|| "off".to_owned(), |address| address.to_string());
+    eprintln!("ready api={} peer={} admin={admin} node={name}", addresses.api, addresses.peer);
 }
 
 /// A listener for SIGTERM and SIGINT.

@@ -44,10 +44,7 @@ pub fn recover(args: &RecoverArgs) -> Result<Exit, CliError> {
     }
     let file = args.node.config.as_ref();
     let flag = file.map(|file| format!(" --config {}", file.display()));
-    eprintln!(
-        "next, start this node: antiphon serve{}",
-        flag.unwrap_or_default()
-    );
+    eprintln!("next, start this node: antiphon serve{}", flag.unwrap_or_default());
     super::print_join_steps(config);
     Ok(Exit::Ok)
 }

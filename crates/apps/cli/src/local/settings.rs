@@ -18,9 +18,7 @@ const DEFAULT_CONFIG_FILE: &str = "antiphon.toml";
 
 /// Returns the path of the configuration file, which may not exist yet.
 pub fn config_path(args: &NodeConfigArgs) -> PathBuf {
-    args.config
-        .clone()
-        .unwrap_or_else(|| PathBuf::from(DEFAULT_CONFIG_FILE))
+    args.config.clone().unwrap_or_else(|| PathBuf::from(DEFAULT_CONFIG_FILE))
 }
 
 /// The configuration sources of a running process, kept for reloads. The flags stay fixed.
@@ -38,19 +36,12 @@ pub struct ConfigLayers {
 impl ConfigLayers {
     /// Captures the configuration sources at process startup.
     pub fn new(args: NodeConfigArgs, overrides: Vec<(String, String)>) -> Self {
-        Self {
-            had_file: config_path(&args).exists(),
-            args,
-            overrides,
-        }
+        Self { had_file: config_path(&args).exists(), args, overrides }
     }
 
     /// Requires the file on every reload, for a command that writes it during startup.
     pub fn with_file(self) -> Self {
-        Self {
-            had_file: true,
-            ..self
-        }
+        Self { had_file: true, ..self }
     }
 
     fn fault(&self, message: impl Into<String>) -> Vec<ConfigError> {
@@ -77,11 +68,7 @@ fn sources(
     args: &NodeConfigArgs,
     overrides: &[(String, String)],
 ) -> Result<ConfigSources, CliError> {
-    Ok(ConfigSources {
-        file: file(args)?,
-        env: environment(),
-        flags: flags(args, overrides)?,
-    })
+    Ok(ConfigSources { file: file(args)?, env: environment(), flags: flags(args, overrides)? })
 }
 
 /// Loads the effective configuration for a command that only inspects it, and prints any errors. A
@@ -152,16 +139,11 @@ pub fn with_default_api_tls(mut args: NodeConfigArgs) -> Result<NodeConfigArgs, 
 /// Returns a `CONFIG_INVALID` failure with the given message.
 pub fn invalid(message: &str) -> CliError {
     let failure = CliError::new(message).with_reason("CONFIG_INVALID");
-    failure
-        .with_hint("antiphon config default")
-        .with_exit(Exit::Error)
+    failure.with_hint("antiphon config default").with_exit(Exit::Error)
 }
 
 /// Returns the environment variables for Antiphon and for S3.
-#[allow(
-    clippy::disallowed_methods,
-    reason = "the CLI may read environment variables"
-)]
+#[allow(clippy::disallowed_methods, reason = "the CLI may read environment variables")]
 pub fn environment() -> Vec<(String, String)> {
     std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
@@ -174,11 +156,7 @@ pub fn environment() -> Vec<(String, String)> {
 pub fn from_environment(prefixes: &[&str]) -> Result<config::Config, CliError> {
     let mut env = environment();
     env.retain(|(name, _)| prefixes.iter().any(|prefix| name.starts_with(prefix)));
-    let sources = ConfigSources {
-        file: None,
-        env,
-        flags: Vec::new(),
-    };
+    let sources = ConfigSources { file: None, env, flags: Vec::new() };
     let layered = LayeredConfig::load(&sources).map_err(|faults| {
         faults.iter().for_each(|fault| eprintln!("{fault}"));
         invalid("an environment variable is invalid")
@@ -217,9 +195,8 @@ fn flags(
         .collect();
     for set in &args.set {
         let Some((key, value)) = set.split_once('=') else {
-            let failure = CliError::usage(format!(
-                "`--set {set}` is not of the form SECTION.KEY=VALUE"
-            ));
+            let failure =
+                CliError::usage(format!("`--set {set}` is not of the form SECTION.KEY=VALUE"));
             return Err(failure.with_hint("antiphon config default"));
         };
         flags.push((key.trim().to_owned(), value.trim().to_owned()));
@@ -251,10 +228,7 @@ impl PendingFile {
             warn_unsaved_flags(path, layered);
             return Ok(None);
         }
-        let pending = Self {
-            path: path.to_owned(),
-            text: text(layered),
-        };
+        let pending = Self { path: path.to_owned(), text: text(layered) };
         let checked = pending.check(Path::new(&layered.config.node.data_dir));
         checked.map_err(|error| CliError::unwritable(path, &error))?;
         Ok(Some(pending))
@@ -370,25 +344,16 @@ mod tests {
         };
         assert_eq!(mode(&[]), "auto");
         assert_eq!(mode(&["listen.api=10.0.0.1:7400"]), "cluster");
-        assert_eq!(
-            mode(&["listen.api=10.0.0.1:7400", "tls.api=proxy"]),
-            "proxy"
-        );
+        assert_eq!(mode(&["listen.api=10.0.0.1:7400", "tls.api=proxy"]), "proxy");
     }
 
     #[test]
     fn reload_fails_if_file_was_removed() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("antiphon.toml");
-        let args = NodeConfigArgs {
-            config: Some(path.clone()),
-            ..args("fra", &[])
-        };
+        let args = NodeConfigArgs { config: Some(path.clone()), ..args("fra", &[]) };
         let without = ConfigLayers::new(args.clone(), Vec::new());
-        assert!(
-            without.read().is_ok(),
-            "a file that never existed is not an error"
-        );
+        assert!(without.read().is_ok(), "a file that never existed is not an error");
         std::fs::write(&path, "[limits]\nconnections = 10\n").unwrap();
         let layers = ConfigLayers::new(args, Vec::new());
         assert_eq!(layers.read().unwrap().config.limits.connections, 10);

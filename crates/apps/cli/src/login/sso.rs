@@ -49,22 +49,13 @@ pub(super) async fn sign_in(client: &Client, port: u16) -> Result<Session, CliEr
     let mut redirect = redirect.map_err(cannot_listen)?;
     let Some(code) = redirect.remove("code") else {
         let error = redirect.remove("error").unwrap_or_default();
-        return Err(
-            CliError::new(format!("the provider refused the sign-in: {error}"))
-                .with_exit(Exit::Refused)
-                .with_hint("antiphon login --sso"),
-        );
+        return Err(CliError::new(format!("the provider refused the sign-in: {error}"))
+            .with_exit(Exit::Refused)
+            .with_hint("antiphon login --sso"));
     };
-    let request = FinishSsoRequest {
-        attempt: started.attempt,
-        code,
-        state,
-    };
+    let request = FinishSsoRequest { attempt: started.attempt, code, state };
     let finished = client.call(request).await?;
-    Ok(Session {
-        token: Token(finished.token),
-        principal: finished.principal.unwrap_or_default(),
-    })
+    Ok(Session { token: Token(finished.token), principal: finished.principal.unwrap_or_default() })
 }
 
 /// Returns the query of the first request that has the expected `state`. Any web page can send
@@ -116,11 +107,7 @@ mod tests {
         let mut listener = Tcp.listen(address).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let mut browsers = Vec::new();
-        for target in [
-            "/",
-            "/callback?code=x&state=no",
-            "/callback?code=a%2Bb&state=s",
-        ] {
+        for target in ["/", "/callback?code=x&state=no", "/callback?code=a%2Bb&state=s"] {
             let mut browser = Tcp.dial(&address).await.unwrap();
             let request = format!("GET {target} HTTP/1.1\r\nhost: x\r\n\r\n");
             browser.write_all(request.as_bytes()).await.unwrap();

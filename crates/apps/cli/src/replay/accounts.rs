@@ -20,9 +20,8 @@ pub struct ChannelAccounts {
 impl ChannelAccounts {
     /// Reads the accounts from a routing configuration in TOML. Fails if there are none.
     pub fn from_routing_config(text: &str) -> anyhow::Result<Self> {
-        let config: toml::Table = text
-            .parse()
-            .context("the routing configuration is not valid TOML")?;
+        let config: toml::Table =
+            text.parse().context("the routing configuration is not valid TOML")?;
         let mut accounts = Vec::new();
         for (name, account) in table(&config, "channel_account") {
             let queue = account.get("queue").and_then(toml::Value::as_str);
@@ -36,10 +35,7 @@ impl ChannelAccounts {
 
     /// Returns the account for customers that speak `language`.
     pub fn for_language(&self, language: &str) -> &str {
-        let fits = self
-            .accounts
-            .iter()
-            .find(|(_, known)| known.contains(language));
+        let fits = self.accounts.iter().find(|(_, known)| known.contains(language));
         let chosen = fits.or_else(|| self.accounts.first());
         chosen.map_or("", |(name, _)| name)
     }
@@ -59,11 +55,7 @@ fn table<'a>(
 fn languages(config: &toml::Table, queue: &str) -> BTreeSet<String> {
     let found = table(config, "queue").find(|(name, _)| *name == queue);
     let required = found.and_then(|(_, queue)| queue.get("languages")?.as_table());
-    required
-        .into_iter()
-        .flatten()
-        .map(|(name, _)| name.clone())
-        .collect()
+    required.into_iter().flatten().map(|(name, _)| name.clone()).collect()
 }
 
 #[cfg(test)]

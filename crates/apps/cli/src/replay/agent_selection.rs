@@ -28,9 +28,8 @@ struct AgentRequirements {
 impl QueueRequirements {
     /// Reads the requirements from a routing configuration in TOML.
     pub fn from_routing_config(text: &str) -> anyhow::Result<Self> {
-        let config: toml::Table = text
-            .parse()
-            .context("the routing configuration is not valid TOML")?;
+        let config: toml::Table =
+            text.parse().context("the routing configuration is not valid TOML")?;
         let queues = config.get("queue").and_then(toml::Value::as_table);
         let queues = queues.into_iter().flatten().map(|(name, queue)| {
             let requirements = AgentRequirements {
@@ -48,9 +47,8 @@ impl QueueRequirements {
         mut all: Vec<api::AgentSummary>,
         wanted: Option<u32>,
     ) -> Vec<api::AgentSummary> {
-        let wanted = wanted.map_or(all.len(), |wanted| {
-            usize::try_from(wanted).unwrap_or(usize::MAX)
-        });
+        let wanted =
+            wanted.map_or(all.len(), |wanted| usize::try_from(wanted).unwrap_or(usize::MAX));
         if wanted >= all.len() {
             return all;
         }
@@ -61,9 +59,7 @@ impl QueueRequirements {
             let score = |agent: &api::AgentSummary| -> u64 {
                 let agent_count = |queue: &str| served.get(queue).copied().unwrap_or(0);
                 let queues = self.served_by(agent);
-                queues
-                    .map(|queue| FIRST_AGENT_SCORE >> agent_count(queue).min(MAX_HALVINGS))
-                    .sum()
+                queues.map(|queue| FIRST_AGENT_SCORE >> agent_count(queue).min(MAX_HALVINGS)).sum()
             };
             let best = (0..all.len()).rev().max_by_key(|at| score(&all[*at]));
             let agent = all.remove(best.unwrap_or(0));
@@ -80,28 +76,20 @@ impl QueueRequirements {
         let served = |requirements: &AgentRequirements| {
             agents.iter().any(|agent| requirements.are_met_by(agent))
         };
-        let unserved = self
-            .0
-            .iter()
-            .filter(|(_, requirements)| !served(requirements));
+        let unserved = self.0.iter().filter(|(_, requirements)| !served(requirements));
         unserved.map(|(name, _)| name.as_str()).collect()
     }
 
     fn served_by(&self, agent: &api::AgentSummary) -> impl Iterator<Item = &str> {
-        let served = self
-            .0
-            .iter()
-            .filter(|(_, requirements)| requirements.are_met_by(agent));
+        let served = self.0.iter().filter(|(_, requirements)| requirements.are_met_by(agent));
         served.map(|(name, _)| name.as_str())
     }
 }
 
 impl AgentRequirements {
     fn are_met_by(&self, agent: &api::AgentSummary) -> bool {
-        let skilled = self
-            .skills
-            .iter()
-            .all(|(name, level)| meets_level(agent.skills.get(name), *level));
+        let skilled =
+            self.skills.iter().all(|(name, level)| meets_level(agent.skills.get(name), *level));
         let speaks = self
             .languages
             .iter()

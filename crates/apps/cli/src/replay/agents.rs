@@ -77,11 +77,7 @@ impl ReplayAgents {
             tasks.push(executor.spawn("seat", run));
             members.push(member);
         }
-        Self {
-            members,
-            tasks,
-            stop,
-        }
+        Self { members, tasks, stop }
     }
 
     /// Returns the name of the agent at `agent_index`.
@@ -160,10 +156,7 @@ impl ReplayAgent {
             true => self.device_id.clone(),
             false => String::new(),
         };
-        let leave = Request::LogOut(api::LogOutRequest {
-            device_id,
-            ..Default::default()
-        });
+        let leave = Request::LogOut(api::LogOutRequest { device_id, ..Default::default() });
         if let Err(error) = handle.perform(leave).await {
             tracing::debug!(agent = self.agent, %error, "failed to sign out");
         }
@@ -181,19 +174,14 @@ impl ReplayAgent {
             AgentSessionEvent::Assigned(assigned) => {
                 self.on_assigned(assigned, handle, pending, customers).await
             }
-            AgentSessionEvent::Item {
-                conversation_id,
-                item,
-            } => {
+            AgentSessionEvent::Item { conversation_id, item } => {
                 let sequence = item.sequence;
                 let customer = customers.get(&conversation_id);
-                self.forward(customer, ReplayAgentEventKind::Item { sequence })
-                    .await;
+                self.forward(customer, ReplayAgentEventKind::Item { sequence }).await;
             }
             AgentSessionEvent::Removed(gone) => {
                 let customer = customers.remove(&gone.conversation_id);
-                self.forward(customer.as_ref(), ReplayAgentEventKind::Unassigned)
-                    .await;
+                self.forward(customer.as_ref(), ReplayAgentEventKind::Unassigned).await;
             }
             AgentSessionEvent::Agent(agent) => self.on_agent(&agent, handle, pending),
             _ => {}
@@ -221,16 +209,7 @@ impl ReplayAgent {
                 Ok(done) => {
                     let epoch = done.owner_epoch;
                     let (at, kind) = (Instant::now(), ReplayAgentEventKind::Accepted { epoch });
-                    event_router
-                        .send(
-                            &customer,
-                            ReplayAgentEvent {
-                                agent_index,
-                                at,
-                                kind,
-                            },
-                        )
-                        .await;
+                    event_router.send(&customer, ReplayAgentEvent { agent_index, at, kind }).await;
                 }
                 Err(failed) => log_failure("accept", Some(failed)),
             }
@@ -251,10 +230,7 @@ impl ReplayAgent {
         let (id, epoch) = (conversation.conversation_id, conversation.owner_epoch);
         if self.event_router.is_registered(&customer) {
             let last_sequence = assigned.items.last().map_or(0, |item| item.sequence);
-            let kind = ReplayAgentEventKind::Assigned {
-                epoch,
-                last_sequence,
-            };
+            let kind = ReplayAgentEventKind::Assigned { epoch, last_sequence };
             self.forward(Some(&customer), kind).await;
             customers.insert(id, customer);
         } else if customer.starts_with(CUSTOMER_PREFIX) {
@@ -264,10 +240,7 @@ impl ReplayAgent {
                 // step is needed then.
                 log_failure(
                     "close",
-                    handle
-                        .close(&id, epoch, "left over from an earlier replay")
-                        .await
-                        .err(),
+                    handle.close(&id, epoch, "left over from an earlier replay").await.err(),
                 );
                 log_failure("wrap-up", handle.finish_wrap_up(&id, epoch).await.err());
             }));
@@ -283,10 +256,7 @@ impl ReplayAgent {
         let ready = agent.status.as_ref().is_some_and(|status| status.ready);
         if agent.session != 0 && !ready {
             let handle = handle.clone();
-            let status = api::AgentStatus {
-                ready: true,
-                reason: String::new(),
-            };
+            let status = api::AgentStatus { ready: true, reason: String::new() };
             pending.push(Box::pin(async move {
                 log_failure("ready", handle.set_status(status).await.err());
             }));
@@ -296,16 +266,7 @@ impl ReplayAgent {
     async fn forward(&self, customer: Option<&String>, kind: ReplayAgentEventKind) {
         if let Some(customer) = customer {
             let (agent_index, at) = (self.index, Instant::now());
-            self.event_router
-                .send(
-                    customer,
-                    ReplayAgentEvent {
-                        agent_index,
-                        at,
-                        kind,
-                    },
-                )
-                .await;
+            self.event_router.send(customer, ReplayAgentEvent { agent_index, at, kind }).await;
         }
     }
 }

@@ -32,10 +32,7 @@ impl DialoguePlayer {
         };
         loop {
             let writer = self.conversation.writer();
-            let error = match self
-                .while_processing_events(writer.resend(draft.clone()))
-                .await?
-            {
+            let error = match self.while_processing_events(writer.resend(draft.clone())).await? {
                 Ok(sent) => {
                     return Ok(AckedTurn {
                         name: self.customer.clone(),
@@ -48,8 +45,7 @@ impl DialoguePlayer {
             if !error.is_retryable() {
                 return Err(refused("the customer's message", &error));
             }
-            self.wait_before_retry("the customer's message", &error)
-                .await?;
+            self.wait_before_retry("the customer's message", &error).await?;
         }
     }
 
@@ -77,8 +73,7 @@ impl DialoguePlayer {
             if is_assignment_stale(error.reason) && self.assignee == Some(owner) {
                 self.clear_assignee();
             }
-            self.wait_before_retry("the agent's message", &error)
-                .await?;
+            self.wait_before_retry("the agent's message", &error).await?;
         }
     }
 
@@ -96,24 +91,14 @@ impl DialoguePlayer {
             text: text.to_owned(),
             ..Default::default()
         });
-        let call = async move {
-            stage
-                .replay_agents
-                .handle(owner.agent_index)
-                .await
-                .perform(reply)
-                .await
-        };
+        let call =
+            async move { stage.replay_agents.handle(owner.agent_index).await.perform(reply).await };
         self.while_processing_events(call).await
     }
 
     fn acked_turn(&self, owner: Assignee, request_id: String, sequence: u64) -> AckedTurn {
         AckedTurn {
-            name: self
-                .context
-                .replay_agents
-                .agent(owner.agent_index)
-                .to_owned(),
+            name: self.context.replay_agents.agent(owner.agent_index).to_owned(),
             request_id,
             sequence,
         }
@@ -143,10 +128,7 @@ impl DialoguePlayer {
         };
         loop {
             let customer = stage.customers.customer();
-            let error = match self
-                .while_processing_events(customer.close(request.clone()))
-                .await?
-            {
+            let error = match self.while_processing_events(customer.close(request.clone())).await? {
                 Ok(_) => return Ok(()),
                 Err(error) => error,
             };
@@ -167,10 +149,7 @@ impl DialoguePlayer {
         };
         loop {
             let customer = stage.customers.customer();
-            let error = match self
-                .while_processing_events(customer.rate(request.clone()))
-                .await?
-            {
+            let error = match self.while_processing_events(customer.rate(request.clone())).await? {
                 Ok(_) => return Ok(()),
                 Err(error) => error,
             };

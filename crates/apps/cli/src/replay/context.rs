@@ -53,10 +53,7 @@ impl ReplayClients {
         let mut addresses = target.addresses.clone();
         let first = client_at(target, &addresses, 0)?;
         if addresses.len() < 3 {
-            let status = first
-                .operator()
-                .get_status(api::GetStatusRequest {})
-                .await?;
+            let status = first.operator().get_status(api::GetStatusRequest {}).await?;
             let discovered = status.nodes.into_iter().filter(|node| node.reachable);
             for address in discovered.map(|node| node.api_address) {
                 if !addresses.iter().any(|it| host_and_port(it) == address) {
@@ -136,10 +133,7 @@ impl ReplayContext {
             };
             let is_transient = error.is_retryable() || error.reason == ErrorReason::QueueFull;
             if !is_transient || began.elapsed() >= PROGRESS_TIMEOUT {
-                anyhow::bail!(
-                    "failed to open the conversation: {error} ({})",
-                    error.reason_name()
-                );
+                anyhow::bail!("failed to open the conversation: {error} ({})", error.reason_name());
             }
             sleep(RETRY_DELAY).await;
         }
@@ -155,10 +149,7 @@ impl ReplayContext {
                 Err(error) => error,
             };
             if !error.is_retryable() || began.elapsed() >= PROGRESS_TIMEOUT {
-                anyhow::bail!(
-                    "failed to read the transcript: {error} ({})",
-                    error.reason_name()
-                );
+                anyhow::bail!("failed to read the transcript: {error} ({})", error.reason_name());
             }
             sleep(RETRY_DELAY).await;
         }

@@ -92,10 +92,7 @@ pub async fn play(
                 play.outcome.failure = ended.err().and_then(failed);
                 play.outcome
             }
-            Err(error) => DialogueOutcome {
-                failure: failed(error),
-                ..Default::default()
-            },
+            Err(error) => DialogueOutcome { failure: failed(error), ..Default::default() },
         };
     context.event_router.unregister(&customer);
     outcome
@@ -130,10 +127,7 @@ impl DialoguePlayer {
         let opened = context.open(request.clone()).await?;
         let conversation_id = opened.conversation_id;
         let mut play = Self {
-            conversation: context
-                .customers
-                .customer()
-                .stream_conversation(&conversation_id, 0),
+            conversation: context.customers.customer().stream_conversation(&conversation_id, 0),
             conversation_id: conversation_id.clone(),
             customer: customer.clone(),
             dialogue: dialogue.clone(),
@@ -145,10 +139,7 @@ impl DialoguePlayer {
             by_customer: ReceivedItems::default(),
             by_agent: ReceivedItems::default(),
             progress_at: Instant::now(),
-            outcome: DialogueOutcome {
-                conversation_id,
-                ..Default::default()
-            },
+            outcome: DialogueOutcome { conversation_id, ..Default::default() },
         };
         if !dialogue.opening().is_empty() {
             play.record_sent(&dialogue.turns[0], acked(opened.sequence), began);
@@ -161,9 +152,7 @@ impl DialoguePlayer {
     /// turn waits for the same condition and reports it.
     async fn wait_for_agent(&mut self, began: Instant) {
         let sent = self.outcome.sent.last().map_or(0, |sent| sent.sequence);
-        let waited = self
-            .wait_until("an agent", |play| play.agent_has(sent))
-            .await;
+        let waited = self.wait_until("an agent", |play| play.agent_has(sent)).await;
         if let (Ok(()), Some(accepted_at)) = (waited, self.accepted_at) {
             let wait = accepted_at.saturating_duration_since(began);
             self.context.measure(|stats| stats.wait.record(wait));
@@ -209,8 +198,7 @@ impl DialoguePlayer {
             }
         };
         let delivered = received.first_at(sequence).saturating_duration_since(began);
-        self.context
-            .measure(|stats| stats.delivery.record(delivered));
+        self.context.measure(|stats| stats.delivery.record(delivered));
         Ok(())
     }
 
@@ -238,8 +226,7 @@ impl DialoguePlayer {
     /// Waits until an assigned agent has received every message so far, and returns that agent.
     pub(super) async fn assignee(&mut self) -> anyhow::Result<Assignee> {
         let sent = self.outcome.sent.last().map_or(0, |sent| sent.sequence);
-        self.wait_until("an assigned agent", |play| play.agent_has(sent))
-            .await?;
+        self.wait_until("an assigned agent", |play| play.agent_has(sent)).await?;
         self.assignee
             .ok_or_else(|| anyhow::anyhow!("the conversation lost its assigned agent unexpectedly"))
     }
@@ -291,10 +278,7 @@ impl DialoguePlayer {
         error: &CallError,
     ) -> anyhow::Result<()> {
         if self.progress_at.elapsed() >= PROGRESS_TIMEOUT {
-            anyhow::bail!(
-                "{what}: no progress for {} s: {error}",
-                PROGRESS_TIMEOUT.as_secs()
-            );
+            anyhow::bail!("{what}: no progress for {} s: {error}", PROGRESS_TIMEOUT.as_secs());
         }
         tracing::debug!(conversation = self.conversation_id, what, %error, "retrying call");
         self.while_processing_events(sleep(RETRY_DELAY)).await
@@ -314,24 +298,15 @@ impl DialoguePlayer {
     }
 
     fn on_agent_event(&mut self, event: ReplayAgentEvent) {
-        let ReplayAgentEvent {
-            agent_index,
-            at,
-            kind,
-        } = event;
-        let is_assignee = |play: &Self| {
-            play.assignee
-                .is_some_and(|assignee| assignee.agent_index == agent_index)
-        };
+        let ReplayAgentEvent { agent_index, at, kind } = event;
+        let is_assignee =
+            |play: &Self| play.assignee.is_some_and(|assignee| assignee.agent_index == agent_index);
         match kind {
             ReplayAgentEventKind::Accepted { epoch } => {
                 self.accepted_at.get_or_insert(at);
                 self.set_assignee(Assignee { agent_index, epoch });
             }
-            ReplayAgentEventKind::Assigned {
-                epoch,
-                last_sequence,
-            } => {
+            ReplayAgentEventKind::Assigned { epoch, last_sequence } => {
                 // If the response to an accept was lost, the next snapshot still shows the
                 // assignment.
                 self.accepted_at.get_or_insert(at);

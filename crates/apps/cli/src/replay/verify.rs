@@ -47,10 +47,7 @@ pub fn differences(sent: &[SentMessage], items: &[api::TranscriptItem]) -> Vec<S
         found.push(format!("missing: \"{}\"", truncate(&missing.text)));
     }
     for (sequence, extra) in messages.iter().skip(sent.len()) {
-        found.push(format!(
-            "unexpected item {sequence}: \"{}\"",
-            truncate(&extra.text)
-        ));
+        found.push(format!("unexpected item {sequence}: \"{}\"", truncate(&extra.text)));
     }
     found
 }
@@ -128,10 +125,7 @@ mod tests {
     }
 
     fn two_messages() -> Vec<SentMessage> {
-        vec![
-            sent(Speaker::Customer, "ann", "one", 2),
-            sent(Speaker::Agent, "bob", "two", 4),
-        ]
+        vec![sent(Speaker::Customer, "ann", "one", 2), sent(Speaker::Agent, "bob", "two", 4)]
     }
 
     #[test]
@@ -146,10 +140,7 @@ mod tests {
         assert_eq!(differences(&two_messages(), &one), ["missing: \"two\""]);
         let mut items: Vec<api::TranscriptItem> = two_messages().iter().map(item_of).collect();
         items.push(item_of(&sent(Speaker::Agent, "bob", "two", 5)));
-        assert_eq!(
-            differences(&two_messages(), &items),
-            ["unexpected item 5: \"two\""]
-        );
+        assert_eq!(differences(&two_messages(), &items), ["unexpected item 5: \"two\""]);
     }
 
     #[test]
@@ -161,13 +152,7 @@ mod tests {
         let items: Vec<api::TranscriptItem> = other.iter().map(item_of).collect();
         let found = differences(&two_messages(), &items);
         assert_eq!(found[0], "turn 1: sent \"one\", but read back \"three\"");
-        assert_eq!(
-            found[1],
-            "turn 2: sent by Agent bob, but attributed to Agent eve"
-        );
-        assert_eq!(
-            found[2],
-            "turn 2: acknowledged as item 4, but stored as item 5"
-        );
+        assert_eq!(found[1], "turn 2: sent by Agent bob, but attributed to Agent eve");
+        assert_eq!(found[2], "turn 2: acknowledged as item 4, but stored as item 5");
     }
 }

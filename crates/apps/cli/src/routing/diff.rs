@@ -23,11 +23,7 @@ pub async fn diff(conn: &CliConnection, file: &Path, terminal: Terminal) -> Resu
         json::print("CheckRoutingConfigResponse", &checked)?;
     }
     if !checked.errors.is_empty() {
-        return Err(validation_failure(
-            file,
-            &checked.errors,
-            checked.current_version,
-        ));
+        return Err(validation_failure(file, &checked.errors, checked.current_version));
     }
     if conn.output == OutputFormat::Table {
         out!("{}", text(&checked, terminal));
@@ -54,10 +50,7 @@ fn print_summary(checked: &api::CheckRoutingConfigResponse, file: &Path) {
     } else {
         eprintln!("only comments or layout differ from the active version {version}");
     }
-    eprintln!(
-        "try: antiphon routing apply {} --expect {version}",
-        file.display()
-    );
+    eprintln!("try: antiphon routing apply {} --expect {version}", file.display());
 }
 
 /// Renders one block for each section that differs.
@@ -136,10 +129,8 @@ mod tests {
 
     #[test]
     fn diff_uses_toml_syntax() {
-        let changed = vec![
-            key("paused", Some("false"), Some("true")),
-            key("skills.orders", Some("2"), None),
-        ];
+        let changed =
+            vec![key("paused", Some("false"), Some("true")), key("skills.orders", Some("2"), None)];
         let checked = api::CheckRoutingConfigResponse {
             differences: vec![
                 section_diff(

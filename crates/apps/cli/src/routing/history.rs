@@ -82,10 +82,8 @@ pub async fn revert(
     let (to, active) = resolve_versions(&list(conn).await?, options.to)?;
     let expected = options.expect.unwrap_or(active);
     let operator = conn.client.operator();
-    let toml = operator
-        .get_routing_config(api::GetRoutingConfigRequest { version: to })
-        .await?
-        .toml;
+    let toml =
+        operator.get_routing_config(api::GetRoutingConfigRequest { version: to }).await?.toml;
     let request = api::CheckRoutingConfigRequest { toml };
     let checked = operator.check_routing_config(request).await?;
     if options.dry_run {
@@ -166,10 +164,8 @@ fn validation_failure(to: u64, reverted: &api::RevertRoutingConfigResponse) -> C
     for fault in &reverted.errors {
         eprintln!("{}", format_validation_error(Path::new(&name), fault));
     }
-    let message = format!(
-        "{name} is no longer valid; version {} is still active",
-        reverted.version
-    );
+    let message =
+        format!("{name} is no longer valid; version {} is still active", reverted.version);
     CliError::new(message)
         .with_reason("PLAN_INVALID")
         .with_exit(Exit::Refused)
@@ -210,10 +206,7 @@ mod tests {
     #[test]
     fn revert_defaults_to_previous_version() {
         assert_eq!(resolve_versions(&listed(&[9, 8, 7]), None).unwrap(), (8, 9));
-        assert_eq!(
-            resolve_versions(&listed(&[9, 8, 7]), Some(7)).unwrap(),
-            (7, 9)
-        );
+        assert_eq!(resolve_versions(&listed(&[9, 8, 7]), Some(7)).unwrap(), (7, 9));
         let expired = resolve_versions(&listed(&[9, 8, 7]), Some(2)).unwrap_err();
         assert_eq!(
             (expired.exit, expired.hint.as_deref()),

@@ -25,15 +25,8 @@ fn retention_columns(
 /// Renders the section on the archive of ended conversations, or an empty string if no node reports
 /// an archive.
 pub fn archive_section(status: &api::GetStatusResponse, terminal: Terminal) -> String {
-    let mut table = new_table(&[
-        "NODE",
-        "CONVERSATIONS>",
-        "SIZE>",
-        "OLDEST",
-        "RETENTION",
-        "BACKLOG>",
-        "STATE",
-    ]);
+    let mut table =
+        new_table(&["NODE", "CONVERSATIONS>", "SIZE>", "OLDEST", "RETENTION", "BACKLOG>", "STATE"]);
     let mut any = false;
     for node in &status.nodes {
         let Some(archive) = node.archive.as_ref() else {
@@ -60,11 +53,7 @@ pub fn archive_section(status: &api::GetStatusResponse, terminal: Terminal) -> S
         ]);
     }
     match any {
-        true => format!(
-            "\n{}\n{}",
-            terminal.heading("ARCHIVE"),
-            render_table(&table)
-        ),
+        true => format!("\n{}\n{}", terminal.heading("ARCHIVE"), render_table(&table)),
         false => String::new(),
     }
 }
@@ -82,10 +71,7 @@ pub fn journal_section(status: &api::GetStatusResponse, terminal: Terminal) -> S
         "FIRST INDEX>",
         "LAST INDEX>",
     ]);
-    let with_journal = status
-        .nodes
-        .iter()
-        .filter_map(|node| Some((node, node.journal.as_ref()?)));
+    let with_journal = status.nodes.iter().filter_map(|node| Some((node, node.journal.as_ref()?)));
     let mut any = false;
     for (node, journal) in with_journal {
         any = true;
@@ -112,11 +98,7 @@ pub fn journal_section(status: &api::GetStatusResponse, terminal: Terminal) -> S
         }
     }
     match any {
-        true => format!(
-            "\n{}\n{}",
-            terminal.heading("JOURNAL"),
-            render_table(&table)
-        ),
+        true => format!("\n{}\n{}", terminal.heading("JOURNAL"), render_table(&table)),
         false => String::new(),
     }
 }
@@ -126,11 +108,8 @@ mod tests {
     use super::*;
 
     fn status(segments: u64) -> api::GetStatusResponse {
-        let range = |group: &str, first, last| api::JournalRange {
-            group: group.into(),
-            first,
-            last,
-        };
+        let range =
+            |group: &str, first, last| api::JournalRange { group: group.into(), first, last };
         let journal = api::JournalView {
             segments,
             bytes: segments * (64 << 20),
@@ -156,10 +135,8 @@ mod tests {
     #[test]
     fn journal_shows_groups_and_retention_even_when_empty() {
         let text = journal_section(&status(20), Terminal::plain());
-        let lines: Vec<Vec<&str>> = text
-            .lines()
-            .map(|line| line.split_whitespace().collect())
-            .collect();
+        let lines: Vec<Vec<&str>> =
+            text.lines().map(|line| line.split_whitespace().collect()).collect();
         assert_eq!(lines[1], ["JOURNAL"]);
         let node = "sha-n1 20 1 280 MiB 4 days ago 30 d, 16 GiB control 0 17";
         assert_eq!(lines[3].join(" "), node);
@@ -195,11 +172,7 @@ mod tests {
         let words: Vec<&str> = row.split_whitespace().collect();
         let node = "sha-n1 12 345 80 MiB 1 day ago 90 d, 64 GiB 4 321 ! repairing";
         assert_eq!(words.join(" "), node);
-        let lossy = render(api::ArchiveView {
-            complete: true,
-            lost_count: 2,
-            ..archive
-        });
+        let lossy = render(api::ArchiveView { complete: true, lost_count: 2, ..archive });
         assert!(lossy.contains("! 2 lost"), "{lossy}");
         let empty = render(api::ArchiveView {
             complete: true,

@@ -27,24 +27,12 @@ const LAG_SHOWN: u64 = 1_000;
 pub fn render(status: &api::GetStatusResponse, verbose: bool, terminal: Terminal) -> String {
     let mut text = render_header(status, terminal);
     text.push_str(&sites(status, terminal));
-    if let Some(stats) = status
-        .stats
-        .as_ref()
-        .filter(|stats| !stats.queues.is_empty())
-    {
+    if let Some(stats) = status.stats.as_ref().filter(|stats| !stats.queues.is_empty()) {
         let heading = terminal.heading("QUEUES");
-        text.push_str(&format!(
-            "\n{heading}   (worst first, {})\n",
-            describe_scope(stats)
-        ));
+        text.push_str(&format!("\n{heading}   (worst first, {})\n", describe_scope(stats)));
         text.push_str(&queue::queue_table(&stats.queues, terminal));
     }
-    if verbose
-        || status
-            .nodes
-            .iter()
-            .any(|node| node_has_problem(node, status))
-    {
+    if verbose || status.nodes.iter().any(|node| node_has_problem(node, status)) {
         text.push_str(&nodes(status, terminal));
     }
     if verbose || status.groups.iter().any(group_has_problem) {
@@ -60,10 +48,7 @@ pub fn render(status: &api::GetStatusResponse, verbose: bool, terminal: Terminal
     }
     if !status.next_steps.is_empty() {
         text.push_str(&format!("\n{}\n", terminal.heading("NEXT STEPS")));
-        status
-            .next_steps
-            .iter()
-            .for_each(|next| text.push_str(&format!("  {}\n", sanitize(next))));
+        status.next_steps.iter().for_each(|next| text.push_str(&format!("  {}\n", sanitize(next))));
     }
     text
 }
@@ -134,11 +119,7 @@ fn render_header(status: &api::GetStatusResponse, terminal: Terminal) -> String 
         text.push_str(&format!("         {}\n", terminal.warn(more)));
     }
     for note in &status.notes {
-        text.push_str(&format!(
-            "{}     {}\n",
-            terminal.heading("NOTE"),
-            sanitize(note)
-        ));
+        text.push_str(&format!("{}     {}\n", terminal.heading("NOTE"), sanitize(note)));
     }
     text
 }
@@ -170,12 +151,7 @@ pub fn sites(status: &api::GetStatusResponse, terminal: Terminal) -> String {
             .filter(|group| nodes.iter().any(|node| node.node == group.leader))
             .map(|group| group.group.as_str())
             .collect();
-        let view = stats
-            .sites
-            .iter()
-            .find(|view| view.site == site)
-            .cloned()
-            .unwrap_or_default();
+        let view = stats.sites.iter().find(|view| view.site == site).cloned().unwrap_or_default();
         let kpis = view.kpis.clone().unwrap_or_default();
         let recent = kpis.recent.unwrap_or_default();
         let level = recent.service_level.unwrap_or_default();
@@ -311,10 +287,7 @@ fn raft_section(status: &api::GetStatusResponse, terminal: Terminal) -> String {
 
 /// Formats each follower's replication lag in log entries.
 fn format_lag(group: &api::GroupView) -> String {
-    let others = group
-        .members
-        .iter()
-        .filter(|member| member.node != group.leader);
+    let others = group.members.iter().filter(|member| member.node != group.leader);
     let parts: Vec<String> = others
         .map(|member| {
             let lag = match (member.reachable, member.lag) {
@@ -346,12 +319,7 @@ mod tests {
     use super::*;
 
     fn node(name: &str, site: &str, reachable: bool) -> api::NodeView {
-        api::NodeView {
-            node: name.into(),
-            site: site.into(),
-            reachable,
-            ..Default::default()
-        }
+        api::NodeView { node: name.into(), site: site.into(), reachable, ..Default::default() }
     }
 
     fn degraded() -> api::GetStatusResponse {
@@ -402,12 +370,8 @@ mod tests {
                 .starts_with("CLUSTER  acme   id 7f3a91d0   2 sites   profile lan   routing v18")
         );
         assert_eq!(lines[1], "STATE    DEGRADED - site fra is not reachable");
-        let sites: Vec<&&str> = lines
-            .iter()
-            .skip_while(|line| **line != "SITES")
-            .skip(2)
-            .take(2)
-            .collect();
+        let sites: Vec<&&str> =
+            lines.iter().skip_while(|line| **line != "SITES").skip(2).take(2).collect();
         assert!(sites[0].contains("fra") && sites[0].contains("x DOWN"));
         assert!(sites[1].contains("sha") && sites[1].contains("main"));
         assert!(text.contains("1 204 331"));
@@ -417,10 +381,7 @@ mod tests {
 
     #[test]
     fn healthy_cluster_has_no_next_steps() {
-        let status = api::GetStatusResponse {
-            health: Health::Ok.into(),
-            ..Default::default()
-        };
+        let status = api::GetStatusResponse { health: Health::Ok.into(), ..Default::default() };
         let text = render(&status, false, Terminal::plain());
         assert!(text.contains("STATE    OK - healthy"));
         assert!(!text.contains("NEXT STEPS"), "{text}");

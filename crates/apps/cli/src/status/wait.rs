@@ -39,10 +39,7 @@ pub async fn until_healthy(
                 let obstacle = problem(&status).or_else(|| change(earlier?, &status));
                 (Some(status), obstacle)
             }
-            Ok(Err(error)) => (
-                None,
-                Some(format!("no status is available: {}", error.message)),
-            ),
+            Ok(Err(error)) => (None, Some(format!("no status is available: {}", error.message))),
             Err(_) => (None, Some("no node responds".to_owned())),
         };
         if let Some(obstacle) = obstacle {
@@ -65,12 +62,10 @@ pub async fn until_healthy(
 
 fn timed_out(timeout: Duration, obstacle: &str) -> CliError {
     let waited = format_duration(timeout.as_secs() * 1_000);
-    CliError::new(format!(
-        "the cluster is not healthy after {waited}: {obstacle}"
-    ))
-    .with_reason("NOT_HEALTHY")
-    .with_exit(Exit::TimedOut)
-    .with_hint("antiphon status --verbose")
+    CliError::new(format!("the cluster is not healthy after {waited}: {obstacle}"))
+        .with_reason("NOT_HEALTHY")
+        .with_exit(Exit::TimedOut)
+        .with_hint("antiphon status --verbose")
 }
 
 /// Returns the first reason that one response gives not to stop a node.
@@ -87,10 +82,7 @@ fn problem(status: &api::GetStatusResponse) -> Option<String> {
     }
     status.groups.iter().find_map(|group| {
         let voter = voters(group).find(|voter| !voter.reachable || voter.lag.is_none())?;
-        Some(format!(
-            "node {} is not replicating group {} yet",
-            voter.node, group.group
-        ))
+        Some(format!("node {} is not replicating group {} yet", voter.node, group.group))
     })
 }
 
@@ -114,10 +106,7 @@ fn change(earlier: &api::GetStatusResponse, status: &api::GetStatusResponse) -> 
         let allowed = group.committed.saturating_sub(before.committed);
         let voter = voters(group).find(|voter| voter.lag() > allowed)?;
         let lag = pluralize(voter.lag(), "entry", "entries");
-        Some(format!(
-            "node {} is {lag} behind in group {name}",
-            voter.node
-        ))
+        Some(format!("node {} is {lag} behind in group {name}", voter.node))
     })
 }
 
@@ -192,10 +181,7 @@ mod tests {
     async fn timeout_reports_what_was_not_healthy() {
         let failures = [
             (wait(|_| unreachable()).await, "connection refused"),
-            (
-                wait(|_| healthy(1, 247, Some(190))).await,
-                "190 entries behind",
-            ),
+            (wait(|_| healthy(1, 247, Some(190))).await, "190 entries behind"),
             (wait(|_| healthy(1, 7, None)).await, "is not replicating"),
             (wait(|ms| healthy(ms / 1_500, 7, Some(0))).await, "elected"),
         ];

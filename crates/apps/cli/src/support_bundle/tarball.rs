@@ -60,10 +60,8 @@ impl BundleFiles {
 
 fn sanitize_name(name: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
-    let plain: String = name
-        .chars()
-        .map(|letter| if is_plain(letter) { letter } else { '_' })
-        .collect();
+    let plain: String =
+        name.chars().map(|letter| if is_plain(letter) { letter } else { '_' }).collect();
     match plain.trim_matches('.') {
         "" => "_".to_owned(),
         _ => plain,
@@ -105,11 +103,7 @@ fn write_atomically(dir: &Path, path: &Path, bundle: &BundleFiles) -> std::io::R
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let temp_path = dir.join(format!(".{name}.{}.part", std::process::id()));
     let mut options = File::options();
-    let file = options
-        .write(true)
-        .create_new(true)
-        .mode(FILE_MODE)
-        .open(&temp_path)?;
+    let file = options.write(true).create_new(true).mode(FILE_MODE).open(&temp_path)?;
     // Unlike a rename, a hard link fails if the destination exists. The temporary file is removed
     // either way.
     let packed = pack(file, bundle).and_then(|()| std::fs::hard_link(&temp_path, path));
@@ -137,13 +131,10 @@ fn pack(file: File, bundle: &BundleFiles) -> std::io::Result<()> {
 
 fn unwritable(path: &Path, error: &std::io::Error) -> CliError {
     if error.kind() == std::io::ErrorKind::AlreadyExists {
-        return CliError::new(format!(
-            "{} already exists and was not overwritten",
-            path.display()
-        ))
-        .with_reason("FILE_EXISTS")
-        .with_exit(Exit::Refused)
-        .with_hint("antiphon support-bundle OTHER-FILE.tar.gz");
+        return CliError::new(format!("{} already exists and was not overwritten", path.display()))
+            .with_reason("FILE_EXISTS")
+            .with_exit(Exit::Refused)
+            .with_hint("antiphon support-bundle OTHER-FILE.tar.gz");
     }
     CliError::unwritable(path, error)
 }
@@ -196,10 +187,7 @@ mod tests {
         let path = dir.path().join("report.tar.gz");
         std::fs::write(&path, "mine").unwrap();
         let failure = write(&path, &bundle()).unwrap_err();
-        assert_eq!(
-            (failure.exit, failure.reason.as_deref()),
-            (Exit::Refused, Some("FILE_EXISTS"))
-        );
+        assert_eq!((failure.exit, failure.reason.as_deref()), (Exit::Refused, Some("FILE_EXISTS")));
         assert_eq!(std::fs::read(&path).unwrap(), b"mine");
     }
 

@@ -79,10 +79,7 @@ pub fn rows(report: &JournalReport, now_ms: u64, terminal: Terminal) -> String {
     );
     let mut text = format!("\n{heading}   ({size})\n{}", render_table(&table));
     for violation in report.violations.iter().take(MAX_PRINTED_VIOLATIONS) {
-        text.push_str(&format!(
-            "  {}\n",
-            terminal.bad(&format!("x {}", describe(violation)))
-        ));
+        text.push_str(&format!("  {}\n", terminal.bad(&format!("x {}", describe(violation)))));
     }
     let shown = report.violations.len().min(MAX_PRINTED_VIOLATIONS) as u64;
     let more = report.violations.len() as u64 - shown + report.more_violations;
@@ -147,10 +144,7 @@ mod tests {
     fn prints_journal_contents_and_violations() {
         let now_ms = 20_454 * 86_400_000;
         let text = rows(&report(), now_ms, Terminal::plain());
-        assert!(
-            text.contains("(3 segments, 3 MiB, oldest: 1 day ago)"),
-            "{text}"
-        );
+        assert!(text.contains("(3 segments, 3 MiB, oldest: 1 day ago)"), "{text}");
         assert!(text.contains("1 901 to 2 000"), "{text}");
         let line = "x c1, at entry 7: record checksum mismatch (file a.wal, byte 9)\n";
         assert_eq!(text.matches(line).count(), MAX_PRINTED_VIOLATIONS);
@@ -165,10 +159,8 @@ mod tests {
         let empty = JournalReport::default();
         assert!(failure(&empty).is_none());
         assert!(rows(&empty, 0, Terminal::plain()).contains("the journal is empty"));
-        let unreadable = JournalReport {
-            unreadable: Some("not a folder".into()),
-            ..JournalReport::default()
-        };
+        let unreadable =
+            JournalReport { unreadable: Some("not a folder".into()), ..JournalReport::default() };
         assert!(failure(&unreadable).is_some());
         assert!(rows(&unreadable, 0, Terminal::plain()).contains("not a folder"));
     }

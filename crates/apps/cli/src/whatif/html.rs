@@ -24,11 +24,8 @@ svg text { fill: currentColor; font-size: 11px; }
 svg line { stroke: #8886; }
 ";
 /// The name and the color of each run.
-const RUNS: [(&str, &str); 3] = [
-    ("Actual", "#6b7280"),
-    ("Baseline", "#3b82f6"),
-    ("New configuration", "#0d9488"),
-];
+const RUNS: [(&str, &str); 3] =
+    [("Actual", "#6b7280"), ("Baseline", "#3b82f6"), ("New configuration", "#0d9488")];
 /// The plot area of a chart, in SVG units. The axis labels are to its left and below it.
 const LEFT: f64 = 52.0;
 const WIDTH: f64 = 300.0;
@@ -42,21 +39,13 @@ struct Measure {
 }
 
 const MEASURES: [Measure; 3] = [
-    Measure {
-        title: "Mean wait",
-        value: |slice| slice.mean_wait_ms,
-        format: format_clock,
-    },
+    Measure { title: "Mean wait", value: |slice| slice.mean_wait_ms, format: format_clock },
     Measure {
         title: "Not answered within the service-level threshold",
         value: |slice| slice.late,
         format: format_number,
     },
-    Measure {
-        title: "Abandoned",
-        value: |slice| slice.abandoned,
-        format: format_number,
-    },
+    Measure { title: "Abandoned", value: |slice| slice.abandoned, format: format_number },
 ];
 
 /// Renders the report, with `notes` about what it covers.
@@ -75,24 +64,17 @@ pub(super) fn render(report: &WhatIfReport, notes: &[String]) -> String {
     for measure in &MEASURES {
         let slices = runs.iter().flat_map(|run| &run.timeline);
         let max = slices.map(measure.value).max().unwrap_or(0);
-        let charts = runs
-            .iter()
-            .zip(RUNS)
-            .map(|(run, style)| chart(run, style, measure, max));
+        let charts = runs.iter().zip(RUNS).map(|(run, style)| chart(run, style, measure, max));
         let (title, charts) = (measure.title, charts.collect::<String>());
         body +=
             &format!("<h2>{title}, by arrival time (UTC)</h2><div class=\"charts\">{charts}</div>");
     }
     let names: BTreeSet<_> = runs.iter().flat_map(|run| run.queues.keys()).collect();
     let queues = names.iter().map(|&name| {
-        (
-            name.as_str(),
-            runs.map(|run| run.queues.get(name).cloned().unwrap_or_default()),
-        )
+        (name.as_str(), runs.map(|run| run.queues.get(name).cloned().unwrap_or_default()))
     });
-    let levels = queues
-        .clone()
-        .map(|(name, runs)| (name, runs.map(|it| format_percent(it.service_level))));
+    let levels =
+        queues.clone().map(|(name, runs)| (name, runs.map(|it| format_percent(it.service_level))));
     body += &table("Service level by queue", levels);
     let waits = queues.map(|(name, runs)| (name, runs.each_ref().map(format_mean_wait)));
     body += &table("Mean wait by queue", waits);
@@ -104,32 +86,21 @@ pub(super) fn render(report: &WhatIfReport, notes: &[String]) -> String {
 
 /// Escapes text for use in an element.
 fn escape(text: &str) -> String {
-    text.replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('>', "&gt;")
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
 fn list(items: &[String]) -> String {
-    let items = items
-        .iter()
-        .map(|item| format!("<li>{}</li>", escape(item)));
+    let items = items.iter().map(|item| format!("<li>{}</li>", escape(item)));
     format!("<ul>{}</ul>", items.collect::<String>())
 }
 
 fn table<'a>(title: &str, rows: impl IntoIterator<Item = (&'a str, [String; 3])>) -> String {
-    let head = RUNS
-        .map(|(name, _)| format!("<th width=\"24%\">{name}</th>"))
-        .concat();
+    let head = RUNS.map(|(name, _)| format!("<th width=\"24%\">{name}</th>")).concat();
     let rows = rows.into_iter().map(|(name, cells)| {
-        let cells = cells
-            .map(|cell| format!("<td>{}</td>", escape(&cell)))
-            .concat();
+        let cells = cells.map(|cell| format!("<td>{}</td>", escape(&cell))).concat();
         format!("<tr><th scope=\"row\">{}</th>{cells}</tr>", escape(name))
     });
-    format!(
-        "<h2>{title}</h2><table><tr><td></td>{head}</tr>{}</table>",
-        rows.collect::<String>()
-    )
+    format!("<h2>{title}</h2><table><tr><td></td>{head}</tr>{}</table>", rows.collect::<String>())
 }
 
 /// Draws one run's bars. The charts of a row share `max`, so their heights are comparable.
@@ -143,18 +114,12 @@ fn chart(run: &RunSummary, (name, color): (&str, &str), measure: &Measure, max: 
         format!("<rect x=\"{x:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"{height:.1}\"><title>{time}: {value}</title></rect>")
     });
     let time = |slice: Option<&TimeSlice>| {
-        slice
-            .map(|it| format_timestamp(it.start_wall_ms))
-            .unwrap_or_default()
+        slice.map(|it| format_timestamp(it.start_wall_ms)).unwrap_or_default()
     };
     let (first, last) = (time(run.timeline.first()), time(run.timeline.last()));
     let (top, title) = ((measure.format)(max), measure.title);
-    let (bars, right, label_x, label_y) = (
-        bars.collect::<String>(),
-        LEFT + WIDTH,
-        LEFT - 6.0,
-        HEIGHT + 16.0,
-    );
+    let (bars, right, label_x, label_y) =
+        (bars.collect::<String>(), LEFT + WIDTH, LEFT - 6.0, HEIGHT + 16.0);
     format!(
         "<figure><figcaption>{name}</figcaption>\
          <svg viewBox=\"0 -10 {right} 142\" role=\"img\" aria-label=\"{title}: {name}\">\

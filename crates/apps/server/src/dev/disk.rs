@@ -82,10 +82,8 @@ mod tests {
     async fn only_the_memory_root_is_hidden_from_the_host() {
         let host = Arc::new(MemoryDisk::default());
         let disk = OverlayDisk::new(host.clone());
-        let options = OpenFileOptions {
-            create: platform::CreateMode::New,
-            queue: platform::DiskQueue::Bulk,
-        };
+        let options =
+            OpenFileOptions { create: platform::CreateMode::New, queue: platform::DiskQueue::Bulk };
         let (state, ca) = (Path::new("/memory/identity"), Path::new("/etc/ca.pem"));
         disk.open(state, options).await.unwrap();
         host.open(ca, options).await.unwrap();

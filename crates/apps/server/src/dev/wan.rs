@@ -33,16 +33,8 @@ const CHUNKS_MAX: usize = 1_024;
 
 /// Returns the timing profile that suits the simulated round-trip times.
 pub(super) fn profile() -> TimingProfile {
-    let longest = ROUND_TRIPS_MS
-        .iter()
-        .map(|(_, _, ms)| *ms)
-        .max()
-        .unwrap_or(0);
-    if longest > REGIONAL_MS_MAX {
-        TimingProfile::Global
-    } else {
-        TimingProfile::Regional
-    }
+    let longest = ROUND_TRIPS_MS.iter().map(|(_, _, ms)| *ms).max().unwrap_or(0);
+    if longest > REGIONAL_MS_MAX { TimingProfile::Global } else { TimingProfile::Regional }
 }
 
 /// Returns the one-way delay between two sites.
@@ -65,10 +57,7 @@ impl WanLinks {
     /// Creates links with realistic latency if `delayed` is true, and without any otherwise.
     #[must_use]
     pub fn new(delayed: bool) -> Self {
-        Self {
-            delayed,
-            ports: Arc::default(),
-        }
+        Self { delayed, ports: Arc::default() }
     }
 
     /// Wraps the network of `env` with the latency that a node at `site` sees.
@@ -101,9 +90,7 @@ impl Network for DelayedNetwork {
 
     async fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
         let listener = self.inner.listen(addr).await?;
-        self.ports
-            .lock()
-            .insert(listener.local_addr()?.port(), self.site.clone());
+        self.ports.lock().insert(listener.local_addr()?.port(), self.site.clone());
         Ok(listener)
     }
 
@@ -112,10 +99,7 @@ impl Network for DelayedNetwork {
     }
 
     async fn dial(&self, addr: &str) -> io::Result<BoxConn> {
-        let port = addr
-            .rsplit(':')
-            .next()
-            .and_then(|port| port.parse::<u16>().ok());
+        let port = addr.rsplit(':').next().and_then(|port| port.parse::<u16>().ok());
         let to = port.and_then(|port| self.ports.lock().get(&port).cloned());
         let delay = to.map_or(Duration::ZERO, |to| one_way(&self.site, &to));
         // The TCP handshake takes one round trip.
@@ -140,9 +124,7 @@ where
     B: tokio::io::AsyncWrite + Send + 'static,
 {
     let (sender, receiver) = mailbox::bounded("wan", CHUNKS_MAX);
-    executor
-        .spawn("wan read", read(from, sender, delay))
-        .detach();
+    executor.spawn("wan read", read(from, sender, delay)).detach();
     executor.spawn("wan write", write(receiver, to)).detach();
 }
 
@@ -160,12 +142,7 @@ async fn read<A: tokio::io::AsyncRead>(
         };
         // An empty chunk marks the end of the stream.
         let ended = !matches!(read, Ok(more) if more > 0);
-        if sender
-            .send((Instant::now() + delay, chunk.freeze()))
-            .await
-            .is_err()
-            || ended
-        {
+        if sender.send((Instant::now() + delay, chunk.freeze())).await.is_err() || ended {
             return;
         }
     }

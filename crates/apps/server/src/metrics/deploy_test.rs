@@ -20,9 +20,7 @@ fn read_deploy_file(name: &str) -> String {
 /// Returns the metric names that appear in `text`.
 fn series(text: &str) -> BTreeSet<&str> {
     let words = text.split(|letter: char| !(letter.is_ascii_alphanumeric() || letter == '_'));
-    words
-        .filter(|word| word.starts_with("antiphon_") || word.starts_with("process_"))
-        .collect()
+    words.filter(|word| word.starts_with("antiphon_") || word.starts_with("process_")).collect()
 }
 
 /// Returns the unquoted value of every YAML line that starts with `key`.
@@ -37,9 +35,7 @@ fn values<'t>(text: &'t str, key: &str) -> Vec<&'t str> {
 /// Returns the link anchors of the second-level headings in a Markdown document.
 fn anchors(markdown: &str) -> BTreeSet<String> {
     let headings = markdown.lines().filter_map(|line| line.strip_prefix("## "));
-    headings
-        .map(|heading| heading.to_lowercase().replace(' ', "-"))
-        .collect()
+    headings.map(|heading| heading.to_lowercase().replace(' ', "-")).collect()
 }
 
 #[test]
@@ -47,11 +43,7 @@ fn alerts_and_runbook_sections_match() {
     let alerts = read_deploy_file("alerts.yml");
     let names = values(&alerts, "alert");
     let links = values(&alerts, "runbook");
-    assert_eq!(
-        names.len(),
-        links.len(),
-        "every alert must link to a runbook section"
-    );
+    assert_eq!(names.len(), links.len(), "every alert must link to a runbook section");
     assert!(names.len() >= 12, "{names:?}");
     let linked: BTreeSet<String> = links
         .iter()
@@ -83,10 +75,7 @@ fn every_alert_has_a_test_in_which_it_fires() {
     let tests = read_deploy_file("alerts_test.yml");
     let expected = expected(&tests);
     for name in values(&read_deploy_file("alerts.yml"), "alert") {
-        assert!(
-            expected.contains(name),
-            "no alert rule test expects {name} to fire"
-        );
+        assert!(expected.contains(name), "no alert rule test expects {name} to fire");
     }
 }
 
@@ -101,9 +90,7 @@ fn alert_expected_only_to_stay_silent_is_not_covered() {
 #[test]
 fn runbook_recommends_skip_before_replacing_halted_replica() {
     let runbook = read_deploy_file("runbook.md");
-    let section = runbook
-        .split("\n## ")
-        .find(|section| section.starts_with("Replica halted"));
+    let section = runbook.split("\n## ").find(|section| section.starts_with("Replica halted"));
     let section = section.unwrap();
     let skip = section.find("`antiphon cell skip --cell c1 --index INDEX --reason TEXT`");
     let replace = section.find("join a new");
@@ -123,10 +110,7 @@ fn find_metric(name: &str) -> Option<MetricDesc> {
 fn alerts_and_runbook_use_existing_metrics() {
     for file in ["alerts.yml", "alerts_test.yml", "runbook.md"] {
         for name in series(&read_deploy_file(file)) {
-            assert!(
-                find_metric(name).is_some(),
-                "{file} refers to unknown metric {name}"
-            );
+            assert!(find_metric(name).is_some(), "{file} refers to unknown metric {name}");
         }
     }
 }
@@ -136,9 +120,7 @@ fn selector_labels<'t>(expression: &'t str, name: &str) -> Vec<&'t str> {
     let after_name = expression.split(name).skip(1);
     let selectors = after_name.filter_map(|rest| rest.strip_prefix('{')?.split('}').next());
     let referenced = selectors.flat_map(|selector| selector.split(','));
-    referenced
-        .filter_map(|pair| pair.split(['=', '!']).next())
-        .collect()
+    referenced.filter_map(|pair| pair.split(['=', '!']).next()).collect()
 }
 
 /// Returns an error for each unknown metric or label in a PromQL expression.
@@ -181,30 +163,18 @@ fn dashboard_uses_existing_metrics_and_labels() {
         for target in targets {
             assert_eq!(target["datasource"]["uid"], "${datasource}", "{title}");
             let expression = target["expr"].as_str().unwrap();
-            assert_eq!(
-                expression_errors(expression),
-                Vec::<String>::new(),
-                "{title}"
-            );
+            assert_eq!(expression_errors(expression), Vec::<String>::new(), "{title}");
             referenced.extend(series(expression).into_iter().map(str::to_owned));
         }
     }
     for variable in dashboard["templating"]["list"].as_array().unwrap() {
         for name in series(variable["definition"].as_str().unwrap_or_default()) {
-            assert!(
-                find_metric(name).is_some(),
-                "a dashboard variable uses unknown metric {name}"
-            );
+            assert!(find_metric(name).is_some(), "a dashboard variable uses unknown metric {name}");
         }
     }
-    let subjects = [
-        "RPCs", "Raft", "Disk", "Archive", "Queues", "Agents", "Channels",
-    ];
+    let subjects = ["RPCs", "Raft", "Disk", "Archive", "Queues", "Agents", "Channels"];
     assert_eq!(rows, subjects);
-    for name in [
-        "antiphon_rpc_requests_total",
-        "antiphon_rpc_duration_seconds_bucket",
-    ] {
+    for name in ["antiphon_rpc_requests_total", "antiphon_rpc_duration_seconds_bucket"] {
         assert!(
             referenced.contains(name),
             "the dashboard must show request rate, errors and latency, but does not use {name}"

@@ -24,24 +24,14 @@ fn metric_names_are_unique_and_follow_conventions() {
     for series in table() {
         let name = series.name;
         assert!(names.insert(name), "{name} is declared twice");
-        assert_eq!(
-            name.ends_with("_total"),
-            series.kind == MetricKind::Counter,
-            "{name}"
-        );
-        assert!(
-            name.starts_with("antiphon_") || name.starts_with("process_"),
-            "{name}"
-        );
+        assert_eq!(name.ends_with("_total"), series.kind == MetricKind::Counter, "{name}");
+        assert!(name.starts_with("antiphon_") || name.starts_with("process_"), "{name}");
         assert!(series.help.ends_with('.'), "{name}: {}", series.help);
         for unit in ["_ms", "_us", "_mib", "_percent"] {
             assert!(!name.contains(unit), "{name}");
         }
         for label in series.labels {
-            assert!(
-                !["conversation", "customer", "agent"].contains(label),
-                "{name}"
-            );
+            assert!(!["conversation", "customer", "agent"].contains(label), "{name}");
         }
     }
 }

@@ -43,11 +43,7 @@ fn full_mailbox_returns_the_message() {
 
 #[test]
 fn idle_mailbox_is_small_and_frees_burst_capacity() {
-    assert!(
-        size_of::<Shared<u64>>() <= 192,
-        "{}",
-        size_of::<Shared<u64>>()
-    );
+    assert!(size_of::<Shared<u64>>() <= 192, "{}", size_of::<Shared<u64>>());
     let (sender, mut receiver) = bounded("test", 256);
     let capacity = |sender: &Sender<u64>| sender.shared.state.lock().queue.capacity();
     assert_eq!(capacity(&sender), 0);
@@ -97,10 +93,7 @@ async fn blocked_senders_proceed_in_fifo_order() {
     assert!(poll!(&mut first).is_pending());
     assert!(poll!(&mut second).is_pending());
     assert_eq!(receiver.recv().await, Some(0));
-    assert!(
-        poll!(&mut second).is_pending(),
-        "the first sender should go first"
-    );
+    assert!(poll!(&mut second).is_pending(), "the first sender should go first");
     assert_eq!(first.await, Ok(()));
     assert_eq!(receiver.recv().await, Some(1));
     assert_eq!(second.await, Ok(()));
@@ -135,10 +128,7 @@ async fn closed_mailbox_delivers_queued_and_reserved_messages() {
     filled.send(2);
     assert_eq!(next.await, Some(2));
     let task = Arc::new(WakeFlag::default());
-    assert!(
-        task.poll_receiver(&mut receiver).is_pending(),
-        "one permit is outstanding"
-    );
+    assert!(task.poll_receiver(&mut receiver).is_pending(), "one permit is outstanding");
     drop(unused);
     assert!(task.was_woken());
     assert_eq!(task.poll_receiver(&mut receiver), Poll::Ready(None));
@@ -157,16 +147,10 @@ async fn dropping_the_receiver_notifies_senders_and_drops_queued_messages() {
     drop(receiver);
     closed.await;
     assert_eq!(waiting.await.err(), Some(Closed { name: "test" }));
-    assert!(
-        answered.try_recv().is_err(),
-        "the queued reply channel should be dropped"
-    );
+    assert!(answered.try_recv().is_err(), "the queued reply channel should be dropped");
     let (late, mut unread) = tokio::sync::oneshot::channel();
     permit.send(late);
-    assert!(matches!(
-        unread.try_recv(),
-        Err(tokio::sync::oneshot::error::TryRecvError::Closed)
-    ));
+    assert!(matches!(unread.try_recv(), Err(tokio::sync::oneshot::error::TryRecvError::Closed)));
     assert!(sender.closed().now_or_never().is_some());
 }
 

@@ -19,9 +19,7 @@ pub struct ManualClock {
 
 impl Default for ManualClock {
     fn default() -> Self {
-        Self {
-            now_ms: Arc::new(AtomicU64::new(START_MS)),
-        }
+        Self { now_ms: Arc::new(AtomicU64::new(START_MS)) }
     }
 }
 

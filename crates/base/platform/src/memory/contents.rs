@@ -38,11 +38,8 @@ impl FileState {
     pub(super) fn write(&mut self, offset: u64, new: Bytes) {
         let (start, len_before) = (offset as usize, self.bytes.len());
         let end = start + new.len();
-        let old = self
-            .bytes
-            .get(start.min(len_before)..end.min(len_before))
-            .unwrap_or_default()
-            .to_vec();
+        let old =
+            self.bytes.get(start.min(len_before)..end.min(len_before)).unwrap_or_default().to_vec();
         self.put(start, &new);
         let len_after = self.bytes.len();
         self.writes.push(Write {
@@ -80,16 +77,9 @@ impl FileState {
     }
 
     pub(super) fn mark_unsynced_as(&mut self, status: SyncStatus) {
-        let open = self
-            .writes
-            .iter_mut()
-            .filter(|write| write.status == SyncStatus::Unsynced);
+        let open = self.writes.iter_mut().filter(|write| write.status == SyncStatus::Unsynced);
         open.for_each(|write| write.status = status);
-        if self
-            .writes
-            .iter()
-            .all(|write| write.status == SyncStatus::Synced)
-        {
+        if self.writes.iter().all(|write| write.status == SyncStatus::Synced) {
             self.writes.clear();
         }
     }

@@ -7,18 +7,9 @@ use std::path::{Path, PathBuf};
 /// A change to a directory entry. `file` is an index into the disk's list of files.
 #[derive(Clone)]
 pub(super) enum DirEntryChange {
-    Created {
-        path: PathBuf,
-        file: usize,
-    },
-    Removed {
-        path: PathBuf,
-    },
-    Renamed {
-        from: PathBuf,
-        to: PathBuf,
-        file: usize,
-    },
+    Created { path: PathBuf, file: usize },
+    Removed { path: PathBuf },
+    Renamed { from: PathBuf, to: PathBuf, file: usize },
 }
 
 impl DirEntryChange {

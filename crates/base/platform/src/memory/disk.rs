@@ -71,10 +71,7 @@ impl MemoryDisk {
         let mut state = self.state.lock();
         state.crash(unsynced);
         state.incarnation += 1;
-        Self {
-            state: self.state.clone(),
-            incarnation: state.incarnation,
-        }
+        Self { state: self.state.clone(), incarnation: state.incarnation }
     }
 
     /// Returns an independent disk with this disk's current files, all of them synced, like a volume
@@ -82,22 +79,14 @@ impl MemoryDisk {
     #[must_use]
     pub fn snapshot(&self) -> Self {
         let state = self.state.lock();
-        let mut copy = State {
-            damaged: true,
-            ..State::default()
-        };
+        let mut copy = State { damaged: true, ..State::default() };
         for (path, file) in &state.names {
             copy.names.insert(path.clone(), copy.files.len());
-            copy.files.push(FileState {
-                bytes: state.files[*file].bytes.clone(),
-                writes: Vec::new(),
-            });
+            copy.files
+                .push(FileState { bytes: state.files[*file].bytes.clone(), writes: Vec::new() });
         }
         copy.durable_names = copy.names.clone();
-        Self {
-            state: Arc::new(Mutex::new(copy)),
-            incarnation: 0,
-        }
+        Self { state: Arc::new(Mutex::new(copy)), incarnation: 0 }
     }
 
     /// Corrupts a file by XORing the bytes at `offset` with `mask`. The change is immediately
@@ -152,9 +141,7 @@ impl MemoryDisk {
         let state = self.state.lock();
         let size = |file: &usize| state.files[*file].bytes.len() as u64;
         let files = state.names.iter();
-        files
-            .map(|(path, file)| (path.clone(), size(file)))
-            .collect()
+        files.map(|(path, file)| (path.clone(), size(file))).collect()
     }
 
     /// Returns the sorted paths of all files.
@@ -182,9 +169,7 @@ impl MemoryDisk {
         job: impl FnOnce(&mut State) -> io::Result<T>,
     ) -> io::Result<T> {
         let mut state = self.state.lock();
-        let done = state
-            .check_power(self.incarnation)
-            .and_then(|()| job(&mut state));
+        let done = state.check_power(self.incarnation).and_then(|()| job(&mut state));
         done.map_err(|error| with_path_context(error, operation, path))
     }
 }
@@ -213,10 +198,7 @@ impl State {
                 let file = self.files.len();
                 self.files.push(FileState::default());
                 self.names.insert(path.to_owned(), file);
-                self.unsynced_names.push(DirEntryChange::Created {
-                    path: path.to_owned(),
-                    file,
-                });
+                self.unsynced_names.push(DirEntryChange::Created { path: path.to_owned(), file });
                 Ok(file)
             }
         }
@@ -233,15 +215,8 @@ impl State {
     }
 
     fn free_bytes(&self) -> u64 {
-        let used: u64 = self
-            .names
-            .values()
-            .map(|&file| self.files[file].bytes.len() as u64)
-            .sum();
-        self.faults
-            .capacity_bytes
-            .unwrap_or(u64::MAX / 2)
-            .saturating_sub(used)
+        let used: u64 = self.names.values().map(|&file| self.files[file].bytes.len() as u64).sum();
+        self.faults.capacity_bytes.unwrap_or(u64::MAX / 2).saturating_sub(used)
     }
 
     fn is_read_only(&self, file: usize) -> bool {
@@ -314,10 +289,7 @@ impl State {
         self.faults = Faults {
             capacity_bytes: self.faults.capacity_bytes,
             read_only_dir: self.faults.read_only_dir,
-            sync: self
-                .faults
-                .sync
-                .filter(|fault| *fault == SyncFault::Forever),
+            sync: self.faults.sync.filter(|fault| *fault == SyncFault::Forever),
             ..Faults::default()
         };
     }
@@ -326,10 +298,7 @@ impl State {
     fn power_loss(&mut self, torn: Option<&Random>) {
         let changes = std::mem::take(&mut self.unsynced_names);
         let kept = torn.map_or(0, |random| random.below(changes.len() as u64 + 1));
-        changes
-            .iter()
-            .take(kept as usize)
-            .for_each(|change| change.apply(&mut self.durable_names));
+        changes.iter().take(kept as usize).for_each(|change| change.apply(&mut self.durable_names));
         self.names = self.durable_names.clone();
         self.files.iter_mut().for_each(|file| file.power_loss(torn));
     }
@@ -344,22 +313,14 @@ impl Disk for MemoryDisk {
 
     async fn open(&self, path: &Path, open: OpenFileOptions) -> io::Result<Arc<dyn DiskFile>> {
         let file = self.run_operation("open", path, |state| state.open(path, open.create))?;
-        Ok(Arc::new(MemoryFile {
-            disk: self.clone(),
-            path: path.to_owned(),
-            file,
-        }))
+        Ok(Arc::new(MemoryFile { disk: self.clone(), path: path.to_owned(), file }))
     }
 
     async fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.run_operation("rename", from, |state| {
             let file = state.names.remove(from).ok_or(io::ErrorKind::NotFound)?;
             state.names.insert(to.to_owned(), file);
-            let change = DirEntryChange::Renamed {
-                from: from.to_owned(),
-                to: to.to_owned(),
-                file,
-            };
+            let change = DirEntryChange::Renamed { from: from.to_owned(), to: to.to_owned(), file };
             state.unsynced_names.push(change);
             Ok(())
         })
@@ -368,9 +329,7 @@ impl Disk for MemoryDisk {
     async fn remove(&self, path: &Path) -> io::Result<()> {
         self.run_operation("remove", path, |state| {
             state.names.remove(path).ok_or(io::ErrorKind::NotFound)?;
-            state.unsynced_names.push(DirEntryChange::Removed {
-                path: path.to_owned(),
-            });
+            state.unsynced_names.push(DirEntryChange::Removed { path: path.to_owned() });
             Ok(())
         })
     }
@@ -386,10 +345,7 @@ impl Disk for MemoryDisk {
 
     async fn list_dirs(&self, dir: &Path) -> io::Result<Vec<String>> {
         self.run_operation("list", dir, |state| {
-            let below = state
-                .names
-                .keys()
-                .filter_map(|path| path.strip_prefix(dir).ok());
+            let below = state.names.keys().filter_map(|path| path.strip_prefix(dir).ok());
             let mut dirs: Vec<String> = below
                 .filter(|path| path.components().count() > 1)
                 .filter_map(|path| Some(path.iter().next()?.to_string_lossy().into_owned()))
@@ -420,11 +376,7 @@ impl Disk for MemoryDisk {
             state.locks.insert(path.to_owned(), state.next_lock);
             Ok(state.next_lock)
         })?;
-        Ok(DiskLock::new(LockGuard {
-            disk: self.clone(),
-            path: path.to_owned(),
-            number,
-        }))
+        Ok(DiskLock::new(LockGuard { disk: self.clone(), path: path.to_owned(), number }))
     }
 }
 
@@ -475,14 +427,12 @@ impl DiskFile for MemoryFile {
 
     async fn commit(&self, commit: Commit) -> io::Result<()> {
         let trailer_at = commit.offset + commit.bytes.len() as u64;
-        self.run_operation("write", |state| {
-            state.write(self.file, commit.offset, commit.bytes)
-        })?;
+        self.run_operation("write", |state| state.write(self.file, commit.offset, commit.bytes))?;
         self.sync().await?;
         // Ignore an error writing the trailer. After a power loss, the next operation fails too.
-        drop(self.run_operation("write", |state| {
-            state.write(self.file, trailer_at, commit.trailer)
-        }));
+        drop(
+            self.run_operation("write", |state| state.write(self.file, trailer_at, commit.trailer)),
+        );
         Ok(())
     }
 

@@ -36,9 +36,7 @@ impl IndexFactory for MemoryIndexes {
 impl Index for MemoryIndex {
     fn last_within(&self, low: &[u8], high: &[u8]) -> Result<Option<IndexEntry>, IndexError> {
         let mut range = self.pairs.range(low.to_vec()..=high.to_vec());
-        Ok(range
-            .next_back()
-            .map(|(key, value)| (key.clone(), value.clone())))
+        Ok(range.next_back().map(|(key, value)| (key.clone(), value.clone())))
     }
 
     fn scan_prefix(

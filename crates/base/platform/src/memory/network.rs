@@ -69,10 +69,7 @@ impl Network for MemoryNetwork {
     async fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
         let (port, backlog) = bounded("backlog", BACKLOG_MAX);
         let chosen = self.bind_port(addr.port(), port)?;
-        Ok(Box::new(MemoryListener {
-            addr: SocketAddr::new(addr.ip(), chosen),
-            backlog,
-        }))
+        Ok(Box::new(MemoryListener { addr: SocketAddr::new(addr.ip(), chosen), backlog }))
     }
 
     async fn dial(&self, addr: &str) -> io::Result<BoxConn> {
@@ -85,18 +82,13 @@ impl Network for MemoryNetwork {
                 format!("cannot connect to {addr}: refused"),
             )
         };
-        let number = addr
-            .rsplit(':')
-            .next()
-            .and_then(|port| port.parse::<u16>().ok());
+        let number = addr.rsplit(':').next().and_then(|port| port.parse::<u16>().ok());
         let port = number
             .and_then(|number| self.ports.lock().get(&number).cloned())
             .ok_or_else(refused)?;
         let (near, far) = duplex(WINDOW_BYTES);
         let from = SocketAddr::from(([127, 0, 0, 1], 0));
-        port.send((Box::new(far), from))
-            .await
-            .map_err(|_| refused())?;
+        port.send((Box::new(far), from)).await.map_err(|_| refused())?;
         Ok(Box::new(near))
     }
 }
@@ -113,10 +105,7 @@ impl Listener for MemoryListener {
     }
 
     async fn accept(&mut self) -> io::Result<(BoxConn, SocketAddr)> {
-        self.backlog
-            .recv()
-            .await
-            .ok_or_else(|| io::ErrorKind::NotConnected.into())
+        self.backlog.recv().await.ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
 }
 
@@ -128,10 +117,7 @@ mod tests {
     #[tokio::test]
     async fn dial_succeeds_until_the_listener_is_dropped() {
         let network = MemoryNetwork::default();
-        let mut listener = network
-            .listen("127.0.0.1:0".parse().unwrap())
-            .await
-            .unwrap();
+        let mut listener = network.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let addr = listener.local_addr().unwrap().to_string();
         let mut near = network.dial(&addr).await.unwrap();
         let (mut far, _) = listener.accept().await.unwrap();

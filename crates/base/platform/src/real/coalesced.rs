@@ -31,12 +31,7 @@ pub(super) struct Coalesced<S> {
 
 impl<S> Coalesced<S> {
     pub(super) fn new(stream: S) -> Self {
-        Self {
-            stream,
-            pending: Vec::new(),
-            written: 0,
-            yielded: false,
-        }
+        Self { stream, pending: Vec::new(), written: 0, yielded: false }
     }
 
     /// Converts the underlying stream, preserving any buffered bytes.
@@ -173,10 +168,7 @@ mod tests {
 
     #[tokio::test]
     async fn partial_writes_preserve_order() {
-        let writer = RecordingWriter {
-            at_most: Some(3),
-            ..RecordingWriter::default()
-        };
+        let writer = RecordingWriter { at_most: Some(3), ..RecordingWriter::default() };
         let mut conn = Coalesced::new(writer);
         conn.write_all(b"a longer text").await.unwrap();
         conn.flush().await.unwrap();

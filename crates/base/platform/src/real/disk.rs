@@ -44,19 +44,14 @@ struct Worker {
 }
 
 impl Worker {
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "the production disk owns its threads"
-    )]
+    #[allow(clippy::disallowed_methods, reason = "the production disk owns its threads")]
     fn start(name: &str) -> io::Result<Self> {
         let (jobs, mut queue) = mpsc::channel::<Job>(QUEUED_OPERATIONS_MAX);
-        thread::Builder::new()
-            .name(name.to_owned())
-            .spawn(move || {
-                while let Some(job) = queue.blocking_recv() {
-                    job();
-                }
-            })?;
+        thread::Builder::new().name(name.to_owned()).spawn(move || {
+            while let Some(job) = queue.blocking_recv() {
+                job();
+            }
+        })?;
         Ok(Self { jobs })
     }
 
@@ -64,8 +59,7 @@ impl Worker {
         &self,
         job: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        self.run_with_reply(move |reply| drop(reply.send(job())))
-            .await
+        self.run_with_reply(move |reply| drop(reply.send(job()))).await
     }
 
     async fn run_with_reply<T: Send + 'static>(
@@ -73,10 +67,7 @@ impl Worker {
         job: impl FnOnce(oneshot::Sender<io::Result<T>>) + Send + 'static,
     ) -> io::Result<T> {
         let (reply, answer) = oneshot::channel();
-        self.jobs
-            .send(Box::new(move || job(reply)))
-            .await
-            .map_err(|_| thread_gone())?;
+        self.jobs.send(Box::new(move || job(reply))).await.map_err(|_| thread_gone())?;
         answer.await.map_err(|_| thread_gone())?
     }
 }
@@ -169,9 +160,7 @@ impl Disk for RealDisk {
     }
 
     async fn open(&self, path: &Path, open: OpenFileOptions) -> io::Result<Arc<dyn DiskFile>> {
-        let file = self
-            .run("open", path, move |path| options(open.create).open(path))
-            .await?;
+        let file = self.run("open", path, move |path| options(open.create).open(path)).await?;
         let worker = match open.queue {
             DiskQueue::Commit => self.commit.clone(),
             DiskQueue::Bulk => self.bulk.clone(),
@@ -196,8 +185,7 @@ impl Disk for RealDisk {
 
     async fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let to = to.to_owned();
-        self.run("rename", from, move |from| fs::rename(from, to))
-            .await
+        self.run("rename", from, move |from| fs::rename(from, to)).await
     }
 
     async fn remove(&self, path: &Path) -> io::Result<()> {
@@ -205,13 +193,11 @@ impl Disk for RealDisk {
     }
 
     async fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        self.run("list", dir, |dir| names_in(dir, FileType::is_file))
-            .await
+        self.run("list", dir, |dir| names_in(dir, FileType::is_file)).await
     }
 
     async fn list_dirs(&self, dir: &Path) -> io::Result<Vec<String>> {
-        self.run("list", dir, |dir| names_in(dir, FileType::is_dir))
-            .await
+        self.run("list", dir, |dir| names_in(dir, FileType::is_dir)).await
     }
 
     async fn sync_dir(&self, dir: &Path) -> io::Result<()> {
@@ -331,19 +317,14 @@ impl OpenFile {
 #[async_trait]
 impl DiskFile for RealFile {
     async fn write_at(&self, offset: u64, bytes: Bytes) -> io::Result<()> {
-        self.run("write", move |file| write_all_at(file, &bytes, offset))
-            .await
+        self.run("write", move |file| write_all_at(file, &bytes, offset)).await
     }
 
     async fn commit(&self, commit: Commit) -> io::Result<()> {
         let file = self.file.clone();
         self.worker
             .run_with_reply(move |reply| {
-                let Commit {
-                    offset,
-                    bytes,
-                    trailer,
-                } = commit;
+                let Commit { offset, bytes, trailer } = commit;
                 let synced = file
                     .guarded("write", |file| write_all_at(file, &bytes, offset))
                     .and_then(|()| file.guarded("sync", File::sync_data));
@@ -358,8 +339,7 @@ impl DiskFile for RealFile {
     }
 
     async fn read_at(&self, offset: u64, len: usize) -> io::Result<Bytes> {
-        self.run("read", move |file| read_up_to(file, offset, len))
-            .await
+        self.run("read", move |file| read_up_to(file, offset, len)).await
     }
 
     async fn truncate(&self, len: u64) -> io::Result<()> {
@@ -371,8 +351,7 @@ impl DiskFile for RealFile {
     }
 
     async fn len(&self) -> io::Result<u64> {
-        self.run("get the length of", |file| Ok(file.metadata()?.len()))
-            .await
+        self.run("get the length of", |file| Ok(file.metadata()?.len())).await
     }
 }
 
@@ -399,10 +378,7 @@ mod tests {
     async fn committed_data_and_trailer_can_be_read_back() {
         let dir = tempfile::tempdir().unwrap();
         let disk = RealDisk::start().unwrap();
-        let open = OpenFileOptions {
-            create: CreateMode::New,
-            queue: DiskQueue::Commit,
-        };
+        let open = OpenFileOptions { create: CreateMode::New, queue: DiskQueue::Commit };
         let file = disk.open(&dir.path().join("log"), open).await.unwrap();
         let commit = Commit {
             offset: 4,
@@ -425,10 +401,7 @@ mod tests {
             descriptors.any(|it| fs::read_link(it.path()).is_ok_and(|target| target == path))
         };
         let disk = RealDisk::start().unwrap();
-        let open = OpenFileOptions {
-            create: CreateMode::New,
-            queue: DiskQueue::Commit,
-        };
+        let open = OpenFileOptions { create: CreateMode::New, queue: DiskQueue::Commit };
         let file = disk.open(&path, open).await.unwrap();
         let (resume, paused) = oneshot::channel::<()>();
         let pause = Box::new(move || paused.blocking_recv().unwrap());
@@ -478,10 +451,7 @@ mod tests {
         let path = dir.path().join("lock");
         let disk = RealDisk::start().unwrap();
         let held = disk.lock(&path).await.unwrap();
-        assert_eq!(
-            disk.lock(&path).await.unwrap_err().kind(),
-            io::ErrorKind::WouldBlock
-        );
+        assert_eq!(disk.lock(&path).await.unwrap_err().kind(), io::ErrorKind::WouldBlock);
         drop(held);
         disk.lock(&path).await.unwrap();
     }
@@ -499,19 +469,9 @@ mod tests {
     #[tokio::test]
     async fn error_includes_operation_and_path() {
         let disk = RealDisk::start().unwrap();
-        let open = OpenFileOptions {
-            create: CreateMode::Never,
-            queue: DiskQueue::Bulk,
-        };
-        let error = disk
-            .open(Path::new("/nowhere/file"), open)
-            .await
-            .err()
-            .unwrap();
+        let open = OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk };
+        let error = disk.open(Path::new("/nowhere/file"), open).await.err().unwrap();
         assert_eq!(error.kind(), io::ErrorKind::NotFound);
-        assert!(
-            error.to_string().starts_with("cannot open /nowhere/file"),
-            "{error}"
-        );
+        assert!(error.to_string().starts_with("cannot open /nowhere/file"), "{error}");
     }
 }

@@ -31,9 +31,8 @@ pub struct Tcp;
 #[async_trait]
 impl Network for Tcp {
     async fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
-        let listener = TcpListener::bind(addr)
-            .await
-            .map_err(|error| explain_bind_error(error, addr))?;
+        let listener =
+            TcpListener::bind(addr).await.map_err(|error| explain_bind_error(error, addr))?;
         Ok(Box::new(Port { listener }))
     }
 
@@ -133,10 +132,8 @@ mod tests {
             (near, far)
         });
         second.block_on(async {
-            let (mut near, mut far) = (
-                near.move_to_current_runtime().unwrap(),
-                far.move_to_current_runtime().unwrap(),
-            );
+            let (mut near, mut far) =
+                (near.move_to_current_runtime().unwrap(), far.move_to_current_runtime().unwrap());
             first.shutdown_background();
             near.write_all(b"and after").await.unwrap();
             near.flush().await.unwrap();
@@ -165,9 +162,6 @@ mod tests {
         let addr = first.local_addr().unwrap();
         let error = Tcp.listen(addr).await.err().unwrap();
         assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
-        assert!(
-            error.to_string().contains(&addr.port().to_string()),
-            "{error}"
-        );
+        assert!(error.to_string().contains(&addr.port().to_string()), "{error}");
     }
 }

@@ -44,19 +44,13 @@ impl ProcessUsage {
     /// Creates a reader for the current process.
     #[must_use]
     pub fn current() -> Self {
-        Self {
-            dir: PathBuf::from("/proc/self"),
-            is_current: true,
-        }
+        Self { dir: PathBuf::from("/proc/self"), is_current: true }
     }
 
     /// Creates a reader for the process with the given ID.
     #[must_use]
     pub fn for_pid(pid: u32) -> Self {
-        Self {
-            dir: PathBuf::from(format!("/proc/{pid}")),
-            is_current: false,
-        }
+        Self { dir: PathBuf::from(format!("/proc/{pid}")), is_current: false }
     }
 
     fn read(&self, name: &str) -> Option<String> {
@@ -70,12 +64,7 @@ impl ResourceUsage for ProcessUsage {
     }
 
     fn resident_bytes(&self) -> Option<u64> {
-        let pages = self
-            .read("statm")?
-            .split_whitespace()
-            .nth(1)?
-            .parse::<u64>()
-            .ok()?;
+        let pages = self.read("statm")?.split_whitespace().nth(1)?.parse::<u64>().ok()?;
         Some(pages * PAGE_BYTES)
     }
 
@@ -86,9 +75,7 @@ impl ResourceUsage for ProcessUsage {
 
     fn open_files_max(&self) -> Option<u64> {
         // Reading the limit from `/proc` would itself need a file descriptor.
-        self.is_current
-            .then(|| getrlimit(Resource::Nofile).current)
-            .flatten()
+        self.is_current.then(|| getrlimit(Resource::Nofile).current).flatten()
     }
 }
 

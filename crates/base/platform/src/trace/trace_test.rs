@@ -10,9 +10,7 @@ fn parent() -> TraceParent {
 
 #[test]
 fn traceparent_round_trips() {
-    let TraceParent::Sampled(trace) = parent() else {
-        panic!("the sampled flag is set")
-    };
+    let TraceParent::Sampled(trace) = parent() else { panic!("the sampled flag is set") };
     assert_eq!(trace.id, 0x0af7_6519_16cd_43dd_8448_eb21_1c80_319c);
     assert_eq!(trace.span, 0xb7ad_6b71_6920_3331);
     assert_eq!(trace.to_string(), PARENT);
@@ -36,10 +34,6 @@ fn malformed_traceparent_is_rejected() {
         PARENT[..PARENT.len() - 1].to_owned(),
         PARENT.replace('b', "+"),
     ] {
-        assert_eq!(
-            text.parse::<TraceParent>(),
-            Err(InvalidTraceParent),
-            "{text}"
-        );
+        assert_eq!(text.parse::<TraceParent>(), Err(InvalidTraceParent), "{text}");
     }
 }

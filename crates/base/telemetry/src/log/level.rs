@@ -70,16 +70,9 @@ impl LogFilter {
         configured: &str,
     ) -> Result<(reload::Layer<EnvFilter, Registry>, Self), LogError> {
         let (filter, handle) = reload::Layer::new(parse_filter(configured)?);
-        let state = State {
-            configured: configured.to_owned(),
-            manual_override: None,
-            override_count: 0,
-        };
-        let shared = Shared {
-            handle,
-            state: Mutex::new(state),
-            expiry_task: Mutex::new(None),
-        };
+        let state =
+            State { configured: configured.to_owned(), manual_override: None, override_count: 0 };
+        let shared = Shared { handle, state: Mutex::new(state), expiry_task: Mutex::new(None) };
         Ok((filter, Self(Arc::new(shared))))
     }
 
@@ -89,19 +82,11 @@ impl LogFilter {
         let state = self.0.state.lock();
         let configured = state.configured.clone();
         match &state.manual_override {
-            None => LogFilterStatus {
-                filter: configured.clone(),
-                configured,
-                remaining: None,
-            },
+            None => LogFilterStatus { filter: configured.clone(), configured, remaining: None },
             Some(manual_override) => LogFilterStatus {
                 filter: manual_override.filter.clone(),
                 configured,
-                remaining: Some(
-                    manual_override
-                        .until
-                        .saturating_duration_since(Instant::now()),
-                ),
+                remaining: Some(manual_override.until.saturating_duration_since(Instant::now())),
             },
         }
     }
@@ -130,10 +115,7 @@ impl LogFilter {
         self.install(parsed)?;
         let until = Instant::now() + duration;
         state.override_count += 1;
-        state.manual_override = Some(FilterOverride {
-            filter: filter.to_owned(),
-            until,
-        });
+        state.manual_override = Some(FilterOverride { filter: filter.to_owned(), until });
         Ok((OverrideId(state.override_count), until))
     }
 
@@ -157,10 +139,10 @@ impl LogFilter {
 
     fn install(&self, filter: EnvFilter) -> Result<(), LogError> {
         let shown = filter.to_string();
-        self.0.handle.reload(filter).map_err(|error| LogError {
-            level: shown,
-            reason: error.to_string(),
-        })
+        self.0
+            .handle
+            .reload(filter)
+            .map_err(|error| LogError { level: shown, reason: error.to_string() })
     }
 }
 
@@ -169,42 +151,29 @@ impl LogFilter {
 /// # Errors
 /// The error names the invalid directive and suggests a correction.
 pub fn parse_filter(text: &str) -> Result<EnvFilter, LogError> {
-    let invalid = |reason: String| LogError {
-        level: text.chars().take(FILTER_BYTES_MAX).collect(),
-        reason,
-    };
+    let invalid =
+        |reason: String| LogError { level: text.chars().take(FILTER_BYTES_MAX).collect(), reason };
     let directives = log_filter::directives(text).map_err(invalid)?;
     let filter =
         EnvFilter::try_new(directives.join(",")).map_err(|error| invalid(error.to_string()))?;
-    let quiet = QUIET_OPENRAFT
-        .parse()
-        .ok()
-        .filter(|_| !text.contains("openraft"));
+    let quiet = QUIET_OPENRAFT.parse().ok().filter(|_| !text.contains("openraft"));
     // Spans that add context to log lines are enabled at every level.
     let context_directive = format!("{LOG_CONTEXT_TARGET}=error").parse().ok();
-    let added = quiet
-        .into_iter()
-        .chain(context_directive)
-        .chain(transport_directives(&directives));
+    let added = quiet.into_iter().chain(context_directive).chain(transport_directives(&directives));
     Ok(added.fold(filter, EnvFilter::add_directive))
 }
 
 /// Returns directives that cap the transport crates at `info` when the default level is `debug` or
 /// `trace`. Crates that the filter names explicitly are not capped.
 fn transport_directives(directives: &[&str]) -> impl Iterator<Item = Directive> {
-    let is_verbose = |part: &&str| {
-        ["debug", "trace"]
-            .iter()
-            .any(|deep| deep.eq_ignore_ascii_case(part))
-    };
+    let is_verbose =
+        |part: &&str| ["debug", "trace"].iter().any(|deep| deep.eq_ignore_ascii_case(part));
     let is_named = |name: &str| {
         let mut modules = directives.iter().filter_map(|part| part.split_once('='));
         modules.any(|(module, _)| module == name)
     };
     let shown = directives.iter().any(is_verbose);
-    let quiet = TRANSPORT_CRATES
-        .into_iter()
-        .filter(move |name| shown && !is_named(name));
+    let quiet = TRANSPORT_CRATES.into_iter().filter(move |name| shown && !is_named(name));
     quiet.filter_map(|name| format!("{name}=info").parse().ok())
 }
 
@@ -227,21 +196,10 @@ mod tests {
 
     #[test]
     fn parses_global_and_per_module_levels() {
-        for text in [
-            "info",
-            "WARN",
-            "info,raft=debug",
-            " warn , store::wal=trace",
-            "off",
-        ] {
+        for text in ["info", "WARN", "info,raft=debug", " warn , store::wal=trace", "off"] {
             assert!(parse_filter(text).is_ok(), "{text}");
         }
-        assert!(
-            parse_filter("info")
-                .unwrap()
-                .to_string()
-                .contains("openraft=error")
-        );
+        assert!(parse_filter("info").unwrap().to_string().contains("openraft=error"));
         let loud = parse_filter("info,openraft=debug").unwrap().to_string();
         assert!(loud.contains("openraft=debug") && !loud.contains("openraft=error"));
     }
@@ -263,33 +221,21 @@ mod tests {
             reason("info,raft=debgu"),
             "in `raft=debgu`, `debgu` is not a valid level; did you mean debug?"
         );
-        assert_eq!(
-            reason("inf"),
-            "`inf` is neither a level nor MODULE=LEVEL; did you mean info?"
-        );
+        assert_eq!(reason("inf"), "`inf` is neither a level nor MODULE=LEVEL; did you mean info?");
         assert_eq!(
             reason("loud"),
             "`loud` is neither a level nor MODULE=LEVEL; valid levels are off, error, warn, \
              info, debug, trace"
         );
-        assert_eq!(
-            reason("info,r ft=debug"),
-            "in `r ft=debug`, `r ft` is not a valid module name"
-        );
+        assert_eq!(reason("info,r ft=debug"), "in `r ft=debug`, `r ft` is not a valid module name");
         assert_eq!(reason("info,"), "the filter has an empty directive");
     }
 
     #[test]
     fn filter_size_is_limited() {
-        assert_eq!(
-            reason(&"x".repeat(600)),
-            "the filter is 600 bytes long; the limit is 512"
-        );
+        assert_eq!(reason(&"x".repeat(600)), "the filter is 600 bytes long; the limit is 512");
         let many = vec!["a=info"; 33].join(",");
-        assert_eq!(
-            reason(&many),
-            "the filter has 33 directives; the limit is 32"
-        );
+        assert_eq!(reason(&many), "the filter has 33 directives; the limit is 32");
     }
 
     #[tokio::test(start_paused = true)]
@@ -299,10 +245,7 @@ mod tests {
         let change = set(&levels, "trace", 60);
         tokio::time::advance(Duration::from_secs(20)).await;
         let now = levels.status();
-        assert_eq!(
-            (now.filter.as_str(), now.configured.as_str()),
-            ("trace", "info")
-        );
+        assert_eq!((now.filter.as_str(), now.configured.as_str()), ("trace", "info"));
         assert_eq!(now.remaining, Some(Duration::from_secs(40)));
         assert!(levels.clear_override(Some(change)).unwrap());
         assert_eq!(levels.status().filter, "info");

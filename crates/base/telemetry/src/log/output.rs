@@ -77,9 +77,7 @@ impl NonBlockingOutput {
     pub fn flush_within(&self, timeout: Duration) -> bool {
         let mut queue = self.0.queue.lock();
         let is_pending = |queue: &mut Queue| queue.bytes > 0;
-        self.0
-            .is_flushed
-            .wait_while_for(&mut queue, is_pending, timeout);
+        self.0.is_flushed.wait_while_for(&mut queue, is_pending, timeout);
         queue.bytes == 0
     }
 }

@@ -36,10 +36,7 @@ impl LogRing {
     #[must_use]
     pub fn text(&self) -> (String, u64) {
         let lines = self.0.lock();
-        (
-            lines.lines.iter().map(String::as_str).collect(),
-            lines.dropped,
-        )
+        (lines.lines.iter().map(String::as_str).collect(), lines.dropped)
     }
 }
 

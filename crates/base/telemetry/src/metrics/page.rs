@@ -23,9 +23,7 @@ impl MetricsPage {
     pub fn gather(registry: &Registry) -> Self {
         let families = registry.gather().into_iter();
         let named = families.map(|family| (family.name().to_owned(), family));
-        Self {
-            families: named.collect(),
-        }
+        Self { families: named.collect() }
     }
 
     /// Lists a metric on the page, even if it gets no samples, and returns a writer for its samples.
@@ -39,10 +37,7 @@ impl MetricsPage {
             MetricKind::Histogram => MetricType::HISTOGRAM,
             MetricKind::Summary => MetricType::SUMMARY,
         });
-        SampleWriter {
-            samples: family.mut_metric(),
-            desc: *desc,
-        }
+        SampleWriter { samples: family.mut_metric(), desc: *desc }
     }
 
     /// Adds a metric that has a single sample and no labels.
@@ -123,12 +118,7 @@ mod tests {
     use super::*;
 
     fn series(kind: MetricKind, labels: &'static [&'static str]) -> MetricDesc {
-        MetricDesc {
-            name: "a_seconds",
-            kind,
-            help: "One\\two\nthree.",
-            labels,
-        }
+        MetricDesc { name: "a_seconds", kind, help: "One\\two\nthree.", labels }
     }
 
     #[test]
@@ -169,12 +159,8 @@ mod tests {
     #[test]
     fn summary_has_sum_and_count() {
         let mut page = MetricsPage::default();
-        page.metric(&series(MetricKind::Summary, &[]))
-            .summary(&[], (1_500, 1_000.0), 2);
+        page.metric(&series(MetricKind::Summary, &[])).summary(&[], (1_500, 1_000.0), 2);
         let text = page.into_text();
-        assert!(
-            text.ends_with("summary\na_seconds_sum 1.5\na_seconds_count 2\n"),
-            "{text}"
-        );
+        assert!(text.ends_with("summary\na_seconds_sum 1.5\na_seconds_count 2\n"), "{text}");
     }
 }

@@ -47,9 +47,7 @@ impl TraceService for Collector {
         request: Request<ExportTraceServiceRequest>,
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
         let nodes = request.into_inner().resource_spans.into_iter();
-        let spans = nodes
-            .flat_map(|node| node.scope_spans)
-            .flat_map(|scope| scope.spans);
+        let spans = nodes.flat_map(|node| node.scope_spans).flat_map(|scope| scope.spans);
         self.0.lock().extend(spans.map(|span| span.name));
         Ok(Response::new(ExportTraceServiceResponse::default()))
     }
@@ -98,10 +96,7 @@ async fn start_collector(env: &Env) -> Collector {
     let listener = env.network.listen(ADDRESS.parse().unwrap()).await;
     let accepted = futures::stream::unfold(listener.unwrap(), |mut listener| async move {
         let accepted = listener.accept().await;
-        Some((
-            accepted.map(|(connection, _)| AcceptedConn(connection)),
-            listener,
-        ))
+        Some((accepted.map(|(connection, _)| AcceptedConn(connection)), listener))
     });
     let tls = ServerTlsConfig::new().identity(Identity::from_pem(CERTIFICATE, KEY));
     let serving = Server::builder()
@@ -115,17 +110,12 @@ async fn start_collector(env: &Env) -> Collector {
 }
 
 async fn write_ca_file(env: &Env, content: &[u8]) {
-    let open = OpenFileOptions {
-        create: CreateMode::New,
-        queue: DiskQueue::Bulk,
-    };
+    let open = OpenFileOptions { create: CreateMode::New, queue: DiskQueue::Bulk };
     let path = std::path::Path::new(CA_FILE);
     let dir = path.parent().unwrap();
     env.disk.create_dir_all(dir).await.unwrap();
     let file = env.disk.open(path, open).await.unwrap();
-    file.write_at(0, Bytes::copy_from_slice(content))
-        .await
-        .unwrap();
+    file.write_at(0, Bytes::copy_from_slice(content)).await.unwrap();
 }
 
 fn options() -> TraceOptions {
@@ -153,9 +143,7 @@ async fn export_one_span(telemetry: &Telemetry, env: &Env) -> (u64, u64) {
             sleep(BATCH_WAIT).await;
         }
     };
-    timeout(WAIT, counted)
-        .await
-        .expect("the exporter attempts an export");
+    timeout(WAIT, counted).await.expect("the exporter attempts an export");
     telemetry.counts()
 }
 
@@ -168,12 +156,7 @@ async fn collector_signed_by_configured_ca_receives_spans() {
     let stop = CancellationToken::new().drop_guard();
     let started = Telemetry::start(&options(), env, stop.token().clone()).await;
     let (telemetry, env) = started.unwrap();
-    assert_eq!(
-        export_one_span(&telemetry, &env).await,
-        (1, 0),
-        "{}",
-        logs.ring.text().0
-    );
+    assert_eq!(export_one_span(&telemetry, &env).await, (1, 0), "{}", logs.ring.text().0);
     assert_eq!(*collector.0.lock(), ["work"]);
     stop.token().cancel();
 }
@@ -192,9 +175,7 @@ async fn untrusted_collector_is_logged_once_with_advice() {
     }
     assert_eq!(*collector.0.lock(), Vec::<String>::new());
     let (output, _) = logs.ring.text();
-    let warnings = output
-        .lines()
-        .filter(|line| line.contains("trace export failed"));
+    let warnings = output.lines().filter(|line| line.contains("trace export failed"));
     let warnings: Vec<&str> = warnings.collect();
     assert_eq!(warnings.len(), 1, "{output}");
     assert!(warnings[0].contains("certificate"), "{output}");
@@ -205,10 +186,7 @@ async fn untrusted_collector_is_logged_once_with_advice() {
 
 #[tokio::test(start_paused = true)]
 async fn unreadable_ca_file_fails_startup() {
-    for (file, expected) in [
-        (None, "file not found"),
-        (Some("none"), "no PEM certificate"),
-    ] {
+    for (file, expected) in [(None, "file not found"), (Some("none"), "no PEM certificate")] {
         for ca_file in ["", CA_FILE] {
             let env = memory::env(73);
             let mut options = options();
@@ -217,17 +195,12 @@ async fn unreadable_ca_file_fails_startup() {
                 write_ca_file(&env, content.as_bytes()).await;
             }
             let started = Telemetry::start(&options, env, CancellationToken::new()).await;
-            let refused = started
-                .map(drop)
-                .expect_err("startup must fail without a usable CA");
+            let refused = started.map(drop).expect_err("startup must fail without a usable CA");
             let output = refused.to_string();
             assert!(output.contains("telemetry.otlp_ca_file"), "{output}");
             match ca_file.is_empty() {
                 true => assert!(output.contains("ca-certificates.crt"), "{output}"),
-                false => assert!(
-                    output.contains(CA_FILE) && output.contains(expected),
-                    "{output}"
-                ),
+                false => assert!(output.contains(CA_FILE) && output.contains(expected), "{output}"),
             }
         }
     }

@@ -14,11 +14,7 @@ fn new_tracer(env: &Env, millionths: u32) -> (Tracer, Receiver<SpanData>) {
 #[tokio::test(start_paused = true)]
 async fn span_continues_incoming_trace() {
     let (tracer, mut ended) = new_tracer(&memory::env(1), 0);
-    let span = tracer.start_span(
-        Some(TraceParent::Sampled(INCOMING)),
-        "first",
-        SpanKind::Server,
-    );
+    let span = tracer.start_span(Some(TraceParent::Sampled(INCOMING)), "first", SpanKind::Server);
     let span = span.expect("the parent is sampled");
     let next = tracer.start_child_span(span.trace(), "second", SpanKind::Consumer);
     drop(next);
@@ -46,16 +42,8 @@ async fn sample_ratio_applies_only_without_traceparent() {
     assert!((400..600).contains(&share(50_000)), "{}", share(50_000));
     let (tracer, _ended) = new_tracer(&memory::env(2), 1_000_000);
     let unsampled = Some(TraceParent::NotSampled);
-    assert!(
-        tracer
-            .start_span(unsampled, "x", SpanKind::Server)
-            .is_none()
-    );
-    assert!(
-        Tracer::default()
-            .start_span(None, "x", SpanKind::Server)
-            .is_none()
-    );
+    assert!(tracer.start_span(unsampled, "x", SpanKind::Server).is_none());
+    assert!(Tracer::default().start_span(None, "x", SpanKind::Server).is_none());
 }
 
 #[tokio::test]
@@ -81,9 +69,5 @@ async fn replayed_entry_is_not_traced_again() {
     let link = &span.links[0].span_context;
     assert_eq!(link.trace_id(), INCOMING.id.into());
     assert_eq!(link.span_id(), INCOMING.span.into());
-    assert_ne!(
-        span.span_context.trace_id(),
-        link.trace_id(),
-        "an apply span starts its own trace"
-    );
+    assert_ne!(span.span_context.trace_id(), link.trace_id(), "an apply span starts its own trace");
 }

@@ -96,10 +96,9 @@ impl InboundHandler for StalledPeer {
     ) -> BoxStream<'static, PeerResponse> {
         let answer = move |piece| {
             let (duration, answer) = match piece {
-                SnapshotPart::Chunk(pb::SnapshotChunk { sequence, .. }) => (
-                    CHUNK_TRANSFER_TIME,
-                    PeerResponse::SnapshotAck(pb::SnapshotAck { sequence }),
-                ),
+                SnapshotPart::Chunk(pb::SnapshotChunk { sequence, .. }) => {
+                    (CHUNK_TRANSFER_TIME, PeerResponse::SnapshotAck(pb::SnapshotAck { sequence }))
+                }
                 SnapshotPart::End(_) => (
                     Duration::ZERO,
                     PeerResponse::Snapshot(pb::SnapshotResponse { vote: begin.vote }),
@@ -135,11 +134,7 @@ async fn stalled_group_drops_abandoned_calls() {
     sleep(ABANDONED_CALL_TIMEOUT / 2).await;
     assert_eq!(remote.active_calls(), 2);
     sleep(2 * ABANDONED_CALL_TIMEOUT).await;
-    assert_eq!(
-        remote.active_calls(),
-        1,
-        "a session should last until its sender closes it"
-    );
+    assert_eq!(remote.active_calls(), 1, "a session should last until its sender closes it");
     drop(session);
     sleep(2 * ABANDONED_CALL_TIMEOUT).await;
     assert_eq!(remote.active_calls(), 0);
@@ -176,10 +171,8 @@ async fn snapshots_of_several_groups_complete_over_a_slow_link() {
         for _ in 0..6 {
             writer.write(Bytes::from_static(b"a piece")).await.unwrap();
         }
-        let snapshot = Snapshot {
-            meta,
-            snapshot: SnapshotBody::Stored(writer.finish().await.unwrap()),
-        };
+        let snapshot =
+            Snapshot { meta, snapshot: SnapshotBody::Stored(writer.finish().await.unwrap()) };
         let mut peers = PeerClientFactory::new(transport.clone(), group);
         let mut peer = peers.new_client(2, &member(2)).await;
         let (vote, never) = (Vote::new_committed(1, 1), std::future::pending());

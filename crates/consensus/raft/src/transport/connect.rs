@@ -26,31 +26,13 @@ pub(crate) enum ConnectError {
     #[error("no address is known for node {0}")]
     NoAddress(u64),
     #[error("cannot reach node {node} at {address}: {reason}")]
-    Unreachable {
-        node: u64,
-        address: String,
-        reason: String,
-    },
+    Unreachable { node: u64, address: String, reason: String },
     #[error("node {node} at {address} refused the connection: {reason}: {detail}")]
-    Refused {
-        node: u64,
-        address: String,
-        reason: &'static str,
-        detail: String,
-    },
+    Refused { node: u64, address: String, reason: &'static str, detail: String },
     #[error("expected node {node} at {address}, but found node {answered} of cluster {cluster}")]
-    OtherNode {
-        node: u64,
-        address: String,
-        answered: u64,
-        cluster: String,
-    },
+    OtherNode { node: u64, address: String, answered: u64, cluster: String },
     #[error("cannot use the connection to node {node} at {address}: {reason}")]
-    NotAdmitted {
-        node: u64,
-        address: String,
-        reason: &'static str,
-    },
+    NotAdmitted { node: u64, address: String, reason: &'static str },
 }
 
 /// An open stream to a peer that has completed the handshake.
@@ -66,28 +48,19 @@ pub(crate) async fn open(
     peer: u64,
     kind: PeerChannel,
 ) -> Result<PeerStream, ConnectError> {
-    let address = transport
-        .directory
-        .address(peer)
-        .ok_or(ConnectError::NoAddress(peer))?;
-    let unreachable = |reason: String| ConnectError::Unreachable {
-        node: peer,
-        address: address.clone(),
-        reason,
-    };
+    let address = transport.directory.address(peer).ok_or(ConnectError::NoAddress(peer))?;
+    let unreachable =
+        |reason: String| ConnectError::Unreachable { node: peer, address: address.clone(), reason };
     let within = transport.profile().dial_deadline();
     let dialing = ConnPurpose::Consensus.dial_with_retry(&*transport.env.network, &address, within);
-    let conn = dialing
-        .await
-        .map_err(|error| unreachable(error.to_string()))?;
+    let conn = dialing.await.map_err(|error| unreachable(error.to_string()))?;
     // The handshake has its own timeout, so it gets the full time even if dialing succeeded late.
     let response = handshake(transport, (peer, kind), &address, conn);
     match tokio::time::timeout(within, response).await {
         Ok(result) => result,
-        Err(_) => Err(unreachable(format!(
-            "no handshake response within {} ms",
-            within.as_millis()
-        ))),
+        Err(_) => {
+            Err(unreachable(format!("no handshake response within {} ms", within.as_millis())))
+        }
     }
 }
 
@@ -105,29 +78,18 @@ async fn handshake(
     let conn = platform::secure_dialed(&*transport.env.network, conn, Some(peer))
         .await
         .map_err(|error| unreachable(error.to_string()))?;
-    let channel = http2_over(&endpoint(kind), conn)
-        .await
-        .map_err(|error| unreachable(root_cause(&error)))?;
+    let channel =
+        http2_over(&endpoint(kind), conn).await.map_err(|error| unreachable(root_cause(&error)))?;
     let mut client = RaftServiceClient::new(channel)
         .max_decoding_message_size(RECEIVE_BYTES_MAX)
         .max_encoding_message_size(RECEIVE_BYTES_MAX);
     let (out, frames) = mpsc::channel(OUT_FRAMES_MAX);
-    out.try_send(hello(transport, peer, kind))
-        .map_err(|error| unreachable(error.to_string()))?;
+    out.try_send(hello(transport, peer, kind)).map_err(|error| unreachable(error.to_string()))?;
     let answered = client.exchange(ReceiverStream::new(frames)).await;
-    let mut incoming = answered
-        .map_err(|status| unreachable(status.to_string()))?
-        .into_inner();
-    let first = incoming
-        .message()
-        .await
-        .map_err(|status| unreachable(status.to_string()))?;
+    let mut incoming = answered.map_err(|status| unreachable(status.to_string()))?.into_inner();
+    let first = incoming.message().await.map_err(|status| unreachable(status.to_string()))?;
     let admitted = check_welcome(transport, peer, address, first)?;
-    Ok(PeerStream {
-        out,
-        incoming,
-        admitted,
-    })
+    Ok(PeerStream { out, incoming, admitted })
 }
 
 fn hello(transport: &Transport, peer: u64, kind: PeerChannel) -> pb::ExchangeRequest {

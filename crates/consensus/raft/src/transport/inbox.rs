@@ -103,10 +103,7 @@ impl RaftService for Inbox {
             caller: request.extensions().get().copied(),
             membership: MembershipStatus::Removed,
             admitted: None,
-            out: Responder {
-                out,
-                guard: self.transport.guard.clone(),
-            },
+            out: Responder { out, guard: self.transport.guard.clone() },
             answers: SelectAll::new(),
             appends: BTreeMap::new(),
             snapshots: BTreeMap::new(),
@@ -187,11 +184,7 @@ impl InboundStream {
                 Event::Frame(Some(frame)) if peer.observe(frame.log_position) => {
                     let call = frame.call;
                     if let Err(reason) = self.dispatch(frame)
-                        && self
-                            .out
-                            .send(call, failure(reason, String::new()))
-                            .await
-                            .is_err()
+                        && self.out.send(call, failure(reason, String::new())).await.is_err()
                     {
                         return;
                     }
@@ -211,16 +204,11 @@ impl InboundStream {
     fn handshake(&mut self, first: pb::ExchangeRequest) -> PeerResponse {
         let identity = &self.transport.identity;
         let Some(Body::Hello(hello)) = first.body else {
-            return refusal(
-                pb::RefusedReason::NoHello,
-                "the first frame was not a Hello".into(),
-            );
+            return refusal(pb::RefusedReason::NoHello, "the first frame was not a Hello".into());
         };
         if hello.cluster_id != identity.cluster_id {
-            let detail = format!(
-                "this is cluster {}, not {}",
-                identity.cluster_id, hello.cluster_id
-            );
+            let detail =
+                format!("this is cluster {}, not {}", identity.cluster_id, hello.cluster_id);
             return refusal(pb::RefusedReason::WrongCluster, detail);
         }
         if hello.to_node != identity.node_id {
@@ -237,10 +225,7 @@ impl InboundStream {
             );
             return refusal(pb::RefusedReason::NotAMember, detail);
         }
-        if self
-            .caller
-            .is_some_and(|caller| caller.member != Some(self.from))
-        {
+        if self.caller.is_some_and(|caller| caller.member != Some(self.from)) {
             let detail = format!(
                 "the sender's certificate is not that of member {}; check both nodes' clocks",
                 self.from
@@ -294,8 +279,7 @@ impl InboundStream {
         if self.answers.len() >= ACTIVE_CALLS_MAX {
             return Err(pb::FailedReason::TooManyCalls);
         }
-        self.answers
-            .push(answers.map(move |answer| (call, answer)).boxed());
+        self.answers.push(answers.map(move |answer| (call, answer)).boxed());
         Ok(())
     }
 
@@ -341,10 +325,7 @@ impl InboundStream {
         group: u32,
         call: u64,
     ) -> Result<mpsc::Sender<pb::AppendRequest>, pb::FailedReason> {
-        let group = self
-            .transport
-            .group(group)
-            .ok_or(pb::FailedReason::UnknownGroup)?;
+        let group = self.transport.group(group).ok_or(pb::FailedReason::UnknownGroup)?;
         self.appends.retain(|_, session| !session.calls.is_closed());
         if self.appends.len() >= SESSIONS_MAX {
             return Err(pb::FailedReason::TooManyCalls);
@@ -355,10 +336,7 @@ impl InboundStream {
         // them.
         let abandoned = closed.then(|_| tokio::time::sleep(ABANDONED_CALL_TIMEOUT));
         self.register_call(call, group.appends(receiver).take_until(abandoned).boxed())?;
-        let session = InboundSession {
-            calls: calls.clone(),
-            _open: open_tx,
-        };
+        let session = InboundSession { calls: calls.clone(), _open: open_tx };
         self.appends.insert(call, session);
         Ok(calls)
     }
@@ -369,21 +347,14 @@ impl InboundStream {
         call: u64,
         begin: pb::SnapshotBegin,
     ) -> Result<(), pb::FailedReason> {
-        self.snapshots
-            .retain(|_, snapshot| !snapshot.parts.is_closed());
+        self.snapshots.retain(|_, snapshot| !snapshot.parts.is_closed());
         if self.snapshots.len() >= SNAPSHOTS_MAX {
             return Err(pb::FailedReason::TooManyCalls);
         }
         let (parts, receiver) = mpsc::channel(QUEUED_PARTS_MAX);
         let (answers, abort_handle) = abortable(group.snapshot(begin, receiver));
         self.register_call(call, answers.boxed())?;
-        self.snapshots.insert(
-            call,
-            InboundSnapshot {
-                parts,
-                abort_handle,
-            },
-        );
+        self.snapshots.insert(call, InboundSnapshot { parts, abort_handle });
         Ok(())
     }
 
@@ -421,26 +392,17 @@ struct Responder {
 
 impl Responder {
     async fn send(&self, call: u64, answer: PeerResponse) -> Result<(), PeerDisconnected> {
-        let frame = pb::ExchangeResponse {
-            call,
-            body: Some(answer),
-            log_position: self.guard.position(),
-        };
+        let frame =
+            pb::ExchangeResponse { call, body: Some(answer), log_position: self.guard.position() };
         self.out.send(frame).await.map_err(|_| PeerDisconnected)
     }
 }
 
 fn refusal(reason: pb::RefusedReason, detail: String) -> PeerResponse {
-    PeerResponse::Refused(pb::Refused {
-        reason: reason.into(),
-        detail,
-    })
+    PeerResponse::Refused(pb::Refused { reason: reason.into(), detail })
 }
 
 /// Builds a response that reports why a call failed.
 pub(crate) fn failure(reason: pb::FailedReason, detail: String) -> PeerResponse {
-    PeerResponse::Failed(pb::Failed {
-        reason: reason.into(),
-        detail,
-    })
+    PeerResponse::Failed(pb::Failed { reason: reason.into(), detail })
 }

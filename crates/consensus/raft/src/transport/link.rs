@@ -152,12 +152,7 @@ impl Link {
 
 impl Conn {
     fn frame(&self, call: u64, group: u32, body: Option<Body>) -> pb::ExchangeRequest {
-        pb::ExchangeRequest {
-            call,
-            group,
-            body,
-            log_position: self.guard.position(),
-        }
+        pb::ExchangeRequest { call, group, body, log_position: self.guard.position() }
     }
 
     /// Starts a call that buffers at most `responses_max` responses.
@@ -165,13 +160,7 @@ impl Conn {
         let id = self.last_call.fetch_add(1, Ordering::Relaxed) + 1;
         let (answer, responses) = mpsc::channel(responses_max);
         self.calls.lock().insert(id, answer);
-        Call {
-            id,
-            group,
-            responses,
-            has_remote_state: false,
-            conn: Arc::clone(self),
-        }
+        Call { id, group, responses, has_remote_state: false, conn: Arc::clone(self) }
     }
 
     /// Sends a `Farewell` frame for each dropped call, so that the peer releases the call's state,
@@ -222,16 +211,10 @@ pub(crate) struct ConnectionClosed;
 impl Call {
     /// Sends a frame, waiting while the connection's send queue is full.
     pub(crate) async fn send(&mut self, body: Body) -> Result<(), ConnectionClosed> {
-        let has_remote_state = matches!(
-            body,
-            Body::Append(_) | Body::SnapshotBegin(_) | Body::SnapshotChunk(_)
-        );
+        let has_remote_state =
+            matches!(body, Body::Append(_) | Body::SnapshotBegin(_) | Body::SnapshotChunk(_));
         let frame = self.conn.frame(self.id, self.group, Some(body));
-        self.conn
-            .out
-            .send(frame)
-            .await
-            .map_err(|_| ConnectionClosed)?;
+        self.conn.out.send(frame).await.map_err(|_| ConnectionClosed)?;
         self.has_remote_state = has_remote_state;
         Ok(())
     }

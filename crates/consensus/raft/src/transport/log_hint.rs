@@ -68,11 +68,7 @@ impl LogHints {
     ) {
         let committed = committed.map(log_id_from_proto);
         // Entries written by the current leader must be acknowledged by the followers themselves.
-        self.record(
-            node,
-            leader,
-            committed.filter(|last| last.leader_id != leader),
-        );
+        self.record(node, leader, committed.filter(|last| last.leader_id != leader));
     }
 
     fn record(&self, node: u64, leader: LeaderId, last: Option<LogId>) {
@@ -89,12 +85,7 @@ impl LogHints {
     /// Returns a view of what `node` is known to have in its log, for one session of pipelined
     /// appends to it.
     pub(super) fn for_peer(&self, node: u64) -> PeerLogHint {
-        PeerLogHint {
-            hints: self.clone(),
-            node,
-            leader: None,
-            is_past_hint: false,
-        }
+        PeerLogHint { hints: self.clone(), node, leader: None, is_past_hint: false }
     }
 }
 
@@ -136,9 +127,7 @@ impl PeerLogHint {
     /// unless the peer reported it to this append's leader and the append does not start after it.
     fn common_prefix_end(&self, append: &AppendEntriesRequest<Types>) -> Option<LogId> {
         let hint = *self.hints.hint.lock().get(&self.node)?;
-        let begins_later = append
-            .prev_log_id
-            .is_some_and(|prev| prev.index > hint.last.index);
+        let begins_later = append.prev_log_id.is_some_and(|prev| prev.index > hint.last.index);
         (hint.leader == append.vote.leader_id && !begins_later).then_some(hint.last)
     }
 
@@ -154,9 +143,7 @@ impl PeerLogHint {
         may_ack: bool,
     ) -> AppendAction {
         self.leader = Some(append.vote.leader_id);
-        let last = (!self.is_past_hint)
-            .then(|| self.common_prefix_end(&append))
-            .flatten();
+        let last = (!self.is_past_hint).then(|| self.common_prefix_end(&append)).flatten();
         let Some(last) = last else {
             self.is_past_hint = true;
             return AppendAction::Transmit(append);
@@ -182,9 +169,7 @@ fn trim_prefix(
     let known = known.take_while(|entry| entry.log_id.index <= last.index);
     if let Some(entry) = known.last() {
         let prev = entry.log_id;
-        append
-            .entries
-            .retain(|entry| entry.log_id.index > prev.index);
+        append.entries.retain(|entry| entry.log_id.index > prev.index);
         append.prev_log_id = Some(prev);
     }
     append
@@ -221,35 +206,17 @@ mod tests {
     #[test]
     fn trimmed_append_starts_after_the_hint_and_keeps_its_end() {
         let last = log_id(1, 1, 7);
-        assert_eq!(
-            summary(&trim_prefix(&last, append(5..10))),
-            (Some(7), vec![8, 9])
-        );
-        assert_eq!(
-            summary(&trim_prefix(&last, append(4..7))),
-            (Some(6), vec![])
-        );
-        assert_eq!(
-            summary(&trim_prefix(&last, append(8..9))),
-            (Some(7), vec![8])
-        );
+        assert_eq!(summary(&trim_prefix(&last, append(5..10))), (Some(7), vec![8, 9]));
+        assert_eq!(summary(&trim_prefix(&last, append(4..7))), (Some(6), vec![]));
+        assert_eq!(summary(&trim_prefix(&last, append(8..9))), (Some(7), vec![8]));
     }
 
     async fn log_of(entries: std::ops::RangeInclusive<u64>) -> GroupLog {
         let env = platform::memory::env(1);
-        let (wal, _) = Wal::open(&env, Path::new("/log"), WalOptions::small())
-            .await
-            .unwrap();
+        let (wal, _) = Wal::open(&env, Path::new("/log"), WalOptions::small()).await.unwrap();
         let log = wal.group(GROUP);
-        let record = |index| LogRecord {
-            term: 1,
-            leader_node: 1,
-            index,
-            payload: Bytes::new(),
-        };
-        log.append(entries.map(record).collect(), |_| ())
-            .await
-            .unwrap();
+        let record = |index| LogRecord { term: 1, leader_node: 1, index, payload: Bytes::new() };
+        log.append(entries.map(record).collect(), |_| ()).await.unwrap();
         log
     }
 

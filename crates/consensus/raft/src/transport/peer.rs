@@ -51,12 +51,7 @@ pub(crate) struct PeerClientFactory {
 
 impl PeerClientFactory {
     pub(crate) fn new(transport: Transport, group: u32) -> Self {
-        Self {
-            transport,
-            group,
-            hints: LogHints::default(),
-            shared: None,
-        }
+        Self { transport, group, hints: LogHints::default(), shared: None }
     }
 
     /// Attaches the group's local log, which enables log hints so that entries a peer already has
@@ -125,12 +120,7 @@ impl PeerClient {
         responses_max: usize,
         deadline: Instant,
     ) -> Rpc<Call> {
-        match self
-            .transport
-            .link(self.target, channel)
-            .conn(deadline)
-            .await
-        {
+        match self.transport.link(self.target, channel).conn(deadline).await {
             Ok(conn) => Ok(conn.call(self.group, responses_max)),
             Err(error) => Err(RPCError::Unreachable(Unreachable::new(&*error))),
         }
@@ -141,18 +131,14 @@ impl PeerClient {
         let deadline = Instant::now() + within;
         let result = tokio::time::timeout_at(deadline, async {
             let mut call = self.open(PeerChannel::Signal, 1, deadline).await?;
-            call.send(body)
-                .await
-                .map_err(|_| network_error("the connection closed"))?;
+            call.send(body).await.map_err(|_| network_error("the connection closed"))?;
             match call.next_response().await {
                 Some(PeerResponse::Failed(reason)) => Err(rejection_error(&reason)),
                 Some(answer) => Ok(answer),
                 None => Err(network_error("the connection closed")),
             }
         });
-        result
-            .await
-            .unwrap_or_else(|_| Err(network_error("the request timed out")))
+        result.await.unwrap_or_else(|_| Err(network_error("the request timed out")))
     }
 
     async fn session<'s, S>(&self, input: S) -> Rpc<BoxStream<'s, SessionItem>>
@@ -175,11 +161,9 @@ impl PeerClient {
             }
         };
         let hints = self.hints.for_peer(self.target);
-        Ok(
-            AppendSession::new(call, (input, hints), profile.append_deadline())
-                .into_responses()
-                .boxed(),
-        )
+        Ok(AppendSession::new(call, (input, hints), profile.append_deadline())
+            .into_responses()
+            .boxed())
     }
 }
 
@@ -212,8 +196,7 @@ impl RaftNetworkV2<Types> for PeerClient {
                     shared.record_full_disk(self.target, answer.disk_full);
                 }
                 let leader = rpc.vote.leader_id;
-                self.hints
-                    .record_committed(self.target, leader, answer.committed.take());
+                self.hints.record_committed(self.target, leader, answer.committed.take());
                 wire::append_response_from_proto(answer)
                     .map(wire::unary_append_response)
                     .map_err(|error| decode_error(&error))
@@ -266,9 +249,7 @@ impl RaftNetworkV2<Types> for PeerClient {
             PeerResponse::Transfer(answer) => {
                 wire::transfer_response_from_proto(answer).map_err(|error| decode_error(&error))
             }
-            _ => Err(protocol_error(
-                "unexpected response to a leadership transfer",
-            )),
+            _ => Err(protocol_error("unexpected response to a leadership transfer")),
         }
     }
 
@@ -290,12 +271,12 @@ impl RaftNetworkV2<Types> for PeerClient {
         let pause = self.transport.profile().append_deadline();
         let backoff_spent = Arc::clone(&self.backoff_spent);
         // If the backoff was already spent connecting, send the next append immediately.
-        Some(Backoff::new(std::iter::repeat_with(
-            move || match backoff_spent.swap(false, Ordering::Relaxed) {
+        Some(Backoff::new(std::iter::repeat_with(move || {
+            match backoff_spent.swap(false, Ordering::Relaxed) {
                 true => Duration::ZERO,
                 false => pause,
-            },
-        )))
+            }
+        })))
     }
 }
 
@@ -323,37 +304,24 @@ impl PeerClient {
         let link = self.transport.link(self.target, PeerChannel::Snapshot);
         let snapshot_guard = link.snapshot_lock.lock().await;
         let deadline = Instant::now() + self.transport.profile().dial_deadline();
-        let call = self
-            .open(PeerChannel::Snapshot, CHUNKS_IN_FLIGHT_MAX + 1, deadline)
-            .await?;
+        let call = self.open(PeerChannel::Snapshot, CHUNKS_IN_FLIGHT_MAX + 1, deadline).await?;
         let mut transfer = SnapshotTransfer { call, unacked: 0 };
         let meta = snapshot_header(&file).map_err(|error| network_error(&error.to_string()))?;
-        let begin = pb::SnapshotBegin {
-            vote: Some(wire::vote_to_proto(&vote)),
-            meta: Some(meta),
-        };
+        let begin = pb::SnapshotBegin { vote: Some(wire::vote_to_proto(&vote)), meta: Some(meta) };
         transfer.send(Body::SnapshotBegin(begin)).await?;
         let mut reader = file.reader();
         let mut sequence = 0;
-        while let Some(data) = reader
-            .next_chunk()
-            .await
-            .map_err(|error| self.on_snapshot_read_error(&error))?
+        while let Some(data) =
+            reader.next_chunk().await.map_err(|error| self.on_snapshot_read_error(&error))?
         {
             transfer.wait_for_acks(CHUNKS_IN_FLIGHT_MAX - 1).await?;
             let crc32c = crc32c::crc32c(&data);
-            let chunk = pb::SnapshotChunk {
-                sequence,
-                crc32c,
-                data,
-            };
+            let chunk = pb::SnapshotChunk { sequence, crc32c, data };
             transfer.send(Body::SnapshotChunk(chunk)).await?;
             transfer.unacked += 1;
             sequence += 1;
         }
-        transfer
-            .send(Body::SnapshotEnd(pb::SnapshotEnd { chunks: sequence }))
-            .await?;
+        transfer.send(Body::SnapshotEnd(pb::SnapshotEnd { chunks: sequence })).await?;
         transfer.wait_for_acks(0).await?;
         // The peer does not need the connection to install the snapshot, so let the next transfer
         // start.
@@ -373,9 +341,7 @@ impl SnapshotTransfer {
         match tokio::time::timeout(SNAPSHOT_STALL_TIMEOUT, self.call.send(body)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(network_error("the connection closed")),
-            Err(_) => Err(network_error(
-                "timed out waiting for space in the send queue",
-            )),
+            Err(_) => Err(network_error("timed out waiting for space in the send queue")),
         }
     }
 

@@ -199,11 +199,7 @@ impl<S> AppendSession<S> {
 
     async fn send(&mut self, append: &AppendEntriesRequest<Types>) -> Result<(), RPCError<Types>> {
         let at = Instant::now();
-        let bytes = append
-            .entries
-            .iter()
-            .map(|entry| entry.payload.encoded().len())
-            .sum();
+        let bytes = append.entries.iter().map(|entry| entry.payload.encoded().len()).sum();
         let frame = pb::exchange_request::Body::Append(wire::append_to_proto(append));
         let due = at + self.response_timeout + transfer_time(self.bytes + bytes);
         let sending = tokio::time::timeout_at(due, self.call.send(frame));
@@ -228,9 +224,7 @@ impl<S> AppendSession<S> {
             Ok(Err(_)) => Err(network_error("the connection closed")),
             Err(_) => {
                 self.call.disconnect_if_silent_since(at);
-                Err(network_error(
-                    "timed out waiting for space in the send queue",
-                ))
+                Err(network_error("timed out waiting for space in the send queue"))
             }
         }
     }
@@ -239,9 +233,7 @@ impl<S> AppendSession<S> {
         match answer {
             Some(PeerResponse::Append(mut answer)) => {
                 let Some(sent) = self.in_flight.pop_front() else {
-                    return Err(network_error(
-                        "received a response with no append in flight",
-                    ));
+                    return Err(network_error("received a response with no append in flight"));
                 };
                 self.bytes -= sent.bytes;
                 if let Some(pb::append_response::Outcome::Conflict(_)) = answer.outcome {

@@ -116,14 +116,9 @@ fn append() -> AppendEntriesRequest<Types> {
 /// Builds an append with one entry of the given size.
 fn large_append(bytes: usize) -> AppendEntriesRequest<Types> {
     let command = pb::entry_body::Kind::Command(vec![0; bytes].into());
-    let body = pb::EntryBody {
-        kind: Some(command),
-    };
+    let body = pb::EntryBody { kind: Some(command) };
     let body = Body::from_encoded(body.encode_to_vec().into()).unwrap();
-    AppendEntriesRequest {
-        entries: vec![Entry::new(wire::log_id(1, 1, 1), body)],
-        ..append()
-    }
+    AppendEntriesRequest { entries: vec![Entry::new(wire::log_id(1, 1, 1), body)], ..append() }
 }
 
 /// Two nodes on one network. Node 1 is the client and node 2 is the server.
@@ -136,31 +131,13 @@ pub(super) struct Pair {
 
 pub(super) async fn pair(local: Identity, remote: Identity) -> Pair {
     let network = MemoryNetwork::default();
-    let env = |seed| Env {
-        network: Arc::new(network.clone()),
-        ..platform::memory::env(seed)
-    };
+    let env = |seed| Env { network: Arc::new(network.clone()), ..platform::memory::env(seed) };
     let directory = Directory::new();
     directory.set(2, format!("127.0.0.1:{}", port(2)));
-    let local = Host::new(
-        env(1),
-        local,
-        directory.clone(),
-        crate::RollbackGuard::disabled(),
-    );
-    let remote = Host::new(
-        env(2),
-        remote,
-        Directory::new(),
-        crate::RollbackGuard::disabled(),
-    );
+    let local = Host::new(env(1), local, directory.clone(), crate::RollbackGuard::disabled());
+    let remote = Host::new(env(2), remote, Directory::new(), crate::RollbackGuard::disabled());
     let server = listen(&remote, port(2)).await;
-    Pair {
-        local,
-        remote,
-        network,
-        server,
-    }
+    Pair { local, remote, network, server }
 }
 
 fn delaying_peer(respond_after: usize) -> Arc<DelayingPeer> {
@@ -172,10 +149,7 @@ fn delaying_peer(respond_after: usize) -> Arc<DelayingPeer> {
 }
 
 fn members(active: &[u64], highest_id: u64) -> Members {
-    Members {
-        active: active.iter().copied().collect(),
-        highest_id,
-    }
+    Members { active: active.iter().copied().collect(), highest_id }
 }
 
 impl Pair {
@@ -198,30 +172,18 @@ async fn refused(local: Identity, remote: Identity) -> &'static str {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_of_another_cluster_is_refused() {
-    let foreign = Identity {
-        cluster_id: "elsewhere".to_owned(),
-        ..identity(1)
-    };
-    assert_eq!(
-        refused(foreign, identity(2)).await,
-        "REFUSED_REASON_WRONG_CLUSTER"
-    );
+    let foreign = Identity { cluster_id: "elsewhere".to_owned(), ..identity(1) };
+    assert_eq!(refused(foreign, identity(2)).await, "REFUSED_REASON_WRONG_CLUSTER");
 }
 
 #[tokio::test(start_paused = true)]
 async fn connection_to_the_wrong_node_is_refused() {
-    assert_eq!(
-        refused(identity(1), identity(3)).await,
-        "REFUSED_REASON_WRONG_NODE"
-    );
+    assert_eq!(refused(identity(1), identity(3)).await, "REFUSED_REASON_WRONG_NODE");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_with_another_profile_is_accepted() {
-    let slow = Identity {
-        profile: Profile::Global,
-        ..identity(1)
-    };
+    let slow = Identity { profile: Profile::Global, ..identity(1) };
     assert_eq!(refused(slow, identity(2)).await, "nothing");
 }
 
@@ -233,19 +195,13 @@ async fn connection_to_the_expected_node_is_accepted() {
 #[tokio::test(start_paused = true)]
 async fn removed_node_is_refused_with_instructions() {
     let pair = pair(identity(1), identity(2)).await;
-    pair.remote
-        .transport
-        .directory
-        .set_members(members(&[2, 3], 3));
+    pair.remote.transport.directory.set_members(members(&[2, 3], 3));
     let answer = connect::open(&pair.local.transport, 2, PeerChannel::Append).await;
     let Err(ConnectError::Refused { reason, detail, .. }) = answer else {
         panic!("the removed node was not refused")
     };
     assert_eq!(reason, "REFUSED_REASON_NOT_A_MEMBER");
-    assert!(
-        detail.contains("node 1") && detail.contains("empty data directory"),
-        "{detail}"
-    );
+    assert!(detail.contains("node 1") && detail.contains("empty data directory"), "{detail}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -270,9 +226,7 @@ async fn node_newer_than_member_list_may_only_call_the_control_group() {
     let directory = &pair.remote.transport.directory;
     directory.set_members(members(&[], 0));
     for group in [0, 7] {
-        pair.remote
-            .transport
-            .register_group(group, delaying_peer(1));
+        pair.remote.transport.register_group(group, delaying_peer(1));
     }
     let option = RPCOption::new(TEST_TIMEOUT);
     let mut control = PeerClientFactory::new(pair.local.transport.clone(), 0);
@@ -311,12 +265,7 @@ async fn unreachable_peer_is_reconnected_within_250_ms_of_returning() {
 
 #[tokio::test(start_paused = true)]
 async fn late_dial_leaves_the_full_timeout_for_the_handshake() {
-    let Pair {
-        local,
-        remote,
-        network,
-        server,
-    } = pair(identity(1), identity(2)).await;
+    let Pair { local, remote, network, server } = pair(identity(1), identity(2)).await;
     server.abort();
     // The port is released once the task has exited.
     let _ = server.await;
@@ -345,9 +294,7 @@ async fn link_closes_when_its_peer_is_removed() {
     directory.set_members(members(&[1], 2));
     // Let the link task run once. It closes the connection and does not reconnect.
     tokio::task::yield_now().await;
-    let Err(error) = link.conn(deadline()).await else {
-        panic!("the link is still connected")
-    };
+    let Err(error) = link.conn(deadline()).await else { panic!("the link is still connected") };
     assert!(error.to_string().contains("removed"), "{error}");
 }
 
@@ -362,9 +309,7 @@ async fn appends_to_a_removed_peer_back_off() {
     let began = Instant::now();
     for _ in 0..3 {
         let input = futures::stream::iter([append()]);
-        let result = peer
-            .stream_append(input, RPCOption::new(TEST_TIMEOUT))
-            .await;
+        let result = peer.stream_append(input, RPCOption::new(TEST_TIMEOUT)).await;
         assert!(result.is_err());
     }
     assert!(began.elapsed() >= 3 * Profile::Dedicated.dial_backoff());
@@ -379,12 +324,8 @@ async fn first_response(
     let out = opened.out.clone();
     let sending = async move {
         for call in 1.. {
-            let frame = pb::ExchangeRequest {
-                call,
-                group: 7,
-                log_position: 0,
-                body: Some(body.clone()),
-            };
+            let frame =
+                pb::ExchangeRequest { call, group: 7, log_position: 0, body: Some(body.clone()) };
             if out.send(frame).await.is_err() {
                 return;
             }
@@ -412,9 +353,7 @@ async fn calls_and_snapshots_over_the_limit_are_rejected_without_closing_the_str
         let mut opened = pair.opened().await;
         let (call, answer) = first_response(&mut opened, body).await;
         assert_eq!(call, bound as u64 + 1);
-        let PeerResponse::Failed(failed) = answer else {
-            panic!("{answer:?}")
-        };
+        let PeerResponse::Failed(failed) = answer else { panic!("{answer:?}") };
         assert_eq!(failed.reason(), pb::FailedReason::TooManyCalls);
         assert!(!opened.out.is_closed());
     }
@@ -431,10 +370,7 @@ async fn appends_are_pipelined_and_all_acknowledged() {
     let answers = async {
         let option = RPCOption::new(TEST_TIMEOUT);
         let answers = peer.stream_append(input, option).await.unwrap();
-        answers
-            .map(|answer| answer.unwrap().unwrap())
-            .collect::<Vec<_>>()
-            .await
+        answers.map(|answer| answer.unwrap().unwrap()).collect::<Vec<_>>().await
     };
     let answers = tokio::time::timeout(TEST_TIMEOUT, answers).await.unwrap();
     assert_eq!(answers.len(), 20);
@@ -453,10 +389,9 @@ async fn session_fails_after_two_heartbeats_without_a_response() {
 /// 512 KiB takes four seconds at the minimum assumed bandwidth of 128 KiB/s.
 #[tokio::test(start_paused = true)]
 async fn append_deadline_grows_with_the_bytes_in_flight() {
-    for appends in [
-        vec![large_append(512 << 10)],
-        vec![large_append(256 << 10), large_append(256 << 10)],
-    ] {
+    for appends in
+        [vec![large_append(512 << 10)], vec![large_append(256 << 10), large_append(256 << 10)]]
+    {
         let first = appends.len() as u32;
         let waited = time_until_failure(appends).await;
         let due = Profile::Dedicated.append_deadline() + Duration::from_secs(4) / first;
@@ -470,22 +405,13 @@ async fn time_until_failure(
 ) -> Duration {
     let appends: Vec<_> = appends.into_iter().collect();
     let pair = pair(identity(1), identity(2)).await;
-    pair.remote
-        .transport
-        .register_group(7, delaying_peer(usize::MAX));
+    pair.remote.transport.register_group(7, delaying_peer(usize::MAX));
     let mut peers = PeerClientFactory::new(pair.local.transport.clone(), 7);
     let mut peer = peers.new_client(2, &member(2)).await;
-    let input = futures::stream::iter(appends)
-        .chain(futures::stream::pending())
-        .boxed();
-    let mut answers = peer
-        .stream_append(input, RPCOption::new(TEST_TIMEOUT))
-        .await
-        .unwrap();
+    let input = futures::stream::iter(appends).chain(futures::stream::pending()).boxed();
+    let mut answers = peer.stream_append(input, RPCOption::new(TEST_TIMEOUT)).await.unwrap();
     let sent = Instant::now();
-    let first = tokio::time::timeout(TEST_TIMEOUT, answers.next())
-        .await
-        .unwrap();
+    let first = tokio::time::timeout(TEST_TIMEOUT, answers.next()).await.unwrap();
     assert!(first.unwrap().is_err());
     let waited = sent.elapsed();
     assert!(answers.next().await.is_none());
@@ -501,20 +427,11 @@ async fn a_heartbeat_does_not_wait_behind_appends() {
     let mut appends = peers.new_client(2, &member(2)).await;
     let mut beats = peers.new_heartbeat_client(2, &member(2)).await;
     let input = futures::stream::repeat_with(append).take(64).boxed();
-    let mut stuck = appends
-        .stream_append(input, RPCOption::new(TEST_TIMEOUT))
-        .await
-        .unwrap();
+    let mut stuck = appends.stream_append(input, RPCOption::new(TEST_TIMEOUT)).await.unwrap();
     let beating = async {
         let input = futures::stream::iter([append()]);
         let option = RPCOption::new(Profile::Dedicated.heartbeat());
-        beats
-            .stream_append(input, option)
-            .await
-            .unwrap()
-            .next()
-            .await
-            .unwrap()
+        beats.stream_append(input, option).await.unwrap().next().await.unwrap()
     };
     let answered = tokio::select! {
         biased;
@@ -545,10 +462,7 @@ async fn call_to_unknown_group_fails_without_closing_the_stream() {
     let mut peers = PeerClientFactory::new(pair.local.transport.clone(), 7);
     let mut peer = peers.new_client(2, &member(2)).await;
     let option = RPCOption::new(TEST_TIMEOUT);
-    let refused = peer
-        .append_entries(append(), option.clone())
-        .await
-        .unwrap_err();
+    let refused = peer.append_entries(append(), option.clone()).await.unwrap_err();
     assert!(refused.to_string().contains("UNKNOWN_GROUP"));
     pair.remote.transport.register_group(7, delaying_peer(1));
     assert!(peer.append_entries(append(), option).await.is_ok());
@@ -557,11 +471,7 @@ async fn call_to_unknown_group_fails_without_closing_the_stream() {
 /// Returns an append that only announces the commit of the entry in `large_append`.
 fn commit_notice() -> AppendEntriesRequest<Types> {
     let first = Some(wire::log_id(1, 1, 1));
-    AppendEntriesRequest {
-        prev_log_id: first,
-        leader_commit: first,
-        ..append()
-    }
+    AppendEntriesRequest { prev_log_id: first, leader_commit: first, ..append() }
 }
 
 /// Sends `earlier` appends with entries, waits for `pause`, and sends `more`, without ending the

@@ -14,21 +14,15 @@ pub const DAY: u32 = 20_454;
 pub const DAY_MS: u64 = 86_400_000;
 pub const START_MS: u64 = DAY as u64 * DAY_MS;
 /// Options with segments so small that one batch of a few records fills one.
-pub const SMALL: ArchiveOptions = ArchiveOptions {
-    segment_bytes: 600,
-    archive_days: 90,
-    archive_max_bytes: 1 << 30,
-};
+pub const SMALL: ArchiveOptions =
+    ArchiveOptions { segment_bytes: 600, archive_days: 90, archive_max_bytes: 1 << 30 };
 
 pub fn dir() -> &'static Path {
     Path::new("/archive")
 }
 
 pub fn env(disk: &MemoryDisk, seed: u64) -> Env {
-    Env {
-        disk: Arc::new(disk.clone()),
-        ..memory::env(seed)
-    }
+    Env { disk: Arc::new(disk.clone()), ..memory::env(seed) }
 }
 
 pub async fn open_report(
@@ -59,10 +53,7 @@ pub fn record(n: u64) -> ArchiveRecord {
         conversation: n,
         customer: Bytes::from(format!("web/customer-{}", n % 5)),
         agents: vec![format!("agent-{}", n % 3)],
-        labels: vec![queue(
-            if n.is_multiple_of(2) { "help" } else { "sales" },
-            2 * n,
-        )],
+        labels: vec![queue(if n.is_multiple_of(2) { "help" } else { "sales" }, 2 * n)],
         opened_wall_ms: START_MS,
         closed_wall_ms: START_MS + n * 60_000,
         facts: ReportFacts {
@@ -83,10 +74,7 @@ pub fn records(range: std::ops::Range<u64>) -> Vec<ArchiveRecord> {
 
 pub fn expected_digest(records: &[ArchiveRecord]) -> RangeDigest {
     let fold = |digest, record: &ArchiveRecord| chain_step(digest, record.blob_hash());
-    RangeDigest {
-        digest: records.iter().fold([0; 16], fold),
-        count: records.len() as u64,
-    }
+    RangeDigest { digest: records.iter().fold([0; 16], fold), count: records.len() as u64 }
 }
 
 pub fn segment(n: u64) -> PathBuf {
@@ -98,11 +86,7 @@ pub async fn chain(archive: &Archive) -> Result<RangeDigest, ChainError> {
 }
 
 fn ids(found: &SearchResults) -> Vec<u64> {
-    found
-        .records
-        .iter()
-        .map(|record| record.conversation)
-        .collect()
+    found.records.iter().map(|record| record.conversation).collect()
 }
 
 #[tokio::test]
@@ -140,62 +124,29 @@ async fn assert_found_by_every_query(archive: &Archive, all: &[ArchiveRecord]) {
     for record in all {
         let got = archive.get(CELL, record.conversation).await.unwrap();
         assert_eq!(got.as_ref(), Some(record));
-        let ArchiveRecord {
-            sealed,
-            conversation,
-            ..
-        } = *record;
+        let ArchiveRecord { sealed, conversation, .. } = *record;
         assert!(archive.contains(CELL, sealed, conversation).await.unwrap());
-        assert!(
-            !archive
-                .contains(CELL, sealed + 1, conversation)
-                .await
-                .unwrap()
-        );
+        assert!(!archive.contains(CELL, sealed + 1, conversation).await.unwrap());
     }
     assert_eq!(archive.get(CELL, 41).await.unwrap(), None);
     assert_eq!(archive.get(CELL + 1, 1).await.unwrap(), None);
-    let page = PageRequest {
-        after: None,
-        records_max: 100,
-    };
+    let page = PageRequest { after: None, records_max: 100 };
     let newest = |wanted: &dyn Fn(&ArchiveRecord) -> bool| -> Vec<u64> {
-        let ids = all
-            .iter()
-            .filter(|record| wanted(record))
-            .map(|record| record.conversation);
+        let ids = all.iter().filter(|record| wanted(record)).map(|record| record.conversation);
         ids.rev().collect()
     };
-    let found = archive
-        .by_customer(b"web/customer-2", SearchScope::default(), page)
-        .await
-        .unwrap();
+    let found = archive.by_customer(b"web/customer-2", SearchScope::default(), page).await.unwrap();
     assert_eq!(ids(&found), newest(&|record| record.conversation % 5 == 2));
     assert_eq!(
-        archive
-            .by_customer(b"web/nobody", SearchScope::default(), page)
-            .await
-            .unwrap(),
+        archive.by_customer(b"web/nobody", SearchScope::default(), page).await.unwrap(),
         SearchResults::default()
     );
     let hour = START_MS + 10 * 60_000..=START_MS + 20 * 60_000;
-    let within = |cell| SearchScope {
-        cell,
-        closed_ms: hour.clone(),
-    };
+    let within = |cell| SearchScope { cell, closed_ms: hour.clone() };
     let found = archive.by_time(within(None), page).await.unwrap();
-    assert_eq!(
-        ids(&found),
-        newest(&|record| (10..=20).contains(&record.conversation))
-    );
-    assert_eq!(
-        archive.by_time(within(Some(9)), page).await.unwrap(),
-        SearchResults::default()
-    );
-    let found = archive
-        .by_agent("agent-1", within(Some(CELL)), page)
-        .await
-        .unwrap();
+    assert_eq!(ids(&found), newest(&|record| (10..=20).contains(&record.conversation)));
+    assert_eq!(archive.by_time(within(Some(9)), page).await.unwrap(), SearchResults::default());
+    let found = archive.by_agent("agent-1", within(Some(CELL)), page).await.unwrap();
     assert_eq!(ids(&found), [19, 16, 13, 10]);
     assert_order_and_totals(archive, all).await;
 }
@@ -204,10 +155,7 @@ async fn assert_order_and_totals(archive: &Archive, all: &[ArchiveRecord]) {
     assert_eq!(chain(archive).await.unwrap(), expected_digest(all));
     let part = archive.chain(CELL, 100, 200, [0; 16]).await.unwrap();
     assert_eq!(part, expected_digest(&all[10..20]));
-    let copied = archive
-        .in_seal_order(CELL, SealPosition::last_of(100), 200)
-        .await
-        .unwrap();
+    let copied = archive.in_seal_order(CELL, SealPosition::last_of(100), 200).await.unwrap();
     assert_eq!((&copied.records[..], copied.next), (&all[10..20], None));
     let help = ReportTotals {
         closed: 20,
@@ -219,21 +167,9 @@ async fn assert_order_and_totals(archive: &Archive, all: &[ArchiveRecord]) {
         answered_within: [20; WAIT_THRESHOLDS_S.len()],
         ..ReportTotals::default()
     };
-    let figures = archive
-        .report_totals(CELL, Dimension::Queue, DAY..=DAY)
-        .await
-        .unwrap();
-    assert_eq!(
-        (figures.len(), figures[&(DAY, "help".to_owned())]),
-        (2, help)
-    );
-    assert!(
-        archive
-            .report_totals(CELL, Dimension::Queue, 0..=DAY - 1)
-            .await
-            .unwrap()
-            .is_empty()
-    );
+    let figures = archive.report_totals(CELL, Dimension::Queue, DAY..=DAY).await.unwrap();
+    assert_eq!((figures.len(), figures[&(DAY, "help".to_owned())]), (2, help));
+    assert!(archive.report_totals(CELL, Dimension::Queue, 0..=DAY - 1).await.unwrap().is_empty());
 }
 
 #[tokio::test]
@@ -242,28 +178,17 @@ async fn pagination_has_no_gaps_or_duplicates() {
     let archive = open(&disk).await;
     // Two cells repeatedly close a conversation at the same timestamp.
     for n in 1..30 {
-        let duplicate = ArchiveRecord {
-            cell: 2,
-            closed_wall_ms: record(n).closed_wall_ms,
-            ..record(n)
-        };
+        let duplicate =
+            ArchiveRecord { cell: 2, closed_wall_ms: record(n).closed_wall_ms, ..record(n) };
         archive.append(vec![record(n), duplicate]).await.unwrap();
     }
     for records_max in [1, 2, 3, 7, 58, 1_000] {
-        let mut page = PageRequest {
-            after: None,
-            records_max,
-        };
+        let mut page = PageRequest { after: None, records_max };
         let mut seen = Vec::new();
         loop {
             let found = archive.by_time(SearchScope::default(), page).await.unwrap();
             assert!(found.records.len() <= records_max);
-            seen.extend(
-                found
-                    .records
-                    .iter()
-                    .map(|record| (record.conversation, record.cell)),
-            );
+            seen.extend(found.records.iter().map(|record| (record.conversation, record.cell)));
             let Some(next) = found.next else { break };
             page.after = PageToken::from_bytes(&next.to_bytes());
             assert_eq!(page.after, Some(next));
@@ -278,15 +203,10 @@ async fn pagination_has_no_gaps_or_duplicates() {
 async fn page_ends_at_byte_limit_and_next_page_resumes_after_it() {
     let disk = MemoryDisk::default();
     let archive = open_report(&disk, ArchiveOptions::default()).await.0;
-    let large = |n| ArchiveRecord {
-        blob: vec![n as u8; PAGE_BYTES_MAX / 2 - 1].into(),
-        ..record(n)
-    };
+    let large =
+        |n| ArchiveRecord { blob: vec![n as u8; PAGE_BYTES_MAX / 2 - 1].into(), ..record(n) };
     archive.append((1..6).map(large).collect()).await.unwrap();
-    let page = PageRequest {
-        after: None,
-        records_max: 10,
-    };
+    let page = PageRequest { after: None, records_max: 10 };
     let found = archive.by_time(SearchScope::default(), page).await.unwrap();
     assert_eq!(ids(&found), [5, 4]);
     let mut after = SealPosition::default();
@@ -310,30 +230,12 @@ async fn append_is_idempotent_and_rejects_conflicting_content() {
     archive.append(records(1..10)).await.unwrap();
     archive.append(vec![record(3), record(3)]).await.unwrap();
     assert_eq!(archive.status().await, before);
-    let other = ArchiveRecord {
-        blob: Bytes::from_static(b"other"),
-        ..record(3)
-    };
-    let conflict = ArchiveError::Conflict {
-        cell: CELL,
-        conversation: 3,
-    };
-    assert_eq!(
-        archive.append(vec![record(20), other.clone()]).await,
-        Err(conflict.clone())
-    );
+    let other = ArchiveRecord { blob: Bytes::from_static(b"other"), ..record(3) };
+    let conflict = ArchiveError::Conflict { cell: CELL, conversation: 3 };
+    assert_eq!(archive.append(vec![record(20), other.clone()]).await, Err(conflict.clone()));
     assert_eq!(archive.get(CELL, 20).await.unwrap(), None);
-    let duplicates = vec![
-        record(20),
-        ArchiveRecord {
-            conversation: 20,
-            ..other
-        },
-    ];
-    let conflict = ArchiveError::Conflict {
-        cell: CELL,
-        conversation: 20,
-    };
+    let duplicates = vec![record(20), ArchiveRecord { conversation: 20, ..other }];
+    let conflict = ArchiveError::Conflict { cell: CELL, conversation: 20 };
     assert_eq!(archive.append(duplicates).await, Err(conflict));
 }
 
@@ -342,48 +244,21 @@ async fn record_over_limits_is_rejected_and_nothing_is_written() {
     let disk = MemoryDisk::default();
     let archive = open(&disk).await;
     let wrong = [
-        ArchiveRecord {
-            blob: vec![0; BLOB_BYTES_MAX + 1].into(),
-            ..record(2)
-        },
-        ArchiveRecord {
-            customer: vec![0; CUSTOMER_BYTES_MAX + 1].into(),
-            ..record(2)
-        },
-        ArchiveRecord {
-            agents: vec![String::new(); AGENTS_MAX + 1],
-            ..record(2)
-        },
-        ArchiveRecord {
-            labels: vec![queue(&"q".repeat(NAME_BYTES_MAX + 1), 0)],
-            ..record(2)
-        },
-        ArchiveRecord {
-            closed_wall_ms: u64::MAX,
-            ..record(2)
-        },
+        ArchiveRecord { blob: vec![0; BLOB_BYTES_MAX + 1].into(), ..record(2) },
+        ArchiveRecord { customer: vec![0; CUSTOMER_BYTES_MAX + 1].into(), ..record(2) },
+        ArchiveRecord { agents: vec![String::new(); AGENTS_MAX + 1], ..record(2) },
+        ArchiveRecord { labels: vec![queue(&"q".repeat(NAME_BYTES_MAX + 1), 0)], ..record(2) },
+        ArchiveRecord { closed_wall_ms: u64::MAX, ..record(2) },
     ];
     for record in wrong {
-        let refused = archive
-            .append(vec![self::record(1), record])
-            .await
-            .unwrap_err();
+        let refused = archive.append(vec![self::record(1), record]).await.unwrap_err();
         assert!(
-            matches!(
-                refused,
-                ArchiveError::LimitExceeded {
-                    conversation: 2,
-                    ..
-                }
-            ),
+            matches!(refused, ArchiveError::LimitExceeded { conversation: 2, .. }),
             "{refused}"
         );
     }
     let many = vec![record(1); APPEND_RECORDS_MAX + 1];
-    assert!(matches!(
-        archive.append(many).await,
-        Err(ArchiveError::LimitExceeded { .. })
-    ));
+    assert!(matches!(archive.append(many).await, Err(ArchiveError::LimitExceeded { .. })));
     assert_eq!(archive.status().await.files, 0);
 }
 
@@ -397,9 +272,7 @@ async fn largest_allowed_record_is_stored() {
     let largest = ArchiveRecord {
         blob: noise.into(),
         customer: vec![1; CUSTOMER_BYTES_MAX].into(),
-        agents: (0..AGENTS_MAX)
-            .map(|n| format!("{n:0>NAME_BYTES_MAX$}"))
-            .collect(),
+        agents: (0..AGENTS_MAX).map(|n| format!("{n:0>NAME_BYTES_MAX$}")).collect(),
         labels: vec![queue(&"q".repeat(NAME_BYTES_MAX), u64::MAX); LABELS_MAX],
         ..record(1)
     };
@@ -415,28 +288,18 @@ async fn full_disk_is_reported_and_appends_resume_when_space_is_freed() {
     let disk = MemoryDisk::default();
     let archive = open(&disk).await;
     archive.append(records(1..5)).await.unwrap();
-    let used: usize = disk
-        .paths()
-        .iter()
-        .map(|path| disk.content(path).unwrap().len())
-        .sum();
+    let used: usize = disk.paths().iter().map(|path| disk.content(path).unwrap().len()).sum();
     disk.faults(|faults| faults.capacity_bytes = Some(used as u64 + 100));
     for _ in 0..3 {
         let full = archive.append(records(5..9)).await.unwrap_err();
         assert!(matches!(full, ArchiveError::NoSpace { .. }), "{full}");
     }
     assert_eq!(archive.get(CELL, 5).await.unwrap(), None);
-    assert_eq!(
-        chain(&archive).await.unwrap(),
-        expected_digest(&records(1..5))
-    );
+    assert_eq!(chain(&archive).await.unwrap(), expected_digest(&records(1..5)));
     disk.faults(|faults| *faults = Faults::default());
     archive.append(records(5..9)).await.unwrap();
     let archive = open(&disk.crash(&Unsynced::Lost)).await;
-    assert_eq!(
-        chain(&archive).await.unwrap(),
-        expected_digest(&records(1..9))
-    );
+    assert_eq!(chain(&archive).await.unwrap(), expected_digest(&records(1..9)));
 }
 
 #[tokio::test]
@@ -454,10 +317,7 @@ async fn failed_sync_acknowledges_nothing_and_its_file_is_not_reused() {
     archive.append(records(5..9)).await.unwrap();
     assert_eq!(disk.content(&segment(0)).unwrap(), before);
     let archive = open(&disk.crash(&Unsynced::Lost)).await;
-    assert_eq!(
-        chain(&archive).await.unwrap(),
-        expected_digest(&records(1..9))
-    );
+    assert_eq!(chain(&archive).await.unwrap(), expected_digest(&records(1..9)));
 }
 
 #[tokio::test]
@@ -485,20 +345,10 @@ async fn discarded_range_stays_discarded_and_can_be_archived_again() {
         disk = disk.crash(&Unsynced::Lost);
         archive = open(&disk).await;
     }
-    let other = |n| ArchiveRecord {
-        blob: Bytes::from_static(b"the agreed one"),
-        ..record(n)
-    };
+    let other = |n| ArchiveRecord { blob: Bytes::from_static(b"the agreed one"), ..record(n) };
     archive.append((5..25).map(other).collect()).await.unwrap();
-    let now: Vec<ArchiveRecord> = (1..40)
-        .map(|n| {
-            if (5..25).contains(&n) {
-                other(n)
-            } else {
-                record(n)
-            }
-        })
-        .collect();
+    let now: Vec<ArchiveRecord> =
+        (1..40).map(|n| if (5..25).contains(&n) { other(n) } else { record(n) }).collect();
     for _ in 0..2 {
         assert_eq!(chain(&archive).await.unwrap(), expected_digest(&now));
         assert_eq!(archive.get(CELL, 24).await.unwrap(), Some(other(24)));
@@ -516,21 +366,14 @@ async fn file_with_newer_format_is_left_unchanged() {
     let file = env.disk.open(&path, super::core::BULK).await.unwrap();
     let mut head = Vec::new();
     head.extend_from_slice(b"antiarch\x02\0\0\0abcd");
-    let id = super::segment::SegmentId {
-        cell: CELL,
-        day: DAY as u16,
-        number: 0,
-    };
+    let id = super::segment::SegmentId { cell: CELL, day: DAY as u16, number: 0 };
     head.extend_from_slice(&id.packed().to_le_bytes());
     let crc = crc32c::crc32c(&head);
     head.extend_from_slice(&crc.to_le_bytes());
     file.write_at(0, head.into()).await.unwrap();
     let before = disk.content(&path);
     let opened = Archive::open(&env, dir(), Arc::new(MemoryIndexes), SMALL).await;
-    assert!(matches!(
-        opened,
-        Err(ArchiveOpenError::NewerFormat { found: 2, .. })
-    ));
+    assert!(matches!(opened, Err(ArchiveOpenError::NewerFormat { found: 2, .. })));
     assert_eq!(disk.content(&path), before);
 }
 
@@ -540,13 +383,7 @@ async fn closed_archive_rejects_appends_and_reopens_intact() {
     let archive = open(&disk).await;
     archive.append(records(1..9)).await.unwrap();
     archive.close().await;
-    assert_eq!(
-        archive.append(records(9..10)).await,
-        Err(ArchiveError::Closed)
-    );
+    assert_eq!(archive.append(records(9..10)).await, Err(ArchiveError::Closed));
     let archive = open(&disk).await;
-    assert_eq!(
-        chain(&archive).await.unwrap(),
-        expected_digest(&records(1..9))
-    );
+    assert_eq!(chain(&archive).await.unwrap(), expected_digest(&records(1..9)));
 }

@@ -60,9 +60,7 @@ pub fn records_for_next_block(records: &[ArchiveRecord]) -> usize {
 /// how many records to pass.
 pub fn encode(out: &mut Vec<u8>, records: &[ArchiveRecord]) {
     let mut uncompressed = Vec::new();
-    records
-        .iter()
-        .for_each(|record| put_record(&mut uncompressed, record));
+    records.iter().for_each(|record| put_record(&mut uncompressed, record));
     let compressed = lz4_flex::block::compress(&uncompressed);
     let (compression, bytes) = match compressed.len() < uncompressed.len() {
         true => (COMPRESSION_LZ4, &compressed),
@@ -87,27 +85,18 @@ pub fn decode(cell: u32, mut block: Bytes) -> Option<Vec<HashedRecord>> {
     }
     let mut uncompressed: Bytes = match compression {
         COMPRESSION_NONE => block,
-        COMPRESSION_LZ4 => lz4_flex::block::decompress(&block, uncompressed_len)
-            .ok()?
-            .into(),
+        COMPRESSION_LZ4 => lz4_flex::block::decompress(&block, uncompressed_len).ok()?.into(),
         _ => return None,
     };
     let length_matches = uncompressed.len() == uncompressed_len;
-    let records: Option<Vec<HashedRecord>> = (0..count)
-        .map(|_| get_record(cell, &mut uncompressed))
-        .collect();
+    let records: Option<Vec<HashedRecord>> =
+        (0..count).map(|_| get_record(cell, &mut uncompressed)).collect();
     records.filter(|_| length_matches && uncompressed.is_empty())
 }
 
 fn put_record(out: &mut Vec<u8>, record: &ArchiveRecord) {
-    let ReportFacts {
-        answered,
-        abandoned,
-        abandoned_short,
-        wait_ms,
-        rating,
-        synthetic,
-    } = record.facts;
+    let ReportFacts { answered, abandoned, abandoned_short, wait_ms, rating, synthetic } =
+        record.facts;
     let flag = |set: bool, flag: u8| if set { flag } else { 0 };
     let abandon_flags = flag(abandoned, ABANDONED) | flag(abandoned_short, SHORT);
     let outcome_flags = flag(answered, ANSWERED) | abandon_flags | flag(rating.is_some(), RATED);
@@ -146,9 +135,7 @@ fn get_record(cell: u32, from: &mut Bytes) -> Option<HashedRecord> {
     if labels > LABELS_MAX as u64 {
         return None;
     }
-    let labels = (0..labels)
-        .map(|_| get_label(from))
-        .collect::<Option<_>>()?;
+    let labels = (0..labels).map(|_| get_label(from)).collect::<Option<_>>()?;
     let agents = get_varint(from)?;
     if agents > AGENTS_MAX as u64 {
         return None;
@@ -207,9 +194,7 @@ pub(super) fn get_varint(from: &mut Bytes) -> Option<u64> {
     for shift in (0..u64::BITS).step_by(7) {
         let byte = from.try_get_u8().ok()?;
         let part = u64::from(byte & 0x7f);
-        number |= part
-            .checked_shl(shift)
-            .filter(|shifted| shifted >> shift == part)?;
+        number |= part.checked_shl(shift).filter(|shifted| shifted >> shift == part)?;
         if byte & 0x80 == 0 {
             return Some(number);
         }
@@ -259,9 +244,7 @@ mod tests {
 
     #[test]
     fn block_round_trips_with_and_without_compression() {
-        let noise: Vec<u8> = (0..500_u32)
-            .flat_map(|n| hash16(&[&n.to_le_bytes()]))
-            .collect();
+        let noise: Vec<u8> = (0..500_u32).flat_map(|n| hash16(&[&n.to_le_bytes()])).collect();
         for blob in [Vec::new(), vec![b'x'; 5_000], noise] {
             let records = [record(1, blob.clone()), record(2, blob)];
             let mut block = Vec::new();
@@ -278,10 +261,7 @@ mod tests {
         assert_eq!(records_for_next_block(&small), BLOCK_RECORDS_MAX);
         let large: Vec<ArchiveRecord> = (0..40).map(|n| record(n, vec![1; 40 << 10])).collect();
         assert_eq!(records_for_next_block(&large), 2);
-        assert_eq!(
-            records_for_next_block(&[record(1, vec![0; BLOB_BYTES_MAX])]),
-            1
-        );
+        assert_eq!(records_for_next_block(&[record(1, vec![0; BLOB_BYTES_MAX])]), 1);
     }
 
     #[test]
@@ -289,11 +269,7 @@ mod tests {
         let mut block = Vec::new();
         encode(&mut block, &[record(1, vec![b'x'; 300])]);
         for len in 0..block.len() {
-            assert_eq!(
-                decode(7, Bytes::copy_from_slice(&block[..len])),
-                None,
-                "{len} bytes"
-            );
+            assert_eq!(decode(7, Bytes::copy_from_slice(&block[..len])), None, "{len} bytes");
         }
         // Claim an uncompressed length that exceeds the block size limit.
         block[..4].copy_from_slice(&u32::MAX.to_le_bytes());

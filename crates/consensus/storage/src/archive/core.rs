@@ -206,12 +206,7 @@ impl ArchiveCore {
 
     /// Returns a cached read handle for `file`, which uses the disk's bulk I/O queue.
     pub async fn handle(&self, file: SegmentId) -> io::Result<Arc<dyn DiskFile>> {
-        let open = self
-            .handles
-            .lock()
-            .iter()
-            .find(|(open, _)| *open == file)
-            .cloned();
+        let open = self.handles.lock().iter().find(|(open, _)| *open == file).cloned();
         if let Some((_, handle)) = open {
             return Ok(handle);
         }
@@ -245,11 +240,8 @@ impl ArchiveCore {
         if self.state.lock().closed {
             return Err(ArchiveError::Closed);
         }
-        match tokio::time::timeout(
-            LOOKUP_WAIT,
-            index_ready.wait_for(|index_ready| *index_ready),
-        )
-        .await
+        match tokio::time::timeout(LOOKUP_WAIT, index_ready.wait_for(|index_ready| *index_ready))
+            .await
         {
             Ok(Ok(_)) => Ok(()),
             _ => Err(self.rebuilding_error()),
@@ -274,9 +266,7 @@ impl ArchiveCore {
         state.broken_index = Some(broken);
         state.index_resets += 1;
         state.built_bytes = 0;
-        state.push_notice(ArchiveNotice::IndexSetAside {
-            why: fault.to_string(),
-        });
+        state.push_notice(ArchiveNotice::IndexSetAside { why: fault.to_string() });
         for (id, file) in &mut state.files {
             if matches!(file.entry_location, EntryLocation::Indexed(_)) {
                 file.unindex(*id);
@@ -288,11 +278,7 @@ impl ArchiveCore {
 
     /// Records a damaged region of a segment and logs it the first time it is seen.
     pub fn report_damage(&self, file: SegmentId, offset: u64, what: &'static str) -> DamagedRegion {
-        let damage = DamagedRegion {
-            file: self.path(file),
-            offset,
-            what,
-        };
+        let damage = DamagedRegion { file: self.path(file), offset, what };
         let mut state = self.state.lock();
         if state.damages.len() < DAMAGES_MAX && state.damages.insert((file, offset)) {
             tracing::error!(%damage, "archived conversations are damaged and will not be served");
@@ -340,7 +326,5 @@ where
 
 /// Options for opening segment files on the bulk I/O queue, away from the write-ahead log's commit
 /// path.
-pub const BULK: OpenFileOptions = OpenFileOptions {
-    create: CreateMode::Never,
-    queue: DiskQueue::Bulk,
-};
+pub const BULK: OpenFileOptions =
+    OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk };

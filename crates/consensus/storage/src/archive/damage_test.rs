@@ -16,18 +16,13 @@ fn incompressible_record(n: u64) -> ArchiveRecord {
     let bytes: Vec<u8> = (0..20_u64)
         .flat_map(|part| super::types::hash16(&[&n.to_le_bytes(), &part.to_le_bytes()]))
         .collect();
-    ArchiveRecord {
-        blob: bytes.into(),
-        ..record(n)
-    }
+    ArchiveRecord { blob: bytes.into(), ..record(n) }
 }
 
 fn find_blob(disk: &MemoryDisk, record: &ArchiveRecord) -> u64 {
     let content = disk.content(&segment(0)).unwrap();
     let mut windows = content.windows(64);
-    windows
-        .position(|window| window == &record.blob[..64])
-        .unwrap() as u64
+    windows.position(|window| window == &record.blob[..64]).unwrap() as u64
 }
 
 async fn readable_records(archive: &Archive, upto: u64) -> Vec<ArchiveRecord> {
@@ -43,15 +38,9 @@ async fn flipped_byte_damages_at_most_one_block_and_is_repairable() {
     let whole = MemoryDisk::default();
     let archive = open_report(&whole, ArchiveOptions::default()).await.0;
     // Two full blocks, then five small ones.
-    archive
-        .append((1..33).map(incompressible_record).collect())
-        .await
-        .unwrap();
+    archive.append((1..33).map(incompressible_record).collect()).await.unwrap();
     for n in 33..38 {
-        archive
-            .append(vec![incompressible_record(n)])
-            .await
-            .unwrap();
+        archive.append(vec![incompressible_record(n)]).await.unwrap();
     }
     drop(archive);
     let all: Vec<ArchiveRecord> = (1..38).map(incompressible_record).collect();
@@ -64,29 +53,15 @@ async fn flipped_byte_damages_at_most_one_block_and_is_repairable() {
         disk.corrupt(&segment(0), offset as u64, &[0x40]);
         let (archive, report) = open_report(&disk, ArchiveOptions::default()).await;
         let found = readable_records(&archive, 38).await;
-        assert!(
-            found.len() >= 38 - 1 - 16,
-            "byte {offset}: {} of 37",
-            found.len()
-        );
-        assert!(
-            found.iter().all(|record| all.contains(record)),
-            "byte {offset}"
-        );
+        assert!(found.len() >= 38 - 1 - 16, "byte {offset}: {} of 37", found.len());
+        assert!(found.iter().all(|record| all.contains(record)), "byte {offset}");
         assert_eq!(chain(&archive).await.unwrap(), expected_digest(&found));
         // Damage may go unreported only if it loses no record: in one of the two header copies, or
         // in a sync marker.
-        assert!(
-            found.len() == 37 || !report.notices.is_empty(),
-            "byte {offset}"
-        );
+        assert!(found.len() == 37 || !report.notices.is_empty(), "byte {offset}");
         archive.append(all[..20].to_vec()).await.unwrap();
         archive.append(all[20..].to_vec()).await.unwrap();
-        assert_eq!(
-            chain(&archive).await.unwrap(),
-            expected_digest(&all),
-            "byte {offset}"
-        );
+        assert_eq!(chain(&archive).await.unwrap(), expected_digest(&all), "byte {offset}");
         let closed: u64 = archive
             .report_totals(CELL, Dimension::Queue, DAY..=DAY)
             .await
@@ -105,9 +80,7 @@ async fn copy(content: &[u8], disk: &MemoryDisk) {
         queue: platform::DiskQueue::Bulk,
     };
     let file = env.disk.open(&segment(0), open).await.unwrap();
-    file.write_at(0, Bytes::copy_from_slice(content))
-        .await
-        .unwrap();
+    file.write_at(0, Bytes::copy_from_slice(content)).await.unwrap();
     file.sync().await.unwrap();
 }
 
@@ -122,23 +95,12 @@ async fn bit_rot_at_runtime_is_reported_and_repairable() {
         let archive = open_report(&disk, options).await.0;
         for batch in 0..8 {
             let from = batch * 4 + 1;
-            archive
-                .append((from..from + 4).map(incompressible_record).collect())
-                .await
-                .unwrap();
+            archive.append((from..from + 4).map(incompressible_record).collect()).await.unwrap();
         }
         let all: Vec<ArchiveRecord> = (1..33).map(incompressible_record).collect();
-        disk.corrupt(
-            &segment(0),
-            find_blob(&disk, &incompressible_record(3)),
-            &[1],
-        );
+        disk.corrupt(&segment(0), find_blob(&disk, &incompressible_record(3)), &[1]);
         match archive.get(CELL, 3).await.unwrap_err() {
-            ArchiveError::Damaged {
-                conversation: 3,
-                damage,
-                ..
-            } => {
+            ArchiveError::Damaged { conversation: 3, damage, .. } => {
                 assert_eq!(damage.file, segment(0));
                 assert!(damage.offset < 100, "{damage}");
             }
@@ -151,26 +113,15 @@ async fn bit_rot_at_runtime_is_reported_and_repairable() {
             }
             other => panic!("{other}"),
         }
-        let page = PageRequest {
-            after: None,
-            records_max: 100,
-        };
+        let page = PageRequest { after: None, records_max: 100 };
         let found = archive.by_time(SearchScope::default(), page).await.unwrap();
-        let lost: Vec<(u64, usize)> = found
-            .damaged
-            .iter()
-            .map(|lost| (lost.conversation, lost.preceding_records))
-            .collect();
+        let lost: Vec<(u64, usize)> =
+            found.damaged.iter().map(|lost| (lost.conversation, lost.preceding_records)).collect();
         assert_eq!(found.records.len(), 28);
-        let oldest: Vec<u64> = (1..5)
-            .rev()
-            .map(|n| incompressible_record(n).conversation)
-            .collect();
+        let oldest: Vec<u64> =
+            (1..5).rev().map(|n| incompressible_record(n).conversation).collect();
         assert_eq!(lost, oldest.iter().map(|id| (*id, 28)).collect::<Vec<_>>());
-        let copied = archive
-            .in_seal_order(CELL, SealPosition::default(), u64::MAX)
-            .await
-            .unwrap();
+        let copied = archive.in_seal_order(CELL, SealPosition::default(), u64::MAX).await.unwrap();
         assert_eq!((copied.records.len(), copied.damaged), (28, 4));
         assert_eq!(archive.status().await.damages, 1);
         archive.append(all.clone()).await.unwrap();
@@ -186,14 +137,8 @@ async fn bit_rot_at_runtime_is_reported_and_repairable() {
 async fn torn_tail_is_truncated_once_and_damage_before_a_marker_is_reported() {
     let disk = MemoryDisk::default();
     let archive = open_report(&disk, ArchiveOptions::default()).await.0;
-    archive
-        .append(vec![incompressible_record(1)])
-        .await
-        .unwrap();
-    archive
-        .append(vec![incompressible_record(2)])
-        .await
-        .unwrap();
+    archive.append(vec![incompressible_record(1)]).await.unwrap();
+    archive.append(vec![incompressible_record(2)]).await.unwrap();
     // The sync marker of the last batch was not itself synced.
     let disk = disk.crash(&Unsynced::Lost);
     let at = find_blob(&disk, &incompressible_record(2));
@@ -203,17 +148,11 @@ async fn torn_tail_is_truncated_once_and_damage_before_a_marker_is_reported() {
         matches!(&report.notices[..], [ArchiveNotice::TornTailTruncated { file, offset }] if *file == segment(0) && *offset < at),
         "{report:?}"
     );
-    assert_eq!(
-        readable_records(&archive, 4).await,
-        [incompressible_record(1)]
-    );
+    assert_eq!(readable_records(&archive, 4).await, [incompressible_record(1)]);
     let disk = disk.crash(&Unsynced::Lost);
     let (archive, report) = open_report(&disk, ArchiveOptions::default()).await;
     assert_eq!(report.notices, []);
-    archive
-        .append(vec![incompressible_record(3)])
-        .await
-        .unwrap();
+    archive.append(vec![incompressible_record(3)]).await.unwrap();
     let disk = disk.crash(&Unsynced::Kept);
     let content = disk.content(&segment(1)).unwrap();
     disk.corrupt(&segment(1), content.len() as u64 - 40, &[1]);
@@ -222,10 +161,7 @@ async fn torn_tail_is_truncated_once_and_damage_before_a_marker_is_reported() {
         matches!(&report.notices[..], [ArchiveNotice::Damaged(damage)] if damage.file == segment(1)),
         "{report:?}"
     );
-    assert_eq!(
-        readable_records(&archive, 4).await,
-        [incompressible_record(1)]
-    );
+    assert_eq!(readable_records(&archive, 4).await, [incompressible_record(1)]);
 }
 
 #[tokio::test]
@@ -233,18 +169,11 @@ async fn scrub_finds_bit_rot_in_every_file_within_one_pass() {
     let disk = MemoryDisk::default();
     let archive = open(&disk).await;
     for n in 1..33 {
-        archive
-            .append(vec![incompressible_record(n)])
-            .await
-            .unwrap();
+        archive.append(vec![incompressible_record(n)]).await.unwrap();
     }
     let round = scrub_pass(&archive).await;
     assert_eq!((round.records, round.damages), (32, 0));
-    disk.corrupt(
-        &segment(0),
-        find_blob(&disk, &incompressible_record(2)),
-        &[1],
-    );
+    disk.corrupt(&segment(0), find_blob(&disk, &incompressible_record(2)), &[1]);
     let last = archive.status().await.files - 1;
     disk.corrupt(&segment(last), 100, &[1]);
     let round = scrub_pass(&archive).await;
@@ -315,10 +244,7 @@ impl FaultyIndex {
 
 impl IndexFactory for FaultyIndexOpener {
     fn open(&self, dir: &Path) -> Result<Box<dyn Index>, IndexError> {
-        Ok(Box::new(FaultyIndex {
-            inner: MemoryIndexes.open(dir)?,
-            plan: self.plan.clone(),
-        }))
+        Ok(Box::new(FaultyIndex { inner: MemoryIndexes.open(dir)?, plan: self.plan.clone() }))
     }
 
     fn set_aside(&self, _: &Path) -> Result<(), IndexError> {
@@ -383,33 +309,17 @@ async fn index_error_or_panic_at_any_call_triggers_rebuild_without_wrong_results
         let faulty = FaultyIndexOpener::default();
         let opened = Archive::open(&env(&disk, 1), dir(), Arc::new(faulty.clone()), SMALL).await;
         let archive = opened.unwrap().0;
-        *faulty.plan.lock() = FaultPlan {
-            calls: Some(calls),
-            panics,
-            ..FaultPlan::default()
-        };
+        *faulty.plan.lock() = FaultPlan { calls: Some(calls), panics, ..FaultPlan::default() };
         let all = records(1..25);
         for batch in all.chunks(4) {
             archive.append(batch.to_vec()).await.unwrap();
             assert_eq!(
-                archive
-                    .get(CELL, batch[0].conversation)
-                    .await
-                    .unwrap()
-                    .as_ref(),
+                archive.get(CELL, batch[0].conversation).await.unwrap().as_ref(),
                 Some(&batch[0])
             );
         }
-        assert_eq!(
-            chain(&archive).await.unwrap(),
-            expected_digest(&all),
-            "after {calls} calls"
-        );
-        assert_eq!(
-            readable_records(&archive, 25).await,
-            all,
-            "after {calls} calls"
-        );
+        assert_eq!(chain(&archive).await.unwrap(), expected_digest(&all), "after {calls} calls");
+        assert_eq!(readable_records(&archive, 25).await, all, "after {calls} calls");
         assert_eq!(faulty.plan.lock().set_aside, 1, "after {calls} calls");
         assert_eq!(archive.status().await.index_resets, 1);
     }
@@ -424,29 +334,18 @@ async fn lost_index_page_is_detected_by_the_lookup_that_needs_it() {
         let archive = opened.unwrap().0;
         faulty.plan.lock().drop_key_prefix = Some(vec![table]);
         for n in 1..33 {
-            archive
-                .append(vec![incompressible_record(n)])
-                .await
-                .unwrap();
+            archive.append(vec![incompressible_record(n)]).await.unwrap();
         }
-        let page = PageRequest {
-            after: None,
-            records_max: 100,
-        };
+        let page = PageRequest { after: None, records_max: 100 };
         let all: Vec<ArchiveRecord> = (1..33).map(incompressible_record).collect();
         assert_eq!(readable_records(&archive, 33).await, all);
         assert_eq!(chain(&archive).await.unwrap(), expected_digest(&all));
         let found = archive.by_time(SearchScope::default(), page).await.unwrap();
         assert_eq!(found.records.len(), 32);
-        let found = archive
-            .by_customer(b"web/customer-1", SearchScope::default(), page)
-            .await
-            .unwrap();
+        let found =
+            archive.by_customer(b"web/customer-1", SearchScope::default(), page).await.unwrap();
         assert_eq!(found.records.len(), 7);
-        let found = archive
-            .by_agent("agent-1", SearchScope::default(), page)
-            .await
-            .unwrap();
+        let found = archive.by_agent("agent-1", SearchScope::default(), page).await.unwrap();
         assert_eq!(found.records.len(), 11);
         assert_eq!(faulty.plan.lock().set_aside, 1, "table {table}");
     }
@@ -472,10 +371,7 @@ async fn loss_of_the_last_of_several_index_pages_is_detected() {
         assert_eq!(faulty.plan.lock().drop_key_prefix, None);
         assert_eq!(archive.get(CELL, 399).await.unwrap(), Some(record(399)));
         assert_eq!(chain(&archive).await.unwrap(), expected_digest(&all));
-        let page = PageRequest {
-            after: None,
-            records_max: 1,
-        };
+        let page = PageRequest { after: None, records_max: 1 };
         let newest = archive.by_time(SearchScope::default(), page).await.unwrap();
         assert_eq!(newest.records, [record(399)]);
         for n in 0..5 {
@@ -488,10 +384,7 @@ async fn loss_of_the_last_of_several_index_pages_is_detected() {
         }
         for (n, last) in [(0, 399), (1, 397), (2, 398)] {
             let agent = format!("agent-{n}");
-            let found = archive
-                .by_agent(&agent, SearchScope::default(), page)
-                .await
-                .unwrap();
+            let found = archive.by_agent(&agent, SearchScope::default(), page).await.unwrap();
             assert_eq!(found.records, [record(last)]);
         }
         assert_eq!(faulty.plan.lock().set_aside, 1, "table {table}");
@@ -507,10 +400,7 @@ async fn scrub_verifies_the_index_against_the_segments() {
     // Drop the page of the seal-order table.
     faulty.plan.lock().drop_key_prefix = Some(vec![2]);
     for n in 1..33 {
-        archive
-            .append(vec![incompressible_record(n)])
-            .await
-            .unwrap();
+        archive.append(vec![incompressible_record(n)]).await.unwrap();
     }
     assert_eq!(faulty.plan.lock().set_aside, 0);
     scrub_pass(&archive).await;
@@ -535,24 +425,15 @@ async fn power_loss_at_any_operation_keeps_acknowledged_records() {
         let disk = disk.crash(&Unsynced::Torn(Random::from_seed(seed)));
         let archive = open(&disk).await;
         let found = readable_records(&archive, 33).await;
-        assert!(
-            found.starts_with(&acknowledged),
-            "{operations} operations, seed {seed}"
-        );
+        assert!(found.starts_with(&acknowledged), "{operations} operations, seed {seed}");
         assert!(found.len() <= acknowledged.len() + 3);
         archive.append(records(1..33)).await.unwrap();
-        assert_eq!(
-            chain(&archive).await.unwrap(),
-            expected_digest(&records(1..33))
-        );
+        assert_eq!(chain(&archive).await.unwrap(), expected_digest(&records(1..33)));
     }
 }
 
 #[tokio::test]
-#[allow(
-    clippy::await_holding_lock,
-    reason = "holding the lock simulates the hang"
-)]
+#[allow(clippy::await_holding_lock, reason = "holding the lock simulates the hang")]
 async fn hung_index_is_abandoned_and_replaced() {
     let disk = MemoryDisk::default();
     let faulty = FaultyIndexOpener::default();
@@ -560,10 +441,7 @@ async fn hung_index_is_abandoned_and_replaced() {
     let opened = Archive::open(&env(&disk, 1), dir(), Arc::new(faulty.clone()), SMALL).await;
     let archive = opened.unwrap().0;
     for n in 1..10 {
-        archive
-            .append(vec![incompressible_record(n)])
-            .await
-            .unwrap();
+        archive.append(vec![incompressible_record(n)]).await.unwrap();
     }
     let hang = Arc::new(Mutex::new(()));
     let held = hang.lock();
@@ -571,10 +449,7 @@ async fn hung_index_is_abandoned_and_replaced() {
     // No other task can make progress, so the paused clock advances to the timeout.
     tokio::time::pause();
     let asked = archive.get(CELL, 1).await;
-    assert!(
-        matches!(asked, Err(ArchiveError::Rebuilding { .. })),
-        "{asked:?}"
-    );
+    assert!(matches!(asked, Err(ArchiveError::Rebuilding { .. })), "{asked:?}");
     tokio::time::resume();
     faulty.plan.lock().hangs = None;
     let mut asked = archive.get(CELL, 1).await;
@@ -603,9 +478,7 @@ async fn file_truncated_at_runtime_does_not_stall_scrub_or_rebuild() {
         let path = segment(last);
         let file = env.disk.open(&path, super::core::BULK).await.unwrap();
         let bytes = file.len().await.unwrap();
-        file.truncate(bytes.saturating_sub(cut).max(64))
-            .await
-            .unwrap();
+        file.truncate(bytes.saturating_sub(cut).max(64)).await.unwrap();
         scrub_pass(&archive).await;
         // Discarding an empty range forces the active file to be finished and indexed.
         let nothing = SealPosition::last_of(u64::MAX);

@@ -42,10 +42,7 @@ impl Discard {
     /// of `file`.
     pub fn covers(&self, file: SegmentId, offset: u64, at: SealPosition) -> bool {
         (self.from..=self.to).contains(&at)
-            && self
-                .file_lengths
-                .get(&file)
-                .is_some_and(|cut| offset < *cut)
+            && self.file_lengths.get(&file).is_some_and(|cut| offset < *cut)
     }
 
     fn encode(&self) -> Vec<u8> {
@@ -75,19 +72,9 @@ impl Discard {
         };
         let (first, last) = (sealing()?, sealing()?);
         let file_lengths = (0..get_varint(&mut from)?)
-            .map(|_| {
-                Some((
-                    SegmentId::from_packed(get_varint(&mut from)?),
-                    get_varint(&mut from)?,
-                ))
-            })
+            .map(|_| Some((SegmentId::from_packed(get_varint(&mut from)?), get_varint(&mut from)?)))
             .collect::<Option<_>>()?;
-        Some(Self {
-            cell,
-            from: first,
-            to: last,
-            file_lengths,
-        })
+        Some(Self { cell, from: first, to: last, file_lengths })
     }
 }
 
@@ -107,11 +94,7 @@ pub enum DiscardsFile {
 /// Returns the ID to put in the header of a cell's tombstone (discards) file. Its day is out of
 /// range, so it never matches a segment.
 fn id(cell: u32) -> SegmentId {
-    SegmentId {
-        cell,
-        day: u16::MAX,
-        number: u16::MAX,
-    }
+    SegmentId { cell, day: u16::MAX, number: u16::MAX }
 }
 
 fn path(dir: &Path, cell: u32) -> PathBuf {
@@ -122,17 +105,11 @@ fn path(dir: &Path, cell: u32) -> PathBuf {
 /// are none.
 pub async fn load(disk: &dyn Disk, dir: &Path, cell: u32) -> io::Result<DiscardsFile> {
     let path = path(dir, cell);
-    let open = OpenFileOptions {
-        create: CreateMode::Never,
-        queue: DiskQueue::Bulk,
-    };
+    let open = OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk };
     let file = match disk.open(&path, open).await {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Ok(DiscardsFile::Discards {
-                discards: Vec::new(),
-                watermark: 0,
-            });
+            return Ok(DiscardsFile::Discards { discards: Vec::new(), watermark: 0 });
         }
         Err(error) => return Err(error),
     };
@@ -163,10 +140,7 @@ pub async fn load(disk: &dyn Disk, dir: &Path, cell: u32) -> io::Result<Discards
         }
         at += frame.bytes;
     }
-    Ok(DiscardsFile::Discards {
-        discards,
-        watermark,
-    })
+    Ok(DiscardsFile::Discards { discards, watermark })
 }
 
 /// Atomically and durably replaces the file of discards (tombstones for archived records) of
@@ -180,10 +154,7 @@ async fn store(
 ) -> io::Result<()> {
     let path = path(dir, cell);
     let temp_path = path.with_extension("new");
-    let open = OpenFileOptions {
-        create: CreateMode::IfMissing,
-        queue: DiskQueue::Bulk,
-    };
+    let open = OpenFileOptions { create: CreateMode::IfMissing, queue: DiskQueue::Bulk };
     let mut content = head(id(cell), salt).to_vec();
     let batch = 0;
     let mut dropped = Vec::new();
@@ -206,8 +177,7 @@ impl ArchiveCore {
     /// files that no longer exist.
     pub async fn store_discards(&self, cell: u32, discards: Vec<Discard>) -> io::Result<()> {
         let watermark = self.state.lock().eviction_watermarks.get(&cell).copied();
-        self.store_discards_and_watermark(cell, (discards, watermark.unwrap_or_default()))
-            .await
+        self.store_discards_and_watermark(cell, (discards, watermark.unwrap_or_default())).await
     }
 
     /// Durably raises the eviction watermark of `cell`: conversations sealed (made immutable) up to
@@ -220,8 +190,7 @@ impl ArchiveCore {
             (discards, state.eviction_watermarks.get(&cell).copied())
         };
         let watermark = before.map_or(watermark, |before| before.max(watermark));
-        self.store_discards_and_watermark(cell, (discards, watermark))
-            .await
+        self.store_discards_and_watermark(cell, (discards, watermark)).await
     }
 
     async fn store_discards_and_watermark(
@@ -232,9 +201,7 @@ impl ArchiveCore {
         {
             let state = self.state.lock();
             for discard in &mut discards {
-                discard
-                    .file_lengths
-                    .retain(|file, _| state.files.contains_key(file));
+                discard.file_lengths.retain(|file, _| state.files.contains_key(file));
             }
         }
         discards.retain(|discard| !discard.file_lengths.is_empty());

@@ -29,13 +29,7 @@ pub enum IndexTable {
 }
 
 impl IndexTable {
-    pub const ALL: [Self; 5] = [
-        Self::Id,
-        Self::SealOrder,
-        Self::Time,
-        Self::Customer,
-        Self::Agent,
-    ];
+    pub const ALL: [Self; 5] = [Self::Id, Self::SealOrder, Self::Time, Self::Customer, Self::Agent];
 
     /// Returns the size of this table's keys in bytes.
     pub fn key_bytes(self) -> usize {
@@ -123,11 +117,7 @@ pub fn decode_entry(table: IndexTable, file: SegmentId, entry: &[u8]) -> Option<
     let (key, location) = entry.split_at(table.key_bytes());
     let (rest, conversation) = key.split_at(key.len() - 8);
     let conversation = u64::from_be_bytes(conversation.try_into().ok()?);
-    let number = |bytes: &[u8]| {
-        bytes
-            .iter()
-            .fold(0, |sum, byte| sum << 8 | u64::from(*byte))
-    };
+    let number = |bytes: &[u8]| bytes.iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte));
     let major = match table {
         IndexTable::Id => conversation,
         IndexTable::SealOrder | IndexTable::Time => number(rest),
@@ -137,12 +127,7 @@ pub fn decode_entry(table: IndexTable, file: SegmentId, entry: &[u8]) -> Option<
         offset: u32::from_be_bytes(location[..4].try_into().ok()?),
         number: location[4],
     };
-    Some(IndexHit {
-        major,
-        conversation,
-        file,
-        location,
-    })
+    Some(IndexHit { major, conversation, file, location })
 }
 
 /// Returns the preceding key of the same length, or `None` if `key` is all zeros.
@@ -235,9 +220,7 @@ impl FileEntries {
     /// Iterates over the entries of `table` in key order.
     pub fn iter_table(&self, table: IndexTable) -> impl DoubleEndedIterator<Item = &[u8]> + '_ {
         let bytes = table.entry_bytes();
-        self.sets[table.ordinal()]
-            .iter()
-            .map(move |slot| &slot[..bytes])
+        self.sets[table.ordinal()].iter().map(move |slot| &slot[..bytes])
     }
 
     /// Iterates in key order over the entries of `table` whose keys are in `keys`.
@@ -271,18 +254,10 @@ fn encode_entries(stored: &HashedRecord, location: RecordLocation) -> Vec<(Index
         slot(IndexTable::Id, None, record.conversation),
         slot(IndexTable::SealOrder, None, record.sealed),
         slot(IndexTable::Time, None, closed),
-        slot(
-            IndexTable::Customer,
-            Some(name_hash(&record.customer)),
-            closed,
-        ),
+        slot(IndexTable::Customer, Some(name_hash(&record.customer)), closed),
     ];
     for agent in &record.agents {
-        entries.push(slot(
-            IndexTable::Agent,
-            Some(name_hash(agent.as_bytes())),
-            closed,
-        ));
+        entries.push(slot(IndexTable::Agent, Some(name_hash(agent.as_bytes())), closed));
     }
     entries
 }

@@ -120,10 +120,7 @@ async fn append_fails_if_read_back_differs() {
         corrupt_next_write: corrupt_next_write.clone(),
         unreadable: UnreadableRange::default(),
     };
-    let env = Env {
-        disk: Arc::new(faulty),
-        ..memory::env(1)
-    };
+    let env = Env { disk: Arc::new(faulty), ..memory::env(1) };
     let opened = Archive::open(&env, dir(), Arc::new(MemoryIndexes), SMALL).await;
     let archive = opened.unwrap().0;
     archive.append(records(1..3)).await.unwrap();
@@ -136,10 +133,7 @@ async fn append_fails_if_read_back_differs() {
     let damage = status.last_damage.unwrap();
     assert_eq!((status.damages, damage.file), (1, segment(0)));
     archive.append(records(3..6)).await.unwrap();
-    assert_eq!(
-        chain(&archive).await.unwrap(),
-        expected_digest(&records(1..6))
-    );
+    assert_eq!(chain(&archive).await.unwrap(), expected_digest(&records(1..6)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -165,11 +159,7 @@ async fn persistently_unreadable_data_is_reported_as_damaged_and_repairable() {
     let found = archive.get(CELL, 1).await;
     assert!(matches!(found, Err(ArchiveError::Damaged { .. })));
     let second = archive.get(CELL, 2).await.unwrap();
-    assert_eq!(
-        second.as_ref(),
-        Some(&all[1]),
-        "the next record should be intact"
-    );
+    assert_eq!(second.as_ref(), Some(&all[1]), "the next record should be intact");
     let missing = chain(&archive).await.unwrap_err();
     assert!(matches!(missing, ChainError::Missing { at, .. } if at == all[0].seal_position()));
     archive.append(all.clone()).await.unwrap();

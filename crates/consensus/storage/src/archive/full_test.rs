@@ -33,10 +33,7 @@ fn check(disk: &MemoryDisk) -> Result<(), IndexError> {
 impl IndexFactory for SpaceLimitedOpener {
     fn open(&self, dir: &Path) -> Result<Box<dyn Index>, IndexError> {
         check(&self.0)?;
-        Ok(Box::new(SpaceLimitedIndex {
-            inner: MemoryIndexes.open(dir)?,
-            disk: self.0.clone(),
-        }))
+        Ok(Box::new(SpaceLimitedIndex { inner: MemoryIndexes.open(dir)?, disk: self.0.clone() }))
     }
 
     fn set_aside(&self, _: &Path) -> Result<(), IndexError> {
@@ -84,10 +81,7 @@ impl Index for SpaceLimitedIndex {
 }
 
 async fn open(disk: &MemoryDisk, archive_max_bytes: u64) -> Archive {
-    let options = ArchiveOptions {
-        archive_max_bytes,
-        ..SMALL
-    };
+    let options = ArchiveOptions { archive_max_bytes, ..SMALL };
     let opener = Arc::new(SpaceLimitedOpener(disk.clone()));
     let opened = Archive::open(&env(disk, 1), dir(), opener, options).await;
     opened.unwrap().0
@@ -125,11 +119,7 @@ async fn full_disk_does_not_break_the_index_and_pruning_frees_space() {
     let count = fill(&archive).await;
     assert!(count > 20, "{count}");
     let all = expected_digest(&records(1..count + 1));
-    assert_eq!(
-        chain(&archive).await.unwrap(),
-        all,
-        "all records should be found"
-    );
+    assert_eq!(chain(&archive).await.unwrap(), all, "all records should be found");
     assert_eq!(archive.status().await.index_resets, 0);
     let pruned = archive.prune(retention(count)).await.unwrap();
     assert!(pruned.files > 0);

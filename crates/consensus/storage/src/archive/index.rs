@@ -41,11 +41,8 @@ impl IndexHandle {
         generation: u64,
     ) -> Result<Self, IndexError> {
         let failed = |error: io::Error| IndexError::Failed(error.to_string());
-        let opened = Self {
-            compute: opener.compute().map_err(failed)?,
-            index: Arc::default(),
-            generation,
-        };
+        let opened =
+            Self { compute: opener.compute().map_err(failed)?, index: Arc::default(), generation };
         let (opener, dir, slot) = (opener.clone(), dir.to_owned(), opened.index.clone());
         opened
             .guarded(CALL_TIMEOUT, move || {
@@ -63,11 +60,8 @@ impl IndexHandle {
         generation: u64,
     ) -> Result<Self, IndexError> {
         let failed = |error: io::Error| IndexError::Failed(error.to_string());
-        let mover = Self {
-            compute: opener.compute().map_err(failed)?,
-            index: Arc::default(),
-            generation,
-        };
+        let mover =
+            Self { compute: opener.compute().map_err(failed)?, index: Arc::default(), generation };
         let (moving, index_dir) = (opener.clone(), dir.to_owned());
         let moved = mover.guarded(CALL_TIMEOUT, move || moving.set_aside(&index_dir));
         moved.await?;

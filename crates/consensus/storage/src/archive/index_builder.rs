@@ -43,11 +43,7 @@ impl ArchiveCore {
         self.index_ready.send_replace(whole);
         drop(state);
         if start {
-            let builder = IndexBuilder {
-                core: self.clone(),
-                backoff: BACKOFF_MIN,
-                failures: 0,
-            };
+            let builder = IndexBuilder { core: self.clone(), backoff: BACKOFF_MIN, failures: 0 };
             self.executor.spawn("archive-index", builder.run()).detach();
         }
     }
@@ -61,12 +57,7 @@ impl ArchiveCore {
         entries: Arc<FileEntries>,
         bytes: u64,
     ) -> Result<Arc<FileSummary>, IndexError> {
-        let sort = move || {
-            (
-                FileSummary::build(file, &entries, bytes),
-                pages(file, &entries),
-            )
-        };
+        let sort = move || (FileSummary::build(file, &entries, bytes), pages(file, &entries));
         let (summary, run) = self.compute.run(sort).await;
         let key = FileSummary::key(file);
         let value = summary.encode(&key);
@@ -192,18 +183,11 @@ impl IndexBuilder {
         let Some(index) = index.filter(|_| has_space) else {
             return self.keep_in_memory(file, built).await;
         };
-        let ScannedFile {
-            entries,
-            end,
-            torn,
-            revision,
-        } = built;
+        let ScannedFile { entries, end, torn, revision } = built;
         if torn {
             self.core.truncate_torn_tail(file, end).await?;
         }
-        let run = self
-            .core
-            .write_file_entries(&index, file, Arc::new(entries), end);
+        let run = self.core.write_file_entries(&index, file, Arc::new(entries), end);
         match run.await {
             Ok(summary) => {
                 let mut state = self.core.state.lock();
@@ -264,10 +248,7 @@ impl IndexBuilder {
             handle => handle?,
         };
         let state = self.core.state.lock();
-        let of_cell = state
-            .discards
-            .iter()
-            .filter(|discard| discard.cell == file.cell);
+        let of_cell = state.discards.iter().filter(|discard| discard.cell == file.cell);
         let discards = of_cell.cloned().collect();
         Ok(state.files.get(&file).map(|found| ScanInput {
             handle,
@@ -284,24 +265,13 @@ impl IndexBuilder {
         let Some(scan) = self.scan_input(file).await? else {
             return Ok(None);
         };
-        let ScanInput {
-            handle,
-            salt,
-            bytes,
-            length_verified,
-            revision,
-            discards,
-        } = scan;
+        let ScanInput { handle, salt, bytes, length_verified, revision, discards } = scan;
         let mut entries = FileEntries::default();
-        let mut scanned = WindowScanResult {
-            next: SEGMENT_HEADER_BYTES,
-            ..WindowScanResult::default()
-        };
+        let mut scanned =
+            WindowScanResult { next: SEGMENT_HEADER_BYTES, ..WindowScanResult::default() };
         while scanned.next < bytes {
             let wanted = (bytes - scanned.next).min(WINDOW_BYTES as u64);
-            let read = self
-                .read_window(&*handle, scanned.next, wanted as usize)
-                .await?;
+            let read = self.read_window(&*handle, scanned.next, wanted as usize).await?;
             let read_to = scanned.next + read.len() as u64;
             let is_short = (read.len() as u64) < wanted;
             // The last sync marker is not itself synced, so a file that lacks only that marker is
@@ -328,13 +298,11 @@ impl IndexBuilder {
             let job = move || collect_entries(window, file, entries, &discards);
             (scanned, entries) = self.core.compute.run(job).await;
             for (from, _) in &scanned.damages {
-                self.core
-                    .report_damage(file, *from, "record checksum mismatch");
+                self.core.report_damage(file, *from, "record checksum mismatch");
             }
         }
         if let Some(from) = scanned.invalid_since.filter(|_| length_verified) {
-            self.core
-                .report_damage(file, from, "record checksum mismatch");
+            self.core.report_damage(file, from, "record checksum mismatch");
         }
         if !length_verified {
             // A killed process may have written to the file without syncing it.
@@ -403,14 +371,8 @@ fn collect_entries(
     let scanned = window.scan(|offset, block| {
         for (number, stored) in block.iter().enumerate() {
             let at = stored.record.seal_position();
-            if !discards
-                .iter()
-                .any(|discard| discard.covers(file, offset, at))
-            {
-                let location = RecordLocation {
-                    offset: offset as u32,
-                    number: number as u8,
-                };
+            if !discards.iter().any(|discard| discard.covers(file, offset, at)) {
+                let location = RecordLocation { offset: offset as u32, number: number as u8 };
                 entries.insert(stored, location);
             }
         }
@@ -424,10 +386,7 @@ impl ArchiveCore {
         let handle = self.handle(file).await?;
         handle.truncate(end).await?;
         handle.sync().await?;
-        let notice = ArchiveNotice::TornTailTruncated {
-            file: self.path(file),
-            offset: end,
-        };
+        let notice = ArchiveNotice::TornTailTruncated { file: self.path(file), offset: end };
         tracing::warn!(%notice, "archive");
         self.state.lock().push_notice(notice);
         Ok(())

@@ -62,13 +62,9 @@ impl IndexQuery {
     }
 
     fn may_match(&self, file: SegmentId, summary: &FileSummary) -> bool {
-        let customer = (self.table == IndexTable::Customer)
-            .then_some(self.hash)
-            .flatten();
+        let customer = (self.table == IndexTable::Customer).then_some(self.hash).flatten();
         self.cell.is_none_or(|cell| cell == file.cell)
-            && summary
-                .span(self.table)
-                .overlaps(&(self.low.0..=self.high.0))
+            && summary.span(self.table).overlaps(&(self.low.0..=self.high.0))
             && customer.is_none_or(|hash| summary.customers.may_contain(&hash))
     }
 
@@ -106,11 +102,7 @@ impl IndexQuery {
         let Some(keys) = self.keys(file) else {
             return Ok(());
         };
-        let table_reader = TableReader {
-            index,
-            file,
-            table: self.table,
-        };
+        let table_reader = TableReader { index, file, table: self.table };
         let enough = hits.len() + self.limit;
         let mut visit = |entry: &[u8]| {
             hits.extend(decode_entry(self.table, file, entry));
@@ -167,12 +159,9 @@ impl QueryPlan {
     fn run(mut self, index: &dyn Index) -> Result<Vec<IndexHit>, IndexError> {
         let table = self.query.table;
         match self.query.direction {
-            Direction::Ascending => self
-                .files
-                .sort_by_key(|(_, summary)| summary.span(table).min),
+            Direction::Ascending => self.files.sort_by_key(|(_, summary)| summary.span(table).min),
             Direction::Descending => {
-                self.files
-                    .sort_by_key(|(_, summary)| std::cmp::Reverse(summary.span(table).max));
+                self.files.sort_by_key(|(_, summary)| std::cmp::Reverse(summary.span(table).max));
             }
         }
         for (file, summary) in &self.files {
@@ -199,9 +188,8 @@ impl ArchiveCore {
             };
             let summaries: Vec<(SegmentId, Arc<FileSummary>)> =
                 plans.iter().flat_map(|plan| plan.files.clone()).collect();
-            let result = index
-                .run(|index| plans.into_iter().map(|plan| plan.run(index)).collect())
-                .await;
+            let result =
+                index.run(|index| plans.into_iter().map(|plan| plan.run(index)).collect()).await;
             match result {
                 Ok(hits) => return Ok(hits),
                 Err(IndexError::Page { file, .. }) if self.has_changed(file, &summaries) => {}
@@ -218,11 +206,7 @@ impl ArchiveCore {
             return None;
         }
         let plans = queries.iter().map(|query| {
-            let mut plan = QueryPlan {
-                query: query.clone(),
-                hits: Vec::new(),
-                files: Vec::new(),
-            };
+            let mut plan = QueryPlan { query: query.clone(), hits: Vec::new(), files: Vec::new() };
             for (&id, file) in &state.files {
                 match &file.entry_location {
                     EntryLocation::InMemory(entries)

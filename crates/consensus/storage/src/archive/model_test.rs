@@ -15,31 +15,13 @@ use super::*;
 
 #[derive(Clone, Debug)]
 enum Step {
-    Append {
-        cell: u32,
-        day: u64,
-        records: u64,
-        bytes: usize,
-    },
-    AppendDuplicates {
-        percent: u64,
-    },
-    Discard {
-        cell: u32,
-        percent: u64,
-        length: u64,
-    },
-    Prune {
-        cell: u32,
-        percent: u64,
-    },
+    Append { cell: u32, day: u64, records: u64, bytes: usize },
+    AppendDuplicates { percent: u64 },
+    Discard { cell: u32, percent: u64, length: u64 },
+    Prune { cell: u32, percent: u64 },
     Scrub,
     Close,
-    PowerLoss {
-        after: u64,
-        unsynced: u8,
-        seed: u64,
-    },
+    PowerLoss { after: u64, unsynced: u8, seed: u64 },
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
@@ -76,13 +58,7 @@ impl Harness {
     async fn new() -> Self {
         let disk = MemoryDisk::default();
         let archive = open_report(&disk, OPTIONS).await.0;
-        Self {
-            disk,
-            archive,
-            acknowledged: Records::new(),
-            in_doubt: Records::new(),
-            next: 1,
-        }
+        Self { disk, archive, acknowledged: Records::new(), in_doubt: Records::new(), next: 1 }
     }
 
     fn batch(&mut self, cell: u32, day: u64, records: u64, bytes: usize) -> Vec<ArchiveRecord> {
@@ -102,32 +78,18 @@ impl Harness {
 
     async fn apply(&mut self, step: Step) {
         match step {
-            Step::Append {
-                cell,
-                day,
-                records,
-                bytes,
-            } => {
+            Step::Append { cell, day, records, bytes } => {
                 let batch = self.batch(cell, day, records, bytes);
                 self.archive.append(batch.clone()).await.unwrap();
                 self.acknowledged.extend(keyed(batch));
             }
             Step::AppendDuplicates { percent } => {
                 let nth = self.acknowledged.len() as u64 * percent / 101;
-                let again: Vec<ArchiveRecord> = self
-                    .acknowledged
-                    .values()
-                    .skip(nth as usize)
-                    .take(9)
-                    .cloned()
-                    .collect();
+                let again: Vec<ArchiveRecord> =
+                    self.acknowledged.values().skip(nth as usize).take(9).cloned().collect();
                 self.archive.append(again).await.unwrap();
             }
-            Step::Discard {
-                cell,
-                percent,
-                length,
-            } => self.discard(cell, percent, length).await,
+            Step::Discard { cell, percent, length } => self.discard(cell, percent, length).await,
             Step::Prune { cell, percent } => self.prune(cell, percent).await,
             Step::Scrub => {
                 let step = self.archive.scrub_step(1 << 20).await.unwrap();
@@ -137,11 +99,9 @@ impl Harness {
                 self.archive.close().await;
                 self.reopen().await;
             }
-            Step::PowerLoss {
-                after,
-                unsynced,
-                seed,
-            } => self.power_loss(after, unsynced, seed).await,
+            Step::PowerLoss { after, unsynced, seed } => {
+                self.power_loss(after, unsynced, seed).await
+            }
         }
     }
 
@@ -168,10 +128,7 @@ impl Harness {
     }
 
     async fn discard(&mut self, cell: u32, percent: u64, length: u64) {
-        let from = SealPosition {
-            sealed: self.next * percent / 101,
-            conversation: 0,
-        };
+        let from = SealPosition { sealed: self.next * percent / 101, conversation: 0 };
         let to = SealPosition::last_of(from.sealed + length);
         self.archive.discard(cell, from, to).await.unwrap();
         self.acknowledged.retain(|_, record| {
@@ -180,8 +137,7 @@ impl Harness {
     }
 
     async fn power_loss(&mut self, after: u64, unsynced: u8, seed: u64) {
-        self.disk
-            .faults(|faults| faults.power_lost_after = Some(after));
+        self.disk.faults(|faults| faults.power_lost_after = Some(after));
         for round in 0..after / 4 + 1 {
             let batch = self.batch(1 + round as u32 % 2, round % 3, 1 + seed % 7, 300);
             match self.archive.append(batch.clone()).await {
@@ -214,63 +170,36 @@ impl Harness {
 
     async fn check(&self) {
         for cell in 1..3 {
-            let mut wanted: Vec<ArchiveRecord> = self
-                .acknowledged
-                .values()
-                .filter(|record| record.cell == cell)
-                .cloned()
-                .collect();
+            let mut wanted: Vec<ArchiveRecord> =
+                self.acknowledged.values().filter(|record| record.cell == cell).cloned().collect();
             wanted.sort_by_key(ArchiveRecord::seal_position);
             let mut found = Vec::new();
             let mut after = SealPosition::default();
             loop {
-                let page = self
-                    .archive
-                    .in_seal_order(cell, after, u64::MAX)
-                    .await
-                    .unwrap();
+                let page = self.archive.in_seal_order(cell, after, u64::MAX).await.unwrap();
                 found.extend(page.records);
                 let Some(next) = page.next else { break };
                 after = next;
             }
             assert_eq!(found, wanted);
-            let chained = self
-                .archive
-                .chain(cell, 0, u64::MAX, [0; 16])
-                .await
-                .unwrap();
+            let chained = self.archive.chain(cell, 0, u64::MAX, [0; 16]).await.unwrap();
             let unsealed = wanted.iter().filter(|record| record.sealed == 0).count();
             assert_eq!(chained, expected_digest(&wanted[unsealed..]));
         }
-        let customers: BTreeSet<&Bytes> = self
-            .acknowledged
-            .values()
-            .map(|record| &record.customer)
-            .collect();
+        let customers: BTreeSet<&Bytes> =
+            self.acknowledged.values().map(|record| &record.customer).collect();
         for customer in customers {
-            let page = PageRequest {
-                after: None,
-                records_max: 5,
-            };
-            let found = self
-                .archive
-                .by_customer(customer, SearchScope::default(), page)
-                .await
-                .unwrap();
-            let mut wanted: Vec<&ArchiveRecord> = self
-                .acknowledged
-                .values()
-                .filter(|record| record.customer == customer)
-                .collect();
+            let page = PageRequest { after: None, records_max: 5 };
+            let found =
+                self.archive.by_customer(customer, SearchScope::default(), page).await.unwrap();
+            let mut wanted: Vec<&ArchiveRecord> =
+                self.acknowledged.values().filter(|record| record.customer == customer).collect();
             wanted.sort_by_key(|r| std::cmp::Reverse((r.closed_wall_ms, r.conversation, r.cell)));
             assert!(found.records.iter().eq(wanted.into_iter().take(5)));
         }
         for cell in 1..3 {
-            let figures = self
-                .archive
-                .report_totals(cell, Dimension::Queue, 0..=u32::MAX)
-                .await
-                .unwrap();
+            let figures =
+                self.archive.report_totals(cell, Dimension::Queue, 0..=u32::MAX).await.unwrap();
             let closed: u64 = figures.values().map(|figures| figures.closed).sum();
             let wanted = self.acknowledged.keys().filter(|(of, _)| *of == cell);
             assert_eq!(closed, wanted.count() as u64);
@@ -279,19 +208,12 @@ impl Harness {
 }
 
 fn keyed(batch: Vec<ArchiveRecord>) -> impl Iterator<Item = ((u32, u64), ArchiveRecord)> {
-    batch
-        .into_iter()
-        .map(|record| ((record.cell, record.conversation), record))
+    batch.into_iter().map(|record| ((record.cell, record.conversation), record))
 }
 
 fn run(test: impl Future<Output = ()>) {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
-    runtime
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .unwrap()
-        .block_on(test);
+    runtime.enable_time().start_paused(true).build().unwrap().block_on(test);
 }
 
 proptest! {

@@ -55,10 +55,7 @@ pub struct ValueRange {
 impl Default for ValueRange {
     /// Returns the empty range, which overlaps nothing.
     fn default() -> Self {
-        Self {
-            min: u64::MAX,
-            max: 0,
-        }
+        Self { min: u64::MAX, max: 0 }
     }
 }
 
@@ -87,11 +84,7 @@ pub struct CustomerFilter {
 
 impl CustomerFilter {
     fn from_entries(entries: &FileEntries) -> Self {
-        let hashes = || {
-            entries
-                .iter_table(IndexTable::Customer)
-                .map(|entry| &entry[..8])
-        };
+        let hashes = || entries.iter_table(IndexTable::Customer).map(|entry| &entry[..8]);
         let mut bits = vec![0_u8; hashes().count() * FILTER_BITS / 8 + 8];
         for hash in hashes() {
             for bit in Self::probes(hash, bits.len()) {
@@ -159,9 +152,7 @@ impl FileSummary {
                 out.push(*of as u8);
                 put_bytes(&mut out, name.as_bytes());
                 let mut figures = *figures;
-                figures
-                    .counters_mut()
-                    .for_each(|part| put_varint(&mut out, *part));
+                figures.counters_mut().for_each(|part| put_varint(&mut out, *part));
             }
         }
         write_checksum(key, &mut out);
@@ -181,11 +172,7 @@ impl FileSummary {
             records: u32::try_from(get_varint(&mut from)?).ok()?,
             ..Self::default()
         };
-        for span in [
-            &mut summary.conversations,
-            &mut summary.sealed,
-            &mut summary.closed,
-        ] {
+        for span in [&mut summary.conversations, &mut summary.sealed, &mut summary.closed] {
             span.min = get_varint(&mut from)?;
             span.max = get_varint(&mut from)?;
         }
@@ -234,9 +221,7 @@ pub fn pages(file: SegmentId, entries: &FileEntries) -> Vec<(Vec<u8>, Vec<u8>)> 
             let mut value = vec![0; 4];
             value.push(bound.len() as u8);
             value.extend_from_slice(bound);
-            chunk
-                .iter()
-                .for_each(|entry| value.extend_from_slice(entry));
+            chunk.iter().for_each(|entry| value.extend_from_slice(entry));
             write_checksum(&key, &mut value);
             all.push((key, value));
         }

@@ -61,11 +61,7 @@ impl Archive {
     /// space, or 0 if none were.
     pub fn evicted_upto(&self, cell: u32) -> u64 {
         let state = self.core.state.lock();
-        state
-            .eviction_watermarks
-            .get(&cell)
-            .copied()
-            .unwrap_or_default()
+        state.eviction_watermarks.get(&cell).copied().unwrap_or_default()
     }
 
     /// Returns the number of bytes by which the archive will still exceed `archive_max_bytes` after

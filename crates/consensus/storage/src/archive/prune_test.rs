@@ -43,23 +43,14 @@ async fn prune_deletes_expired_files_then_evicts_to_size_limit() {
     assert_eq!(after.files, before.files - pruned.files);
     assert_eq!((after.records, after.oldest_day), (54, Some(DAY + 2)));
     assert_eq!(archive.get(CELL, 101).await.unwrap(), None);
-    let figures = archive
-        .report_totals(CELL, Dimension::Queue, 0..=DAY + 1)
-        .await;
+    let figures = archive.report_totals(CELL, Dimension::Queue, 0..=DAY + 1).await;
     assert!(figures.unwrap().is_empty());
     let again = archive.prune(policy(200, 400)).await.unwrap();
     assert_eq!(again, PruneReport::default());
-    assert_eq!(
-        archive.evicted_upto(CELL),
-        0,
-        "nothing should have been evicted"
-    );
+    assert_eq!(archive.evicted_upto(CELL), 0, "nothing should have been evicted");
     archive.close().await;
 
-    let options = ArchiveOptions {
-        archive_max_bytes: 1,
-        ..options
-    };
+    let options = ArchiveOptions { archive_max_bytes: 1, ..options };
     let (archive, report) = open_report(&disk, options).await;
     assert_eq!((report.files, report.notices), (after.files, Vec::new()));
     let pruned = archive.prune(policy(200, 400)).await.unwrap();
@@ -71,11 +62,7 @@ async fn prune_deletes_expired_files_then_evicts_to_size_limit() {
     assert_eq!(archive.get(CELL, 301).await.unwrap(), Some(on_day(3, 1)));
     archive.close().await;
     let (archive, _) = open_report(&disk, options).await;
-    assert_eq!(
-        archive.evicted_upto(CELL),
-        318,
-        "the watermark should survive a restart"
-    );
+    assert_eq!(archive.evicted_upto(CELL), 318, "the watermark should survive a restart");
 }
 
 #[tokio::test]
@@ -90,10 +77,7 @@ async fn eviction_removes_whole_ranges_and_keeps_the_newest() {
     assert!(before.files > 3, "{before:?}");
     archive.close().await;
     // The archive is one byte over the limit, so deleting a single file would be enough.
-    let options = ArchiveOptions {
-        archive_max_bytes: before.segment_bytes - 1,
-        ..SMALL
-    };
+    let options = ArchiveOptions { archive_max_bytes: before.segment_bytes - 1, ..SMALL };
     let (archive, _) = open_report(&disk, options).await;
     let sealed = |n: u64| record(n).sealed;
     let policy = CellRetention {
@@ -106,10 +90,7 @@ async fn eviction_removes_whole_ranges_and_keeps_the_newest() {
     archive.prune(vec![policy.clone()]).await.unwrap();
     assert_eq!(archive.evicted_upto(CELL), sealed(18));
     let rest = chain(&archive).await.unwrap();
-    assert!(
-        rest.count >= 12,
-        "the other ranges should be intact: {rest:?}"
-    );
+    assert!(rest.count >= 12, "the other ranges should be intact: {rest:?}");
     for n in 19..=30 {
         let stored = archive.get(CELL, record(n).conversation).await.unwrap();
         assert_eq!(stored, Some(record(n)));
@@ -118,10 +99,7 @@ async fn eviction_removes_whole_ranges_and_keeps_the_newest() {
     assert_eq!(archive.bytes_over_limit(&[policy]), 0);
     archive.close().await;
 
-    let options = ArchiveOptions {
-        archive_max_bytes: 1,
-        ..SMALL
-    };
+    let options = ArchiveOptions { archive_max_bytes: 1, ..SMALL };
     let (archive, _) = open_report(&disk, options).await;
     let policy = CellRetention {
         cell: CELL,
@@ -135,26 +113,16 @@ async fn eviction_removes_whole_ranges_and_keeps_the_newest() {
     assert_eq!(archive.evicted_upto(CELL), sealed(24));
     let left = archive.status().await.segment_bytes;
     assert!(left > 1, "the newest range should be protected");
-    assert_eq!(
-        over,
-        left - 1,
-        "the excess should match the prediction made before pruning"
-    );
+    assert_eq!(over, left - 1, "the excess should match the prediction made before pruning");
     assert_eq!(archive.bytes_over_limit(&[policy]), left - 1);
 }
 
 #[tokio::test]
 async fn record_with_wrong_timestamp_is_pruned_by_seal_order() {
     let disk = MemoryDisk::default();
-    let options = ArchiveOptions {
-        archive_max_bytes: 1,
-        ..SMALL
-    };
+    let options = ArchiveOptions { archive_max_bytes: 1, ..SMALL };
     let archive = open_report(&disk, options).await.0;
-    let of_1970 = ArchiveRecord {
-        closed_wall_ms: 5,
-        ..record(50)
-    };
+    let of_1970 = ArchiveRecord { closed_wall_ms: 5, ..record(50) };
     archive.append(records(1..10)).await.unwrap();
     archive.append(vec![of_1970.clone()]).await.unwrap();
     let policy = CellRetention {
@@ -172,10 +140,7 @@ async fn record_with_wrong_timestamp_is_pruned_by_seal_order() {
 
 #[tokio::test]
 async fn nothing_is_evicted_until_every_cell_has_a_policy() {
-    let options = ArchiveOptions {
-        archive_max_bytes: 1,
-        ..SMALL
-    };
+    let options = ArchiveOptions { archive_max_bytes: 1, ..SMALL };
     let archive = open_report(&MemoryDisk::default(), options).await.0;
     let of = |cell: u32, day: u64| ArchiveRecord {
         cell,
@@ -221,9 +186,5 @@ async fn replicated_files_are_deleted_while_older_files_remain() {
     }
     assert_eq!(archive.get(CELL, record(30).conversation).await, Ok(None));
     assert!(archive.max_sealed(CELL).unwrap() < newest);
-    assert_eq!(
-        archive.evicted_upto(CELL),
-        0,
-        "nothing should have been evicted"
-    );
+    assert_eq!(archive.evicted_upto(CELL), 0, "nothing should have been evicted");
 }

@@ -26,10 +26,7 @@ impl Archive {
         sealed: u64,
         conversation: u64,
     ) -> Result<bool, ArchiveError> {
-        let at = SealPosition {
-            sealed,
-            conversation,
-        };
+        let at = SealPosition { sealed, conversation };
         Ok(!self.seal_order_hits(cell, at, at, 1).await?.is_empty())
     }
 
@@ -40,23 +37,13 @@ impl Archive {
         conversation: u64,
     ) -> Result<Option<ArchiveRecord>, ArchiveError> {
         let query = IndexQuery::for_conversation(cell, conversation);
-        let hits = self
-            .core
-            .look_up(vec![query])
-            .await?
-            .pop()
-            .unwrap_or_default();
-        match RecordReader::new(self.core.clone())
-            .read_any_copy(&hits)
-            .await?
-        {
+        let hits = self.core.look_up(vec![query]).await?.pop().unwrap_or_default();
+        match RecordReader::new(self.core.clone()).read_any_copy(&hits).await? {
             ReadOutcome::Intact(stored) => Ok(Some(stored.record)),
             ReadOutcome::Absent => Ok(None),
-            ReadOutcome::Damaged(damage) => Err(ArchiveError::Damaged {
-                cell,
-                conversation,
-                damage,
-            }),
+            ReadOutcome::Damaged(damage) => {
+                Err(ArchiveError::Damaged { cell, conversation, damage })
+            }
         }
     }
 
@@ -70,8 +57,7 @@ impl Archive {
     ) -> Result<SearchResults, ArchiveError> {
         let hash = Some(name_hash(customer));
         let query = newest_first_query(IndexTable::Customer, hash, scope, page);
-        self.search_page(query, |record| record.customer == customer)
-            .await
+        self.search_page(query, |record| record.customer == customer).await
     }
 
     /// Returns a page of conversations by close time, newest first.
@@ -158,12 +144,8 @@ impl Archive {
         let Some(from) = after.next() else {
             return Ok(page);
         };
-        let hits = self.seal_order_hits(
-            cell,
-            from,
-            SealPosition::last_of(upto_sealed),
-            HASHES_MAX + 1,
-        );
+        let hits =
+            self.seal_order_hits(cell, from, SealPosition::last_of(upto_sealed), HASHES_MAX + 1);
         let hits = hits.await?;
         let mut reader = RecordReader::new(self.core.clone());
         let (mut bytes, mut last) = (0, after);
@@ -200,10 +182,7 @@ impl Archive {
         upto: u64,
         start: Hash16,
     ) -> Result<RangeDigest, ChainError> {
-        let mut chained = RangeDigest {
-            digest: start,
-            count: 0,
-        };
+        let mut chained = RangeDigest { digest: start, count: 0 };
         let mut reader = RecordReader::new(self.core.clone());
         let mut from = SealPosition::last_of(after).next();
         while let Some(first) = from {
@@ -272,10 +251,7 @@ impl Archive {
             let synthetic = labels.synthetic.iter().filter(|_| include_synthetic);
             let labels = labels.real.iter().chain(synthetic);
             for ((_, name), label_totals) in labels.filter(|((of, _), _)| *of == by) {
-                totals
-                    .entry((day, name.clone()))
-                    .or_default()
-                    .merge(label_totals);
+                totals.entry((day, name.clone())).or_default().merge(label_totals);
             }
         }
         Ok(totals)
@@ -301,12 +277,7 @@ impl Archive {
             direction: Direction::Ascending,
             limit,
         };
-        Ok(self
-            .core
-            .look_up(vec![query])
-            .await?
-            .pop()
-            .unwrap_or_default())
+        Ok(self.core.look_up(vec![query]).await?.pop().unwrap_or_default())
     }
 
     async fn search_page(
@@ -315,12 +286,7 @@ impl Archive {
         wanted: impl Fn(&ArchiveRecord) -> bool,
     ) -> Result<SearchResults, ArchiveError> {
         let records_max = query.limit - 1;
-        let hits = self
-            .core
-            .look_up(vec![query])
-            .await?
-            .pop()
-            .unwrap_or_default();
+        let hits = self.core.look_up(vec![query]).await?.pop().unwrap_or_default();
         let mut reader = RecordReader::new(self.core.clone());
         let mut page = SearchResults::default();
         let (mut bytes, mut last) = (0, None);
@@ -362,9 +328,7 @@ fn newest_first_query(
     scope: SearchScope,
     page: PageRequest,
 ) -> IndexQuery {
-    let before = page
-        .after
-        .map(|token| (token.closed_ms, token.conversation, token.cell));
+    let before = page.after.map(|token| (token.closed_ms, token.conversation, token.cell));
     IndexQuery {
         table,
         hash,
@@ -379,10 +343,7 @@ fn newest_first_query(
 }
 
 fn seal_position(hit: &IndexHit) -> SealPosition {
-    SealPosition {
-        sealed: hit.major,
-        conversation: hit.conversation,
-    }
+    SealPosition { sealed: hit.major, conversation: hit.conversation }
 }
 
 impl SealPosition {
@@ -390,10 +351,7 @@ impl SealPosition {
     /// `None` if this is the first.
     pub fn previous(self) -> Option<Self> {
         match self.conversation.checked_sub(1) {
-            Some(conversation) => Some(Self {
-                conversation,
-                ..self
-            }),
+            Some(conversation) => Some(Self { conversation, ..self }),
             None => self.sealed.checked_sub(1).map(Self::last_of),
         }
     }
@@ -401,22 +359,13 @@ impl SealPosition {
     /// Returns the position that sorts after every conversation sealed (made immutable) by the log
     /// entry at index `sealed`.
     pub fn last_of(sealed: u64) -> Self {
-        Self {
-            sealed,
-            conversation: u64::MAX,
-        }
+        Self { sealed, conversation: u64::MAX }
     }
 
     fn next(self) -> Option<Self> {
         match self.conversation.checked_add(1) {
-            Some(conversation) => Some(Self {
-                conversation,
-                ..self
-            }),
-            None => self.sealed.checked_add(1).map(|sealed| Self {
-                sealed,
-                conversation: 0,
-            }),
+            Some(conversation) => Some(Self { conversation, ..self }),
+            None => self.sealed.checked_add(1).map(|sealed| Self { sealed, conversation: 0 }),
         }
     }
 }

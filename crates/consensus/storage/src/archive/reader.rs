@@ -58,19 +58,14 @@ impl RecordReader {
 
     async fn read_copy(&mut self, hit: &IndexHit) -> Result<ReadOutcome, ArchiveError> {
         let at = (hit.file, hit.location.offset);
-        if self
-            .block
-            .as_ref()
-            .is_none_or(|(file, offset, _)| (*file, *offset) != at)
-        {
+        if self.block.as_ref().is_none_or(|(file, offset, _)| (*file, *offset) != at) {
             self.block = None;
             match self.read_block(hit).await? {
                 Some(Some(block)) => self.block = Some((at.0, at.1, block)),
                 Some(None) => {
                     let offset = u64::from(hit.location.offset);
                     let damage =
-                        self.core
-                            .report_damage(hit.file, offset, "record checksum mismatch");
+                        self.core.report_damage(hit.file, offset, "record checksum mismatch");
                     return Ok(ReadOutcome::Damaged(damage));
                 }
                 None => return Ok(ReadOutcome::Absent),

@@ -23,10 +23,7 @@ pub async fn recover(core: &Arc<ArchiveCore>) -> Result<(), ArchiveOpenError> {
     core.disk.create_dir_all(&core.dir).await?;
     let dirs = core.disk.list_dirs(&core.dir).await?;
     for dir in dirs {
-        let cell = dir
-            .parse()
-            .ok()
-            .filter(|cell: &u32| cell.to_string() == dir);
+        let cell = dir.parse().ok().filter(|cell: &u32| cell.to_string() == dir);
         if let Some(cell) = cell {
             recover_cell(core, cell).await?;
         }
@@ -37,9 +34,7 @@ pub async fn recover(core: &Arc<ArchiveCore>) -> Result<(), ArchiveOpenError> {
             tracing::error!(%fault, "the archive index is broken; setting it aside and rebuilding");
             let mut state = core.state.lock();
             state.index_resets += 1;
-            state.push_notice(ArchiveNotice::IndexSetAside {
-                why: fault.to_string(),
-            });
+            state.push_notice(ArchiveNotice::IndexSetAside { why: fault.to_string() });
         }
     }
     core.start_index_builder();
@@ -56,10 +51,7 @@ async fn recover_cell(core: &Arc<ArchiveCore>, cell: u32) -> Result<(), ArchiveO
     // A killed process may have created or renamed a file without syncing the directory.
     core.disk.sync_dir(&dir).await?;
     match discard::load(&*core.disk, &core.dir, cell).await? {
-        DiscardsFile::Discards {
-            mut discards,
-            watermark,
-        } => {
+        DiscardsFile::Discards { mut discards, watermark } => {
             let mut state = core.state.lock();
             state.discards.append(&mut discards);
             state.eviction_watermarks.insert(cell, watermark);
@@ -121,11 +113,7 @@ async fn open_index(
     let index = IndexHandle::open(&core.opener, &core.dir, 1).await?;
     let sizes: BTreeMap<SegmentId, u64> = {
         let state = core.state.lock();
-        state
-            .files
-            .iter()
-            .map(|(id, file)| (*id, file.bytes))
-            .collect()
+        state.files.iter().map(|(id, file)| (*id, file.bytes)).collect()
     };
     let summaries = index.run(move |index| read_summaries(index, &sizes)).await;
     if summaries.is_err()
@@ -152,15 +140,10 @@ fn read_summaries(
         },
     )?;
     if damaged {
-        return Err(IndexError::Failed(
-            "a file summary is unreadable".to_owned(),
-        ));
+        return Err(IndexError::Failed("a file summary is unreadable".to_owned()));
     }
-    let missing: Vec<SegmentId> = summaries
-        .keys()
-        .copied()
-        .filter(|file| !sizes.contains_key(file))
-        .collect();
+    let missing: Vec<SegmentId> =
+        summaries.keys().copied().filter(|file| !sizes.contains_key(file)).collect();
     for file in missing {
         let changes = removal_changes(index, file)?;
         index.write(changes)?;
@@ -186,9 +169,5 @@ fn adopt_index(
 }
 
 fn newer_format_error(file: std::path::PathBuf, found: u8) -> ArchiveOpenError {
-    ArchiveOpenError::NewerFormat {
-        file,
-        found,
-        known: ARCHIVE_FORMAT.version,
-    }
+    ArchiveOpenError::NewerFormat { file, found, known: ARCHIVE_FORMAT.version }
 }

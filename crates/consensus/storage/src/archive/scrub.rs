@@ -78,10 +78,7 @@ impl ArchiveCore {
             EntryLocation::Indexed(summary) => Some(summary.clone()),
             EntryLocation::InMemory(_) | EntryLocation::Unindexed => None,
         };
-        let discards = state
-            .discards
-            .iter()
-            .filter(|discard| discard.cell == id.cell);
+        let discards = state.discards.iter().filter(|discard| discard.cell == id.cell);
         let part = ScrubRange {
             file: id,
             salt: file.salt,
@@ -103,16 +100,8 @@ impl ArchiveCore {
         let bytes = wanted.min(part.bytes - part.from);
         let file = part.file;
         // A file with an unreadable header has no records to check.
-        let unreadable = part
-            .summary
-            .as_ref()
-            .is_some_and(|summary| summary.records == 0);
-        let read = async {
-            self.handle(file)
-                .await?
-                .read_at(part.from, bytes as usize)
-                .await
-        };
+        let unreadable = part.summary.as_ref().is_some_and(|summary| summary.records == 0);
+        let read = async { self.handle(file).await?.read_at(part.from, bytes as usize).await };
         let read = match read.await {
             _ if unreadable => None,
             Ok(read) if !read.is_empty() => Some(read),
@@ -141,10 +130,7 @@ impl ArchiveCore {
             let mut locations = Vec::new();
             let scanned = window.scan(|offset, block| {
                 locations.extend((0..).zip(&block).map(|(number, stored)| {
-                    let location = RecordLocation {
-                        offset: offset as u32,
-                        number,
-                    };
+                    let location = RecordLocation { offset: offset as u32, number };
                     (stored.record.seal_position(), location)
                 }));
             });
@@ -185,13 +171,7 @@ impl ArchiveCore {
                 .try_for_each(|(at, location)| verify_entry(index, file, at, location))
         });
         let Err(fault) = verified.await else { return };
-        let unchanged = match self
-            .state
-            .lock()
-            .files
-            .get(&file)
-            .map(|file| &file.entry_location)
-        {
+        let unchanged = match self.state.lock().files.get(&file).map(|file| &file.entry_location) {
             Some(EntryLocation::Indexed(present)) => Arc::ptr_eq(present, &summary),
             _ => false,
         };
@@ -219,10 +199,7 @@ fn verify_entry(
         true => Ok(()),
         false => Err(IndexError::Page {
             file: file.packed(),
-            what: format!(
-                "the index has no entry for conversation {}",
-                at.conversation
-            ),
+            what: format!("the index has no entry for conversation {}", at.conversation),
         }),
     }
 }

@@ -19,11 +19,8 @@ use crate::frame::{
 };
 
 /// The file format of archive segments.
-pub const ARCHIVE_FORMAT: FileFormat = FileFormat {
-    version: 1,
-    file_magic: *b"antiarch",
-    frame_magic: 0xa57e,
-};
+pub const ARCHIVE_FORMAT: FileFormat =
+    FileFormat { version: 1, file_magic: *b"antiarch", frame_magic: 0xa57e };
 /// Size of the two header copies that precede the first frame, in bytes.
 pub const SEGMENT_HEADER_BYTES: u64 = 2 * FILE_HEADER_BYTES as u64;
 /// Size of the frame that holds the largest possible block, in bytes.
@@ -61,11 +58,7 @@ impl SegmentId {
 
     /// Unpacks an ID that was encoded by `packed`.
     pub fn from_packed(packed: u64) -> Self {
-        Self {
-            cell: (packed >> 32) as u32,
-            day: (packed >> 16) as u16,
-            number: packed as u16,
-        }
+        Self { cell: (packed >> 32) as u32, day: (packed >> 16) as u16, number: packed as u16 }
     }
 
     /// Returns the path of the file under the archive directory `dir`.
@@ -79,11 +72,7 @@ impl SegmentId {
     pub fn from_file_name(cell: u32, name: &str) -> Option<Self> {
         let (date, number) = name.strip_suffix(".seg")?.rsplit_once('-')?;
         let number = number.parse().ok()?;
-        let id = Self {
-            cell,
-            day: day::parse_day(date)?,
-            number,
-        };
+        let id = Self { cell, day: day::parse_day(date)?, number };
         (id.path(Path::new("")).file_name()?.to_str()? == name).then_some(id)
     }
 }
@@ -122,11 +111,7 @@ pub struct BatchEncoder {
 
 impl BatchEncoder {
     fn frame_header(self, kind: u8) -> FrameHeader {
-        FrameHeader {
-            kind,
-            group: self.cell,
-            batch: self.batch,
-        }
+        FrameHeader { kind, group: self.cell, batch: self.batch }
     }
 
     /// Encodes `records` as one block frame and appends it to `out`.
@@ -176,9 +161,7 @@ pub fn block_at(salt: u32, cell: u32, bytes: &Bytes) -> Option<Vec<HashedRecord>
 /// length is out of range for a block.
 pub fn frame_bytes(head: &[u8]) -> Option<usize> {
     let length = u32::from_le_bytes(head.get(4..8)?.try_into().ok()?) as usize;
-    (FRAME_HEADER_BYTES..=FRAME_BYTES_MAX)
-        .contains(&length)
-        .then(|| padded(length))
+    (FRAME_HEADER_BYTES..=FRAME_BYTES_MAX).contains(&length).then(|| padded(length))
 }
 
 /// A contiguous part of a segment file to scan.
@@ -210,10 +193,8 @@ impl ScanWindow {
     /// Calls `visit` with the offset and records of each valid block. A large window takes
     /// milliseconds, so run this on `Compute`.
     pub fn scan(self, mut visit: impl FnMut(u64, Vec<HashedRecord>)) -> WindowScanResult {
-        let mut scanned = WindowScanResult {
-            invalid_since: self.invalid_since,
-            ..WindowScanResult::default()
-        };
+        let mut scanned =
+            WindowScanResult { invalid_since: self.invalid_since, ..WindowScanResult::default() };
         let mut at = 0;
         while at < self.bytes.len() {
             let offset = self.base + at as u64;
@@ -256,22 +237,11 @@ mod tests {
 
     #[test]
     fn file_id_round_trips_through_its_name() {
-        for (day, date) in [
-            (0, "1970-01-01"),
-            (11_016, "2000-02-29"),
-            (20_784, "2026-11-27"),
-        ] {
-            let id = SegmentId {
-                cell: 3,
-                day,
-                number: 2,
-            };
+        for (day, date) in [(0, "1970-01-01"), (11_016, "2000-02-29"), (20_784, "2026-11-27")] {
+            let id = SegmentId { cell: 3, day, number: 2 };
             let path = id.path(Path::new("/a"));
             assert_eq!(path, Path::new("/a/3").join(format!("{date}-2.seg")));
-            assert_eq!(
-                SegmentId::from_file_name(3, &format!("{date}-2.seg")),
-                Some(id)
-            );
+            assert_eq!(SegmentId::from_file_name(3, &format!("{date}-2.seg")), Some(id));
             assert_eq!(SegmentId::from_packed(id.packed()), id);
         }
     }

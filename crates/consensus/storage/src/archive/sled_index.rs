@@ -46,11 +46,7 @@ impl IndexFactory for SledIndexes {
             .flush_every_ms(None);
         let database = config.open().map_err(failed)?;
         let tree = database.open_tree("archive").map_err(failed)?;
-        Ok(Box::new(SledIndex {
-            tree,
-            database,
-            dir,
-        }))
+        Ok(Box::new(SledIndex { tree, database, dir }))
     }
 
     fn set_aside(&self, dir: &Path) -> Result<(), IndexError> {
@@ -76,9 +72,8 @@ fn set_aside(dir: &Path) -> io::Result<()> {
     let mut before: Vec<u64> = Vec::new();
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name();
-        let number: Option<u64> = name
-            .to_str()
-            .and_then(|name| name.strip_prefix("index.damaged-")?.parse().ok());
+        let number: Option<u64> =
+            name.to_str().and_then(|name| name.strip_prefix("index.damaged-")?.parse().ok());
         before.extend(number);
     }
     before.sort_unstable();

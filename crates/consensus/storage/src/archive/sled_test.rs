@@ -59,10 +59,7 @@ async fn retry_while_rebuilding<T, E: Rebuilding>(
 
 /// Overwrites random parts of sled's data file with random bytes.
 fn corrupt_index(dir: &TempDir, random: &Random) {
-    let Ok(file) = fs::OpenOptions::new()
-        .write(true)
-        .open(dir.path().join("index/db"))
-    else {
+    let Ok(file) = fs::OpenOptions::new().write(true).open(dir.path().join("index/db")) else {
         return;
     };
     let len = file.metadata().unwrap().len();
@@ -85,9 +82,7 @@ async fn archive_survives_deleted_or_overwritten_index_files() {
     let mut upto = 1;
     for round in 0..60 {
         let next = upto + 1 + random.below(12);
-        retry_while_rebuilding(async || archive.append(records(upto..next)).await)
-            .await
-            .unwrap();
+        retry_while_rebuilding(async || archive.append(records(upto..next)).await).await.unwrap();
         upto = next;
         match random.below(6) {
             0 => delete_index(&dir),
@@ -112,10 +107,7 @@ async fn archive_survives_deleted_or_overwritten_index_files() {
         let n = 1 + random.below(upto - 1);
         let got = retry_while_rebuilding(async || archive.get(CELL, n).await).await;
         assert_eq!(got, Ok(Some(record(n))), "round {round}");
-        let page = PageRequest {
-            after: None,
-            records_max: 3,
-        };
+        let page = PageRequest { after: None, records_max: 3 };
         let (of, any) = (b"web/customer-1", SearchScope::default());
         let found =
             retry_while_rebuilding(async || archive.by_customer(of, any.clone(), page).await).await;
@@ -123,23 +115,15 @@ async fn archive_survives_deleted_or_overwritten_index_files() {
         let wanted = matching.rev().take(3);
         assert!(found.unwrap().records.iter().eq(wanted), "round {round}");
         let figures = retry_while_rebuilding(async || {
-            archive
-                .report_totals(CELL, Dimension::Queue, DAY..=DAY)
-                .await
+            archive.report_totals(CELL, Dimension::Queue, DAY..=DAY).await
         })
         .await
         .unwrap();
-        assert_eq!(
-            figures.values().map(|figures| figures.closed).sum::<u64>(),
-            upto - 1
-        );
+        assert_eq!(figures.values().map(|figures| figures.closed).sum::<u64>(), upto - 1);
     }
     // This call detects missing sled files, in case the last fault deleted them.
     archive.status().await;
-    assert_eq!(
-        retry_while_rebuilding(async || archive.get(CELL, upto).await).await,
-        Ok(None)
-    );
+    assert_eq!(retry_while_rebuilding(async || archive.get(CELL, upto).await).await, Ok(None));
     let status = archive.status().await;
     assert_eq!((status.records, status.damages), (upto - 1, 0));
     assert!(damaged_indexes(&dir) <= 2);
@@ -166,9 +150,6 @@ async fn cleanly_closed_index_is_reused_without_rebuild() {
     let (archive, report) = opened.unwrap();
     assert_eq!((report.rebuilding, report.notices), (false, Vec::new()));
     assert_eq!(archive.status().await.index_resets, 0);
-    assert_eq!(
-        chain(&archive).await.unwrap(),
-        expected_digest(&records(1..50))
-    );
+    assert_eq!(chain(&archive).await.unwrap(), expected_digest(&records(1..50)));
     archive.close().await;
 }

@@ -32,14 +32,8 @@ pub enum Dimension {
 }
 
 impl Dimension {
-    pub(super) const ALL: [Self; 6] = [
-        Self::Queue,
-        Self::Site,
-        Self::Agent,
-        Self::Channel,
-        Self::Topic,
-        Self::Attribute,
-    ];
+    pub(super) const ALL: [Self; 6] =
+        [Self::Queue, Self::Site, Self::Agent, Self::Channel, Self::Topic, Self::Attribute];
 }
 
 /// A report group that a conversation counts toward, such as one queue or one agent.
@@ -56,11 +50,7 @@ pub struct ReportLabel {
 impl ReportLabel {
     /// Creates a label with `handle_ms` milliseconds of handle time attributed to it.
     pub fn new(dimension: Dimension, name: impl Into<String>, handle_ms: u64) -> Self {
-        Self {
-            dimension,
-            name: name.into(),
-            handle_ms,
-        }
+        Self { dimension, name: name.into(), handle_ms }
     }
 }
 

@@ -28,10 +28,7 @@ async fn answered_and_abandoned_waits_are_totaled_separately() {
         with_outcome(false, false, 3),
     ];
     archive.append(ended).await.unwrap();
-    let figures = archive
-        .report_totals(CELL, Dimension::Queue, DAY..=DAY)
-        .await
-        .unwrap();
+    let figures = archive.report_totals(CELL, Dimension::Queue, DAY..=DAY).await.unwrap();
     let expected = ReportTotals {
         closed: 4,
         answered: 2,
@@ -55,10 +52,7 @@ async fn conversation_counts_under_each_label_with_its_handle_time() {
         labels: vec![queue("help", 900), by("ana", 600), by("bo", 300)],
         ..record(2)
     };
-    let of_ana = ArchiveRecord {
-        labels: vec![queue("help", 50), by("ana", 50)],
-        ..record(3)
-    };
+    let of_ana = ArchiveRecord { labels: vec![queue("help", 50), by("ana", 50)], ..record(3) };
     archive.append(vec![transferred, of_ana]).await.unwrap();
     let report_rows = async |archive: &Archive, by| {
         let figures = archive.report_totals(CELL, by, DAY..=DAY).await.unwrap();
@@ -69,10 +63,7 @@ async fn conversation_counts_under_each_label_with_its_handle_time() {
     let row = |name: &str, closed, ms| (name.to_owned(), closed, ms);
     let by_agent = [row("ana", 2, 650), row("bo", 1, 300)];
     assert_eq!(report_rows(&archive, Dimension::Agent).await, by_agent);
-    assert_eq!(
-        report_rows(&archive, Dimension::Queue).await,
-        [row("help", 2, 950)]
-    );
+    assert_eq!(report_rows(&archive, Dimension::Queue).await, [row("help", 2, 950)]);
     assert_eq!(report_rows(&archive, Dimension::Topic).await, []);
     let archive = open(&disk.crash(&Unsynced::Lost)).await;
     assert_eq!(report_rows(&archive, Dimension::Agent).await, by_agent);
@@ -84,17 +75,12 @@ async fn labels_beyond_the_file_limit_share_one_bucket() {
     let archive = open(&disk).await;
     let topics = |from: usize| {
         let all = (from..from + LABELS_MAX).map(|n| n.to_string());
-        all.map(|name| ReportLabel::new(Dimension::Topic, name, 1))
-            .collect()
+        all.map(|name| ReportLabel::new(Dimension::Topic, name, 1)).collect()
     };
-    let records = (0..5).map(|n| ArchiveRecord {
-        labels: topics(n as usize * LABELS_MAX),
-        ..record(n)
-    });
+    let records =
+        (0..5).map(|n| ArchiveRecord { labels: topics(n as usize * LABELS_MAX), ..record(n) });
     archive.append(records.collect()).await.unwrap();
-    let figures = archive
-        .report_totals(CELL, Dimension::Topic, DAY..=DAY)
-        .await;
+    let figures = archive.report_totals(CELL, Dimension::Topic, DAY..=DAY).await;
     let figures = figures.unwrap();
     assert_eq!(figures.len(), LABELS_PER_FILE_MAX / 2 + 1);
     let others = 5 - LABELS_PER_FILE_MAX / 2 / LABELS_MAX;
@@ -103,23 +89,14 @@ async fn labels_beyond_the_file_limit_share_one_bucket() {
     // either.
     let contracts =
         (0..LABELS_MAX).map(|n| ReportLabel::new(Dimension::Attribute, format!("n={n}"), 1));
-    let known = ArchiveRecord {
-        labels: contracts.collect(),
-        ..record(5)
-    };
+    let known = ArchiveRecord { labels: contracts.collect(), ..record(5) };
     archive.append(vec![known]).await.unwrap();
-    let figures = archive
-        .report_totals(CELL, Dimension::Attribute, DAY..=DAY)
-        .await;
+    let figures = archive.report_totals(CELL, Dimension::Attribute, DAY..=DAY).await;
     assert_eq!(figures.unwrap().len(), LABELS_PER_FILE_MAX / 8 + 1);
-    let late = ArchiveRecord {
-        labels: vec![ReportLabel::new(Dimension::Agent, "ana", 1)],
-        ..record(6)
-    };
+    let late =
+        ArchiveRecord { labels: vec![ReportLabel::new(Dimension::Agent, "ana", 1)], ..record(6) };
     archive.append(vec![late]).await.unwrap();
-    let figures = archive
-        .report_totals(CELL, Dimension::Agent, DAY..=DAY)
-        .await;
+    let figures = archive.report_totals(CELL, Dimension::Agent, DAY..=DAY).await;
     assert_eq!(figures.unwrap()[&(DAY, "ana".to_owned())].closed, 1);
 }
 
@@ -128,11 +105,7 @@ async fn synthetic_records_are_totaled_only_on_request() {
     let disk = MemoryDisk::default();
     let archive = open(&disk).await;
     let rated = |n: u64, synthetic| ArchiveRecord {
-        facts: ReportFacts {
-            rating: Some(5),
-            synthetic,
-            ..ReportFacts::default()
-        },
+        facts: ReportFacts { rating: Some(5), synthetic, ..ReportFacts::default() },
         labels: vec![queue("help", 0)],
         ..record(2 * n)
     };

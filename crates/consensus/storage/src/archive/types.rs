@@ -103,10 +103,7 @@ impl ArchiveRecord {
     /// Returns the record's position in the archive's order: the log index that sealed it (made it
     /// immutable), then its conversation ID.
     pub fn seal_position(&self) -> SealPosition {
-        SealPosition {
-            sealed: self.sealed,
-            conversation: self.conversation,
-        }
+        SealPosition { sealed: self.sealed, conversation: self.conversation }
     }
 
     /// Returns the hash of the record's serialized conversation, which is the input to
@@ -153,11 +150,7 @@ pub struct ArchiveOptions {
 
 impl Default for ArchiveOptions {
     fn default() -> Self {
-        Self {
-            segment_bytes: 64 << 20,
-            archive_days: 90,
-            archive_max_bytes: 64 << 30,
-        }
+        Self { segment_bytes: 64 << 20, archive_days: 90, archive_max_bytes: 64 << 30 }
     }
 }
 
@@ -182,10 +175,7 @@ pub struct SearchScope {
 impl Default for SearchScope {
     /// Returns a scope that matches every conversation.
     fn default() -> Self {
-        Self {
-            cell: None,
-            closed_ms: 0..=u64::MAX,
-        }
+        Self { cell: None, closed_ms: 0..=u64::MAX }
     }
 }
 

@@ -49,21 +49,9 @@ pub type ReplySender<T> = oneshot::Sender<Result<T, ArchiveError>>;
 /// A request to the writer task.
 pub enum ArchiveRequest {
     Append(Vec<ArchiveRecord>, ReplySender<()>),
-    Discard {
-        cell: u32,
-        from: SealPosition,
-        to: SealPosition,
-        reply: ReplySender<()>,
-    },
-    MarkEvicted {
-        cell: u32,
-        upto: u64,
-        reply: ReplySender<()>,
-    },
-    Prune {
-        policies: Vec<CellRetention>,
-        reply: ReplySender<PruneReport>,
-    },
+    Discard { cell: u32, from: SealPosition, to: SealPosition, reply: ReplySender<()> },
+    MarkEvicted { cell: u32, upto: u64, reply: ReplySender<()> },
+    Prune { policies: Vec<CellRetention>, reply: ReplySender<PruneReport> },
     Close(oneshot::Sender<()>),
 }
 
@@ -90,12 +78,7 @@ pub struct SegmentWriter {
 
 impl SegmentWriter {
     pub fn new(core: Arc<ArchiveCore>, requests: Receiver<ArchiveRequest>) -> Self {
-        Self {
-            core,
-            requests,
-            active: BTreeMap::new(),
-            appends: 0,
-        }
+        Self { core, requests, active: BTreeMap::new(), appends: 0 }
     }
 
     /// Processes requests until the archive is closed or every handle is dropped.
@@ -107,12 +90,9 @@ impl SegmentWriter {
                 ArchiveRequest::Append(records, reply) => {
                     drop(reply.send(self.append(records).await))
                 }
-                ArchiveRequest::Discard {
-                    cell,
-                    from,
-                    to,
-                    reply,
-                } => drop(reply.send(self.discard(cell, &[(from, to)]).await)),
+                ArchiveRequest::Discard { cell, from, to, reply } => {
+                    drop(reply.send(self.discard(cell, &[(from, to)]).await))
+                }
                 ArchiveRequest::MarkEvicted { cell, upto, reply } => {
                     let stored = self.core.store_eviction_watermark(cell, upto).await;
                     drop(reply.send(stored.map_err(ArchiveError::from)));
@@ -190,10 +170,8 @@ impl SegmentWriter {
         let mut fresh: Vec<ArchiveRecord> = Vec::with_capacity(records.len());
         let mut to_discard: BTreeMap<u32, Vec<(SealPosition, SealPosition)>> = BTreeMap::new();
         for (record, hits) in records.into_iter().zip(found) {
-            let conflict = ArchiveError::Conflict {
-                cell: record.cell,
-                conversation: record.conversation,
-            };
+            let conflict =
+                ArchiveError::Conflict { cell: record.cell, conversation: record.conversation };
             let same = |other: &ArchiveRecord| {
                 (other.cell, other.conversation) == (record.cell, record.conversation)
             };
@@ -228,10 +206,7 @@ impl SegmentWriter {
         if let Some((&file, _)) = fullest.filter(|_| records >= ACTIVE_RECORDS_MAX) {
             self.finish_file(file).await;
         }
-        let open = self
-            .active
-            .iter()
-            .find(|(file, _)| (file.cell, file.day) == (cell, day));
+        let open = self.active.iter().find(|(file, _)| (file.cell, file.day) == (cell, day));
         if let Some((&file, active)) = open {
             let segment_bytes = self.core.options.segment_bytes.min(SEGMENT_BYTES_MAX);
             if active.offset < segment_bytes && active.records < FILE_RECORDS_MAX {
@@ -240,20 +215,14 @@ impl SegmentWriter {
             self.finish_file(file).await;
         }
         if self.active.len() >= ACTIVE_FILES_MAX {
-            let idle = self
-                .active
-                .iter()
-                .min_by_key(|(_, active)| active.last_used);
+            let idle = self.active.iter().min_by_key(|(_, active)| active.last_used);
             if let Some((&file, _)) = idle {
                 self.finish_file(file).await;
             }
         }
         let first = {
             let state = self.core.state.lock();
-            let of_day = state
-                .files
-                .keys()
-                .rfind(|file| (file.cell, file.day) == (cell, day));
+            let of_day = state.files.keys().rfind(|file| (file.cell, file.day) == (cell, day));
             of_day.map_or(Some(0), |file| file.number.checked_add(1))
         };
         let numbers = first.into_iter().flat_map(|first| first..=u16::MAX);
@@ -271,10 +240,7 @@ impl SegmentWriter {
         let path = self.core.path(id);
         let dir = self.core.dir.join(id.cell.to_string());
         disk.create_dir_all(&dir).await?;
-        let open = OpenFileOptions {
-            create: CreateMode::New,
-            queue: DiskQueue::Bulk,
-        };
+        let open = OpenFileOptions { create: CreateMode::New, queue: DiskQueue::Bulk };
         let file = disk.open(&path, open).await?;
         let salt = self.core.random.next_u64() as u32;
         let begun = async {
@@ -319,19 +285,11 @@ impl SegmentWriter {
         let Some(active) = self.active.get_mut(&id) else {
             return Err(ArchiveError::Closed);
         };
-        let encoder = BatchEncoder {
-            cell: id.cell,
-            salt: active.salt,
-            batch: active.batch,
-        };
+        let encoder = BatchEncoder { cell: id.cell, salt: active.salt, batch: active.batch };
         let offset = active.offset;
         let encode = move || (encode(encoder, &records), records);
         let (bytes, records) = self.core.compute.run(encode).await;
-        let commit = Commit {
-            offset,
-            bytes: bytes.clone(),
-            trailer: encoder.marker(),
-        };
+        let commit = Commit { offset, bytes: bytes.clone(), trailer: encoder.marker() };
         active.file.commit(commit).await?;
         let read = active.file.read_at(offset, bytes.len()).await?;
         let compare = move || compare(encoder, offset, read, &records);
@@ -349,9 +307,7 @@ impl SegmentWriter {
             file.bytes = active.offset;
             if let EntryLocation::InMemory(entries) = &mut file.entry_location {
                 let entries = Arc::make_mut(entries);
-                stored
-                    .iter()
-                    .for_each(|(stored, location)| entries.insert(stored, *location));
+                stored.iter().for_each(|(stored, location)| entries.insert(stored, *location));
             }
         }
         Ok(())
@@ -405,11 +361,7 @@ impl SegmentWriter {
         };
         let mut summary = None;
         if let Some(index) = index {
-            match self
-                .core
-                .write_file_entries(&index, id, entries, bytes)
-                .await
-            {
+            match self.core.write_file_entries(&index, id, entries, bytes).await {
                 Ok(written) => summary = Some((index.generation, written)),
                 Err(fault) => self.core.reset_index(index.generation, &fault),
             }
@@ -435,12 +387,8 @@ impl SegmentWriter {
         cell: u32,
         ranges: &[(SealPosition, SealPosition)],
     ) -> Result<(), ArchiveError> {
-        let actives: Vec<SegmentId> = self
-            .active
-            .keys()
-            .copied()
-            .filter(|file| file.cell == cell)
-            .collect();
+        let actives: Vec<SegmentId> =
+            self.active.keys().copied().filter(|file| file.cell == cell).collect();
         for file in actives {
             self.finish_file(file).await;
         }
@@ -462,9 +410,7 @@ impl SegmentWriter {
         let mut state = self.core.state.lock();
         for (id, file) in &mut state.files {
             let overlaps = |summary: &super::pages::FileSummary| {
-                ranges
-                    .iter()
-                    .any(|(from, to)| summary.sealed.overlaps(&(from.sealed..=to.sealed)))
+                ranges.iter().any(|(from, to)| summary.sealed.overlaps(&(from.sealed..=to.sealed)))
             };
             let affected = match &file.entry_location {
                 EntryLocation::Indexed(summary) => overlaps(summary),
@@ -480,10 +426,8 @@ impl SegmentWriter {
     }
 
     async fn prune(&mut self, policies: &[CellRetention]) -> Result<PruneReport, ArchiveError> {
-        let PruneSelection {
-            files: doomed,
-            eviction_watermarks,
-        } = self.core.select_for_pruning(policies);
+        let PruneSelection { files: doomed, eviction_watermarks } =
+            self.core.select_for_pruning(policies);
         let mut deferred_watermarks = Vec::new();
         for (cell, watermark) in eviction_watermarks {
             let stored = self.core.store_eviction_watermark(cell, watermark).await;
@@ -507,16 +451,9 @@ impl SegmentWriter {
         let cells: BTreeSet<u32> = {
             let state = self.core.state.lock();
             let named = |discard: &&Discard| {
-                doomed
-                    .iter()
-                    .any(|file| discard.file_lengths.contains_key(file))
+                doomed.iter().any(|file| discard.file_lengths.contains_key(file))
             };
-            state
-                .discards
-                .iter()
-                .filter(named)
-                .map(|discard| discard.cell)
-                .collect()
+            state.discards.iter().filter(named).map(|discard| discard.cell).collect()
         };
         for cell in cells {
             let discards = self.core.state.lock().discards.clone();
@@ -561,10 +498,7 @@ fn validate(records: &[ArchiveRecord]) -> Result<(), ArchiveError> {
         }
     }
     if records.len() > APPEND_RECORDS_MAX || (records.len() > 1 && bytes > APPEND_BYTES_MAX) {
-        return refused(
-            first,
-            "the batch exceeds the record or byte limit for one append",
-        );
+        return refused(first, "the batch exceeds the record or byte limit for one append");
     }
     Ok(())
 }
@@ -599,10 +533,7 @@ fn compare(
     let mut found = Vec::with_capacity(records.len());
     let scanned = window.scan(|offset, block| {
         for (number, stored) in block.into_iter().enumerate() {
-            let location = RecordLocation {
-                offset: offset as u32,
-                number: number as u8,
-            };
+            let location = RecordLocation { offset: offset as u32, number: number as u8 };
             found.push((stored, location));
         }
     });

@@ -10,10 +10,7 @@ fn dir() -> &'static Path {
 }
 
 fn env_with_disk(disk: &MemoryDisk) -> Env {
-    Env {
-        disk: Arc::new(disk.clone()),
-        ..memory::env(1)
-    }
+    Env { disk: Arc::new(disk.clone()), ..memory::env(1) }
 }
 
 async fn write_snapshot(
@@ -39,14 +36,10 @@ async fn read(snapshot: &Snapshot) -> Result<Vec<Bytes>, SnapshotError> {
 #[tokio::test]
 async fn finished_snapshot_survives_a_crash() {
     let disk = MemoryDisk::default();
-    let store = SnapshotStore::open(&env_with_disk(&disk), dir())
-        .await
-        .unwrap();
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
     let taken = write_snapshot(&store, "at 7", &["one", "", "three"]).await;
     let disk = disk.crash(&Unsynced::Lost);
-    let store = SnapshotStore::open(&env_with_disk(&disk), dir())
-        .await
-        .unwrap();
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
     let found = store.current(GROUP).await.unwrap().unwrap();
     assert_eq!(found.meta(), "at 7");
     assert_eq!((found.chunks(), found.content_bytes()), (3, 8));
@@ -58,9 +51,7 @@ async fn finished_snapshot_survives_a_crash() {
 #[tokio::test]
 async fn unfinished_snapshot_is_not_current_and_is_cleaned_up() {
     let disk = MemoryDisk::default();
-    let store = SnapshotStore::open(&env_with_disk(&disk), dir())
-        .await
-        .unwrap();
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
     let mut writer = store.begin(GROUP, Bytes::new()).await.unwrap();
     writer.write(Bytes::from("half")).await.unwrap();
     drop(writer);
@@ -74,10 +65,7 @@ async fn unfinished_snapshot_is_not_current_and_is_cleaned_up() {
 #[tokio::test]
 async fn concurrent_begins_do_not_conflict_during_cleanup() {
     let parent = tempfile::tempdir().unwrap();
-    let env = Env {
-        disk: Arc::new(platform::real::RealDisk::start().unwrap()),
-        ..memory::env(1)
-    };
+    let env = Env { disk: Arc::new(platform::real::RealDisk::start().unwrap()), ..memory::env(1) };
     let store = SnapshotStore::open(&env, parent.path()).await.unwrap();
     let begin = |group| store.begin(GroupId(group), Bytes::new());
     // Each iteration leaves unfinished files for the next one to clean up.
@@ -89,9 +77,7 @@ async fn concurrent_begins_do_not_conflict_during_cleanup() {
 #[tokio::test]
 async fn replaced_snapshot_stays_readable_through_open_handles() {
     let disk = MemoryDisk::default();
-    let store = SnapshotStore::open(&env_with_disk(&disk), dir())
-        .await
-        .unwrap();
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
     let old = write_snapshot(&store, "old", &["a"]).await;
     write_snapshot(&store, "new", &["b"]).await;
     assert_eq!(disk.paths().len(), 1);
@@ -102,9 +88,7 @@ async fn replaced_snapshot_stays_readable_through_open_handles() {
 #[tokio::test]
 async fn removing_a_group_deletes_only_its_snapshots() {
     let disk = MemoryDisk::default();
-    let store = SnapshotStore::open(&env_with_disk(&disk), dir())
-        .await
-        .unwrap();
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
     write_snapshot(&store, "gone", &["a"]).await;
     let other = store.begin(GroupId(4), Bytes::from("here")).await.unwrap();
     other.finish().await.unwrap();
@@ -117,9 +101,7 @@ async fn removing_a_group_deletes_only_its_snapshots() {
 #[tokio::test]
 async fn stale_snapshot_does_not_replace_the_current_one() {
     let disk = MemoryDisk::default();
-    let store = SnapshotStore::open(&env_with_disk(&disk), dir())
-        .await
-        .unwrap();
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
     let slow = store.begin(GROUP, Bytes::from("1")).await.unwrap();
     write_snapshot(&store, "2", &["received"]).await;
     let is_ahead = |current: &Bytes| current > &Bytes::from("1");
@@ -132,9 +114,7 @@ async fn stale_snapshot_does_not_replace_the_current_one() {
 #[tokio::test]
 async fn every_flipped_bit_is_detected() {
     let disk = MemoryDisk::default();
-    let store = SnapshotStore::open(&env_with_disk(&disk), dir())
-        .await
-        .unwrap();
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
     write_snapshot(&store, "meta", &["first chunk", "second chunk"]).await;
     let path = disk.paths().remove(0);
     let bytes = disk.content(&path).unwrap().len() as u64;
@@ -151,9 +131,7 @@ async fn every_flipped_bit_is_detected() {
 #[tokio::test]
 async fn snapshot_can_be_finished_while_disk_reads_fail() {
     let disk = MemoryDisk::default();
-    let store = SnapshotStore::open(&env_with_disk(&disk), dir())
-        .await
-        .unwrap();
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
     let mut writer = store.begin(GROUP, Bytes::from("meta")).await.unwrap();
     writer.write(Bytes::from("chunk")).await.unwrap();
     disk.faults(|faults| faults.fail_every_nth_read = 1);
@@ -165,20 +143,14 @@ async fn snapshot_can_be_finished_while_disk_reads_fail() {
     assert_eq!(current.meta(), snapshot.meta());
     assert_eq!(
         (current.chunks(), current.content_bytes(), current.digest()),
-        (
-            snapshot.chunks(),
-            snapshot.content_bytes(),
-            snapshot.digest()
-        )
+        (snapshot.chunks(), snapshot.content_bytes(), snapshot.digest())
     );
 }
 
 #[tokio::test]
 async fn unreadable_snapshot_is_not_replaced_by_a_stale_one() {
     let disk = MemoryDisk::default();
-    let store = SnapshotStore::open(&env_with_disk(&disk), dir())
-        .await
-        .unwrap();
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
     let slow = store.begin(GROUP, Bytes::from("at 5")).await.unwrap();
     write_snapshot(&store, "at 7", &["seven"]).await;
     disk.faults(|faults| faults.fail_every_nth_read = 1);
@@ -192,14 +164,10 @@ async fn unreadable_snapshot_is_not_replaced_by_a_stale_one() {
 #[tokio::test]
 async fn unreadable_snapshot_is_replaced_by_a_newer_one() {
     let disk = MemoryDisk::default();
-    let store = SnapshotStore::open(&env_with_disk(&disk), dir())
-        .await
-        .unwrap();
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
     write_snapshot(&store, "at 5", &["five"]).await;
     let disk = disk.crash(&Unsynced::Lost);
-    let store = SnapshotStore::open(&env_with_disk(&disk), dir())
-        .await
-        .unwrap();
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
     store.current(GROUP).await.unwrap();
     disk.faults(|faults| faults.fail_every_nth_read = 1);
     let next = store.begin(GROUP, Bytes::from("at 7")).await.unwrap();
@@ -211,9 +179,7 @@ async fn unreadable_snapshot_is_replaced_by_a_newer_one() {
 #[tokio::test]
 async fn full_disk_fails_the_new_snapshot_and_keeps_the_old_one() {
     let disk = MemoryDisk::default();
-    let store = SnapshotStore::open(&env_with_disk(&disk), dir())
-        .await
-        .unwrap();
+    let store = SnapshotStore::open(&env_with_disk(&disk), dir()).await.unwrap();
     write_snapshot(&store, "old", &["a"]).await;
     disk.faults(|faults| faults.capacity_bytes = Some(300));
     let mut writer = store.begin(GROUP, Bytes::from("new")).await.unwrap();

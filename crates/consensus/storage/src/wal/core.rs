@@ -45,12 +45,7 @@ impl WalCore {
         let mut groups = self.groups.lock();
         groups
             .entry(id)
-            .or_insert_with(|| {
-                Arc::new(SharedGroup {
-                    id,
-                    state: Mutex::default(),
-                })
-            })
+            .or_insert_with(|| Arc::new(SharedGroup { id, state: Mutex::default() }))
             .clone()
     }
 
@@ -64,9 +59,7 @@ impl WalCore {
 
     /// Marks the log as permanently failed. Only the first failure reason is kept.
     pub fn fail(&self, reason: &str) {
-        self.set_health(WalHealth::Failed {
-            reason: reason.into(),
-        });
+        self.set_health(WalHealth::Failed { reason: reason.into() });
     }
 
     /// Sets the health, unless the log has already failed.
@@ -82,9 +75,7 @@ impl WalCore {
 
     pub fn check_not_failed(&self) -> Result<(), WalError> {
         match &*self.health.borrow() {
-            WalHealth::Failed { reason } => Err(WalError::Failed {
-                reason: reason.clone(),
-            }),
+            WalHealth::Failed { reason } => Err(WalError::Failed { reason: reason.clone() }),
             WalHealth::Healthy | WalHealth::NoSpace { .. } => Ok(()),
         }
     }
@@ -95,20 +86,12 @@ impl WalCore {
     }
 
     pub fn lagging_groups(&self, segments_max: u64) -> Vec<LaggingGroup> {
-        let active = self
-            .segments
-            .lock()
-            .last_key_value()
-            .map_or(0, |(number, _)| *number);
+        let active = self.segments.lock().last_key_value().map_or(0, |(number, _)| *number);
         let mut laggards: Vec<LaggingGroup> = Vec::new();
         for group in self.all_groups() {
             if let Some((oldest, purge_to)) = group.state.lock().written.oldest_segment() {
                 let segments = u64::from(active.saturating_sub(oldest)) + 1;
-                laggards.push(LaggingGroup {
-                    group: group.id,
-                    segments,
-                    purge_to,
-                });
+                laggards.push(LaggingGroup { group: group.id, segments, purge_to });
             }
         }
         laggards.retain(|lagging| lagging.segments > segments_max);
@@ -119,9 +102,6 @@ impl WalCore {
     /// Returns the number of the oldest segment that any group still needs.
     pub fn oldest_needed_segment(&self) -> Option<u32> {
         let groups = self.all_groups();
-        groups
-            .iter()
-            .filter_map(|group| Some(group.state.lock().written.oldest_segment()?.0))
-            .min()
+        groups.iter().filter_map(|group| Some(group.state.lock().written.oldest_segment()?.0)).min()
     }
 }

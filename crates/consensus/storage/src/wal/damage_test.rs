@@ -10,10 +10,7 @@ use super::*;
 /// Returns the offset of `payload` in segment `number`.
 fn find(disk: &MemoryDisk, number: u32, payload: &str) -> u64 {
     let content = disk.content(&segment(number)).unwrap();
-    content
-        .windows(payload.len())
-        .position(|window| window == payload.as_bytes())
-        .unwrap() as u64
+    content.windows(payload.len()).position(|window| window == payload.as_bytes()).unwrap() as u64
 }
 
 #[tokio::test]
@@ -21,16 +18,12 @@ async fn damage_in_a_synced_batch_is_reported_with_its_location() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
     append_durably(&log, vec![entry(1, "first")]).await.unwrap();
-    append_durably(&log, vec![entry(2, "second")])
-        .await
-        .unwrap();
+    append_durably(&log, vec![entry(2, "second")]).await.unwrap();
     run_pending_tasks().await;
     let disk = disk.crash(&Unsynced::Kept);
     disk.corrupt(&segment(1), find(&disk, 1, "second"), &[1]);
     match try_open(&disk, OPTIONS).await.err().unwrap() {
-        WalOpenError::Damaged {
-            file, group, index, ..
-        } => {
+        WalOpenError::Damaged { file, group, index, .. } => {
             assert_eq!((file, group, index), (segment(1), Some(GROUP), Some(2)));
         }
         other => panic!("{other}"),
@@ -42,9 +35,7 @@ async fn damage_before_a_later_batch_is_fatal_even_without_its_marker() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
     append_durably(&log, vec![entry(1, "first")]).await.unwrap();
-    append_durably(&log, vec![entry(2, "second")])
-        .await
-        .unwrap();
+    append_durably(&log, vec![entry(2, "second")]).await.unwrap();
     let disk = disk.crash(&Unsynced::Kept);
     let at = find(&disk, 1, "first");
     disk.corrupt(&segment(1), at, &[1]);
@@ -60,9 +51,7 @@ async fn damaged_last_batch_without_marker_is_truncated_and_reported() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
     append_durably(&log, vec![entry(1, "first")]).await.unwrap();
-    append_durably(&log, vec![entry(2, "second")])
-        .await
-        .unwrap();
+    append_durably(&log, vec![entry(2, "second")]).await.unwrap();
     // The sync marker of the last batch was not itself synced.
     let disk = disk.crash(&Unsynced::Lost);
     disk.corrupt(&segment(1), find(&disk, 1, "second"), &[1]);
@@ -71,15 +60,10 @@ async fn damaged_last_batch_without_marker_is_truncated_and_reported() {
         matches!(&notices[..], [WalNotice::TornTailTruncated { file, batch: 2, .. }] if *file == segment(1))
     );
     assert_eq!(indexes(&wal.group(GROUP)).await, [1]);
-    append_durably(&wal.group(GROUP), vec![entry(2, "again")])
-        .await
-        .unwrap();
+    append_durably(&wal.group(GROUP), vec![entry(2, "again")]).await.unwrap();
     let disk = disk.crash(&Unsynced::Lost);
     let log = open(&disk).await.group(GROUP);
-    assert_eq!(
-        log.read(1..9, 100).await.unwrap(),
-        [entry(1, "first"), entry(2, "again")]
-    );
+    assert_eq!(log.read(1..9, 100).await.unwrap(), [entry(1, "first"), entry(2, "again")]);
 }
 
 #[tokio::test]
@@ -147,9 +131,7 @@ async fn truncated_segment_is_reported_as_damage_not_as_a_torn_tail() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
     append_durably(&log, vec![entry(1, "first")]).await.unwrap();
-    append_durably(&log, vec![entry(2, "second")])
-        .await
-        .unwrap();
+    append_durably(&log, vec![entry(2, "second")]).await.unwrap();
     run_pending_tasks().await;
     let disk = disk.crash(&Unsynced::Kept);
     // Truncate inside acknowledged data, then just after the header, then to zero length.
@@ -166,10 +148,7 @@ async fn missing_segment_prevents_opening() {
     let wal = open(&disk).await;
     append_many(&wal.group(GROUP), 1..41).await;
     wal.close().await;
-    let env = Env {
-        disk: Arc::new(disk.clone()),
-        ..memory::env(1)
-    };
+    let env = Env { disk: Arc::new(disk.clone()), ..memory::env(1) };
     // First leave a gap between segments. Then remove the segments before the gap, so that only the
     // oldest entries are missing.
     for gone in [&[3][..], &[1, 2]] {
@@ -186,18 +165,12 @@ async fn running_log_does_not_serve_a_corrupt_entry() {
     let disk = MemoryDisk::default();
     let (wal, _) = try_open(&disk, NO_CACHE).await.unwrap();
     let log = wal.group(GROUP);
-    append_durably(&log, vec![entry(1, "first"), entry(2, "second")])
-        .await
-        .unwrap();
+    append_durably(&log, vec![entry(1, "first"), entry(2, "second")]).await.unwrap();
     disk.corrupt(&segment(1), find(&disk, 1, "second"), &[1]);
     assert_eq!(log.read(1..2, 100).await.unwrap(), [entry(1, "first")]);
     assert!(matches!(
         log.read(2..3, 100).await,
-        Err(WalError::Damaged {
-            index: 2,
-            group: GROUP,
-            ..
-        })
+        Err(WalError::Damaged { index: 2, group: GROUP, .. })
     ));
 }
 
@@ -206,22 +179,14 @@ async fn payload_that_resembles_a_frame_does_not_make_a_torn_tail_fatal() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
     let mut forged = Vec::new();
-    frame::BatchEncoder {
-        salt: 0,
-        batch: 1_000,
-    }
-    .put(&mut forged, GROUP, &frame::FrameBody::Marker);
+    frame::BatchEncoder { salt: 0, batch: 1_000 }.put(
+        &mut forged,
+        GROUP,
+        &frame::FrameBody::Marker,
+    );
     forged.extend_from_slice(b"torn");
     let payload = Bytes::from(forged);
-    append_durably(
-        &log,
-        vec![LogRecord {
-            payload,
-            ..entry(1, "")
-        }],
-    )
-    .await
-    .unwrap();
+    append_durably(&log, vec![LogRecord { payload, ..entry(1, "") }]).await.unwrap();
     let disk = disk.crash(&Unsynced::Lost);
     disk.corrupt(&segment(1), find(&disk, 1, "torn"), &[1]);
     let (wal, notices) = try_open(&disk, OPTIONS).await.unwrap();

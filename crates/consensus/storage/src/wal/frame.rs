@@ -15,11 +15,8 @@ pub use crate::frame::{FRAME_HEADER_BYTES, FrameError, padded};
 /// The format version that is written, which is also the newest that can be read.
 pub const FORMAT: u8 = 1;
 /// The file format of log segments.
-pub const LOG_FORMAT: FileFormat = FileFormat {
-    version: FORMAT,
-    file_magic: *b"antiplog",
-    frame_magic: MAGIC,
-};
+pub const LOG_FORMAT: FileFormat =
+    FileFormat { version: FORMAT, file_magic: *b"antiplog", frame_magic: MAGIC };
 /// Size of a batch header frame, whose body is the length of the batch.
 pub const BATCH_HEADER_BYTES: usize = FRAME_HEADER_BYTES + 8;
 /// Size of a sync marker frame, which has no body. It is written after a batch as evidence that its
@@ -112,13 +109,7 @@ impl BatchEncoder {
     /// Writes the batch header into the space reserved for it at the start of `batch`.
     pub fn put_batch_header(self, batch: &mut [u8]) {
         let mut header = Vec::with_capacity(BATCH_HEADER_BYTES);
-        self.put(
-            &mut header,
-            GroupId(0),
-            &FrameBody::BatchHeader {
-                bytes: batch.len() as u64,
-            },
-        );
+        self.put(&mut header, GroupId(0), &FrameBody::BatchHeader { bytes: batch.len() as u64 });
         batch[..BATCH_HEADER_BYTES].copy_from_slice(&header);
     }
 
@@ -131,11 +122,7 @@ impl BatchEncoder {
     }
 
     fn finish_frame(self, out: &mut Vec<u8>, start: usize, group: GroupId, kind: u8) {
-        let header = FrameHeader {
-            kind,
-            group: group.0,
-            batch: self.batch,
-        };
+        let header = FrameHeader { kind, group: group.0, batch: self.batch };
         LOG_FORMAT.finish_frame(self.salt, out, start, header);
     }
 }
@@ -158,9 +145,7 @@ pub fn parse(salt: u32, bytes: &Bytes, offset: usize) -> Result<LogFrame, FrameE
 /// Extracts the group and index from damaged bytes at `offset` if they still resemble an entry
 /// frame. The result is unverified.
 pub fn guess_entry(bytes: &[u8], offset: usize) -> Option<(GroupId, u64)> {
-    let mut frame = bytes
-        .get(offset..)
-        .filter(|rest| rest.len() >= ENTRY_OVERHEAD_BYTES)?;
+    let mut frame = bytes.get(offset..).filter(|rest| rest.len() >= ENTRY_OVERHEAD_BYTES)?;
     let looks_like_entry =
         frame[8] == FORMAT && frame[9] == KIND_ENTRY && frame[10..12] == MAGIC.to_le_bytes();
     frame.advance(12);
@@ -222,20 +207,11 @@ impl FrameBody {
 
     fn decode_prefix(kind: u8, body: &mut Bytes) -> Option<Self> {
         Some(match kind {
-            KIND_BATCH_HEADER => Self::BatchHeader {
-                bytes: body.try_get_u64_le().ok()?,
-            },
+            KIND_BATCH_HEADER => Self::BatchHeader { bytes: body.try_get_u64_le().ok()? },
             KIND_MARKER => Self::Marker,
-            KIND_ENTRY => Self::Entry {
-                at: get_chained_id(body)?,
-                payload: std::mem::take(body),
-            },
-            KIND_TRUNCATE => Self::Truncate {
-                keep: get_optional(body, get_chained_id)?,
-            },
-            KIND_PURGE => Self::Purge {
-                upto: get_chained_id(body)?,
-            },
+            KIND_ENTRY => Self::Entry { at: get_chained_id(body)?, payload: std::mem::take(body) },
+            KIND_TRUNCATE => Self::Truncate { keep: get_optional(body, get_chained_id)? },
+            KIND_PURGE => Self::Purge { upto: get_chained_id(body)? },
             // Copy these long-lived values, so that they do not keep the whole segment buffer in
             // memory.
             KIND_VOTE => Self::Vote(Bytes::copy_from_slice(&std::mem::take(body))),
@@ -262,22 +238,12 @@ fn put_chained_id(out: &mut Vec<u8>, base: &ChainedEntryId) {
 /// Decodes an entry ID and the log's running hash at that entry. Rejects the index `u64::MAX`,
 /// because no entry could follow it.
 fn get_chained_id(body: &mut Bytes) -> Option<ChainedEntryId> {
-    let index = body
-        .try_get_u64_le()
-        .ok()
-        .filter(|index| *index < u64::MAX)?;
+    let index = body.try_get_u64_le().ok().filter(|index| *index < u64::MAX)?;
     let term = body.try_get_u64_le().ok()?;
     let leader_node = body.try_get_u64_le().ok()?;
     let mut chain = ChainHash::default();
     body.try_copy_to_slice(&mut chain.0).ok()?;
-    Some(ChainedEntryId {
-        id: EntryId {
-            term,
-            leader_node,
-            index,
-        },
-        chain,
-    })
+    Some(ChainedEntryId { id: EntryId { term, leader_node, index }, chain })
 }
 
 fn put_bytes(out: &mut Vec<u8>, bytes: &Bytes) {
@@ -313,11 +279,7 @@ mod tests {
     use super::*;
 
     fn entry(index: u64, batch: u64) -> Bytes {
-        let id = EntryId {
-            term: 1,
-            leader_node: 1,
-            index,
-        };
+        let id = EntryId { term: 1, leader_node: 1, index };
         let chain = ChainHash::default();
         let mut out = Vec::new();
         BatchEncoder { salt: 7, batch }.put_entry(

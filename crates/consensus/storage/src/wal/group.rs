@@ -44,11 +44,7 @@ pub struct GroupLog {
 enum ReadStep {
     End,
     Cached(Vec<LogRecord>),
-    Disk {
-        segment: Arc<LogSegment>,
-        first: u64,
-        locations: Vec<EntryLocation>,
-    },
+    Disk { segment: Arc<LogSegment>, first: u64, locations: Vec<EntryLocation> },
 }
 
 impl GroupLog {
@@ -103,21 +99,14 @@ impl GroupLog {
     /// does not exist, has not been written yet, or was purged and is not the last purged entry.
     pub fn chain(&self, index: u64) -> Option<ChainHash> {
         let state = self.group.state.lock();
-        state
-            .view
-            .entry_id(index)
-            .and_then(|_| state.written.chain(index))
+        state.view.entry_id(index).and_then(|_| state.written.chain(index))
     }
 
     /// Returns where the entry at `index` is stored, whether or not it is durable yet.
     pub fn entry_storage(&self, index: u64) -> EntryStorage {
         let location = {
             let state = self.group.state.lock();
-            if state
-                .view
-                .purged
-                .is_some_and(|purged| index <= purged.index)
-            {
+            if state.view.purged.is_some_and(|purged| index <= purged.index) {
                 return EntryStorage::Purged;
             }
             let retained = state.view.entry_id(index);
@@ -146,13 +135,9 @@ impl GroupLog {
         records: Vec<LogRecord>,
         done: impl FnOnce(Result<(), WalError>) + Send + 'static,
     ) -> Result<(), WalError> {
-        let bytes = records
-            .iter()
-            .map(|record| record.payload.len() + OPERATION_OVERHEAD_BYTES)
-            .sum();
-        if let Some(record) = records
-            .iter()
-            .find(|record| record.payload.len() > PAYLOAD_BYTES_MAX)
+        let bytes =
+            records.iter().map(|record| record.payload.len() + OPERATION_OVERHEAD_BYTES).sum();
+        if let Some(record) = records.iter().find(|record| record.payload.len() > PAYLOAD_BYTES_MAX)
         {
             return Err(
                 self.invalid_append_error(record.index, "the payload exceeds the size limit")
@@ -203,10 +188,7 @@ impl GroupLog {
     /// If `upto` is beyond the end of the log, as it is after installing a snapshot from the
     /// leader, `chain` must be the log's running hash that the snapshot records.
     pub async fn purge(&self, upto: EntryId, chain: Option<ChainHash>) -> Result<(), WalError> {
-        if self
-            .purged()
-            .is_some_and(|purged| purged.index >= upto.index)
-        {
+        if self.purged().is_some_and(|purged| purged.index >= upto.index) {
             return self.core.check_not_failed();
         }
         self.submit_and_wait(OPERATION_OVERHEAD_BYTES, |state| {
@@ -253,10 +235,7 @@ impl GroupLog {
     /// is full, the write is dropped and the next call supersedes it.
     pub fn save_committed(&self, committed: Bytes) {
         self.group.state.lock().view.committed = Some(committed.clone());
-        drop(
-            self.requests
-                .try_send(WalRequest::Committed(self.group.clone(), committed)),
-        );
+        drop(self.requests.try_send(WalRequest::Committed(self.group.clone(), committed)));
     }
 
     /// Reads the entries in `range` in order, starting at the first one that is still in the log.
@@ -285,11 +264,9 @@ impl GroupLog {
             let more = match step {
                 ReadStep::End => return Ok(records),
                 ReadStep::Cached(found) => found,
-                ReadStep::Disk {
-                    segment,
-                    first,
-                    locations,
-                } => self.read_segment(&segment, first, &locations).await?,
+                ReadStep::Disk { segment, first, locations } => {
+                    self.read_segment(&segment, first, &locations).await?
+                }
             };
             for record in more {
                 // A concurrent purge may have moved the start of the log. Stop instead of returning
@@ -318,15 +295,8 @@ impl GroupLog {
             return ReadStep::Cached(take_cached(state, start..end, max_bytes));
         }
         let locations = read_span(state, start..end.min(cached), max_bytes);
-        match locations
-            .first()
-            .and_then(|location| self.core.segment(location.segment))
-        {
-            Some(segment) => ReadStep::Disk {
-                segment,
-                first: start,
-                locations,
-            },
+        match locations.first().and_then(|location| self.core.segment(location.segment)) {
+            Some(segment) => ReadStep::Disk { segment, first: start, locations },
             None => ReadStep::End,
         }
     }
@@ -345,25 +315,17 @@ impl GroupLog {
         let start = u64::from(start.offset);
         let len = u64::from(end.offset) + u64::from(end.bytes) - start;
         let bytes = segment.reader.read_at(start, len as usize).await;
-        let bytes = bytes.map_err(|error| WalError::Read {
-            reason: error.to_string().into(),
-        })?;
+        let bytes = bytes.map_err(|error| WalError::Read { reason: error.to_string().into() })?;
         let mut records = Vec::with_capacity(locations.len());
         for (index, location) in (first..).zip(locations) {
             let offset = u64::from(location.offset) - start;
             let frame = parse(segment.salt, &bytes, offset as usize).ok();
-            let entry = frame
-                .filter(|frame| frame.group == self.id())
-                .map(|frame| frame.body);
+            let entry = frame.filter(|frame| frame.group == self.id()).map(|frame| frame.body);
             match entry {
                 Some(FrameBody::Entry { at, payload })
                     if at.id.index == index && at.chain == location.chain =>
                 {
-                    let EntryId {
-                        term,
-                        leader_node,
-                        index,
-                    } = at.id;
+                    let EntryId { term, leader_node, index } = at.id;
                     records.push(LogRecord {
                         term,
                         leader_node,
@@ -396,9 +358,7 @@ impl GroupLog {
         // The caller may stop waiting. The operation is carried out regardless.
         let done = Box::new(move |outcome| drop(reply.send(outcome)));
         self.submit(bytes, done, |state, _| Ok(make(state))).await?;
-        answer
-            .await
-            .unwrap_or_else(|_| Err(self.core.shutdown_error()))
+        answer.await.unwrap_or_else(|_| Err(self.core.shutdown_error()))
     }
 
     /// Waits for space in the write queue, then updates the group's in-memory view of its log and
@@ -417,11 +377,7 @@ impl GroupLog {
             .acquire_many_owned(bytes)
             .await
             .map_err(|_| self.core.shutdown_error())?;
-        let permit = self
-            .requests
-            .reserve()
-            .await
-            .map_err(|_| self.core.shutdown_error())?;
+        let permit = self.requests.reserve().await.map_err(|_| self.core.shutdown_error())?;
         self.core.check_not_failed()?;
         let mut state = self.group.state.lock();
         let sequence = state.sequence + 1;
@@ -441,20 +397,13 @@ impl GroupLog {
     }
 
     fn invalid_append_error(&self, index: u64, what: &'static str) -> WalError {
-        WalError::InvalidAppend {
-            group: self.id(),
-            index,
-            what,
-        }
+        WalError::InvalidAppend { group: self.id(), index, what }
     }
 }
 
 fn take_cached(state: &GroupLogState, range: Range<u64>, max_bytes: usize) -> Vec<LogRecord> {
     let mut bytes = 0;
-    let wanted = state
-        .cache
-        .iter_from(range.start)
-        .take((range.end - range.start) as usize);
+    let wanted = state.cache.iter_from(range.start).take((range.end - range.start) as usize);
     // Take one entry beyond the limit. The caller keeps it only if it is the first entry of the
     // result.
     let fitting = wanted.take_while(|record| {

@@ -185,8 +185,7 @@ impl Journal {
                 continue;
             };
             if name.salt(&*shared.disk, &shared.dir).await? == Some(segment.salt) {
-                self.delete_file(name, &mut JournalPruned::default())
-                    .await?;
+                self.delete_file(name, &mut JournalPruned::default()).await?;
             }
         }
         Ok(())
@@ -255,10 +254,7 @@ impl Journal {
         if !self.has_space_for(bytes).await {
             return Ok(false);
         }
-        let name = JournalFileName {
-            number: segment.number,
-            day: self.today(),
-        };
+        let name = JournalFileName { number: segment.number, day: self.today() };
         let path = shared.dir.join(name.to_string());
         if shared.disk.rename(&segment.path, &path).await.is_err() {
             // The journal directory may have been deleted.
@@ -319,11 +315,7 @@ impl Journal {
     }
 
     async fn lock_dir(&self) -> io::Result<SemaphorePermit<'_>> {
-        self.shared
-            .dir_lock
-            .acquire()
-            .await
-            .map_err(io::Error::other)
+        self.shared.dir_lock.acquire().await.map_err(io::Error::other)
     }
 
     fn today(&self) -> u16 {
@@ -358,11 +350,7 @@ impl Journal {
     }
 
     fn should_delete(&self, oldest: JournalFileName, incoming: u64, free: u64) -> bool {
-        let JournalOptions {
-            days,
-            max_bytes,
-            free_bytes_min,
-        } = self.shared.options;
+        let JournalOptions { days, max_bytes, free_bytes_min } = self.shared.options;
         let kept_from = u32::from(self.today()).saturating_sub(days);
         let bytes: u64 = self.shared.state.lock().files.values().sum();
         days == 0
@@ -373,11 +361,7 @@ impl Journal {
 
     /// Returns true if the limits allow adding a segment of `bytes` bytes. Call this after pruning.
     async fn has_space_for(&self, bytes: u64) -> bool {
-        let JournalOptions {
-            days,
-            max_bytes,
-            free_bytes_min,
-        } = self.shared.options;
+        let JournalOptions { days, max_bytes, free_bytes_min } = self.shared.options;
         days > 0 && bytes <= max_bytes && self.free_bytes().await >= free_bytes_min
     }
 

@@ -13,22 +13,13 @@ use super::*;
 const DAY_MS: u64 = 86_400_000;
 const OTHER: GroupId = GroupId(2);
 /// Journal limits large enough to retain every segment in these tests.
-const RETAIN_ALL: JournalOptions = JournalOptions {
-    days: 30,
-    max_bytes: u64::MAX,
-    free_bytes_min: 0,
-};
+const RETAIN_ALL: JournalOptions =
+    JournalOptions { days: 30, max_bytes: u64::MAX, free_bytes_min: 0 };
 
 async fn open_with_journal(disk: &MemoryDisk, clock: &ManualClock, limits: JournalOptions) -> Wal {
-    let env = Env {
-        disk: Arc::new(disk.clone()),
-        clock: Arc::new(clock.clone()),
-        ..memory::env(1)
-    };
-    let options = WalOptions {
-        journal: Some(limits),
-        ..OPTIONS
-    };
+    let env =
+        Env { disk: Arc::new(disk.clone()), clock: Arc::new(clock.clone()), ..memory::env(1) };
+    let options = WalOptions { journal: Some(limits), ..OPTIONS };
     Wal::open(&env, dir(), options).await.unwrap().0
 }
 
@@ -83,10 +74,7 @@ async fn segments_are_deleted_without_a_journal_or_with_zero_retention() {
     fill(&wal, 21, 40).await;
     assert!(!files(&disk).is_empty());
     wal.close().await;
-    let none = JournalOptions {
-        days: 0,
-        ..RETAIN_ALL
-    };
+    let none = JournalOptions { days: 0, ..RETAIN_ALL };
     let wal = open_with_journal(&disk, &clock, none).await;
     assert_eq!(files(&disk), [] as [PathBuf; 0]);
     fill(&wal, 41, 60).await;
@@ -96,10 +84,7 @@ async fn segments_are_deleted_without_a_journal_or_with_zero_retention() {
 
 #[tokio::test]
 async fn expired_segments_are_deleted_on_sweep_startup_and_purge() {
-    let limits = JournalOptions {
-        days: 2,
-        ..RETAIN_ALL
-    };
+    let limits = JournalOptions { days: 2, ..RETAIN_ALL };
     for trigger in 0..3 {
         let (disk, clock) = (MemoryDisk::default(), ManualClock::default());
         let wal = open_with_journal(&disk, &clock, limits).await;
@@ -134,10 +119,7 @@ async fn expired_segments_are_deleted_on_sweep_startup_and_purge() {
 async fn size_limit_deletes_oldest_segments_first() {
     let (disk, clock) = (MemoryDisk::default(), ManualClock::default());
     let max_bytes = 3 * 4_096;
-    let limits = JournalOptions {
-        max_bytes,
-        ..RETAIN_ALL
-    };
+    let limits = JournalOptions { max_bytes, ..RETAIN_ALL };
     let wal = open_with_journal(&disk, &clock, limits).await;
     fill(&wal, 1, 60).await;
     let status = wal.journal().unwrap().status();
@@ -145,16 +127,11 @@ async fn size_limit_deletes_oldest_segments_first() {
     // There is no gap between the end of the journal and the start of the log.
     let content = read(&disk).await;
     assert_eq!(content.problems, []);
-    let [group] = &content.groups[..] else {
-        panic!("{content:?}")
-    };
+    let [group] = &content.groups[..] else { panic!("{content:?}") };
     assert_eq!((group.group, group.gap.clone()), (GROUP, None));
     assert!(*group.indexes.start() > 20 && *group.indexes.end() < 60);
     wal.close().await;
-    let less = JournalOptions {
-        max_bytes: 4_096,
-        ..RETAIN_ALL
-    };
+    let less = JournalOptions { max_bytes: 4_096, ..RETAIN_ALL };
     let wal = open_with_journal(&disk, &clock, less).await;
     assert_eq!(
         wal.journal().unwrap().status().segments,
@@ -177,10 +154,7 @@ async fn full_disk_shrinks_the_journal_before_blocking_the_log() {
     }
     assert!(!health.has_changed().unwrap());
     let status = wal.journal().unwrap().status();
-    assert!(
-        status.segments > 0 && status.bytes <= 20 * 4_096,
-        "{status:?}"
-    );
+    assert!(status.segments > 0 && status.bytes <= 20 * 4_096, "{status:?}");
     assert_eq!(status.fault, None);
     assert_eq!(read(&disk).await.problems, []);
     let disk = disk.crash(&Unsynced::Lost);
@@ -191,18 +165,11 @@ async fn full_disk_shrinks_the_journal_before_blocking_the_log() {
 #[tokio::test]
 async fn sweep_restores_the_minimum_free_space() {
     let (disk, clock) = (MemoryDisk::default(), ManualClock::default());
-    let limits = JournalOptions {
-        free_bytes_min: 2 * 4_096,
-        ..RETAIN_ALL
-    };
+    let limits = JournalOptions { free_bytes_min: 2 * 4_096, ..RETAIN_ALL };
     let wal = open_with_journal(&disk, &clock, limits).await;
     fill(&wal, 1, 60).await;
     let before = wal.journal().unwrap().status();
-    let used: usize = disk
-        .paths()
-        .iter()
-        .map(|path| disk.content(path).unwrap().len())
-        .sum();
+    let used: usize = disk.paths().iter().map(|path| disk.content(path).unwrap().len()).sum();
     disk.faults(|faults| faults.capacity_bytes = Some(used as u64 + 100));
     let pruned = wal.journal().unwrap().sweep().await.unwrap();
     assert_eq!(pruned.segments, 2, "{before:?}");
@@ -223,15 +190,9 @@ async fn sweep_restores_the_minimum_free_space() {
 async fn unusable_directory_is_reported_and_does_not_block_the_log() {
     let parent = tempfile::tempdir().unwrap();
     let disk: Arc<dyn Disk> = Arc::new(platform::real::RealDisk::start().unwrap());
-    let env = Env {
-        disk: disk.clone(),
-        ..memory::env(1)
-    };
+    let env = Env { disk: disk.clone(), ..memory::env(1) };
     let log = parent.path().join("log");
-    let options = WalOptions {
-        journal: Some(RETAIN_ALL),
-        ..OPTIONS
-    };
+    let options = WalOptions { journal: Some(RETAIN_ALL), ..OPTIONS };
     std::fs::write(journal_dir(&log), "a file where the folder should be").unwrap();
     let (wal, _) = Wal::open(&env, &log, options).await.unwrap();
     let journal = wal.journal().unwrap();
@@ -240,10 +201,7 @@ async fn unusable_directory_is_reported_and_does_not_block_the_log() {
     wal.group(GROUP).purge(id(19), None).await.unwrap();
     wal.close().await;
     let oldest = disk.list(&log).await.unwrap()[0].clone();
-    assert_ne!(
-        oldest, "0000000001.wal",
-        "the segment should have left the log anyway"
-    );
+    assert_ne!(oldest, "0000000001.wal", "the segment should have left the log anyway");
     // Once the directory is usable, the journal recovers and clears its fault.
     std::fs::remove_file(journal_dir(&log)).unwrap();
     journal.sweep().await.unwrap();
@@ -269,9 +227,7 @@ async fn group_ranges_match_a_full_read_of_the_journal() {
     // A second group starts later, from a snapshot sent by its leader.
     let chain = Some(ChainHash([7; 16]));
     wal.group(OTHER).purge(id(500), chain).await.unwrap();
-    append_durably(&wal.group(OTHER), vec![entry(501, "late")])
-        .await
-        .unwrap();
+    append_durably(&wal.group(OTHER), vec![entry(501, "late")]).await.unwrap();
     append_many(&wal.group(GROUP), 10..30).await;
     wal.group(OTHER).purge(id(501), None).await.unwrap();
     wal.group(GROUP).purge(id(28), None).await.unwrap();
@@ -292,10 +248,7 @@ async fn group_ranges_match_a_full_read_of_the_journal() {
     assert_eq!((ranges[0].first, ranges[1].first), (1, 501));
     // After the oldest segments are deleted, the first group's range starts later and the second
     // group has no entries.
-    let limits = JournalOptions {
-        max_bytes: 4_096,
-        ..RETAIN_ALL
-    };
+    let limits = JournalOptions { max_bytes: 4_096, ..RETAIN_ALL };
     wal.close().await;
     let wal = open_with_journal(&disk, &clock, limits).await;
     let journal = wal.journal().unwrap();
@@ -309,9 +262,7 @@ async fn group_ranges_match_a_full_read_of_the_journal() {
 fn locate(disk: &MemoryDisk, text: &str) -> (PathBuf, usize) {
     let found = files(disk).into_iter().find_map(|path| {
         let content = disk.content(&path)?;
-        let at = content
-            .windows(text.len())
-            .position(|window| window == text.as_bytes())?;
+        let at = content.windows(text.len()).position(|window| window == text.as_bytes())?;
         Some((path, at))
     });
     found.expect("the text should be in the journal")
@@ -324,9 +275,7 @@ async fn write_two_groups(disk: &MemoryDisk, clock: &ManualClock) {
     for index in 1..41 {
         for group in [GROUP, OTHER] {
             let text = format!("g{} e{index} {}", group.0, "x".repeat(200));
-            append_durably(&wal.group(group), vec![entry(index, &text)])
-                .await
-                .unwrap();
+            append_durably(&wal.group(group), vec![entry(index, &text)]).await.unwrap();
         }
     }
     for group in [GROUP, OTHER] {
@@ -344,16 +293,12 @@ async fn damaged_record_is_reported_with_its_location_and_reading_continues() {
     let (file, at) = locate(&disk, "g2 e7 ");
     disk.corrupt(&file, at as u64 + 20, &[4]);
     let content = read(&disk).await;
-    let [problem] = &content.problems[..] else {
-        panic!("{:?}", content.problems)
-    };
+    let [problem] = &content.problems[..] else { panic!("{:?}", content.problems) };
     assert_eq!(problem.fault, JournalFault::Checksum);
     assert_eq!(problem.entries, Some((OTHER, 7..=7)));
     assert_eq!(problem.location.file, file);
     assert!((at as u64 - 200..=at as u64).contains(&problem.location.offset));
-    let [one, two] = &content.groups[..] else {
-        panic!("{content:?}")
-    };
+    let [one, two] = &content.groups[..] else { panic!("{content:?}") };
     assert_eq!(one.indexes.clone().count() as u64, one.entries);
     assert_eq!(two.indexes.clone().count() as u64, two.entries + 1);
 }
@@ -374,9 +319,7 @@ async fn altered_record_with_valid_checksum_is_reported_once() {
     disk.corrupt(&file, start as u64, &mask);
     disk.corrupt(&file, at as u64, &[1]);
     let found = read(&disk).await.problems;
-    let [problem] = &found[..] else {
-        panic!("{found:?}")
-    };
+    let [problem] = &found[..] else { panic!("{found:?}") };
     assert_eq!(problem.fault, JournalFault::Chain);
     assert_eq!(problem.entries, Some((GROUP, 9..=9)));
     assert_eq!(problem.location.offset, start as u64);
@@ -448,10 +391,7 @@ async fn segment_from_an_interrupted_move_stays_in_the_log() {
 #[tokio::test]
 async fn truncation_at_an_unknown_entry_does_not_hide_a_gap() {
     let disk = MemoryDisk::default();
-    let base = |index, chain| frame::ChainedEntryId {
-        id: id(index),
-        chain,
-    };
+    let base = |index, chain| frame::ChainedEntryId { id: id(index), chain };
     let encoder = frame::BatchEncoder { salt: 7, batch: 1 };
     let first = base(1, ChainHash::default().next(1, 1, b"one"));
     let never = base(900, ChainHash::default());
@@ -463,22 +403,14 @@ async fn truncation_at_an_unknown_entry_does_not_hide_a_gap() {
     encoder.put_entry(&mut file, GROUP, &next, b"next");
     let path = journal_dir(dir()).join("2026-01-01-0000000001.wal");
     disk.create_dir_all(&journal_dir(dir())).await.unwrap();
-    let open = OpenFileOptions {
-        create: CreateMode::New,
-        queue: DiskQueue::Bulk,
-    };
+    let open = OpenFileOptions { create: CreateMode::New, queue: DiskQueue::Bulk };
     let written = disk.open(&path, open).await.unwrap();
     written.write_at(0, file.into()).await.unwrap();
     let content = read(&disk).await;
-    let [problem] = &content.problems[..] else {
-        panic!("{content:?}")
-    };
+    let [problem] = &content.problems[..] else { panic!("{content:?}") };
     assert_eq!(problem.fault, JournalFault::Missing);
     assert_eq!(problem.entries, Some((GROUP, 2..=900)));
-    assert_eq!(
-        (&content.groups[0].indexes, content.groups[0].entries),
-        (&(1..=901), 2)
-    );
+    assert_eq!((&content.groups[0].indexes, content.groups[0].entries), (&(1..=901), 2));
 }
 
 /// Returns the indexes of all entries found by scanning the journal and the log together.

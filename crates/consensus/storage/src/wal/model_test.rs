@@ -22,40 +22,16 @@ fn dir() -> &'static Path {
 
 #[derive(Clone, Debug)]
 enum Step {
-    Append {
-        group: u32,
-        entries: u64,
-        bytes: usize,
-        new_term: bool,
-    },
-    Truncate {
-        group: u32,
-        back: u64,
-    },
-    Purge {
-        group: u32,
-        percent: u64,
-    },
-    SnapshotBeyond {
-        group: u32,
-        ahead: u64,
-    },
-    Relocate {
-        group: u32,
-    },
-    Vote {
-        group: u32,
-    },
-    Committed {
-        group: u32,
-    },
+    Append { group: u32, entries: u64, bytes: usize, new_term: bool },
+    Truncate { group: u32, back: u64 },
+    Purge { group: u32, percent: u64 },
+    SnapshotBeyond { group: u32, ahead: u64 },
+    Relocate { group: u32 },
+    Vote { group: u32 },
+    Committed { group: u32 },
     RunPendingTasks,
     Close,
-    PowerLoss {
-        after: u64,
-        unsynced: u8,
-        seed: u64,
-    },
+    PowerLoss { after: u64, unsynced: u8, seed: u64 },
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
@@ -87,11 +63,7 @@ struct Model {
 
 impl Model {
     fn last(&self) -> Option<EntryId> {
-        self.entries
-            .values()
-            .next_back()
-            .map(LogRecord::id)
-            .or(self.purged)
+        self.entries.values().next_back().map(LogRecord::id).or(self.purged)
     }
 }
 
@@ -105,10 +77,7 @@ struct History {
 
 impl History {
     fn new(model: Model) -> Self {
-        Self {
-            states: vec![model],
-            durable: Arc::default(),
-        }
+        Self { states: vec![model], durable: Arc::default() }
     }
 
     fn current(&self) -> &Model {
@@ -139,42 +108,21 @@ struct Harness {
 impl Harness {
     async fn new(cache_bytes: usize, journal: Option<JournalOptions>) -> Self {
         let disk = MemoryDisk::default();
-        let options = WalOptions {
-            segment_bytes: 6_000,
-            cache_bytes,
-            queue_bytes: 64 << 10,
-            journal,
-        };
+        let options =
+            WalOptions { segment_bytes: 6_000, cache_bytes, queue_bytes: 64 << 10, journal };
         let wal = Self::open(&disk, options, 0).await.unwrap();
-        let groups = (0..GROUPS)
-            .map(|_| History::new(Model::default()))
-            .collect();
-        Self {
-            disk,
-            wal,
-            groups,
-            options,
-            term: 1,
-            salt: 0,
-        }
+        let groups = (0..GROUPS).map(|_| History::new(Model::default())).collect();
+        Self { disk, wal, groups, options, term: 1, salt: 0 }
     }
 
     async fn open(disk: &MemoryDisk, options: WalOptions, seed: u64) -> Result<Wal, WalOpenError> {
-        let env = Env {
-            disk: Arc::new(disk.clone()),
-            ..memory::env(seed)
-        };
+        let env = Env { disk: Arc::new(disk.clone()), ..memory::env(seed) };
         Ok(Wal::open(&env, dir(), options).await?.0)
     }
 
     async fn apply(&mut self, step: Step) {
         match step {
-            Step::Append {
-                group,
-                entries,
-                bytes,
-                new_term,
-            } => {
+            Step::Append { group, entries, bytes, new_term } => {
                 self.append(group, entries, bytes, new_term).await;
             }
             Step::Truncate { group, back } => self.truncate(group, back).await,
@@ -185,17 +133,14 @@ impl Harness {
                 drop(self.wal.group(GroupId(group)).relocate(usize::MAX).await);
             }
             Step::Vote { group } => self.vote(group).await,
-            Step::Committed { group } => self
-                .wal
-                .group(GroupId(group))
-                .save_committed(Bytes::from("c")),
+            Step::Committed { group } => {
+                self.wal.group(GroupId(group)).save_committed(Bytes::from("c"))
+            }
             Step::RunPendingTasks => run_pending_tasks().await,
             Step::Close => self.close().await,
-            Step::PowerLoss {
-                after,
-                unsynced,
-                seed,
-            } => self.power_loss(after, unsynced, seed).await,
+            Step::PowerLoss { after, unsynced, seed } => {
+                self.power_loss(after, unsynced, seed).await
+            }
         }
     }
 
@@ -208,17 +153,10 @@ impl Harness {
             .map(|index| {
                 self.salt += 1;
                 let payload = Bytes::from(vec![self.salt as u8; bytes]);
-                LogRecord {
-                    term: self.term,
-                    leader_node: self.term % 3,
-                    index,
-                    payload,
-                }
+                LogRecord { term: self.term, leader_node: self.term % 3, index, payload }
             })
             .collect();
-        model
-            .entries
-            .extend(records.iter().map(|record| (record.index, record.clone())));
+        model.entries.extend(records.iter().map(|record| (record.index, record.clone())));
         let done = history.push(model);
         // The append fails only after a power loss, and then it is not expected to be durable.
         drop(self.wal.group(GroupId(group)).append(records, done).await);
@@ -229,9 +167,7 @@ impl Harness {
         let mut model = history.current().clone();
         let Some(last) = model.last() else { return };
         let keep = last.index.checked_sub(back);
-        model
-            .entries
-            .retain(|index, _| keep.is_some_and(|keep| *index <= keep));
+        model.entries.retain(|index, _| keep.is_some_and(|keep| *index <= keep));
         let done = history.push(model);
         done(self.wal.group(GroupId(group)).truncate_after(keep).await);
     }
@@ -253,32 +189,16 @@ impl Harness {
         let history = &mut self.groups[group as usize];
         let vote = history.current().vote.clone();
         let index = history.current().last().map_or(0, |last| last.index) + ahead;
-        let upto = EntryId {
-            term: self.term,
-            leader_node: 9,
-            index,
-        };
-        let done = history.push(Model {
-            entries: BTreeMap::new(),
-            purged: Some(upto),
-            vote,
-        });
-        done(
-            self.wal
-                .group(GroupId(group))
-                .purge(upto, Some(ChainHash([index as u8; 16])))
-                .await,
-        );
+        let upto = EntryId { term: self.term, leader_node: 9, index };
+        let done = history.push(Model { entries: BTreeMap::new(), purged: Some(upto), vote });
+        done(self.wal.group(GroupId(group)).purge(upto, Some(ChainHash([index as u8; 16]))).await);
     }
 
     async fn vote(&mut self, group: u32) {
         self.salt += 1;
         let vote = Bytes::from(self.salt.to_string());
         let history = &mut self.groups[group as usize];
-        let done = history.push(Model {
-            vote: Some(vote.clone()),
-            ..history.current().clone()
-        });
+        let done = history.push(Model { vote: Some(vote.clone()), ..history.current().clone() });
         done(self.wal.group(GroupId(group)).save_vote(vote).await);
     }
 
@@ -290,8 +210,7 @@ impl Harness {
     /// Cuts the power after `after` more disk operations, while appends are in progress, and
     /// reopens the log.
     async fn power_loss(&mut self, after: u64, unsynced: u8, seed: u64) {
-        self.disk
-            .faults(|faults| faults.power_lost_after = Some(after));
+        self.disk.faults(|faults| faults.power_lost_after = Some(after));
         for round in 0..after {
             let group = (round % u64::from(GROUPS)) as u32;
             self.append(group, 1 + round % 2, 700, false).await;
@@ -311,9 +230,8 @@ impl Harness {
 
     async fn reopen(&mut self) {
         self.salt += 1;
-        self.wal = Self::open(&self.disk, self.options, self.salt)
-            .await
-            .unwrap_or_else(|e| panic!("{e}"));
+        self.wal =
+            Self::open(&self.disk, self.options, self.salt).await.unwrap_or_else(|e| panic!("{e}"));
         self.check_journal().await;
         for group in 0..GROUPS {
             let found = found(&self.wal.group(GroupId(group))).await;
@@ -334,9 +252,7 @@ impl Harness {
         let Some(limits) = self.options.journal else {
             return;
         };
-        let content = read_journal(Arc::new(self.disk.clone()), dir())
-            .await
-            .unwrap();
+        let content = read_journal(Arc::new(self.disk.clone()), dir()).await.unwrap();
         assert_eq!(content.problems, []);
         assert!(content.bytes <= limits.max_bytes, "{content:?}");
         assert!(content.segments == 0 || limits.days > 0, "{content:?}");
@@ -345,11 +261,7 @@ impl Harness {
             let mut numbers: Vec<u32> = numbers(&self.disk);
             let count = numbers.len();
             numbers.dedup();
-            assert_eq!(
-                numbers.len(),
-                count,
-                "a segment is in both the log and the journal"
-            );
+            assert_eq!(numbers.len(), count, "a segment is in both the log and the journal");
             assert_eq!(numbers, (1..=count as u32).collect::<Vec<_>>());
         }
     }
@@ -365,11 +277,8 @@ impl Harness {
 }
 
 /// Journal limits large enough to retain every segment.
-const UNBOUNDED: JournalOptions = JournalOptions {
-    days: 30,
-    max_bytes: u64::MAX,
-    free_bytes_min: 0,
-};
+const UNBOUNDED: JournalOptions =
+    JournalOptions { days: 30, max_bytes: u64::MAX, free_bytes_min: 0 };
 
 /// Returns the sorted segment numbers in the log and journal directories.
 fn numbers(disk: &MemoryDisk) -> Vec<u32> {
@@ -393,16 +302,9 @@ async fn run_pending_tasks() {
 /// Reads a Raft group's actual state from the log, for comparison with the model.
 async fn found(log: &GroupLog) -> Model {
     let records = log.read(0..u64::MAX, usize::MAX).await.unwrap();
-    assert!(
-        records
-            .windows(2)
-            .all(|pair| pair[0].index + 1 == pair[1].index)
-    );
+    assert!(records.windows(2).all(|pair| pair[0].index + 1 == pair[1].index));
     let model = Model {
-        entries: records
-            .into_iter()
-            .map(|record| (record.index, record))
-            .collect(),
+        entries: records.into_iter().map(|record| (record.index, record)).collect(),
         purged: log.purged(),
         vote: log.vote(),
     };
@@ -415,12 +317,7 @@ async fn found(log: &GroupLog) -> Model {
 
 fn run(test: impl Future<Output = ()>) {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
-    runtime
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .unwrap()
-        .block_on(test);
+    runtime.enable_time().start_paused(true).build().unwrap().block_on(test);
 }
 
 /// A kind of damage to apply to a journal file.

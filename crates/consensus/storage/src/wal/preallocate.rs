@@ -31,20 +31,14 @@ pub struct Preallocator {
 
 impl Preallocator {
     pub fn new(env: &Env, dir: PathBuf, core: Arc<WalCore>) -> Self {
-        Self {
-            disk: env.disk.clone(),
-            dir,
-            random: env.random.clone(),
-            core,
-        }
+        Self { disk: env.disk.clone(), dir, random: env.random.clone(), core }
     }
 
     /// Spawns a task on `executor` that preallocates segment `number`.
     pub fn start(&self, executor: &Executor, number: u32) -> Task<io::Result<Arc<LogSegment>>> {
         let preallocator = self.clone();
-        executor.spawn("wal-prepare", async move {
-            preallocator.preallocate_with_retry(number).await
-        })
+        executor
+            .spawn("wal-prepare", async move { preallocator.preallocate_with_retry(number).await })
     }
 
     /// Preallocates segment `number`, retrying while the disk is full. Any other error fails the
@@ -88,9 +82,7 @@ impl Preallocator {
             return Err(error);
         }
         if !self.free_journal_space(bytes).await {
-            self.core.set_health(WalHealth::NoSpace {
-                reason: error.to_string().into(),
-            });
+            self.core.set_health(WalHealth::NoSpace { reason: error.to_string().into() });
             tokio::time::sleep(DISK_FULL_RETRY_DELAY).await;
         }
         Ok(())

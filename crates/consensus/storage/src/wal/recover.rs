@@ -50,10 +50,7 @@ pub(super) struct LoadedSegment {
 impl LoadedSegment {
     pub(super) async fn load(segment: &Arc<LogSegment>) -> io::Result<Self> {
         let content = segment.reader.read_at(0, segment.bytes as usize).await?;
-        Ok(Self {
-            segment: segment.clone(),
-            content,
-        })
+        Ok(Self { segment: segment.clone(), content })
     }
 }
 
@@ -62,11 +59,7 @@ pub(super) enum SegmentEnd {
     /// All batches are valid, and only zeros follow offset `end`.
     Clean { end: usize },
     /// The batch that starts at offset `batch_at` is damaged at offset `at`.
-    Damaged {
-        batch_at: usize,
-        at: usize,
-        what: String,
-    },
+    Damaged { batch_at: usize, at: usize, what: String },
 }
 
 /// Replays the log in `dir` into the shared state. Only one segment is in memory at a time.
@@ -78,32 +71,20 @@ pub async fn recover(preallocator: &Preallocator, dir: &Path) -> Result<Recovere
     };
     let mut segments = open_segments(&*preallocator.disk, dir, &mut replay.notices).await?;
     if segments.is_empty() {
-        let bytes = preallocator
-            .core
-            .options
-            .segment_bytes
-            .min(FIRST_SEGMENT_BYTES);
+        let bytes = preallocator.core.options.segment_bytes.min(FIRST_SEGMENT_BYTES);
         segments.push(Arc::new(preallocator.try_preallocate(1, bytes).await?));
     }
-    let mut end = LogEnd {
-        number: 0,
-        offset: SEGMENT_HEADER_BYTES,
-    };
+    let mut end = LogEnd { number: 0, offset: SEGMENT_HEADER_BYTES };
     for number in 0..segments.len() {
         let loaded = LoadedSegment::load(&segments[number]).await?;
         match replay.scan(&loaded)? {
-            SegmentEnd::Clean {
-                end: SEGMENT_HEADER_BYTES,
-            } => {}
+            SegmentEnd::Clean { end: SEGMENT_HEADER_BYTES } => {}
             SegmentEnd::Clean { end: offset } => end = LogEnd { number, offset },
             SegmentEnd::Damaged { batch_at, at, what } => {
                 replay
                     .handle_damaged_batch(&loaded, &segments[number + 1..], batch_at, at, what)
                     .await?;
-                end = LogEnd {
-                    number,
-                    offset: batch_at,
-                };
+                end = LogEnd { number, offset: batch_at };
                 break;
             }
         }
@@ -118,18 +99,10 @@ pub async fn recover(preallocator: &Preallocator, dir: &Path) -> Result<Recovere
     let next = segments.get(end.number + 1).cloned();
     segments.truncate(end.number + 1);
     let active = segments[end.number].clone();
-    *preallocator.core.segments.lock() = segments
-        .into_iter()
-        .map(|segment| (segment.number, segment))
-        .collect();
+    *preallocator.core.segments.lock() =
+        segments.into_iter().map(|segment| (segment.number, segment)).collect();
     let batch = replay.expected_batch();
-    Ok(Recovered {
-        active,
-        offset: end.offset as u64,
-        batch,
-        next,
-        notices: replay.notices,
-    })
+    Ok(Recovered { active, offset: end.offset as u64, batch, next, notices: replay.notices })
 }
 
 /// The position at which the valid part of the log ends.
@@ -179,11 +152,7 @@ impl BatchReader {
                 _ => None,
             });
             let Some((batch, end)) = extent.filter(|(_, end)| *end <= content.len()) else {
-                let zeros = content
-                    .get(at..)
-                    .unwrap_or_default()
-                    .iter()
-                    .all(|byte| *byte == 0);
+                let zeros = content.get(at..).unwrap_or_default().iter().all(|byte| *byte == 0);
                 return Ok(match zeros {
                     true => SegmentEnd::Clean { end: at },
                     false => SegmentEnd::Damaged {
@@ -195,16 +164,10 @@ impl BatchReader {
             };
             self.batch = Some(batch);
             match self.read_batch(loaded, at, end)? {
-                Ok(frames) => frames
-                    .into_iter()
-                    .try_for_each(|(at, frame)| each(at, frame))?,
+                Ok(frames) => frames.into_iter().try_for_each(|(at, frame)| each(at, frame))?,
                 Err(damaged) => {
                     let what = "record checksum mismatch".into();
-                    return Ok(SegmentEnd::Damaged {
-                        batch_at: at,
-                        at: damaged,
-                        what,
-                    });
+                    return Ok(SegmentEnd::Damaged { batch_at: at, at: damaged, what });
                 }
             }
             self.batch = Some(batch + 1);
@@ -234,10 +197,7 @@ impl BatchReader {
     ) -> Result<Result<Vec<(usize, LogFrame)>, usize>, WalOpenError> {
         let (mut frames, mut at) = (Vec::new(), start + BATCH_HEADER_BYTES);
         while at < end {
-            match self
-                .parse_frame(loaded, at)?
-                .filter(|frame| Some(frame.batch) == self.batch)
-            {
+            match self.parse_frame(loaded, at)?.filter(|frame| Some(frame.batch) == self.batch) {
                 Some(frame) => {
                     let bytes = frame.bytes;
                     frames.push((at, frame));
@@ -273,14 +233,8 @@ impl Replay {
         match frame.body {
             FrameBody::BatchHeader { .. } | FrameBody::Marker => {}
             FrameBody::Entry { at, payload } => {
-                let follows = state
-                    .view
-                    .next_index()
-                    .is_none_or(|next| next == at.id.index);
-                let chain = state
-                    .written
-                    .tail_chain()
-                    .next(at.id.term, at.id.index, &payload);
+                let follows = state.view.next_index().is_none_or(|next| next == at.id.index);
+                let chain = state.written.tail_chain().next(at.id.term, at.id.index, &payload);
                 if !follows || chain != at.chain {
                     let what = "an entry does not match its group's hash chain".to_owned();
                     return Err(damaged(
@@ -291,9 +245,7 @@ impl Replay {
                     ));
                 }
                 state.view.append(at.id);
-                state
-                    .written
-                    .append(at.id, entry_location(loaded, offset, payload.len(), at));
+                state.written.append(at.id, entry_location(loaded, offset, payload.len(), at));
             }
             FrameBody::Truncate { keep } => {
                 state.view.truncate(keep.map(|keep| keep.id));
@@ -345,22 +297,13 @@ impl Replay {
             return Err(self.damaged(loaded, at, what));
         }
         let file = loaded.segment.path.clone();
-        self.notices.push(WalNotice::TornTailTruncated {
-            file,
-            offset: batch_at as u64,
-            batch,
-        });
+        self.notices.push(WalNotice::TornTailTruncated { file, offset: batch_at as u64, batch });
         Ok(())
     }
 
     fn check_complete(&self, oldest: &LogSegment) -> Result<(), WalOpenError> {
         if self.batch_reader.batch.is_none() && oldest.number > 1 {
-            return Err(damaged(
-                oldest,
-                0,
-                None,
-                "the oldest segment is empty".to_owned(),
-            ));
+            return Err(damaged(oldest, 0, None, "the oldest segment is empty".to_owned()));
         }
         for group in self.core.all_groups() {
             if let Some(index) = group.state.lock().written.first_missing_index() {
@@ -376,9 +319,7 @@ impl Replay {
     fn damaged(&self, loaded: &LoadedSegment, at: usize, what: String) -> WalOpenError {
         let guess = guess_entry(&loaded.content, at).filter(|(group, index)| {
             let groups = self.core.groups.lock();
-            let next = groups
-                .get(group)
-                .and_then(|group| group.state.lock().view.next_index());
+            let next = groups.get(group).and_then(|group| group.state.lock().view.next_index());
             next.is_some_and(|next| next.abs_diff(*index) <= u64::from(u16::MAX))
         });
         damaged(&loaded.segment, at, guess, what)
@@ -394,17 +335,12 @@ async fn repair_tail(loaded: &LoadedSegment, end: usize, next_batch: u64) -> io:
     let file = &loaded.segment.file;
     let trailing = loaded.content.get(end..).unwrap_or_default();
     if let Some(last) = trailing.iter().rposition(|byte| *byte != 0) {
-        file.write_at(end as u64, Bytes::from(vec![0; last + 1]))
-            .await?;
+        file.write_at(end as u64, Bytes::from(vec![0; last + 1])).await?;
     }
     file.sync().await?;
     if end > SEGMENT_HEADER_BYTES {
-        let encoder = BatchEncoder {
-            salt: loaded.segment.salt,
-            batch: next_batch - 1,
-        };
-        file.write_at((end - MARKER_BYTES) as u64, encoder.marker())
-            .await?;
+        let encoder = BatchEncoder { salt: loaded.segment.salt, batch: next_batch - 1 };
+        file.write_at((end - MARKER_BYTES) as u64, encoder.marker()).await?;
     }
     file.sync().await
 }
@@ -432,27 +368,17 @@ async fn open_segments(
     // A killed process may have renamed a segment without syncing the directory. The rename must be
     // durable before the segment is used.
     disk.sync_dir(dir).await?;
-    let mut numbers: Vec<u32> = names
-        .iter()
-        .filter_map(|name| segment::parse_segment_number(name))
-        .collect();
+    let mut numbers: Vec<u32> =
+        names.iter().filter_map(|name| segment::parse_segment_number(name)).collect();
     numbers.sort_unstable();
     let mut segments: Vec<Arc<LogSegment>> = Vec::new();
     for &number in &numbers {
-        if let Some(gap) = segments
-            .last()
-            .map(|last| last.number + 1)
-            .filter(|next| *next != number)
+        if let Some(gap) =
+            segments.last().map(|last| last.number + 1).filter(|next| *next != number)
         {
             let file = segment::segment_path(dir, gap);
             let what = "a segment is missing".to_owned();
-            return Err(WalOpenError::Damaged {
-                file,
-                offset: 0,
-                group: None,
-                index: None,
-                what,
-            });
+            return Err(WalOpenError::Damaged { file, offset: 0, group: None, index: None, what });
         }
         let path = segment::segment_path(dir, number);
         match open_segment(disk, &path, number).await? {
@@ -499,13 +425,7 @@ pub(super) async fn open_segment(
     number: u32,
 ) -> Result<Option<LogSegment>, WalOpenError> {
     let file = disk
-        .open(
-            path,
-            OpenFileOptions {
-                create: CreateMode::Never,
-                queue: DiskQueue::Bulk,
-            },
-        )
+        .open(path, OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk })
         .await?;
     let header = file.read_at(0, SEGMENT_HEADER_BYTES).await?;
     match segment::read_header(&header, number) {
@@ -523,13 +443,7 @@ pub(super) async fn open_segment(
 /// header, because its former content is unknown.
 async fn is_empty(disk: &dyn Disk, path: &Path) -> io::Result<bool> {
     let file = disk
-        .open(
-            path,
-            OpenFileOptions {
-                create: CreateMode::Never,
-                queue: DiskQueue::Bulk,
-            },
-        )
+        .open(path, OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk })
         .await?;
     let content = file.read_at(0, file.len().await? as usize).await?;
     let trailing = content.get(SEGMENT_HEADER_BYTES..).unwrap_or_default();
@@ -543,20 +457,11 @@ fn entry_location(
     at: ChainedEntryId,
 ) -> EntryLocation {
     let bytes = (super::frame::ENTRY_OVERHEAD_BYTES + payload) as u32;
-    EntryLocation {
-        segment: loaded.segment.number,
-        offset: offset as u32,
-        bytes,
-        chain: at.chain,
-    }
+    EntryLocation { segment: loaded.segment.number, offset: offset as u32, bytes, chain: at.chain }
 }
 
 fn newer_format_error(path: &Path, found: u8) -> WalOpenError {
-    WalOpenError::NewerFormat {
-        file: path.to_owned(),
-        found,
-        known: super::frame::FORMAT,
-    }
+    WalOpenError::NewerFormat { file: path.to_owned(), found, known: super::frame::FORMAT }
 }
 
 pub(super) fn damaged(
@@ -567,11 +472,5 @@ pub(super) fn damaged(
 ) -> WalOpenError {
     let file = segment.path.clone();
     let (group, index) = entry.unzip();
-    WalOpenError::Damaged {
-        file,
-        offset: at as u64,
-        group,
-        index,
-        what,
-    }
+    WalOpenError::Damaged { file, offset: at as u64, group, index, what }
 }

@@ -130,12 +130,7 @@ impl LogScan {
                 what: "the preceding segment is missing".to_owned(),
             });
         }
-        Ok(Self {
-            disk,
-            files,
-            next: 0,
-            batch_reader: BatchReader::default(),
-        })
+        Ok(Self { disk, files, next: 0, batch_reader: BatchReader::default() })
     }
 
     /// Returns the number of segments in the scan.
@@ -162,10 +157,7 @@ impl LogScan {
         };
         let file = loaded.segment.path.clone();
         let scanned = self.batch_reader.read_segment(&loaded, &mut |at, frame| {
-            let position = || RecordPosition {
-                file: file.clone(),
-                offset: at as u64,
-            };
+            let position = || RecordPosition { file: file.clone(), offset: at as u64 };
             let group = frame.group;
             if let Some(found) = scanned_record(frame) {
                 visit(group, found, &position);
@@ -183,9 +175,9 @@ impl LogScan {
 
     async fn load(&self, number: u32, path: &Path) -> Result<Option<LoadedSegment>, WalOpenError> {
         match open_segment(&*self.disk, path, number).await? {
-            Some(segment) => Ok(Some(
-                LoadedSegment::load(&Arc::new(check_not_truncated(segment)?)).await?,
-            )),
+            Some(segment) => {
+                Ok(Some(LoadedSegment::load(&Arc::new(check_not_truncated(segment)?)).await?))
+            }
             None => Ok(None),
         }
     }
@@ -236,13 +228,10 @@ fn scanned_record(frame: LogFrame) -> Option<ScannedRecord> {
             },
             chain: at.chain,
         },
-        FrameBody::Truncate { keep } => ScannedRecord::Truncated {
-            keep: keep.map(|keep| (keep.id.index, keep.chain)),
-        },
-        FrameBody::Purge { upto } => ScannedRecord::Purged {
-            upto: upto.id,
-            chain: upto.chain,
-        },
+        FrameBody::Truncate { keep } => {
+            ScannedRecord::Truncated { keep: keep.map(|keep| (keep.id.index, keep.chain)) }
+        }
+        FrameBody::Purge { upto } => ScannedRecord::Purged { upto: upto.id, chain: upto.chain },
         FrameBody::Committed(commit_position) => ScannedRecord::Committed(commit_position),
         FrameBody::State(state) => ScannedRecord::Summary {
             last: state.last.map(both),

@@ -28,13 +28,9 @@ async fn scanned(disk: &MemoryDisk) -> Result<(Vec<u64>, usize), WalOpenError> {
 async fn scan_returns_all_records_in_order_without_modifying_the_log() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
-    append_durably(&log, vec![entry(1, "a"), entry(2, "b")])
-        .await
-        .unwrap();
+    append_durably(&log, vec![entry(1, "a"), entry(2, "b")]).await.unwrap();
     log.truncate_after(Some(1)).await.unwrap();
-    append_durably(&log, vec![entry(2, "c"), entry(3, "d")])
-        .await
-        .unwrap();
+    append_durably(&log, vec![entry(2, "c"), entry(3, "d")]).await.unwrap();
     let before = disk.content(&segment(1));
     assert_eq!(scanned(&disk).await.unwrap(), (vec![1, 2, 2, 3], 1));
     assert_eq!(disk.content(&segment(1)), before);
@@ -45,9 +41,7 @@ async fn scan_fails_on_damage_to_synced_data() {
     let disk = MemoryDisk::default();
     let log = open(&disk).await.group(GROUP);
     append_durably(&log, vec![entry(1, "first")]).await.unwrap();
-    append_durably(&log, vec![entry(2, "second")])
-        .await
-        .unwrap();
+    append_durably(&log, vec![entry(2, "second")]).await.unwrap();
     run_pending_tasks().await;
     let content = disk.content(&segment(1)).unwrap();
     let at = content.windows(5).position(|window| window == b"first");

@@ -90,20 +90,10 @@ pub async fn preallocate(
 
 async fn fill(disk: &dyn Disk, path: &Path, number: u32, salt: u32, bytes: u64) -> io::Result<()> {
     let file = disk
-        .open(
-            path,
-            OpenFileOptions {
-                create: CreateMode::IfMissing,
-                queue: DiskQueue::Bulk,
-            },
-        )
+        .open(path, OpenFileOptions { create: CreateMode::IfMissing, queue: DiskQueue::Bulk })
         .await?;
     file.truncate(0).await?;
-    file.write_at(
-        0,
-        LOG_FORMAT.preallocated_file_header(salt, u64::from(number), bytes),
-    )
-    .await?;
+    file.write_at(0, LOG_FORMAT.preallocated_file_header(salt, u64::from(number), bytes)).await?;
     write_zeros(&*file, SEGMENT_HEADER_BYTES as u64, bytes).await
 }
 
@@ -131,33 +121,13 @@ pub async fn open(
     preallocated_bytes: u64,
 ) -> io::Result<LogSegment> {
     let file = disk
-        .open(
-            &path,
-            OpenFileOptions {
-                create: CreateMode::Never,
-                queue: DiskQueue::Commit,
-            },
-        )
+        .open(&path, OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Commit })
         .await?;
     let reader = disk
-        .open(
-            &path,
-            OpenFileOptions {
-                create: CreateMode::Never,
-                queue: DiskQueue::Bulk,
-            },
-        )
+        .open(&path, OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk })
         .await?;
     let bytes = reader.len().await?;
-    Ok(LogSegment {
-        number,
-        salt,
-        path,
-        bytes,
-        preallocated_bytes,
-        file,
-        reader,
-    })
+    Ok(LogSegment { number, salt, path, bytes, preallocated_bytes, file, reader })
 }
 
 /// Parses and validates the header of segment `number`.

@@ -56,14 +56,8 @@ impl LogView {
         if !self.retained().contains(&index) {
             return self.purged.filter(|purged| purged.index == index);
         }
-        let run = self
-            .runs
-            .partition_point(|run| run.index <= index)
-            .checked_sub(1)?;
-        Some(EntryId {
-            index,
-            ..self.runs[run]
-        })
+        let run = self.runs.partition_point(|run| run.index <= index).checked_sub(1)?;
+        Some(EntryId { index, ..self.runs[run] })
     }
 
     pub fn append(&mut self, id: EntryId) {
@@ -75,22 +69,14 @@ impl LogView {
     }
 
     pub fn truncate(&mut self, keep: Option<EntryId>) {
-        while self
-            .runs
-            .back()
-            .is_some_and(|run| keep.is_none_or(|keep| run.index > keep.index))
-        {
+        while self.runs.back().is_some_and(|run| keep.is_none_or(|keep| run.index > keep.index)) {
             self.runs.pop_back();
         }
         self.last = keep;
     }
 
     pub fn purge(&mut self, upto: EntryId) {
-        while self
-            .runs
-            .get(1)
-            .is_some_and(|second| second.index <= upto.index + 1)
-        {
+        while self.runs.get(1).is_some_and(|second| second.index <= upto.index + 1) {
             self.runs.pop_front();
         }
         if self.last.is_some_and(|last| last.index > upto.index) {
@@ -140,25 +126,19 @@ impl WrittenLog {
             self.first = id.index;
         }
         self.locations.push_back(location);
-        self.last = Some(ChainedEntryId {
-            id,
-            chain: location.chain,
-        });
+        self.last = Some(ChainedEntryId { id, chain: location.chain });
     }
 
     pub fn truncate(&mut self, keep: Option<ChainedEntryId>) {
         let end = keep.map_or(0, |keep| keep.id.index + 1);
-        self.locations
-            .truncate(end.saturating_sub(self.first) as usize);
+        self.locations.truncate(end.saturating_sub(self.first) as usize);
         self.unaccounted.end = self.unaccounted.end.min(end);
         self.last = keep;
     }
 
     pub fn purge(&mut self, upto: ChainedEntryId) {
         let next = upto.id.index + 1;
-        let purged_count = next
-            .saturating_sub(self.first)
-            .min(self.locations.len() as u64);
+        let purged_count = next.saturating_sub(self.first).min(self.locations.len() as u64);
         self.locations.drain(..purged_count as usize);
         self.first = self.first.max(next);
         self.unaccounted.start = self.unaccounted.start.max(next);
@@ -170,10 +150,7 @@ impl WrittenLog {
 
     /// Returns the total frame size of all retained entries, in bytes.
     pub fn bytes(&self) -> u64 {
-        self.locations
-            .iter()
-            .map(|location| u64::from(location.bytes))
-            .sum()
+        self.locations.iter().map(|location| u64::from(location.bytes)).sum()
     }
 
     /// If `records` are exactly the entries that the log retains, returns the purged entry that
@@ -187,11 +164,7 @@ impl WrittenLog {
             && self.locations.len() == records.len()
             && self.last.is_some_and(|retained| retained.id == last.id());
         is_complete.then(|| {
-            let chains = self
-                .locations
-                .iter()
-                .map(|location| location.chain)
-                .collect();
+            let chains = self.locations.iter().map(|location| location.chain).collect();
             (self.purged, chains)
         })
     }
@@ -217,9 +190,7 @@ impl WrittenLog {
     }
 
     pub fn location(&self, index: u64) -> Option<EntryLocation> {
-        self.locations
-            .get(index.checked_sub(self.first)? as usize)
-            .copied()
+        self.locations.get(index.checked_sub(self.first)? as usize).copied()
     }
 
     pub fn chain(&self, index: u64) -> Option<ChainHash> {
@@ -233,9 +204,7 @@ impl WrittenLog {
     /// entry in it.
     pub fn oldest_segment(&self) -> Option<(u32, u64)> {
         let oldest = self.locations.front()?.segment;
-        let entries = self
-            .locations
-            .partition_point(|location| location.segment <= oldest) as u64;
+        let entries = self.locations.partition_point(|location| location.segment <= oldest) as u64;
         Some((oldest, self.first + (entries - 1)))
     }
 
@@ -298,10 +267,7 @@ impl EntryCache {
     /// cached entry.
     pub fn iter_from(&self, index: u64) -> impl Iterator<Item = &LogRecord> {
         let skipped = self.first().map_or(0, |first| index.saturating_sub(first));
-        self.entries
-            .iter()
-            .skip(skipped as usize)
-            .map(|(record, _)| record)
+        self.entries.iter().skip(skipped as usize).map(|(record, _)| record)
     }
 
     /// Returns true if the entry at `index`, which must be in the log, is durable. An uncached
@@ -327,9 +293,8 @@ impl EntryCache {
     }
 
     pub fn purge(&mut self, upto: EntryId) {
-        while let Some((record, _)) = self
-            .entries
-            .pop_front_if(|(record, _)| record.index <= upto.index)
+        while let Some((record, _)) =
+            self.entries.pop_front_if(|(record, _)| record.index <= upto.index)
         {
             self.bytes -= record.payload.len();
         }
@@ -341,10 +306,7 @@ impl EntryCache {
         self.synced = self.synced.max(sequence);
         let synced = self.synced;
         while self.bytes > bytes_max {
-            match self
-                .entries
-                .pop_front_if(|(_, sequence)| *sequence <= synced)
-            {
+            match self.entries.pop_front_if(|(_, sequence)| *sequence <= synced) {
                 Some((record, _)) => self.bytes -= record.payload.len(),
                 None => return,
             }

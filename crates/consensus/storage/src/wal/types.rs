@@ -48,11 +48,7 @@ pub const PAYLOAD_BYTES_MAX: usize = 3 * 1024 * 1024;
 impl LogRecord {
     /// Returns the ID of this entry.
     pub fn id(&self) -> EntryId {
-        EntryId {
-            term: self.term,
-            leader_node: self.leader_node,
-            index: self.index,
-        }
+        EntryId { term: self.term, leader_node: self.leader_node, index: self.index }
     }
 }
 
@@ -70,11 +66,7 @@ impl ChainHash {
         head[..16].copy_from_slice(&self.0);
         head[16..24].copy_from_slice(&term.to_le_bytes());
         head[24..].copy_from_slice(&index.to_le_bytes());
-        let hash = *blake3::Hasher::new()
-            .update(&head)
-            .update(payload)
-            .finalize()
-            .as_bytes();
+        let hash = *blake3::Hasher::new().update(&head).update(payload).finalize().as_bytes();
         let mut truncated = [0; 16];
         truncated.copy_from_slice(&hash[..16]);
         Self(truncated)
@@ -112,12 +104,7 @@ pub struct WalOptions {
 
 impl Default for WalOptions {
     fn default() -> Self {
-        Self {
-            segment_bytes: 64 << 20,
-            cache_bytes: 8 << 20,
-            queue_bytes: 32 << 20,
-            journal: None,
-        }
+        Self { segment_bytes: 64 << 20, cache_bytes: 8 << 20, queue_bytes: 32 << 20, journal: None }
     }
 }
 
@@ -125,12 +112,7 @@ impl WalOptions {
     /// Returns small limits for an in-memory disk, as used by tests and by `antiphon dev` without a
     /// data directory.
     pub fn small() -> Self {
-        Self {
-            segment_bytes: 1 << 20,
-            cache_bytes: 1 << 20,
-            queue_bytes: 8 << 20,
-            journal: None,
-        }
+        Self { segment_bytes: 1 << 20, cache_bytes: 1 << 20, queue_bytes: 8 << 20, journal: None }
     }
 }
 
@@ -157,11 +139,7 @@ pub enum WalNotice {
 impl fmt::Display for WalNotice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TornTailTruncated {
-                file,
-                offset,
-                batch,
-            } => write!(
+            Self::TornTailTruncated { file, offset, batch } => write!(
                 f,
                 "the last write before a crash was incomplete: batch {batch} at byte {offset} of \
                  {} was cut off; no acknowledged data was lost",
@@ -237,9 +215,7 @@ impl WalOpenError {
 
 fn describe_entry(group: Option<GroupId>, index: Option<u64>) -> String {
     let group = group.map(|group| format!(", {group}")).unwrap_or_default();
-    let index = index
-        .map(|index| format!(", index {index}"))
-        .unwrap_or_default();
+    let index = index.map(|index| format!(", index {index}")).unwrap_or_default();
     group + &index
 }
 

@@ -109,18 +109,13 @@ impl LogChange {
     }
 
     fn removes(&self) -> bool {
-        matches!(
-            self,
-            Self::Truncate(_) | Self::Purge { .. } | Self::Relocate(_)
-        )
+        matches!(self, Self::Truncate(_) | Self::Purge { .. } | Self::Relocate(_))
     }
 }
 
 fn entries_bytes(records: &[LogRecord]) -> usize {
     let entries = records.iter();
-    entries
-        .map(|record| padded(ENTRY_OVERHEAD_BYTES + record.payload.len()))
-        .sum()
+    entries.map(|record| padded(ENTRY_OVERHEAD_BYTES + record.payload.len())).sum()
 }
 
 pub struct WalWriter {
@@ -226,9 +221,7 @@ impl WalWriter {
     }
 
     async fn write(&mut self, mut operations: Vec<PendingOperation>) -> Result<(), WriteFailure> {
-        let removes = operations
-            .iter()
-            .any(|operation| operation.change.removes());
+        let removes = operations.iter().any(|operation| operation.change.removes());
         let bytes_max = self.bytes_max(&operations);
         self.core.is_rolling.store(true, Ordering::Relaxed);
         let made = self.ensure_space(bytes_max).await;
@@ -239,11 +232,7 @@ impl WalWriter {
         let batch = self.encode(&operations, bytes_max);
         let encoder = self.encoder();
         let bytes = batch.len() as u64;
-        let commit = Commit {
-            offset: self.offset,
-            bytes: batch.into(),
-            trailer: encoder.marker(),
-        };
+        let commit = Commit { offset: self.offset, bytes: batch.into(), trailer: encoder.marker() };
         if mutant!(AckBeforeSync) {
             self.acknowledge(std::mem::take(&mut operations));
         }
@@ -253,20 +242,13 @@ impl WalWriter {
         {
             return Err(WriteFailure { error, operations });
         }
-        self.core
-            .metrics
-            .fsync
-            .observe(started.elapsed().as_secs_f64());
+        self.core.metrics.fsync.observe(started.elapsed().as_secs_f64());
         self.offset += bytes + MARKER_BYTES as u64;
         self.publish_free_bytes();
         self.core.position.set(self.batch);
         self.batch += 1;
         for (group, first, locations) in std::mem::take(&mut self.relocated) {
-            group
-                .state
-                .lock()
-                .written
-                .update_locations(first, &locations);
+            group.state.lock().written.update_locations(first, &locations);
         }
         self.acknowledge(operations);
         if removes {
@@ -286,25 +268,16 @@ impl WalWriter {
         for operation in operations {
             // Release the lock before the callback runs, because the callback may take it
             // immediately.
-            operation
-                .group
-                .state
-                .lock()
-                .cache
-                .mark_durable(operation.sequence, cache_bytes);
+            operation.group.state.lock().cache.mark_durable(operation.sequence, cache_bytes);
             drop(operation.queue_permit);
             operation.completion.complete(Ok(()));
         }
     }
 
     fn bytes_max(&self, operations: &[PendingOperation]) -> usize {
-        let committed = self
-            .committed
-            .values()
-            .map(|(_, bytes)| padded(FRAME_HEADER_BYTES + bytes.len()));
-        let changes = operations
-            .iter()
-            .map(|operation| operation.change.bytes_max());
+        let committed =
+            self.committed.values().map(|(_, bytes)| padded(FRAME_HEADER_BYTES + bytes.len()));
+        let changes = operations.iter().map(|operation| operation.change.bytes_max());
         BATCH_HEADER_BYTES + changes.chain(committed).sum::<usize>()
     }
 
@@ -339,11 +312,7 @@ impl WalWriter {
             self.put_summaries(encoder, &mut batch);
         }
         for (group, committed) in std::mem::take(&mut self.committed).into_values() {
-            encoder.put(
-                &mut batch,
-                group.id,
-                &FrameBody::Committed(committed.clone()),
-            );
+            encoder.put(&mut batch, group.id, &FrameBody::Committed(committed.clone()));
             group.state.lock().written.set_committed(committed);
         }
         for operation in operations {
@@ -354,10 +323,7 @@ impl WalWriter {
     }
 
     fn encoder(&self) -> BatchEncoder {
-        BatchEncoder {
-            salt: self.active.salt,
-            batch: self.batch,
-        }
+        BatchEncoder { salt: self.active.salt, batch: self.batch }
     }
 
     /// Writes a summary of every Raft group's log at the start of a segment, so that recovery does
@@ -396,11 +362,7 @@ impl WalWriter {
             }
             LogChange::Purge { upto, chain } => {
                 let mut state = operation.group.state.lock();
-                let chain = state
-                    .written
-                    .chain(upto.index)
-                    .or(*chain)
-                    .unwrap_or_default();
+                let chain = state.written.chain(upto.index).or(*chain).unwrap_or_default();
                 let upto = ChainedEntryId { id: *upto, chain };
                 state.written.purge(upto);
                 encoder.put(batch, group, &FrameBody::Purge { upto });
@@ -436,9 +398,7 @@ impl WalWriter {
             locations.push((record.id(), location));
         }
         let mut state = group.state.lock();
-        locations
-            .into_iter()
-            .for_each(|(id, location)| state.written.append(id, location));
+        locations.into_iter().for_each(|(id, location)| state.written.append(id, location));
     }
 
     /// Encodes one entry into the batch and returns the location that it will have in the segment.
@@ -450,10 +410,7 @@ impl WalWriter {
         chain: ChainHash,
     ) -> EntryLocation {
         let offset = self.offset + batch.len() as u64;
-        let at = ChainedEntryId {
-            id: record.id(),
-            chain,
-        };
+        let at = ChainedEntryId { id: record.id(), chain };
         encoder.put_entry(batch, group, &at, &record.payload);
         EntryLocation {
             segment: self.active.number,
@@ -490,19 +447,16 @@ impl WalWriter {
 
     /// Waits for the next segment to be preallocated and returns it.
     async fn next_segment(&mut self) -> io::Result<Arc<LogSegment>> {
-        let next = self.next.take().unwrap_or_else(|| {
-            self.preallocator
-                .start(&self.executor, self.active.number + 1)
-        });
+        let next = self
+            .next
+            .take()
+            .unwrap_or_else(|| self.preallocator.start(&self.executor, self.active.number + 1));
         next.await.map_err(io::Error::other)?
     }
 
     async fn roll(&mut self) -> io::Result<()> {
         let segment = self.next_segment().await?;
-        self.core
-            .segments
-            .lock()
-            .insert(segment.number, segment.clone());
+        self.core.segments.lock().insert(segment.number, segment.clone());
         self.offset = SEGMENT_HEADER_BYTES as u64;
         self.next = Some(self.preallocator.start(&self.executor, segment.number + 1));
         self.active = segment;
@@ -512,18 +466,11 @@ impl WalWriter {
     /// Starts a background task that removes the segments no Raft group needs, oldest first. They
     /// are moved to the audit journal if it is enabled.
     fn collect_garbage(&mut self) {
-        if self
-            .collector
-            .as_ref()
-            .is_some_and(|running| !running.is_finished())
-        {
+        if self.collector.as_ref().is_some_and(|running| !running.is_finished()) {
             return; // The next purge, truncation or relocation triggers another collection.
         }
-        let needed = self
-            .core
-            .oldest_needed_segment()
-            .unwrap_or(self.active.number)
-            .min(self.active.number);
+        let needed =
+            self.core.oldest_needed_segment().unwrap_or(self.active.number).min(self.active.number);
         let mut segments = self.core.segments.lock();
         let kept = segments.split_off(&needed);
         let unneeded = std::mem::replace(&mut *segments, kept);
@@ -531,10 +478,7 @@ impl WalWriter {
         if unneeded.is_empty() {
             return;
         }
-        let (disk, dir) = (
-            self.preallocator.disk.clone(),
-            self.preallocator.dir.clone(),
-        );
+        let (disk, dir) = (self.preallocator.disk.clone(), self.preallocator.dir.clone());
         let core = self.core.clone();
         self.collector = Some(self.executor.spawn("wal-collect", async move {
             for segment in unneeded.into_values() {
@@ -560,17 +504,15 @@ impl WalWriter {
         self.core.fail(&error.to_string());
         tracing::error!(%error, waiting = operations.len(), "the write-ahead log has failed and no longer accepts writes");
         for operation in operations {
-            operation
-                .completion
-                .complete(Err(self.core.shutdown_error()));
+            operation.completion.complete(Err(self.core.shutdown_error()));
         }
     }
 
     fn reject(&mut self, mail: WalRequest) {
         match mail {
-            WalRequest::Operation(operation) => operation
-                .completion
-                .complete(Err(self.core.shutdown_error())),
+            WalRequest::Operation(operation) => {
+                operation.completion.complete(Err(self.core.shutdown_error()))
+            }
             WalRequest::Committed(..) => {}
             WalRequest::Close(closing) => self.closing = Some(closing),
         }

@@ -22,36 +22,21 @@ impl State {
     /// commands necessary.
     pub fn commands_for_abandoned_cell(&self, abandoned: CellId) -> Vec<Command> {
         let local_cell = self.meta.cell;
-        let requests = self
-            .cross_cell
-            .remote_requests
-            .get(&abandoned)
-            .map(|peer| &peer.live);
+        let requests = self.cross_cell.remote_requests.get(&abandoned).map(|peer| &peer.live);
         let ended = requests.into_iter().flatten().filter_map(|(n, request)| {
             let (cell, agent_cell, n) = (local_cell, abandoned, *n);
-            let offer = OfferId {
-                cell,
-                agent_cell,
-                n,
-            };
+            let offer = OfferId { cell, agent_cell, n };
             self.end_request_command(offer, request)
         });
         let slots = self.cross_cell.reservations.get(&abandoned).into_iter();
         let held = slots.flat_map(|peer| peer.live.keys().chain(peer.queued.keys()));
         let freed = held.map(|n| {
             let (cell, agent_cell, n) = (abandoned, local_cell, *n);
-            let offer = OfferId {
-                cell,
-                agent_cell,
-                n,
-            };
+            let offer = OfferId { cell, agent_cell, n };
             let outcome = ReservationOutcome::Released;
             Command::ReleaseReservation(ReleaseReservation { offer, outcome })
         });
-        ended
-            .chain(freed)
-            .chain(self.commands_for_held_conversations(abandoned))
-            .collect()
+        ended.chain(freed).chain(self.commands_for_held_conversations(abandoned)).collect()
     }
 
     /// Returns commands that mark the agents of a permanently lost cell as gone if they have
@@ -89,14 +74,9 @@ impl State {
     fn end_request_command(&self, offer: OfferId, request: &RemoteAgentRequest) -> Option<Command> {
         match &request.stage {
             RemoteRequestStage::Pending { .. }
-            | RemoteRequestStage::WrapUp {
-                reserved: false, ..
-            } => {
+            | RemoteRequestStage::WrapUp { reserved: false, .. } => {
                 let reply = ReservationReply::AgentAbsent;
-                Some(Command::RemoteRequestAnswered(RemoteRequestAnswered {
-                    offer,
-                    reply,
-                }))
+                Some(Command::RemoteRequestAnswered(RemoteRequestAnswered { offer, reply }))
             }
             RemoteRequestStage::Releasing(_) => Some(Command::RemoteRequestReleased(offer)),
             RemoteRequestStage::Reserved | RemoteRequestStage::WrapUp { .. } => {

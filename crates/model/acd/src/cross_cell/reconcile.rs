@@ -46,11 +46,7 @@ impl InboundReservations {
     /// Returns the lowest number among the other cell's reservations and queued requests.
     pub(crate) fn lowest_open_number(&self) -> Option<u64> {
         let taken = self.live.keys().next();
-        taken
-            .into_iter()
-            .chain(self.queued.keys().next())
-            .min()
-            .copied()
+        taken.into_iter().chain(self.queued.keys().next()).min().copied()
     }
 }
 
@@ -104,30 +100,21 @@ impl State {
     /// agent has no reservation are requeued, and reservations without a request are released.
     pub fn commands_for_unknown_work(&self, other: CellId, unknown: &UnknownWork) -> Vec<Command> {
         let local_cell = self.meta.cell;
-        let SharedWork {
-            remote_requests,
-            reservations,
-        } = self.shared_work_with(other);
-        let lost = remote_requests
-            .into_iter()
-            .filter_map(|(agent_session, mut held)| {
-                held.retain(|n| unknown.remote_requests.contains(n));
-                let offers = request_ids((local_cell, other), &held);
-                // An agent who lost no reservation also keeps their conversations on hold.
-                (!offers.is_empty()).then(|| {
-                    self.agent_gone_command(&agent_session.agent, agent_session.session, offers)
-                })?
-            });
-        let freed = reservations
-            .into_iter()
-            .filter(|n| unknown.reservations.contains(n));
+        let SharedWork { remote_requests, reservations } = self.shared_work_with(other);
+        let lost = remote_requests.into_iter().filter_map(|(agent_session, mut held)| {
+            held.retain(|n| unknown.remote_requests.contains(n));
+            let offers = request_ids((local_cell, other), &held);
+            // An agent who lost no reservation also keeps their conversations on hold.
+            (!offers.is_empty()).then(|| {
+                self.agent_gone_command(&agent_session.agent, agent_session.session, offers)
+            })?
+        });
+        let freed = reservations.into_iter().filter(|n| unknown.reservations.contains(n));
         let freed: Vec<u64> = freed.collect();
-        let freed = request_ids((other, local_cell), &freed)
-            .into_iter()
-            .map(|offer| {
-                let outcome = ReservationOutcome::Released;
-                Command::ReleaseReservation(ReleaseReservation { offer, outcome })
-            });
+        let freed = request_ids((other, local_cell), &freed).into_iter().map(|offer| {
+            let outcome = ReservationOutcome::Released;
+            Command::ReleaseReservation(ReleaseReservation { offer, outcome })
+        });
         lost.chain(freed).collect()
     }
 
@@ -141,8 +128,7 @@ impl State {
     fn polled_agents_of(&self, other: CellId) -> Vec<RemoteAgentSession> {
         let mut polled = self.agents_to_poll();
         let peer = polled.find(|(cell, _)| *cell == other);
-        peer.map(|(_, agent_session)| agent_session)
-            .unwrap_or_default()
+        peer.map(|(_, agent_session)| agent_session).unwrap_or_default()
     }
 
     /// Returns the commands that mark the agents of an unreachable cell as lost, since that cell
@@ -186,9 +172,7 @@ impl State {
             guest.is_some_and(|guest| guest.session == agent_session.session)
         });
         let found = of_login.filter_map(|index| self.conversations.get(index));
-        let acted_at = found
-            .map(|found| acted_at(found, &agent_session.agent))
-            .max();
+        let acted_at = found.map(|found| acted_at(found, &agent_session.agent)).max();
         acted_at.unwrap_or_default()
     }
 
@@ -207,11 +191,7 @@ impl State {
 
 /// Builds the IDs of one cell's requests to another from their numbers.
 fn request_ids((cell, agent_cell): (CellId, CellId), numbers: &[u64]) -> Vec<OfferId> {
-    let offer = |n: &u64| OfferId {
-        cell,
-        agent_cell,
-        n: *n,
-    };
+    let offer = |n: &u64| OfferId { cell, agent_cell, n: *n };
     numbers.iter().map(offer).collect()
 }
 

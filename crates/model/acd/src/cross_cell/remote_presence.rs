@@ -39,37 +39,23 @@ impl State {
         now: CellTime,
     ) -> impl Iterator<Item = (CellId, RemoteAgentPresence)> {
         let mut by_session = BTreeMap::<(CellId, RemoteAgentSession), Vec<OfferId>>::new();
-        for offer in self
-            .indexes
-            .absent_agents
-            .iter()
-            .flat_map(|name| self.reservations_of(name))
-        {
+        for offer in self.indexes.absent_agents.iter().flat_map(|name| self.reservations_of(name)) {
             if let Some(slot) = self.cross_cell.reservation(offer)
                 && self.is_agent_absent(slot)
             {
-                let agent_session = RemoteAgentSession {
-                    agent: slot.agent.clone(),
-                    session: slot.session,
-                };
-                by_session
-                    .entry((offer.cell, agent_session))
-                    .or_default()
-                    .push(offer);
+                let agent_session =
+                    RemoteAgentSession { agent: slot.agent.clone(), session: slot.session };
+                by_session.entry((offer.cell, agent_session)).or_default().push(offer);
             }
         }
-        by_session
-            .into_iter()
-            .map(move |((cell, agent_session), offers)| {
-                let mut away = RemoteAgentPresence {
-                    offers,
-                    ..self.presence_report(agent_session, now)
-                };
-                if away.state == LeaseState::Alive {
-                    away.state = LeaseState::Suspect;
-                }
-                (cell, away)
-            })
+        by_session.into_iter().map(move |((cell, agent_session), offers)| {
+            let mut away =
+                RemoteAgentPresence { offers, ..self.presence_report(agent_session, now) };
+            if away.state == LeaseState::Alive {
+                away.state = LeaseState::Suspect;
+            }
+            (cell, away)
+        })
     }
 
     /// Returns the presence report for a local agent. An agent who is present is reported as
@@ -103,18 +89,13 @@ impl State {
     /// Returns the IDs of the reservations that other cells hold on an agent.
     pub(crate) fn reservations_of(&self, name: &AgentId) -> impl Iterator<Item = OfferId> {
         let index = self.indexes.agents.get(name);
-        index
-            .into_iter()
-            .flat_map(|index| &index.reservations)
-            .copied()
+        index.into_iter().flat_map(|index| &index.reservations).copied()
     }
 
     /// Returns true if any local agent who is reserved for another cell by one of these
     /// reservations is absent.
     pub(crate) fn is_absent_for_any(&self, slots: &BTreeSet<OfferId>) -> bool {
-        let mut slots = slots
-            .iter()
-            .filter_map(|offer| self.cross_cell.reservation(*offer));
+        let mut slots = slots.iter().filter_map(|offer| self.cross_cell.reservation(*offer));
         slots.any(|slot| self.is_agent_absent(slot))
     }
 
@@ -144,13 +125,10 @@ impl State {
                 Some(_) => notify_only && self.has_lost_remote_agent(**index),
             });
         for (_, remote_agent) in away {
-            polled
-                .entry(remote_agent.cell)
-                .or_default()
-                .insert(RemoteAgentSession {
-                    agent: remote_agent.agent.clone(),
-                    session: remote_agent.session,
-                });
+            polled.entry(remote_agent.cell).or_default().insert(RemoteAgentSession {
+                agent: remote_agent.agent.clone(),
+                session: remote_agent.session,
+            });
         }
         let all = polled.into_iter();
         all.map(|(cell, polled)| (cell, polled.into_iter().take(PRESENCE_QUERY_MAX).collect()))
@@ -160,10 +138,7 @@ impl State {
     /// instead of moving the conversation, when its agent stops responding. Few queues do, so this
     /// check usually avoids scanning the agents.
     fn has_notify_only_queue(&self) -> bool {
-        let mut queues = self
-            .routing_configs
-            .values()
-            .flat_map(|config| config.queues.values());
+        let mut queues = self.routing_configs.values().flat_map(|config| config.queues.values());
         queues.any(|queue| queue.on_agent_lost == OnAgentLost::Notify)
     }
 

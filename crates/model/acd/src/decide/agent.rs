@@ -31,12 +31,8 @@ fn idempotency_records<'s>(
     state: &'s State,
     agent: &AgentId,
 ) -> Result<&'s [IdempotencyRecord], Refusal> {
-    let record = state
-        .agents
-        .get(agent)
-        .ok_or_else(|| Refusal::AgentNotFound {
-            agent: agent.clone(),
-        })?;
+    let record =
+        state.agents.get(agent).ok_or_else(|| Refusal::AgentNotFound { agent: agent.clone() })?;
     Ok(&record.requests)
 }
 
@@ -76,36 +72,21 @@ pub(super) fn log_in(batch: &mut EventBatch<'_>, log_in: &LogIn) -> Result<Comma
         return Ok(done);
     }
     validate_status(&log_in.status)?;
-    let record = batch
-        .pending_agent(name)
-        .ok_or_else(|| Refusal::AgentNotFound {
-            agent: name.clone(),
-        })?;
+    let record =
+        batch.pending_agent(name).ok_or_else(|| Refusal::AgentNotFound { agent: name.clone() })?;
     let current = record.session;
     // A removed agent may reconnect to finish their work, but only on a device that is signed in.
     if record.retired && (current.is_none() || !record.devices.contains(&log_in.device)) {
-        return Err(Refusal::AgentNotFound {
-            agent: name.clone(),
-        });
+        return Err(Refusal::AgentNotFound { agent: name.clone() });
     }
     if let Some(given) = log_in.session
         && current != Some(given)
     {
         let current = current.unwrap_or(Session(0));
-        return Err(Refusal::StaleSession {
-            agent: name.clone(),
-            session: given,
-            current,
-        });
+        return Err(Refusal::StaleSession { agent: name.clone(), session: given, current });
     }
-    if current.is_none()
-        && record
-            .departed_placement
-            .is_some_and(|left| log_in.placement <= left)
-    {
-        return Err(Refusal::WrongCell {
-            retry_after_ms: RETRY_MS,
-        });
+    if current.is_none() && record.departed_placement.is_some_and(|left| log_in.placement <= left) {
+        return Err(Refusal::WrongCell { retry_after_ms: RETRY_MS });
     }
     let session = current.unwrap_or(Session(batch.index().0));
     if current.is_none() {
@@ -113,27 +94,19 @@ pub(super) fn log_in(batch: &mut EventBatch<'_>, log_in: &LogIn) -> Result<Comma
     }
     join_session(batch, log_in);
     mark_alive(batch, name);
-    let done = CommandResult::LoggedIn(LoggedIn {
-        session,
-        resumed: current.is_some(),
-    });
+    let done = CommandResult::LoggedIn(LoggedIn { session, resumed: current.is_some() });
     // Resuming a session is naturally idempotent, and a retry after the session has ended is
     // refused. Reconnects therefore need no entry in the idempotency table.
     if log_in.session.is_none() {
-        batch.record_reply(
-            request(rows, name, principal, &log_in.request_id, hash),
-            &done,
-        )?;
+        batch.record_reply(request(rows, name, principal, &log_in.request_id, hash), &done)?;
     }
     Ok(done)
 }
 
 fn begin_session(batch: &mut EventBatch<'_>, log_in: &LogIn, session: Session) {
     let now = batch.now();
-    let ramps = batch
-        .state
-        .routing_config()
-        .is_some_and(|config| config.policy.login_ramp_up_ms > 0);
+    let ramps =
+        batch.state.routing_config().is_some_and(|config| config.policy.login_ramp_up_ms > 0);
     if let Some(agent) = batch.agent_mut(&log_in.agent) {
         agent.session = Some(session);
         agent.session_since = now;
@@ -207,16 +180,10 @@ pub(super) fn sign_out(
     if let Some(done) = find_reply(rows, &principal, &action.request_id, hash)? {
         return Ok(done);
     }
-    check_length(
-        "reason",
-        action.reason.len(),
-        super::supervisor::SUPERVISOR_REASON_BYTES_MAX,
-    )?;
+    check_length("reason", action.reason.len(), super::supervisor::SUPERVISOR_REASON_BYTES_MAX)?;
     let agent = batch.pending_agent(name);
     if agent.is_none_or(|agent| agent.session.is_none()) {
-        return Err(Refusal::AgentNotLoggedIn {
-            agent: name.clone(),
-        });
+        return Err(Refusal::AgentNotLoggedIn { agent: name.clone() });
     }
     end_session(batch, name);
     let now = batch.now();
@@ -228,17 +195,10 @@ pub(super) fn sign_out(
             next_status: None,
         };
         let reason = "signed out".to_owned();
-        agent.set_status(
-            AgentStatus::NotReady { reason },
-            Some(Box::new(set_by)),
-            now,
-        );
+        agent.set_status(AgentStatus::NotReady { reason }, Some(Box::new(set_by)), now);
     }
     let done = CommandResult::Nothing;
-    batch.record_reply(
-        request(rows, name, principal, &action.request_id, hash),
-        &done,
-    )?;
+    batch.record_reply(request(rows, name, principal, &action.request_id, hash), &done)?;
     Ok(done)
 }
 
@@ -263,16 +223,12 @@ fn validate_status_change(
     match (set.session, &set.supervisor) {
         (Some(session), _) => check_session(batch.state, &set.agent, session)?,
         (None, None) => {
-            return Err(Refusal::AgentNotLoggedIn {
-                agent: set.agent.clone(),
-            });
+            return Err(Refusal::AgentNotLoggedIn { agent: set.agent.clone() });
         }
         (None, Some(_)) => {
             let agent = batch.pending_agent(&set.agent);
             if agent.is_none_or(|agent| agent.session.is_none()) {
-                return Err(Refusal::AgentNotLoggedIn {
-                    agent: set.agent.clone(),
-                });
+                return Err(Refusal::AgentNotLoggedIn { agent: set.agent.clone() });
             }
         }
     }
@@ -291,15 +247,9 @@ fn supervisor_override(
     let (Some(supervisor), Some(agent)) = (&set.supervisor, batch.pending_agent(&set.agent)) else {
         return Ok(None);
     };
-    check_length(
-        "reason",
-        set.reason.len(),
-        super::supervisor::SUPERVISOR_REASON_BYTES_MAX,
-    )?;
+    check_length("reason", set.reason.len(), super::supervisor::SUPERVISOR_REASON_BYTES_MAX)?;
     let before = agent.status_override.as_deref();
-    let chosen = before.map_or(&agent.status, |supervisor_override| {
-        &supervisor_override.chosen
-    });
+    let chosen = before.map_or(&agent.status, |supervisor_override| &supervisor_override.chosen);
     // Keep the next status that the agent chose most recently, including one saved by an earlier
     // override.
     let saved_next =
@@ -346,10 +296,8 @@ pub(super) fn set_status(
     apply_status(batch, &set.agent, &set.status, set_by);
     let done = CommandResult::Nothing;
     let rows = idempotency_records(batch.state, &set.agent)?;
-    batch.record_reply(
-        request(rows, &set.agent, principal_of(set), &set.request_id, hash),
-        &done,
-    )?;
+    batch
+        .record_reply(request(rows, &set.agent, principal_of(set), &set.request_id, hash), &done)?;
     Ok(done)
 }
 
@@ -392,10 +340,8 @@ pub(super) fn set_next_status(
     }
     let done = CommandResult::Nothing;
     let rows = idempotency_records(batch.state, &set.agent)?;
-    batch.record_reply(
-        request(rows, &set.agent, principal_of(set), &set.request_id, hash),
-        &done,
-    )?;
+    batch
+        .record_reply(request(rows, &set.agent, principal_of(set), &set.request_id, hash), &done)?;
     Ok(done)
 }
 
@@ -437,19 +383,13 @@ fn validate_assignment(
     group: &AgentAssignment,
 ) -> Result<(), Refusal> {
     let name = &action.agent;
-    check_length(
-        "reason",
-        action.reason.len(),
-        super::supervisor::SUPERVISOR_REASON_BYTES_MAX,
-    )?;
+    check_length("reason", action.reason.len(), super::supervisor::SUPERVISOR_REASON_BYTES_MAX)?;
     check_length("team", action.assignment.team.len(), REASON_BYTES_MAX)?;
     check_length("skills", group.skills.len(), ASSIGNMENT_SKILLS_MAX)?;
     let config = batch.state.routing_config();
     let planned = config.and_then(|config| Some((config, config.agents.get(name)?)));
     let Some((config, planned)) = planned else {
-        return Err(Refusal::AgentNotFound {
-            agent: name.clone(),
-        });
+        return Err(Refusal::AgentNotFound { agent: name.clone() });
     };
     // Moving agents into or out of the outsourcer pool would bypass contract limits.
     let is_in_house = |pool: Pool| pool != Pool::Outsourcer;
@@ -473,9 +413,7 @@ fn validate_assignment(
     }
     let agent = batch.pending_agent(name);
     if agent.is_none_or(|agent| agent.session.is_none()) {
-        return Err(Refusal::AgentNotLoggedIn {
-            agent: name.clone(),
-        });
+        return Err(Refusal::AgentNotLoggedIn { agent: name.clone() });
     }
     Ok(())
 }
@@ -509,9 +447,7 @@ pub(super) fn reassign_agent(
         return Ok(done);
     }
     if batch.state.agent(name).is_some_and(|agent| agent.retired) {
-        return Err(Refusal::AgentNotFound {
-            agent: name.clone(),
-        });
+        return Err(Refusal::AgentNotFound { agent: name.clone() });
     }
     let assignment = merged_assignment(batch, action);
     validate_assignment(batch, action, &assignment)?;
@@ -533,9 +469,6 @@ pub(super) fn reassign_agent(
         });
     }
     let done = CommandResult::Nothing;
-    batch.record_reply(
-        request(rows, name, principal, &action.request_id, hash),
-        &done,
-    )?;
+    batch.record_reply(request(rows, name, principal, &action.request_id, hash), &done)?;
     Ok(done)
 }

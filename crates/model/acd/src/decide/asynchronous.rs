@@ -37,9 +37,7 @@ pub(super) fn keep_waiting(
 
 pub(super) fn make_asynchronous(batch: &mut EventBatch<'_>, conversation: &Conversation) {
     if !conversation.asynchronous {
-        batch.push(Event::MadeAsynchronous {
-            conversation: conversation.id,
-        });
+        batch.push(Event::MadeAsynchronous { conversation: conversation.id });
     }
 }
 
@@ -49,9 +47,7 @@ pub(super) fn post_notice(
 ) -> Result<CommandResult, Refusal> {
     let conversation = find(batch.state, notice.conversation)?;
     // Notices use the idempotency quota of bots, so that they cannot use up the customer's.
-    let by = Actor::Bot {
-        owner_epoch: conversation.owner_epoch,
-    };
+    let by = Actor::Bot { owner_epoch: conversation.owner_epoch };
     let hash = Fingerprint::new("notice").text(&notice.text).hash();
     if let Some(done) = cached_result(conversation, &by, &notice.request_id, hash)? {
         return Ok(done);
@@ -62,10 +58,7 @@ pub(super) fn post_notice(
     }
     check_length("text", notice.text.len(), PostNotice::TEXT_BYTES_MAX)?;
     conversation.check_room(STAFF_LIMIT, notice.text.len())?;
-    let item = ItemKind::Notice {
-        kind: NoticeKind::Posted,
-        text: notice.text.as_str().into(),
-    };
+    let item = ItemKind::Notice { kind: NoticeKind::Posted, text: notice.text.as_str().into() };
     let done = CommandResult::Sent(Sent {
         conversation: conversation.id,
         sequence: batch.push_item(conversation, item),
@@ -95,10 +88,7 @@ pub(super) fn add_closed_notice(
         "" => DEFAULT_CLOSED_TEXT.into(),
         text => OutOfHours::insert_opening_time(text, closed.opens_local.as_deref()).into(),
     };
-    let item = ItemKind::Notice {
-        kind: NoticeKind::Closed,
-        text: text.clone(),
-    };
+    let item = ItemKind::Notice { kind: NoticeKind::Closed, text: text.clone() };
     batch.push_item(conversation, item);
     text
 }

@@ -46,9 +46,8 @@ pub(super) fn record_unknown(batch: &mut EventBatch<'_>, conversation: &Conversa
     };
     let unknown = open.attributes.iter();
     let unknown = unknown.filter(|provided| config.check_attribute(provided).is_err());
-    let unknown: Vec<String> = unknown
-        .map(|provided| format!("{} = {}", provided.name, provided.value))
-        .collect();
+    let unknown: Vec<String> =
+        unknown.map(|provided| format!("{} = {}", provided.name, provided.value)).collect();
     let mut decisions = conversation.routing_decisions.iter();
     if unknown.is_empty()
         || decisions.any(|decision| decision.method == RoutingMethod::UnknownDetailsDropped)
@@ -126,11 +125,7 @@ pub(super) fn match_rule(
             }),
         }
     };
-    let contact = IntakeContact {
-        config,
-        account,
-        open,
-    };
+    let contact = IntakeContact { config, account, open };
     let condition = rule.condition.as_ref();
     rule.attributes.iter().all(is_known) && condition.is_none_or(|rule| rule.evaluate(&contact))
 }
@@ -158,9 +153,7 @@ impl Subject<ContactAttribute> for IntakeContact<'_> {
         let ContactAttribute::Number(name) = attribute else {
             return 0;
         };
-        let numbers = self
-            .declared_values(name)
-            .filter_map(|value| value.parse::<u64>().ok());
+        let numbers = self.declared_values(name).filter_map(|value| value.parse::<u64>().ok());
         numbers.max().unwrap_or(0)
     }
 

@@ -46,11 +46,7 @@ pub(super) fn update_customer_details(
     let language = language.or_else(|| conversation.language.clone());
     let topics = match open.topics.is_empty() {
         true => conversation.topics.clone(),
-        false => open
-            .topics
-            .iter()
-            .map(|provided| provided.as_str().into())
-            .collect(),
+        false => open.topics.iter().map(|provided| provided.as_str().into()).collect(),
     };
     let attributes = attributes::merge(config, &conversation.attributes, open);
     // Clients usually send the same details with every `Open`.
@@ -74,9 +70,7 @@ pub(super) fn update_customer_details(
         remarks: Vec::new(),
         ..Conversation::clone(&known)
     };
-    batch.push(Event::DetailsUpdated {
-        conversation: Arc::new(details),
-    });
+    batch.push(Event::DetailsUpdated { conversation: Arc::new(details) });
     Some(known)
 }
 
@@ -104,9 +98,8 @@ pub(super) fn classify(
         classified.requested_priority = route.priority;
         classified.priority = classified.priority_in(rules);
         // Keep any earlier boost, because a queue position never moves back.
-        classified.requested_boost_ms = route
-            .requested_boost_ms
-            .max(conversation.requested_boost_ms);
+        classified.requested_boost_ms =
+            route.requested_boost_ms.max(conversation.requested_boost_ms);
         let boost_ms = classified.requested_boost_ms.min(rules.boost_max_ms);
         classified.boost_ms = boost_ms.max(conversation.boost_ms);
         let conversation = Arc::new(classified);
@@ -121,9 +114,7 @@ pub(super) fn classify(
         Ok(rules) => rules,
         Err(refusal) => {
             // The target queue refused it, so the conversation stays in its current queue.
-            batch.push(Event::DetailsUpdated {
-                conversation: Arc::new(classified),
-            });
+            batch.push(Event::DetailsUpdated { conversation: Arc::new(classified) });
             let why = system_order(&refusal.to_string(), None);
             batch.record_decision(conversation, RoutingMethod::ByFirstMessage, None, why);
             return Ok(CommandResult::Nothing);
@@ -132,13 +123,8 @@ pub(super) fn classify(
     classified.requested_priority = route.priority;
     classified.requested_boost_ms = route.requested_boost_ms;
     let waiting = wait_after_classification(state, &classified, (&classify.open, rules));
-    batch.push(Event::DetailsUpdated {
-        conversation: Arc::new(classified.clone()),
-    });
-    let to = (
-        RoutingMethod::ByFirstMessage,
-        system_order("", Some(route.queue)),
-    );
+    batch.push(Event::DetailsUpdated { conversation: Arc::new(classified.clone()) });
+    let to = (RoutingMethod::ByFirstMessage, system_order("", Some(route.queue)));
     transfer_to_queue(batch, &classified, (route.queue, waiting), to)?;
     batch.count(&classified, CounterDelta::Transferred);
     Ok(CommandResult::Nothing)

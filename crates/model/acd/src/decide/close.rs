@@ -64,10 +64,7 @@ pub(super) fn close(batch: &mut EventBatch<'_>, close: &Close) -> Result<Command
         batch.record_decision(conversation, RoutingMethod::Ended, None, ordered);
     }
     let done = CommandResult::Nothing;
-    batch.record_final_reply(
-        request(conversation, &close.by, &close.request_id, hash),
-        &done,
-    );
+    batch.record_final_reply(request(conversation, &close.by, &close.request_id, hash), &done);
     Ok(done)
 }
 
@@ -97,26 +94,15 @@ fn abandon_with_reason(
     let channel = config.unwrap_or_else(|| batch.state.channel(&conversation.channel));
     let wait_ms = abandoned_at.since_ms(conversation.entered_at);
     let short = abandoned_at.since_ms(conversation.first_queued_at) < channel.short_abandon_ms;
-    let threshold_ms = batch
-        .state
-        .rules(conversation)
-        .map_or(0, |rules| rules.service_level.threshold_ms);
+    let threshold_ms =
+        batch.state.rules(conversation).map_or(0, |rules| rules.service_level.threshold_ms);
     if !conversation.answered {
         batch.count(
             conversation,
-            CounterDelta::Abandoned {
-                wait_ms,
-                within: wait_ms <= threshold_ms,
-                short,
-            },
+            CounterDelta::Abandoned { wait_ms, within: wait_ms <= threshold_ms, short },
         );
     }
-    end_with_reason(
-        batch,
-        conversation,
-        Ending::Abandoned { short },
-        (Author::Customer, reason),
-    );
+    end_with_reason(batch, conversation, Ending::Abandoned { short }, (Author::Customer, reason));
 }
 
 /// Ends a conversation because a timer expired.
@@ -132,10 +118,7 @@ pub(super) fn end(
 
 /// Builds the transcript item that records who closed a conversation and why.
 fn closed_item(by: Author, reason: Option<&str>) -> ItemKind {
-    ItemKind::Closed {
-        by,
-        reason: reason.map(Box::from),
-    }
+    ItemKind::Closed { by, reason: reason.map(Box::from) }
 }
 
 fn end_with_reason(
@@ -147,24 +130,14 @@ fn end_with_reason(
     let epoch = batch.state.next_epoch(conversation);
     if let Phase::Offered(offered) = &conversation.phase {
         let customer_left = by == Author::Customer;
-        let outcome = if customer_left {
-            OfferOutcome::Cancelled
-        } else {
-            OfferOutcome::Rescinded
-        };
+        let outcome = if customer_left { OfferOutcome::Cancelled } else { OfferOutcome::Rescinded };
         batch.end_offers(conversation, offered, outcome);
     }
     batch.end_work(conversation);
     batch.push_item(conversation, closed_item(by.clone(), reason));
     let agent = conversation.phase.owner().cloned();
     let by_owner = matches!((&by, &agent), (Author::Agent(by), Some(owner)) if by == owner);
-    let closed = Closed {
-        at: batch.now(),
-        how,
-        by,
-        agent: agent.clone(),
-        sealed: None,
-    };
+    let closed = Closed { at: batch.now(), how, by, agent: agent.clone(), sealed: None };
     batch.set_phase(conversation, Phase::Closed(closed), epoch);
     if agent.is_some() {
         batch.set_owner(conversation, None, epoch);
@@ -175,10 +148,7 @@ fn end_with_reason(
         Phase::OnHold(hold) => count_handled_on_hold(batch, conversation, hold, by_owner),
         _ => {}
     }
-    batch.push(Event::Ended {
-        conversation: conversation.id,
-        how,
-    });
+    batch.push(Event::Ended { conversation: conversation.id, how });
 }
 
 /// Counts a conversation that leaves its agent on hold as handled, and updates their idle time. No
@@ -253,25 +223,14 @@ pub(super) fn rate(batch: &mut EventBatch<'_>, rate: &Rate) -> Result<CommandRes
     }
     check_unsealed(conversation)?;
     if conversation.rating.is_some() {
-        return Err(Refusal::NotAllowed {
-            actor: "customer",
-            action: "rate twice",
-        });
+        return Err(Refusal::NotAllowed { actor: "customer", action: "rate twice" });
     }
-    let rating = Rating {
-        score: rate.score,
-        comment: rate.comment.as_str().into(),
-        at: batch.now(),
-    };
-    batch.push(Event::Rated {
-        conversation: conversation.id,
-        rating: Box::new(rating),
-    });
+    let rating =
+        Rating { score: rate.score, comment: rate.comment.as_str().into(), at: batch.now() };
+    batch.push(Event::Rated { conversation: conversation.id, rating: Box::new(rating) });
     batch.count(conversation, CounterDelta::Rated { score: rate.score });
     let done = CommandResult::Nothing;
-    batch.record_final_reply(
-        request(conversation, &Actor::Customer, &rate.request_id, hash),
-        &done,
-    );
+    batch
+        .record_final_reply(request(conversation, &Actor::Customer, &rate.request_id, hash), &done);
     Ok(done)
 }

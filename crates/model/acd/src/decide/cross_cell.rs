@@ -54,10 +54,7 @@ pub(super) fn start_request(
             return Err(wrong_state(conversation));
         }
         let end = ReservationOutcome::Released;
-        batch.push(Event::RemoteRequestEnded {
-            offer,
-            outcome: end,
-        });
+        batch.push(Event::RemoteRequestEnded { offer, outcome: end });
     }
     let only = conversation.exclusive_agent().cloned();
     remote_request(batch, action, only)?;
@@ -94,10 +91,7 @@ pub(super) fn next_request_id(
     });
     let started = of_this_step.count();
     if of_cell.map_or(0, |of_cell| of_cell.live.len()) + started >= REMOTE_REQUESTS_MAX {
-        return Err(Refusal::TooManyRemoteRequests {
-            cell: agent_cell,
-            retry_after_ms: RETRY_MS,
-        });
+        return Err(Refusal::TooManyRemoteRequests { cell: agent_cell, retry_after_ms: RETRY_MS });
     }
     Ok(OfferId {
         cell: batch.state.meta.cell,
@@ -142,12 +136,7 @@ pub(super) fn handle_response(
     if let Some(agent) = remote_request.stage.unreserved_wrap_up() {
         super::wrap_up::on_reservation_reply(batch, (agent, offer), &message.reply);
     }
-    let RemoteRequestStage::Pending {
-        only_agent,
-        selection,
-        ..
-    } = &remote_request.stage
-    else {
+    let RemoteRequestStage::Pending { only_agent, selection, .. } = &remote_request.stage else {
         // The request was already answered, or it was abandoned and any reservation is being
         // released.
         return CommandResult::Nothing;
@@ -155,29 +144,19 @@ pub(super) fn handle_response(
     let conversation = state.conversations.get(&remote_request.conversation);
     match (&message.reply, conversation) {
         (
-            ReservationReply::Reserved {
-                agent,
-                session,
-                units,
-                alternatives,
-            },
+            ReservationReply::Reserved { agent, session, units, alternatives },
             Some(conversation),
         ) if still_needs_agent(state, conversation, (only_agent.as_ref(), agent))
             || mutant!(GrantForWhoIsServed) =>
         {
-            let asked = OfferTarget {
-                agent: agent.clone(),
-                session: *session,
-                units: *units,
-            };
+            let asked = OfferTarget { agent: agent.clone(), session: *session, units: *units };
             let why = (&**alternatives, selection.clone());
             use_reservation(batch, conversation, (offer, asked), why);
         }
         (ReservationReply::Queued, _) => {}
-        (ReservationReply::Reserved { .. }, _) => batch.push(Event::RemoteRequestEnded {
-            offer,
-            outcome: ReservationOutcome::Released,
-        }),
+        (ReservationReply::Reserved { .. }, _) => {
+            batch.push(Event::RemoteRequestEnded { offer, outcome: ReservationOutcome::Released })
+        }
         (
             ReservationReply::NoAgentAvailable
             | ReservationReply::AgentAbsent
@@ -269,10 +248,7 @@ fn handle_agent_unavailable(
         _ => conversation.last_author() == Some(Author::Customer),
     };
     if should_requeue {
-        let waiting = Waiting {
-            prefer: Some(hold.agent.clone()),
-            exclusivity: Exclusivity::No,
-        };
+        let waiting = Waiting { prefer: Some(hold.agent.clone()), exclusivity: Exclusivity::No };
         batch.requeue(conversation, RequeueReason::AgentBusy, waiting);
     }
 }
@@ -287,10 +263,7 @@ pub(super) fn abandon_request(batch: &mut EventBatch<'_>, offer: OfferId) -> Com
     if let Some(RemoteRequestStage::Pending { only_agent, .. }) =
         remote_request.map(|remote_request| &remote_request.stage)
     {
-        batch.push(Event::RemoteRequestEnded {
-            offer,
-            outcome: ReservationOutcome::Released,
-        });
+        batch.push(Event::RemoteRequestEnded { offer, outcome: ReservationOutcome::Released });
         let conversation = remote_request
             .and_then(|remote_request| batch.state.conversations.get(&remote_request.conversation));
         if let (Some(conversation), Some(_)) = (conversation, only_agent) {
@@ -321,9 +294,7 @@ pub(super) fn reserve(
     let of_cell = state.cross_cell.reservations.get(&offer.cell);
     let is_released = of_cell.is_some_and(|of_cell| of_cell.is_released(offer.n));
     if is_released && !mutant!(SettledSlotTakenAgain) {
-        return Ok(CommandResult::Reservation(
-            ReservationReply::AlreadyReleased,
-        ));
+        return Ok(CommandResult::Reservation(ReservationReply::AlreadyReleased));
     }
     if let Some(answer) = state.existing_reply(request, state.meta.now) {
         return Ok(CommandResult::Reservation(answer));
@@ -333,9 +304,7 @@ pub(super) fn reserve(
         // knows about this reservation.
         let outcome = ReservationOutcome::Released;
         release_reservation(batch, &ReleaseReservation { offer, outcome })?;
-        return Ok(CommandResult::Reservation(
-            ReservationReply::AlreadyReleased,
-        ));
+        return Ok(CommandResult::Reservation(ReservationReply::AlreadyReleased));
     }
     let live = of_cell.map_or(0, |of_cell| of_cell.live.len());
     if live >= REMOTE_REQUESTS_MAX || state.meta.more_due {
@@ -450,9 +419,8 @@ fn queue_position(state: &State, asked: &Reserve) -> Option<QueuedRemoteRequest>
 /// configuration. Returns `None` if no agent is available.
 fn select_reservation(state: &State, asked: &Reserve) -> Result<Option<Reservation>, Refusal> {
     let needs = &asked.criteria;
-    let is_known = state
-        .routing_config()
-        .is_some_and(|config| config.queues.contains_key(&needs.queue));
+    let is_known =
+        state.routing_config().is_some_and(|config| config.queues.contains_key(&needs.queue));
     let for_wrap_up = matches!(needs.selector, AgentSelector::WrapUp(_));
     if !for_wrap_up && (!is_known || state.meta.config_version < needs.config_version) {
         return Err(Refusal::RoutingConfigBehind {
@@ -464,9 +432,7 @@ fn select_reservation(state: &State, asked: &Reserve) -> Result<Option<Reservati
         AgentSelector::Any => select_available_agent(state, needs),
         AgentSelector::Named(name) | AgentSelector::Returning(name) => {
             select_named_agent(state, name, |agent| {
-                state
-                    .check_can_take(agent, &state.load_of(name), needs.work())
-                    .ok()
+                state.check_can_take(agent, &state.load_of(name), needs.work()).ok()
             })
         }
         AgentSelector::WrapUp(name) => select_named_agent(state, name, |agent| {
@@ -508,11 +474,7 @@ fn select_named_agent<'s>(
     units: impl Fn(&Agent) -> Option<u32>,
 ) -> Option<SelectedAgent<'s>> {
     let agent: &Agent = state.agents.get(name)?;
-    Some((
-        agent,
-        units(agent)?,
-        RoutingAlternatives::single_candidate(),
-    ))
+    Some((agent, units(agent)?, RoutingAlternatives::single_candidate()))
 }
 
 /// Returns true if the requested agent is present, so that it makes sense to wait until they have
@@ -522,10 +484,9 @@ fn is_target_present(state: &State, needs: &RemoteAgentCriteria) -> bool {
         AgentSelector::Any => true,
         AgentSelector::WrapUp(_) | AgentSelector::TakeOver(_) => false,
         AgentSelector::Named(_) => state.may_become_available(needs),
-        AgentSelector::Owner(name) | AgentSelector::Returning(name) => state
-            .agents
-            .get(name)
-            .is_some_and(|agent| agent.is_reachable()),
+        AgentSelector::Owner(name) | AgentSelector::Returning(name) => {
+            state.agents.get(name).is_some_and(|agent| agent.is_reachable())
+        }
     }
 }
 
@@ -559,10 +520,7 @@ pub(super) fn release_reservation(
     if of_cell.is_some_and(|of_cell| of_cell.is_released(offer.n)) {
         return Ok(CommandResult::Nothing);
     }
-    batch.push(Event::ReservationReleased {
-        offer,
-        outcome: message.outcome,
-    });
+    batch.push(Event::ReservationReleased { offer, outcome: message.outcome });
     if let Some(slot) = state.cross_cell.reservation(offer) {
         record_reservation_end(batch, slot, message.outcome);
     }
@@ -575,9 +533,7 @@ fn record_reservation_end(batch: &mut EventBatch<'_>, slot: &Reservation, end: R
     let now = batch.now();
     // Always emit an agent change, so that the agent's stream shows the freed capacity.
     batch.agent_mut(&slot.agent);
-    let current_session = batch
-        .pending_agent(&slot.agent)
-        .and_then(|agent| agent.session);
+    let current_session = batch.pending_agent(&slot.agent).and_then(|agent| agent.session);
     let same_login = current_session == Some(slot.session);
     match end {
         ReservationOutcome::Released => batch.free_local_agent(&slot.agent, false),
@@ -586,9 +542,7 @@ fn record_reservation_end(batch: &mut EventBatch<'_>, slot: &Reservation, end: R
             // Do not count a miss after a leader change. Without a leader, this cell could not tell
             // the other cell why the agent was silent.
             let same_login = same_login && !batch.state.meta.leader.started_since(slot.since);
-            let rules = batch
-                .state
-                .queue_config(batch.state.meta.config_version, &slot.queue);
+            let rules = batch.state.queue_config(batch.state.meta.config_version, &slot.queue);
             let timers = rules.map(|rules| rules.timers.clone()).unwrap_or_default();
             if let Some(agent) = batch.agent_mut(&slot.agent).filter(|_| same_login) {
                 record_miss(agent, (&slot.channel, slot.since), &timers, now);

@@ -27,11 +27,7 @@ pub(crate) struct Work<'a> {
 
 impl RemoteAgentCriteria {
     pub(crate) fn work(&self) -> Work<'_> {
-        Work {
-            queue: &self.queue,
-            channel: &self.channel,
-            residency: &self.residency,
-        }
+        Work { queue: &self.queue, channel: &self.channel, residency: &self.residency }
     }
 }
 

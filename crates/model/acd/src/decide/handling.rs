@@ -44,21 +44,14 @@ pub(super) fn presence(
         (true, _) => None,
         // After a server-side outage, the grace period starts at the latest report, when the
         // customer can reconnect.
-        (false, _) if presence.our_fault => Some(CustomerDisconnect {
-            at: batch.now(),
-            our_fault: true,
-        }),
+        (false, _) if presence.our_fault => {
+            Some(CustomerDisconnect { at: batch.now(), our_fault: true })
+        }
         (false, Some(gone)) => Some(gone),
-        (false, None) => Some(CustomerDisconnect {
-            at: batch.now(),
-            our_fault: false,
-        }),
+        (false, None) => Some(CustomerDisconnect { at: batch.now(), our_fault: false }),
     };
     if gone != conversation.disconnect || !conversation.attached_once {
-        batch.push(Event::CustomerPresence {
-            conversation: conversation.id,
-            disconnect: gone,
-        });
+        batch.push(Event::CustomerPresence { conversation: conversation.id, disconnect: gone });
     }
     Ok(CommandResult::Nothing)
 }
@@ -97,18 +90,13 @@ pub(super) fn note(batch: &mut EventBatch<'_>, note: &Note) -> Result<CommandRes
     match original_note(conversation, note).filter(|_| !mutant!(ForgetRequests)) {
         Some(remark) if remark.body == note.body => return Ok(CommandResult::Nothing),
         Some(_) => {
-            return Err(Refusal::RequestIdReused {
-                request_id: note.request_id.clone(),
-            });
+            return Err(Refusal::RequestIdReused { request_id: note.request_id.clone() });
         }
         None => {}
     }
     match &note.author {
         Actor::Customer => {
-            return Err(Refusal::NotAllowed {
-                actor: "customer",
-                action: "add a remark",
-            });
+            return Err(Refusal::NotAllowed { actor: "customer", action: "add a remark" });
         }
         Actor::Agent { agent, session, .. } => {
             // The leader has checked any other session: see `State::unverified_note_session`.
@@ -146,10 +134,7 @@ pub(super) fn hold(
     };
     put_on_hold(batch, conversation, active, HoldReason::ByAgent);
     let done = CommandResult::Nothing;
-    batch.record_reply(
-        request(conversation, &action.by, &action.request_id, hash),
-        &done,
-    )?;
+    batch.record_reply(request(conversation, &action.by, &action.request_id, hash), &done)?;
     Ok(done)
 }
 
@@ -166,14 +151,10 @@ fn check_owner(
             Ok(())
         }
         Actor::Supervisor { .. } => Ok(()),
-        Actor::Customer => Err(Refusal::NotAllowed {
-            actor: "customer",
-            action: "act as the owner",
-        }),
-        Actor::Bot { .. } => Err(Refusal::NotAllowed {
-            actor: "bot",
-            action: "act as the owner",
-        }),
+        Actor::Customer => {
+            Err(Refusal::NotAllowed { actor: "customer", action: "act as the owner" })
+        }
+        Actor::Bot { .. } => Err(Refusal::NotAllowed { actor: "bot", action: "act as the owner" }),
     }
 }
 
@@ -219,9 +200,8 @@ pub(super) fn resume(
         Some(guest) => request_resume(batch, conversation, guest)?,
         None => {
             let (state, name) = (batch.state, &hold.agent);
-            let agent = batch.pending_agent(name).ok_or(Refusal::AgentNotFound {
-                agent: name.clone(),
-            })?;
+            let agent =
+                batch.pending_agent(name).ok_or(Refusal::AgentNotFound { agent: name.clone() })?;
             let work = state.work_of(conversation);
             let units = match action.by {
                 Actor::Agent { .. } => state.check_can_resume(agent, work)?,
@@ -234,10 +214,7 @@ pub(super) fn resume(
         conversation: conversation.id,
         owner_epoch: conversation.owner_epoch,
     });
-    batch.record_reply(
-        request(conversation, &action.by, &action.request_id, hash),
-        &done,
-    )?;
+    batch.record_reply(request(conversation, &action.by, &action.request_id, hash), &done)?;
     Ok(done)
 }
 
@@ -307,11 +284,7 @@ pub(super) fn resume_handling(
         silence_warned: false,
         lost_handled: false,
     };
-    batch.set_phase(
-        conversation,
-        Phase::Active(active),
-        conversation.owner_epoch,
-    );
+    batch.set_phase(conversation, Phase::Active(active), conversation.owner_epoch);
 }
 
 /// Returns true if the last message, including any added in this step, is not from the customer.
@@ -320,10 +293,7 @@ pub(super) fn awaits_customer(batch: &EventBatch<'_>, conversation: &Conversatio
     let by_us = |item: &Item| Some(item.message()?.author != Author::Customer);
     let mut of_this_step = batch.events.iter().rev();
     let last = of_this_step.find_map(|event| match event {
-        Event::ItemAdded {
-            conversation: id,
-            item,
-        } if *id == conversation.id => by_us(item),
+        Event::ItemAdded { conversation: id, item } if *id == conversation.id => by_us(item),
         _ => None,
     });
     let before = || Some(conversation.last_author()? != Author::Customer);
@@ -362,18 +332,12 @@ pub(super) fn finish_wrap_up(
         }
         Actor::Supervisor { .. } => {}
         Actor::Customer | Actor::Bot { .. } => {
-            return Err(Refusal::NotAllowed {
-                actor: "customer",
-                action: "finish wrap-up",
-            });
+            return Err(Refusal::NotAllowed { actor: "customer", action: "finish wrap-up" });
         }
     }
     end_wrap_up(batch, conversation);
     let done = CommandResult::Nothing;
-    batch.record_final_reply(
-        request(conversation, &action.by, &action.request_id, hash),
-        &done,
-    );
+    batch.record_final_reply(request(conversation, &action.by, &action.request_id, hash), &done);
     Ok(done)
 }
 
@@ -390,17 +354,10 @@ pub(super) fn end_wrap_up(batch: &mut EventBatch<'_>, conversation: &Conversatio
         agent: Some(wrap_up.agent.clone()),
         sealed: None,
     };
-    batch.set_phase(
-        conversation,
-        Phase::Closed(closed),
-        conversation.owner_epoch,
-    );
+    batch.set_phase(conversation, Phase::Closed(closed), conversation.owner_epoch);
     batch.count(conversation, CounterDelta::Handled);
     batch.agent_done(conversation, &wrap_up.agent, true);
-    batch.push(Event::Ended {
-        conversation: conversation.id,
-        how: Ending::Closed,
-    });
+    batch.push(Event::Ended { conversation: conversation.id, how: Ending::Closed });
 }
 
 /// Returns who closed the conversation, according to the transcript.
@@ -418,20 +375,12 @@ pub(super) fn unquarantine(
     unquarantine: &Unquarantine,
 ) -> Result<CommandResult, Refusal> {
     let conversation = find(batch.state, unquarantine.conversation)?;
-    let hash = Fingerprint::new("release")
-        .text(&unquarantine.reason)
-        .hash();
-    let actor = Actor::Supervisor {
-        supervisor: unquarantine.supervisor.clone(),
-    };
+    let hash = Fingerprint::new("release").text(&unquarantine.reason).hash();
+    let actor = Actor::Supervisor { supervisor: unquarantine.supervisor.clone() };
     if let Some(done) = cached_result(conversation, &actor, &unquarantine.request_id, hash)? {
         return Ok(done);
     }
-    check_length(
-        "reason",
-        unquarantine.reason.len(),
-        supervisor::SUPERVISOR_REASON_BYTES_MAX,
-    )?;
+    check_length("reason", unquarantine.reason.len(), supervisor::SUPERVISOR_REASON_BYTES_MAX)?;
     if conversation.quarantined.is_none() || conversation.is_sealed() {
         return Err(wrong_state(conversation));
     }
@@ -441,16 +390,11 @@ pub(super) fn unquarantine(
         &unquarantine.supervisor,
         &unquarantine.reason,
     );
-    batch.push(Event::Unquarantined {
-        conversation: conversation.id,
-    });
+    batch.push(Event::Unquarantined { conversation: conversation.id });
     let ordered =
         supervisor::supervisor_order(&unquarantine.supervisor, &unquarantine.reason, None);
     batch.record_decision(conversation, RoutingMethod::Unquarantined, None, ordered);
     let done = CommandResult::Nothing;
-    batch.record_reply(
-        request(conversation, &actor, &unquarantine.request_id, hash),
-        &done,
-    )?;
+    batch.record_reply(request(conversation, &actor, &unquarantine.request_id, hash), &done)?;
     Ok(done)
 }

@@ -52,10 +52,7 @@ const FULL_RETRY_MS: u64 = 5_000;
 
 pub(super) fn open(batch: &mut EventBatch<'_>, open: &Open) -> Result<CommandResult, Refusal> {
     let state = batch.state;
-    defects::trip(
-        defects::InjectionPoint::Decide,
-        open.display_name.as_bytes(),
-    );
+    defects::trip(defects::InjectionPoint::Decide, open.display_name.as_bytes());
     let record = state.customer(&open.account, &open.customer);
     let rows = record.map_or(&[][..], |record| &record.requests);
     let hash = hash_open(open);
@@ -148,19 +145,10 @@ fn join_conversation(
 
 fn first_message(open: &Open, body: &Body) -> Message {
     let instance = open.instance.as_ref().map(|given| {
-        Box::new(ClientInstance {
-            device: given.device.clone(),
-            counter: given.counter,
-        })
+        Box::new(ClientInstance { device: given.device.clone(), counter: given.counter })
     });
     let id = open.request_id.clone();
-    Message {
-        id,
-        author: Author::Customer,
-        body: body.clone(),
-        sent_ms: open.sent_ms,
-        instance,
-    }
+    Message { id, author: Author::Customer, body: body.clone(), sent_ms: open.sent_ms, instance }
 }
 
 /// Creates a conversation.
@@ -171,42 +159,28 @@ fn create_conversation(
 ) -> Result<Opened, Refusal> {
     let state = batch.state;
     if state.meta.conversations >= CONVERSATIONS_MAX {
-        return Err(Refusal::CellFull {
-            limit: CONVERSATIONS_MAX,
-            retry_after_ms: RETRY_MS,
-        });
+        return Err(Refusal::CellFull { limit: CONVERSATIONS_MAX, retry_after_ms: RETRY_MS });
     }
     state.check_archive_backlog()?;
     let config = state.routing_config().ok_or(Refusal::RoutingConfigBehind {
         version: state.meta.config_version.0,
         retry_after_ms: RETRY_MS,
     })?;
-    let account =
-        config
-            .channel_accounts
-            .get(&open.account)
-            .ok_or_else(|| Refusal::AccountNotFound {
-                account: open.account.to_string(),
-            })?;
+    let account = config
+        .channel_accounts
+        .get(&open.account)
+        .ok_or_else(|| Refusal::AccountNotFound { account: open.account.to_string() })?;
     check_home_cell(state, record, open)?;
     let route = choose_route((state.meta.config_version, config), account, open);
     let queue = route.queue.clone();
     let rules = admit(state, config, &queue, open)?;
-    let mut conversation = new_conversation(
-        batch,
-        record,
-        open,
-        config,
-        &account.channel,
-        (&route, rules),
-    );
+    let mut conversation =
+        new_conversation(batch, record, open, config, &account.channel, (&route, rules));
     if let Some(to) = &open.agent {
         conversation.phase = Phase::Queued(initial_wait_for_agent(batch, &conversation, to)?);
     }
     let conversation = Arc::new(conversation);
-    batch.push(Event::Opened {
-        conversation: conversation.clone(),
-    });
+    batch.push(Event::Opened { conversation: conversation.clone() });
     attributes::record_unknown(batch, &conversation, open);
     let sent = open
         .body
@@ -219,13 +193,7 @@ fn create_conversation(
         text = announce(batch, &conversation, rules, open);
     }
     let sequence = sent.map(|sent| sent.sequence);
-    Ok(Opened {
-        conversation: conversation.id,
-        queue,
-        sequence,
-        existing: false,
-        text,
-    })
+    Ok(Opened { conversation: conversation.id, queue, sequence, existing: false, text })
 }
 
 /// Returns a queue's rules if it accepts a new conversation. An asynchronous conversation may wait
@@ -253,12 +221,7 @@ fn announce(
     if open.agent.is_some() {
         if let Some(agent) = conversation.exclusive_agent().cloned() {
             let order = classify::system_order("", None);
-            batch.record_decision(
-                conversation,
-                RoutingMethod::ToPersonalQueue,
-                Some(agent),
-                order,
-            );
+            batch.record_decision(conversation, RoutingMethod::ToPersonalQueue, Some(agent), order);
         }
         return Arc::default();
     }
@@ -283,9 +246,7 @@ fn check_home_cell(
     if is_home_cell_of && (busy_in.is_none() || busy_in == open.cleared_by_cell) {
         return Ok(());
     }
-    Err(Refusal::WrongCell {
-        retry_after_ms: RETRY_MS,
-    })
+    Err(Refusal::WrongCell { retry_after_ms: RETRY_MS })
 }
 
 /// Refuses a new conversation outside its queue's opening hours. Conversations that start with a
@@ -408,9 +369,7 @@ pub(super) fn active_queue_rules<'s>(
     queue: &QueueId,
 ) -> Result<&'s QueueConfig, Refusal> {
     let rules = state.queue_config(state.meta.config_version, queue);
-    rules.ok_or_else(|| Refusal::QueueNotFound {
-        queue: queue.clone(),
-    })
+    rules.ok_or_else(|| Refusal::QueueNotFound { queue: queue.clone() })
 }
 
 /// Returns a queue's rules if it can accept another conversation. A paused or full queue produces a
@@ -420,12 +379,8 @@ pub(super) fn check_queue<'p>(
     config: &'p RoutingConfig,
     queue: &QueueId,
 ) -> Result<&'p QueueConfig, Refusal> {
-    let rules = config
-        .queues
-        .get(queue)
-        .ok_or_else(|| Refusal::QueueNotFound {
-            queue: queue.clone(),
-        })?;
+    let rules =
+        config.queues.get(queue).ok_or_else(|| Refusal::QueueNotFound { queue: queue.clone() })?;
     if state.is_paused(queue) {
         return Err(Refusal::QueuePaused {
             queue: queue.clone(),
@@ -471,32 +426,18 @@ fn shared_names(
     queue: &QueueId,
 ) -> SharedNames {
     let language = open.language.as_ref();
-    let language = language.map(|tag| {
-        config
-            .languages
-            .get_key_value(tag)
-            .map_or(tag, |(known, _)| known)
-    });
+    let language =
+        language.map(|tag| config.languages.get_key_value(tag).map_or(tag, |(known, _)| known));
     SharedNames {
         account: config
             .channel_accounts
             .get_key_value(&open.account)
             .map_or(&open.account, |(known, _)| known)
             .clone(),
-        customer: record
-            .map_or(&open.customer, |record| &record.customer)
-            .clone(),
-        site: config
-            .sites
-            .get_key_value(&open.site)
-            .map_or(&open.site, |(known, _)| known)
-            .clone(),
+        customer: record.map_or(&open.customer, |record| &record.customer).clone(),
+        site: config.sites.get_key_value(&open.site).map_or(&open.site, |(known, _)| known).clone(),
         language: language.cloned(),
-        queue: config
-            .queues
-            .get_key_value(queue)
-            .map_or(queue, |(known, _)| known)
-            .clone(),
+        queue: config.queues.get_key_value(queue).map_or(queue, |(known, _)| known).clone(),
     }
 }
 
@@ -513,10 +454,7 @@ fn new_conversation(
     let last_agent = open.last_agent.clone().filter(|_| rules.sticky.is_some());
     let queue_record = batch.state.queues.get(route.queue);
     Conversation {
-        id: ConversationId {
-            cell: meta.cell,
-            index: meta.applied,
-        },
+        id: ConversationId { cell: meta.cell, index: meta.applied },
         tenant: config.tenant.clone(),
         account: names.account,
         customer: names.customer,
@@ -524,11 +462,7 @@ fn new_conversation(
         channel: channel.clone(),
         site: names.site,
         language: names.language,
-        topics: open
-            .topics
-            .iter()
-            .map(|topic| topic.as_str().into())
-            .collect(),
+        topics: open.topics.iter().map(|topic| topic.as_str().into()).collect(),
         attributes: attributes::declared_only(config, open),
         unclassified: open.body.is_none() && open.queue.is_none() && open.agent.is_none(),
         synthetic: open.synthetic,
@@ -572,11 +506,9 @@ fn new_conversation(
 fn first_phase(state: &State, open: &Open, queue: (&ChannelId, &QueueConfig)) -> Phase {
     match open.bot_first {
         true => Phase::Bot,
-        false => Phase::Queued(last_agent_wait(
-            state,
-            (&open.account, open.last_agent.as_ref()),
-            queue,
-        )),
+        false => {
+            Phase::Queued(last_agent_wait(state, (&open.account, open.last_agent.as_ref()), queue))
+        }
     }
 }
 
@@ -597,10 +529,7 @@ pub(super) fn last_agent_wait(
         !agent.retired && site_allowed && is_eligible(agent, &rules.requires)
     });
     let (Some(sticky), Some(agent)) = (sticky, found) else {
-        return Waiting {
-            prefer: None,
-            exclusivity: Exclusivity::No,
-        };
+        return Waiting { prefer: None, exclusivity: Exclusivity::No };
     };
     let is_available = match sticky.only_if {
         _ if agent.shift != Shift::On => false,
@@ -612,16 +541,10 @@ pub(super) fn last_agent_wait(
         StickyCondition::LoggedIn => agent.is_reachable(),
     };
     let exclusivity = match is_available && sticky.wait_ms > 0 {
-        true => Exclusivity::For {
-            since: state.meta.now,
-            ms: sticky.wait_ms,
-        },
+        true => Exclusivity::For { since: state.meta.now, ms: sticky.wait_ms },
         false => Exclusivity::No,
     };
-    Waiting {
-        prefer: Some(agent.name.clone()),
-        exclusivity,
-    }
+    Waiting { prefer: Some(agent.name.clone()), exclusivity }
 }
 
 /// Adds the queue's greeting, or its no-agents notice, to the transcript of a newly queued
@@ -641,13 +564,7 @@ fn add_greeting(
         (NoticeKind::NoAgents, &rules.texts.no_agents)
     };
     if !text.is_empty() {
-        batch.push_item(
-            conversation,
-            ItemKind::Notice {
-                kind,
-                text: text.clone(),
-            },
-        );
+        batch.push_item(conversation, ItemKind::Notice { kind, text: text.clone() });
     }
     text.clone()
 }
@@ -657,9 +574,7 @@ pub(super) fn hand_off(
     hand_off: &HandOff,
 ) -> Result<CommandResult, Refusal> {
     let conversation = find(batch.state, hand_off.conversation)?;
-    let bot = Actor::Bot {
-        owner_epoch: hand_off.owner_epoch,
-    };
+    let bot = Actor::Bot { owner_epoch: hand_off.owner_epoch };
     let hash = Fingerprint::new("hand-off").hash();
     if let Some(done) = cached_result(conversation, &bot, &hand_off.request_id, hash)? {
         return Ok(done);
@@ -690,9 +605,6 @@ pub(super) fn hand_off(
     batch.count(conversation, CounterDelta::Entered);
     add_greeting(batch, conversation, rules, false);
     let done = CommandResult::Nothing;
-    batch.record_reply(
-        request(conversation, &bot, &hand_off.request_id, hash),
-        &done,
-    )?;
+    batch.record_reply(request(conversation, &bot, &hand_off.request_id, hash), &done)?;
     Ok(done)
 }

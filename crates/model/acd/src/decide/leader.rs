@@ -32,11 +32,7 @@ pub(super) fn started(batch: &mut EventBatch<'_>, started: &LeaderStarted) -> Co
     };
     let since_ms = batch.now().plus_ms(moved_ms).since_ms(leader.started_at);
     let quick = leader.starts > 0 && since_ms < SERIES_GAP_MS;
-    let series = if quick {
-        leader.series.saturating_add(1)
-    } else {
-        1
-    };
+    let series = if quick { leader.series.saturating_add(1) } else { 1 };
     let full = series < SERIES_UNSTABLE;
     batch.push(Event::LeaderStarted {
         series,
@@ -71,9 +67,7 @@ pub(super) fn hold_buckets(
 ) -> CommandResult {
     let held = batch.state.meta.buckets.as_deref();
     if held.is_none_or(|held| !held.covers(buckets)) {
-        batch.push(Event::BucketsAssigned {
-            buckets: buckets.clone(),
-        });
+        batch.push(Event::BucketsAssigned { buckets: buckets.clone() });
     }
     CommandResult::Nothing
 }

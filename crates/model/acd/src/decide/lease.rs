@@ -54,14 +54,9 @@ impl State {
     /// Returns how long, in milliseconds, an agent may be silent before the leader proposes
     /// `Suspect`. `our_fault` means that the agent's edge is unreachable.
     pub fn suspect_timeout_ms(&self, our_fault: bool) -> u64 {
-        let usual = self
-            .routing_config()
-            .map_or(15_000, |config| config.policy.agent_suspect_timeout_ms);
-        if our_fault {
-            usual.min(EDGE_DOWN_SUSPECT_MS)
-        } else {
-            usual
-        }
+        let usual =
+            self.routing_config().map_or(15_000, |config| config.policy.agent_suspect_timeout_ms);
+        if our_fault { usual.min(EDGE_DOWN_SUSPECT_MS) } else { usual }
     }
 
     /// Returns how long, in milliseconds, an agent may be silent before the leader proposes `Lost`.
@@ -73,12 +68,9 @@ impl State {
     /// `on_agent_lost` policy is due for any of their conversations.
     pub fn is_lost_work_due(&self, name: &AgentId, now: CellTime) -> bool {
         let lost = self.agent(name);
-        lost.filter(|agent| agent.lease == LeaseState::Lost)
-            .is_some_and(|agent| {
-                !self
-                    .overdue_conversations(name, (agent.silent_since, now), true)
-                    .is_empty()
-            })
+        lost.filter(|agent| agent.lease == LeaseState::Lost).is_some_and(|agent| {
+            !self.overdue_conversations(name, (agent.silent_since, now), true).is_empty()
+        })
     }
 
     /// Returns how long an agent may be silent before they count as lost: `usual_ms`, or the
@@ -117,9 +109,7 @@ impl State {
                 }
                 _ => false,
             };
-            let usual_ms = self
-                .rules(conversation)
-                .map_or(0, |rules| rules.timers.agent_lost_ms);
+            let usual_ms = self.rules(conversation).map_or(0, |rules| rules.timers.agent_lost_ms);
             let lost_ms = self.effective_lost_timeout_ms(usual_ms, our_fault);
             let due = self.meta.leader.extended_deadline(silent_since, lost_ms);
             is_pending && due <= now
@@ -184,13 +174,9 @@ pub(super) fn lease(batch: &mut EventBatch<'_>, lease: &Lease) -> Result<Command
 
 fn check_leader_grace_period(batch: &EventBatch<'_>) -> Result<(), Refusal> {
     let leader = &batch.state.meta.leader;
-    let heartbeat_ms = batch
-        .state
-        .routing_config()
-        .map_or(5_000, |config| config.policy.heartbeat_ms);
-    let earliest = leader
-        .started_at
-        .plus_ms(heartbeat_ms.saturating_mul(HEARTBEATS_MIN));
+    let heartbeat_ms =
+        batch.state.routing_config().map_or(5_000, |config| config.policy.heartbeat_ms);
+    let earliest = leader.started_at.plus_ms(heartbeat_ms.saturating_mul(HEARTBEATS_MIN));
     let retry_after_ms = earliest.since_ms(batch.now());
     if leader.starts > 0 && retry_after_ms > 0 {
         Err(Refusal::LeaseTooEarly { retry_after_ms })
@@ -202,21 +188,15 @@ fn check_leader_grace_period(batch: &EventBatch<'_>) -> Result<(), Refusal> {
 fn conversations_of(batch: &EventBatch<'_>, name: &AgentId) -> Vec<ConversationId> {
     let cell = batch.state.meta.cell;
     let owned = batch.state.local_conversations(name);
-    owned
-        .map(|index| ConversationId {
-            cell,
-            index: *index,
-        })
-        .collect()
+    owned.map(|index| ConversationId { cell, index: *index }).collect()
 }
 
 /// Rescinds all open offers to the given agents.
 pub(super) fn rescind_offers(batch: &mut EventBatch<'_>, names: &[&AgentId]) {
     let state = batch.state;
     let named = names.iter();
-    let ids: BTreeSet<ConversationId> = named
-        .flat_map(|name| conversations_of(batch, name))
-        .collect();
+    let ids: BTreeSet<ConversationId> =
+        named.flat_map(|name| conversations_of(batch, name)).collect();
     for conversation in ids.into_iter().filter_map(|id| find(state, id).ok()) {
         if let Phase::Offered(offered) = &conversation.phase {
             offer::rescind(batch, conversation, offered, names);
@@ -287,19 +267,11 @@ pub(super) fn release_waiting_where(
     wanted: impl Fn(&Conversation) -> bool,
 ) {
     let state = batch.state;
-    let waiting = state
-        .indexes
-        .agents
-        .get(name)
-        .into_iter()
-        .flat_map(|index| index.personal_queue.iter());
+    let waiting =
+        state.indexes.agents.get(name).into_iter().flat_map(|index| index.personal_queue.iter());
     let cell = state.meta.cell;
-    let waiting: Vec<ConversationId> = waiting
-        .map(|key| ConversationId {
-            cell,
-            index: key.index,
-        })
-        .collect();
+    let waiting: Vec<ConversationId> =
+        waiting.map(|key| ConversationId { cell, index: key.index }).collect();
     for conversation in waiting.into_iter().filter_map(|id| find(state, id).ok()) {
         let Phase::Queued(waiting) = &conversation.phase else {
             continue;
@@ -340,10 +312,7 @@ fn mark_suspect(batch: &mut EventBatch<'_>, name: &AgentId, our_fault: bool) {
     if mutant!(SlotFreedBySilence) {
         let (state, end) = (batch.state, ReservationOutcome::Released);
         for offer in state.reservations_of(name) {
-            batch.push(Event::ReservationReleased {
-                offer,
-                outcome: end,
-            });
+            batch.push(Event::ReservationReleased { offer, outcome: end });
         }
     }
 }
@@ -377,17 +346,13 @@ pub(super) fn handle_owner_lost(
     conversation: &Conversation,
     active: &Active,
 ) {
-    let policy = batch
-        .state
-        .rules(conversation)
-        .map_or(OnAgentLost::Requeue, |rules| rules.on_agent_lost);
+    let policy =
+        batch.state.rules(conversation).map_or(OnAgentLost::Requeue, |rules| rules.on_agent_lost);
     match policy {
         OnAgentLost::Hold => put_on_hold(batch, conversation, active, HoldReason::AgentLost),
         OnAgentLost::Requeue => {
-            let waiting = Waiting {
-                prefer: Some(active.agent.clone()),
-                exclusivity: Exclusivity::No,
-            };
+            let waiting =
+                Waiting { prefer: Some(active.agent.clone()), exclusivity: Exclusivity::No };
             batch.requeue(conversation, RequeueReason::AgentLost, waiting);
         }
         OnAgentLost::Notify => batch.push(Event::Warned {
@@ -406,10 +371,7 @@ pub(super) fn handle_owner_lost_on_hold(
     hold: &OnHold,
 ) {
     if batch.state.should_requeue_when_agent_lost(conversation) {
-        let waiting = Waiting {
-            prefer: Some(hold.agent.clone()),
-            exclusivity: Exclusivity::No,
-        };
+        let waiting = Waiting { prefer: Some(hold.agent.clone()), exclusivity: Exclusivity::No };
         batch.requeue(conversation, RequeueReason::AgentLost, waiting);
     }
 }
@@ -417,18 +379,15 @@ pub(super) fn handle_owner_lost_on_hold(
 /// Marks an agent as alive again, and resumes the conversations that were held for them as far as
 /// they may be given work.
 pub(super) fn mark_alive(batch: &mut EventBatch<'_>, name: &AgentId) {
-    let lease = batch
-        .pending_agent(name)
-        .map_or(LeaseState::Gone, |agent| agent.lease);
+    let lease = batch.pending_agent(name).map_or(LeaseState::Gone, |agent| agent.lease);
     if lease == LeaseState::Alive {
         return;
     }
     set_lease(batch, name, LeaseState::Alive, false);
     let state = batch.state;
     let mut load = batch.load(name);
-    for conversation in conversations_of(batch, name)
-        .into_iter()
-        .filter_map(|id| find(state, id).ok())
+    for conversation in
+        conversations_of(batch, name).into_iter().filter_map(|id| find(state, id).ok())
     {
         if let Phase::OnHold(hold) = &conversation.phase
             && hold.reason == HoldReason::AgentLost
@@ -481,11 +440,7 @@ fn reclaim_offered(batch: &mut EventBatch<'_>, name: &AgentId, mut load: Load) {
             load.take(&conversation.channel, units);
             batch.end_offers(conversation, offered, OfferOutcome::Rescinded);
             let waiting = batch.preference_for(conversation, name);
-            batch.set_phase(
-                conversation,
-                Phase::Queued(waiting),
-                conversation.owner_epoch,
-            );
+            batch.set_phase(conversation, Phase::Queued(waiting), conversation.owner_epoch);
         }
     }
 }
@@ -556,16 +511,12 @@ fn hand_over(batch: &mut EventBatch<'_>, name: &AgentId) {
     release_waiting(batch, name, ReleaseScope::All);
     super::wrap_up::end_detached(batch, name, |one| one.remote.is_none());
     let state = batch.state;
-    for conversation in conversations_of(batch, name)
-        .into_iter()
-        .filter_map(|id| find(state, id).ok())
+    for conversation in
+        conversations_of(batch, name).into_iter().filter_map(|id| find(state, id).ok())
     {
         match &conversation.phase {
             Phase::Active(_) => {
-                let waiting = Waiting {
-                    prefer: None,
-                    exclusivity: Exclusivity::No,
-                };
+                let waiting = Waiting { prefer: None, exclusivity: Exclusivity::No };
                 batch.requeue(conversation, RequeueReason::AgentLeft, waiting);
             }
             Phase::OnHold(hold) => requeue_held(batch, conversation, hold),
@@ -579,10 +530,7 @@ fn hand_over(batch: &mut EventBatch<'_>, name: &AgentId) {
 /// customer's reply, unless it was held because the agent was lost.
 pub(super) fn requeue_held(batch: &mut EventBatch<'_>, conversation: &Conversation, hold: &OnHold) {
     if hold.reason == HoldReason::AgentLost || !awaits_customer(batch, conversation) {
-        let waiting = Waiting {
-            prefer: Some(hold.agent.clone()),
-            exclusivity: Exclusivity::No,
-        };
+        let waiting = Waiting { prefer: Some(hold.agent.clone()), exclusivity: Exclusivity::No };
         batch.requeue(conversation, RequeueReason::AgentLeft, waiting);
     }
 }

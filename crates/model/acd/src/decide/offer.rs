@@ -41,11 +41,7 @@ pub(super) fn shown(
         && (offer.id, offer.shown_at) == (shown.offer, None)
     {
         let (conversation, at) = (conversation.id, batch.now());
-        batch.push(Event::OfferAcked {
-            conversation,
-            offer: shown.offer,
-            at,
-        });
+        batch.push(Event::OfferAcked { conversation, offer: shown.offer, at });
     }
     Ok(CommandResult::Nothing)
 }
@@ -55,9 +51,8 @@ fn open_offer<'s>(
     state: &'s State,
     offer_ref: &OfferRef,
 ) -> Result<(&'s Conversation, &'s Offered, &'s Offer), Refusal> {
-    let conversation = state
-        .offered(offer_ref.offer)
-        .ok_or_else(|| late_response_refusal(state, offer_ref))?;
+    let conversation =
+        state.offered(offer_ref.offer).ok_or_else(|| late_response_refusal(state, offer_ref))?;
     let Phase::Offered(offered) = &conversation.phase else {
         return Err(late_response_refusal(state, offer_ref));
     };
@@ -73,15 +68,10 @@ fn open_offer<'s>(
 /// Builds the refusal for a response to an offer that is no longer open.
 fn late_response_refusal(state: &State, offer_ref: &OfferRef) -> Refusal {
     let Some(ended) = state.ended_offer(offer_ref.offer) else {
-        return Refusal::OfferNotFound {
-            offer: offer_ref.offer,
-        };
+        return Refusal::OfferNotFound { offer: offer_ref.offer };
     };
     if ended.agent != offer_ref.agent {
-        return Refusal::OfferNotYours {
-            offer: offer_ref.offer,
-            agent: offer_ref.agent.clone(),
-        };
+        return Refusal::OfferNotYours { offer: offer_ref.offer, agent: offer_ref.agent.clone() };
     }
     let conversation = state.conversation(ended.conversation);
     let owner = conversation.and_then(|found| found.phase.holder().cloned());
@@ -89,11 +79,7 @@ fn late_response_refusal(state: &State, offer_ref: &OfferRef) -> Refusal {
     Refusal::OfferEnded {
         offer: offer_ref.offer,
         outcome: ended.outcome.as_str(),
-        by: if accepted {
-            Some(ended.agent.clone())
-        } else {
-            owner
-        },
+        by: if accepted { Some(ended.agent.clone()) } else { owner },
         late_ms: state.meta.now.since_ms(ended.at),
     }
 }
@@ -105,9 +91,7 @@ fn cached_response(
     id: &RequestId,
     hash: u64,
 ) -> Result<Option<CommandResult>, Refusal> {
-    let ended = state
-        .ended_offer(offer_ref.offer)
-        .map(|ended| ended.conversation);
+    let ended = state.ended_offer(offer_ref.offer).map(|ended| ended.conversation);
     let Some(conversation) = ended.and_then(|id| find(state, id).ok()) else {
         return Ok(None);
     };
@@ -179,14 +163,9 @@ pub(super) fn accept(
         let within = wait_ms <= batch.rules(conversation)?.service_level.threshold_ms;
         batch.count(conversation, CounterDelta::Answered { wait_ms, within });
     }
-    let done = CommandResult::Owned(Owned {
-        conversation: conversation.id,
-        owner_epoch: epoch,
-    });
-    batch.record_reply(
-        request(conversation, &actor(offer_ref), &accept.request_id, hash),
-        &done,
-    )?;
+    let done = CommandResult::Owned(Owned { conversation: conversation.id, owner_epoch: epoch });
+    batch
+        .record_reply(request(conversation, &actor(offer_ref), &accept.request_id, hash), &done)?;
     Ok(done)
 }
 
@@ -195,10 +174,7 @@ pub(super) fn decline(
     decline: &Decline,
 ) -> Result<CommandResult, Refusal> {
     let offer_ref = &decline.offer;
-    let hash = Fingerprint::new("decline")
-        .number(offer_ref.offer.n)
-        .text(&decline.reason)
-        .hash();
+    let hash = Fingerprint::new("decline").number(offer_ref.offer.n).text(&decline.reason).hash();
     if let Some(done) = cached_response(batch.state, offer_ref, &decline.request_id, hash)? {
         return Ok(done);
     }
@@ -208,16 +184,8 @@ pub(super) fn decline(
     clear_missed_offers(batch, &offer_ref.agent);
     batch.end_offer(conversation, offer, OfferOutcome::Declined);
     detect_expiry_spike(batch, conversation, (1, false));
-    let until = batch.now().plus_ms(
-        batch
-            .rules(conversation)?
-            .timers
-            .missed_offer_backoff_max_ms,
-    );
-    let passed = SkippedAgent {
-        agent: offer.agent.clone(),
-        until,
-    };
+    let until = batch.now().plus_ms(batch.rules(conversation)?.timers.missed_offer_backoff_max_ms);
+    let passed = SkippedAgent { agent: offer.agent.clone(), until };
     batch.push(Event::AgentSkipped {
         conversation: conversation.id,
         skipped: passed,
@@ -226,16 +194,11 @@ pub(super) fn decline(
     remove_offers(batch, conversation, offered, &[offer]);
     if let Some(offer) = batch.state.reserved_request(conversation) {
         let end = ReservationOutcome::Answered { handled: false };
-        batch.push(Event::RemoteRequestEnded {
-            offer,
-            outcome: end,
-        });
+        batch.push(Event::RemoteRequestEnded { offer, outcome: end });
     }
     let done = CommandResult::Nothing;
-    batch.record_reply(
-        request(conversation, &actor(offer_ref), &decline.request_id, hash),
-        &done,
-    )?;
+    batch
+        .record_reply(request(conversation, &actor(offer_ref), &decline.request_id, hash), &done)?;
     Ok(done)
 }
 
@@ -290,17 +253,11 @@ pub(super) fn expire(
         missed.filter(|offer| !spike && !is_server_fault(batch.state, offered, offer, tick));
     let missed: Vec<&Offer> = missed.collect();
     let now = batch.now();
-    let timers = batch
-        .rules(conversation)
-        .map(|rules| rules.timers.clone())
-        .unwrap_or_default();
+    let timers = batch.rules(conversation).map(|rules| rules.timers.clone()).unwrap_or_default();
     for offer in missed {
         if let Some(offer) = batch.state.reserved_request(conversation) {
             let end = ReservationOutcome::Missed;
-            batch.push(Event::RemoteRequestEnded {
-                offer,
-                outcome: end,
-            });
+            batch.push(Event::RemoteRequestEnded { offer, outcome: end });
         } else if let Some(agent) = batch.agent_mut(&offer.agent) {
             let which = (&conversation.channel, offered.made_at);
             record_miss(agent, which, &timers, now);
@@ -338,11 +295,7 @@ pub(super) fn record_miss(
     timers: &QueueTimers,
     now: CellTime,
 ) {
-    let at = match agent
-        .backoffs
-        .iter()
-        .position(|pause| pause.channel == *channel)
-    {
+    let at = match agent.backoffs.iter().position(|pause| pause.channel == *channel) {
         Some(at) => at,
         None => {
             agent.backoffs.push(ChannelBackoff {
@@ -370,11 +323,7 @@ pub(super) fn record_miss(
         pause.backoff_ms.saturating_mul(2)
     };
     pause.backoff_ms = pause.backoff_ms.min(timers.missed_offer_backoff_max_ms);
-    pause.until = if pause.backoff_ms == 0 {
-        CellTime(0)
-    } else {
-        now.plus_ms(pause.backoff_ms)
-    };
+    pause.until = if pause.backoff_ms == 0 { CellTime(0) } else { now.plus_ms(pause.backoff_ms) };
     pause.not_responding = pause.misses >= timers.max_missed_offers;
 }
 
@@ -399,15 +348,8 @@ fn detect_expiry_spike(
     let spike = state.is_spike(ended, lapsed);
     let queue = conversation.queue.clone();
     if spike && !was_spiking {
-        batch.push(Event::SpikeChanged {
-            queue: queue.clone(),
-            since: Some(batch.now()),
-        });
-        batch.push(Event::Alarm(Alarm::OfferExpirySpike {
-            queue,
-            expired: lapsed,
-            ended,
-        }));
+        batch.push(Event::SpikeChanged { queue: queue.clone(), since: Some(batch.now()) });
+        batch.push(Event::Alarm(Alarm::OfferExpirySpike { queue, expired: lapsed, ended }));
     } else if !spike && record.spike_since.is_some() {
         batch.push(Event::SpikeChanged { queue, since: None });
     }
@@ -420,10 +362,7 @@ pub(crate) fn clear_ended_spikes(batch: &mut EventBatch<'_>) {
     let state = batch.state;
     for record in state.queues.values() {
         if record.spike_since.is_some() && !state.is_spiking(record) {
-            batch.push(Event::SpikeChanged {
-                queue: record.name.clone(),
-                since: None,
-            });
+            batch.push(Event::SpikeChanged { queue: record.name.clone(), since: None });
         }
     }
 }

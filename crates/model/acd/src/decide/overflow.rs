@@ -19,9 +19,7 @@ use types::routing_config::Residency;
 
 pub(super) fn apply_overflow(batch: &mut EventBatch<'_>, action: &OverflowQueue) -> CommandResult {
     let state = batch.state;
-    let rules = state
-        .routing_config()
-        .and_then(|config| config.queues.get(&action.queue));
+    let rules = state.routing_config().and_then(|config| config.queues.get(&action.queue));
     let record = state.queues.get(&action.queue);
     let (Some(rules), Some(record)) = (rules, record) else {
         return CommandResult::Nothing;
@@ -29,23 +27,15 @@ pub(super) fn apply_overflow(batch: &mut EventBatch<'_>, action: &OverflowQueue)
     if action.config_version != state.meta.config_version {
         return CommandResult::Nothing;
     }
-    let steps = action
-        .steps
-        .min(u8::try_from(rules.overflow.len()).unwrap_or(u8::MAX));
+    let steps = action.steps.min(u8::try_from(rules.overflow.len()).unwrap_or(u8::MAX));
     // Residency-restricted overflow is not stored on the queue. The leader repeats it when it sees
     // later conversations with the same restriction.
     if action.within.is_anywhere() && record.overflow_steps != steps {
-        batch.push(Event::QueueOverflowed {
-            queue: action.queue.clone(),
-            steps,
-        });
+        batch.push(Event::QueueOverflowed { queue: action.queue.clone(), steps });
     }
     let below_overflow_step = state.below_overflow_step(&action.queue, steps, &action.within);
     for conversation in below_overflow_step.take(RECLASS_MAX) {
-        batch.push(Event::Overflowed {
-            conversation: conversation.id,
-            steps,
-        });
+        batch.push(Event::Overflowed { conversation: conversation.id, steps });
     }
     CommandResult::Nothing
 }
@@ -100,10 +90,7 @@ impl State {
     /// Returns true if a conversation waiting in `queue` has not yet had its eligible agents
     /// widened to the overflow step that applies to the whole queue.
     pub fn has_pending_overflow(&self, queue: &QueueId) -> bool {
-        let steps = self
-            .queues
-            .get(queue)
-            .map_or(0, |record| record.overflow_steps);
+        let steps = self.queues.get(queue).map_or(0, |record| record.overflow_steps);
         let mut below_overflow_step = self.below_overflow_step(queue, steps, Residency::ANYWHERE);
         steps > 0 && below_overflow_step.next().is_some()
     }

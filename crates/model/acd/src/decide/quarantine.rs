@@ -17,10 +17,7 @@ pub(crate) fn quarantine(batch: &mut EventBatch<'_>, conversation: &Conversation
     if let Phase::Offered(offered) = &conversation.phase {
         batch.end_offers(conversation, offered, OfferOutcome::Rescinded);
     }
-    batch.push(Event::Quarantined {
-        conversation: id,
-        index,
-    });
+    batch.push(Event::Quarantined { conversation: id, index });
     if conversation.phase.owner().is_some() {
         batch.set_owner(conversation, None, batch.state.next_epoch(conversation));
     }
@@ -29,10 +26,7 @@ pub(crate) fn quarantine(batch: &mut EventBatch<'_>, conversation: &Conversation
         Phase::WrapUp(wrap_up) => {
             batch.count(conversation, CounterDelta::Handled);
             batch.agent_done(conversation, &wrap_up.agent, true);
-            batch.push(Event::Ended {
-                conversation: id,
-                how: Ending::Closed,
-            });
+            batch.push(Event::Ended { conversation: id, how: Ending::Closed });
         }
         Phase::Bot | Phase::Queued(_) | Phase::Offered(_) | Phase::OnHold(_) | Phase::Closed(_) => {
         }

@@ -32,8 +32,7 @@ pub(super) fn away(batch: &mut EventBatch<'_>, away: &RemoteAgentPresence) -> Co
     update_kept_conversations(batch, away);
     if away.state == LeaseState::Gone {
         super::wrap_up::end_detached(batch, &away.agent, |one| {
-            one.request()
-                .is_some_and(|offer| away.offers.contains(&offer))
+            one.request().is_some_and(|offer| away.offers.contains(&offer))
         });
     }
     CommandResult::Nothing
@@ -67,10 +66,7 @@ fn update_kept_conversations(batch: &mut EventBatch<'_>, away: &RemoteAgentPrese
             }
             // Reset the flag so that the queue's policy applies again if the agent is lost again.
             (Phase::Active(active), LeaseState::Alive) if active.lost_handled => {
-                let back = Active {
-                    lost_handled: false,
-                    ..active.clone()
-                };
+                let back = Active { lost_handled: false, ..active.clone() };
                 batch.set_phase(conversation, Phase::Active(back), conversation.owner_epoch);
             }
             _ => {}
@@ -95,10 +91,7 @@ fn update_reserved_conversation(
             handle_owner_lost(batch, conversation, active);
         }
         (Phase::Active(_), LeaseState::Gone) => {
-            let waiting = Waiting {
-                prefer: None,
-                exclusivity: Exclusivity::No,
-            };
+            let waiting = Waiting { prefer: None, exclusivity: Exclusivity::No };
             if away.off_shift {
                 add_shift_end_remark(batch, conversation, &away.agent);
             }

@@ -31,26 +31,19 @@ pub(super) fn adopt(
     if versioned.version <= state.meta.config_version {
         return CommandResult::Nothing;
     }
-    let missing: Vec<&AgentId> = state
-        .agents
-        .keys()
-        .filter(|name| !versioned.config.agents.contains_key(*name))
-        .collect();
+    let missing: Vec<&AgentId> =
+        state.agents.keys().filter(|name| !versioned.config.agents.contains_key(*name)).collect();
     rescind_invalid_offers(batch, &versioned.config);
     for name in missing {
         release_waiting(batch, name, ReleaseScope::All);
     }
     release_unservable(batch, &versioned.config);
     requeue_residency_violations(batch, &versioned.config);
-    batch.push(Event::RoutingConfigActivated {
-        config: versioned.clone(),
-    });
+    batch.push(Event::RoutingConfigActivated { config: versioned.clone() });
     for (queue, rules) in &versioned.config.queues {
         let serves = |profile: &AgentProfile| rules.is_eligible(profile);
         if !versioned.config.agents.values().any(serves) {
-            batch.push(Event::Alarm(Alarm::NoEligibleAgents {
-                queue: queue.clone(),
-            }));
+            batch.push(Event::Alarm(Alarm::NoEligibleAgents { queue: queue.clone() }));
         }
     }
     CommandResult::Nothing
@@ -149,10 +142,7 @@ fn requeue_residency_violations(batch: &mut EventBatch<'_>, config: &RoutingConf
                         "transferred automatically: {name} is at site {site}, which may not serve this customer"
                     );
                     batch.push_remark(conversation, Author::System, Body::plaintext(&text));
-                    let waiting = Waiting {
-                        prefer: None,
-                        exclusivity: Exclusivity::No,
-                    };
+                    let waiting = Waiting { prefer: None, exclusivity: Exclusivity::No };
                     batch.requeue(conversation, RequeueReason::AgentLeft, waiting);
                 }
                 Phase::WrapUp(_) => end_wrap_up(batch, conversation),

@@ -30,9 +30,7 @@ pub(super) fn send(batch: &mut EventBatch<'_>, send: &Send) -> Result<CommandRes
     }
     check_not_quarantined(conversation)?;
     if conversation.phase.is_over() {
-        return Err(Refusal::ConversationClosed {
-            conversation: conversation.id,
-        });
+        return Err(Refusal::ConversationClosed { conversation: conversation.id });
     }
     if state.meta.version < BOTS_VERSION || !is_bot_reply_in_queue(conversation, &send.author) {
         check_ownership(state, conversation, &send.author)?;
@@ -61,25 +59,16 @@ pub(crate) fn find_sent_message(
     author: &Author,
     body: &Body,
 ) -> Result<Option<Sent>, Refusal> {
-    let Some(item) = conversation
-        .find_message(id, author)
-        .filter(|_| !mutant!(ForgetMessageIds))
+    let Some(item) = conversation.find_message(id, author).filter(|_| !mutant!(ForgetMessageIds))
     else {
         return Ok(None);
     };
     if item.message().is_some_and(|message| message.body != *body) {
-        return Err(Refusal::RequestIdReused {
-            request_id: id.clone(),
-        });
+        return Err(Refusal::RequestIdReused { request_id: id.clone() });
     }
     let (mut sequence, at, wall_ms) = (item.sequence, item.at, item.wall_ms);
     sequence.0 += u64::from(mutant!(AnswerDiffers));
-    Ok(Some(Sent {
-        conversation: conversation.id,
-        sequence,
-        at,
-        wall_ms,
-    }))
+    Ok(Some(Sent { conversation: conversation.id, sequence, at, wall_ms }))
 }
 
 /// Returns true if a bot replies to a waiting customer and has seen the conversation's last change
@@ -105,11 +94,7 @@ pub(super) fn store_message(
     message: Message,
 ) -> Result<Sent, Refusal> {
     let customer = message.author == Author::Customer;
-    let limit = if customer {
-        CUSTOMER_LIMIT
-    } else {
-        STAFF_LIMIT
-    };
+    let limit = if customer { CUSTOMER_LIMIT } else { STAFF_LIMIT };
     conversation.check_room(limit, message.body.size_bytes())?;
     let is_first_response =
         matches!(message.author, Author::Agent(_)) && conversation.first_response_at.is_none();
@@ -122,26 +107,15 @@ pub(super) fn store_message(
         on_customer_message(batch, conversation);
     }
     let (at, wall_ms) = (batch.now(), batch.state.meta.wall_ms);
-    Ok(Sent {
-        conversation: conversation.id,
-        sequence,
-        at,
-        wall_ms,
-    })
+    Ok(Sent { conversation: conversation.id, sequence, at, wall_ms })
 }
 
 /// Reacts to a customer message: restarts the abandon timeout, and resumes or requeues the
 /// conversation if it is on hold.
 fn on_customer_message(batch: &mut EventBatch<'_>, conversation: &Conversation) {
     if let Some(gone) = conversation.disconnect {
-        let gone = Some(CustomerDisconnect {
-            at: batch.now(),
-            ..gone
-        });
-        batch.push(Event::CustomerPresence {
-            conversation: conversation.id,
-            disconnect: gone,
-        });
+        let gone = Some(CustomerDisconnect { at: batch.now(), ..gone });
+        batch.push(Event::CustomerPresence { conversation: conversation.id, disconnect: gone });
     }
     let Phase::OnHold(hold) = &conversation.phase else {
         return;

@@ -62,9 +62,7 @@ pub(super) fn requeue(
 ) -> Result<CommandResult, Refusal> {
     let conversation = find(batch.state, action.conversation)?;
     let hash = Fingerprint::new("requeue").text(&action.reason).hash();
-    let actor = Actor::Supervisor {
-        supervisor: action.supervisor.clone(),
-    };
+    let actor = Actor::Supervisor { supervisor: action.supervisor.clone() };
     if let Some(done) = cached_result(conversation, &actor, &action.request_id, hash)? {
         return Ok(done);
     }
@@ -77,10 +75,7 @@ pub(super) fn requeue(
     let ordered = supervisor_order(&action.supervisor, &action.reason, None);
     batch.record_decision(conversation, RoutingMethod::Requeued, None, ordered);
     let done = CommandResult::Nothing;
-    batch.record_reply(
-        request(conversation, &actor, &action.request_id, hash),
-        &done,
-    )?;
+    batch.record_reply(request(conversation, &actor, &action.request_id, hash), &done)?;
     Ok(done)
 }
 
@@ -99,10 +94,7 @@ fn check_has_agent(conversation: &Conversation) -> Result<(), Refusal> {
 /// Agents who owned it or had an offer are excluded for as long as after a decline. Otherwise it
 /// would often go straight back to them as the longest idle agent.
 fn return_to_queue(batch: &mut EventBatch<'_>, conversation: &Conversation) -> Result<(), Refusal> {
-    let waiting = Waiting {
-        prefer: None,
-        exclusivity: Exclusivity::No,
-    };
+    let waiting = Waiting { prefer: None, exclusivity: Exclusivity::No };
     match &conversation.phase {
         Phase::Offered(offered) => {
             batch.end_offers(conversation, offered, OfferOutcome::Rescinded);
@@ -132,14 +124,8 @@ fn exclude_agent(
     conversation: &Conversation,
     agent: &AgentId,
 ) -> Result<(), Refusal> {
-    let pause_ms = batch
-        .rules(conversation)?
-        .timers
-        .missed_offer_backoff_max_ms;
-    let passed = SkippedAgent {
-        agent: agent.clone(),
-        until: batch.now().plus_ms(pause_ms),
-    };
+    let pause_ms = batch.rules(conversation)?.timers.missed_offer_backoff_max_ms;
+    let passed = SkippedAgent { agent: agent.clone(), until: batch.now().plus_ms(pause_ms) };
     batch.push(Event::AgentSkipped {
         conversation: conversation.id,
         skipped: passed,
@@ -154,9 +140,7 @@ pub(super) fn assign(
 ) -> Result<CommandResult, Refusal> {
     let conversation = find(batch.state, action.conversation)?;
     let hash = hash_assign(action);
-    let actor = Actor::Supervisor {
-        supervisor: action.supervisor.clone(),
-    };
+    let actor = Actor::Supervisor { supervisor: action.supervisor.clone() };
     if let Some(done) = cached_result(conversation, &actor, &action.request_id, hash)? {
         return Ok(done);
     }
@@ -187,10 +171,7 @@ pub(super) fn assign(
         }
     }
     let done = CommandResult::Nothing;
-    batch.record_reply(
-        request(conversation, &actor, &action.request_id, hash),
-        &done,
-    )?;
+    batch.record_reply(request(conversation, &actor, &action.request_id, hash), &done)?;
     Ok(done)
 }
 
@@ -231,9 +212,7 @@ pub(super) fn check_not_paused(
 }
 
 fn queue_not_found(action: &QueueAction) -> Refusal {
-    Refusal::QueueNotFound {
-        queue: action.queue.clone(),
-    }
+    Refusal::QueueNotFound { queue: action.queue.clone() }
 }
 
 /// Validates a supervisor's action on a queue. Returns the queue record and, if the request is a
@@ -243,10 +222,7 @@ fn validate_queue_action<'s>(
     action: &QueueAction,
     hash: u64,
 ) -> Result<(&'s QueueRecord, Option<CommandResult>), Refusal> {
-    let record = state
-        .queues
-        .get(&action.queue)
-        .ok_or_else(|| queue_not_found(action))?;
+    let record = state.queues.get(&action.queue).ok_or_else(|| queue_not_found(action))?;
     let principal = Principal::Supervisor(action.supervisor.clone());
     let cached = find_reply(&record.requests, &principal, &action.request_id, hash)?;
     if cached.is_none() {
@@ -318,10 +294,7 @@ fn set_queue_override(
         queue_override: Box::new(overridden),
     });
     let done = CommandResult::Nothing;
-    batch.record_reply(
-        queue_request(record, action, &action.request_id, hash),
-        &done,
-    )?;
+    batch.record_reply(queue_request(record, action, &action.request_id, hash), &done)?;
     Ok(done)
 }
 

@@ -30,9 +30,7 @@ pub(crate) fn fire_deadline(batch: &mut EventBatch<'_>, subject: &DeadlineSubjec
                     fire_timer(batch, conversation, timer, tick);
                 }
             }
-            batch.push(Event::DeadlineRescheduled {
-                subject: subject.clone(),
-            });
+            batch.push(Event::DeadlineRescheduled { subject: subject.clone() });
         }
     }
 }
@@ -66,10 +64,7 @@ fn fire_timer(batch: &mut EventBatch<'_>, conversation: &Conversation, timer: Ti
             batch.return_to_queue(conversation, waiting.prefer.clone())
         }
         (Timer::SkipEnds, _) => {
-            batch.push(Event::SkipsExpired {
-                conversation: conversation.id,
-                upto: batch.now(),
-            });
+            batch.push(Event::SkipsExpired { conversation: conversation.id, upto: batch.now() });
         }
         (Timer::Overflow, Phase::Queued(_)) => batch.push(Event::Overflowed {
             conversation: conversation.id,
@@ -85,10 +80,7 @@ fn fire_timer(batch: &mut EventBatch<'_>, conversation: &Conversation, timer: Ti
             warn(batch, conversation, &active.agent, Warning::CustomerSilent)
         }
         (Timer::FirstReplyReclaim, Phase::Active(_) | Phase::OnHold(_)) => {
-            let waiting = Waiting {
-                prefer: None,
-                exclusivity: Exclusivity::No,
-            };
+            let waiting = Waiting { prefer: None, exclusivity: Exclusivity::No };
             batch.requeue(conversation, RequeueReason::NoFirstReply, waiting);
         }
         (Timer::SilenceHold, Phase::Active(active)) => {
@@ -105,10 +97,7 @@ fn fire_timer(batch: &mut EventBatch<'_>, conversation: &Conversation, timer: Ti
         }
         (Timer::Seal, _) => {
             let index = batch.index();
-            batch.push(Event::Sealed {
-                conversation: conversation.id,
-                index,
-            });
+            batch.push(Event::Sealed { conversation: conversation.id, index });
         }
         (Timer::WrapUpTimeout, Phase::WrapUp(_)) => {
             super::handling::end_wrap_up(batch, conversation)
@@ -140,9 +129,5 @@ fn warn(
     agent: &AgentId,
     warning: Warning,
 ) {
-    batch.push(Event::Warned {
-        conversation: conversation.id,
-        agent: agent.clone(),
-        warning,
-    });
+    batch.push(Event::Warned { conversation: conversation.id, agent: agent.clone(), warning });
 }

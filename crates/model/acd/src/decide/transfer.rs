@@ -64,10 +64,7 @@ pub(super) fn transfer(
     }
     batch.count(conversation, CounterDelta::Transferred);
     let done = CommandResult::Nothing;
-    batch.record_reply(
-        request(conversation, &transfer.by, &transfer.request_id, hash),
-        &done,
-    )?;
+    batch.record_reply(request(conversation, &transfer.by, &transfer.request_id, hash), &done)?;
     Ok(done)
 }
 
@@ -79,11 +76,7 @@ fn transfer_order(transfer: &Transfer) -> Result<Box<RoutingDirective>, Refusal>
     };
     let why = match (&transfer.by, &transfer.note) {
         (Actor::Supervisor { .. }, Some(body)) => {
-            check_length(
-                "reason",
-                body.bytes.len(),
-                supervisor::SUPERVISOR_REASON_BYTES_MAX,
-            )?;
+            check_length("reason", body.bytes.len(), supervisor::SUPERVISOR_REASON_BYTES_MAX)?;
             String::from_utf8_lossy(&body.bytes)
         }
         _ => "".into(),
@@ -111,14 +104,8 @@ fn check_may_transfer(
             Ok(())
         }
         Actor::Supervisor { .. } => Ok(()),
-        Actor::Customer => Err(Refusal::NotAllowed {
-            actor: "customer",
-            action: "transfer",
-        }),
-        Actor::Bot { .. } => Err(Refusal::NotAllowed {
-            actor: "bot",
-            action: "transfer",
-        }),
+        Actor::Customer => Err(Refusal::NotAllowed { actor: "customer", action: "transfer" }),
+        Actor::Bot { .. } => Err(Refusal::NotAllowed { actor: "bot", action: "transfer" }),
     }
 }
 
@@ -144,29 +131,18 @@ pub(super) fn transfer_to_queue(
     (found, ordered): (RoutingMethod, Box<RoutingDirective>),
 ) -> Result<(), Refusal> {
     let state = batch.state;
-    let config = state.routing_config().ok_or(Refusal::RoutingConfigBehind {
-        version: 0,
-        retry_after_ms: RETRY_MS,
-    })?;
+    let config = state
+        .routing_config()
+        .ok_or(Refusal::RoutingConfigBehind { version: 0, retry_after_ms: RETRY_MS })?;
     let is_waiting_there = conversation.is_waiting() && conversation.queue == *queue;
     let rules = if is_waiting_there {
-        config
-            .queues
-            .get(queue)
-            .ok_or_else(|| Refusal::QueueNotFound {
-                queue: queue.clone(),
-            })?
+        config.queues.get(queue).ok_or_else(|| Refusal::QueueNotFound { queue: queue.clone() })?
     } else {
         check_queue(state, config, queue)?
     };
     let epoch = batch.state.next_epoch(conversation);
     detach_from_agents(batch, conversation);
-    batch.push_item(
-        conversation,
-        ItemKind::TransferredToQueue {
-            queue: queue.clone(),
-        },
-    );
+    batch.push_item(conversation, ItemKind::TransferredToQueue { queue: queue.clone() });
     batch.set_phase(conversation, Phase::Queued(waiting), epoch);
     batch.push(Event::QueueEntered {
         conversation: conversation.id,
@@ -197,9 +173,7 @@ fn transfer_to_agent(
     ordered: Box<RoutingDirective>,
 ) -> Result<(), Refusal> {
     let name = &to.agent;
-    let item = ItemKind::TransferredToAgent {
-        agent: name.clone(),
-    };
+    let item = ItemKind::TransferredToAgent { agent: name.clone() };
     let epoch = batch.state.next_epoch(conversation);
     match route_to_named_agent(batch, conversation, to)? {
         DirectRouting::Offer { units } => {
@@ -259,10 +233,9 @@ pub(super) fn route_to_named_agent(
     let free = supervisor::check_not_paused(state, conversation, to)
         .and_then(|()| check_target(batch, conversation, to));
     let held = match free {
-        Ok(_) if to.is_remote(state.meta.cell) && !to.wait => Exclusivity::For {
-            since: batch.now(),
-            ms: REMOTE_REQUEST_WAIT_MS,
-        },
+        Ok(_) if to.is_remote(state.meta.cell) && !to.wait => {
+            Exclusivity::For { since: batch.now(), ms: REMOTE_REQUEST_WAIT_MS }
+        }
         Ok(_) if to.is_remote(state.meta.cell) => Exclusivity::PersonalQueue,
         Ok(units) => return Ok(DirectRouting::Offer { units }),
         Err(refusal) if to.wait && can_wait(&refusal) && !is_off_shift => {
@@ -291,10 +264,7 @@ pub(super) fn initial_wait_for_agent(
     let agent = find_agent(state, &to.agent)?;
     check_residency(agent, state.work_of(conversation))?;
     if !state.is_skilled_for(&agent.profile, queue) {
-        return Err(Refusal::AgentNotSkilled {
-            agent: agent.name.clone(),
-            queue: queue.clone(),
-        });
+        return Err(Refusal::AgentNotSkilled { agent: agent.name.clone(), queue: queue.clone() });
     }
     check_can_ever_take(batch, conversation, &agent.name)?;
     let is_working =
@@ -303,10 +273,7 @@ pub(super) fn initial_wait_for_agent(
         true => Exclusivity::PersonalQueue,
         false => Exclusivity::No,
     };
-    Ok(Waiting {
-        prefer: Some(agent.name.clone()),
-        exclusivity,
-    })
+    Ok(Waiting { prefer: Some(agent.name.clone()), exclusivity })
 }
 
 /// Queues a conversation exclusively for one agent and raises its owner epoch, which fences out the
@@ -317,10 +284,7 @@ pub(super) fn wait_for_agent(
     name: &AgentId,
     exclusivity: Exclusivity,
 ) {
-    let waiting = Waiting {
-        prefer: Some(name.clone()),
-        exclusivity,
-    };
+    let waiting = Waiting { prefer: Some(name.clone()), exclusivity };
     let epoch = batch.state.next_epoch(conversation);
     batch.set_phase(conversation, Phase::Queued(waiting), epoch);
 }
@@ -333,15 +297,9 @@ pub(super) fn direct_match(
     (method, ordered): (RoutingMethod, Box<RoutingDirective>),
 ) -> Result<Match, Refusal> {
     let session = batch.state.agents.get(name).and_then(|agent| agent.session);
-    let session = session.ok_or_else(|| Refusal::AgentNotLoggedIn {
-        agent: name.clone(),
-    })?;
+    let session = session.ok_or_else(|| Refusal::AgentNotLoggedIn { agent: name.clone() })?;
     Ok(Match {
-        target: OfferTarget {
-            agent: name.clone(),
-            session,
-            units,
-        },
+        target: OfferTarget { agent: name.clone(), session, units },
         simultaneous: Vec::new(),
         method,
         alternatives: RoutingAlternatives::single_candidate(),
@@ -364,11 +322,7 @@ fn check_can_ever_take(
     if ever {
         Ok(())
     } else {
-        Err(super::handling::no_free_units_refusal(
-            batch.state,
-            name,
-            &conversation.channel,
-        ))
+        Err(super::handling::no_free_units_refusal(batch.state, name, &conversation.channel))
     }
 }
 
@@ -429,11 +383,7 @@ pub(super) fn check_may_serve(
 
 fn find_agent<'s>(state: &'s State, name: &AgentId) -> Result<&'s Agent, Refusal> {
     let agent = state.agents.get(name).filter(|agent| !agent.retired);
-    agent
-        .map(|agent| &**agent)
-        .ok_or_else(|| Refusal::AgentNotFound {
-            agent: name.clone(),
-        })
+    agent.map(|agent| &**agent).ok_or_else(|| Refusal::AgentNotFound { agent: name.clone() })
 }
 
 /// Returns the capacity units that the conversation needs from the target agent, or the reason for
@@ -470,22 +420,12 @@ impl State {
         let (id, by, request_id, hash) = match command {
             Command::Transfer(action) => {
                 let by = action.by.clone();
-                (
-                    action.conversation,
-                    by,
-                    &action.request_id,
-                    hash_transfer(action),
-                )
+                (action.conversation, by, &action.request_id, hash_transfer(action))
             }
             Command::Assign(action) => {
                 let supervisor = action.supervisor.clone();
                 let by = Actor::Supervisor { supervisor };
-                (
-                    action.conversation,
-                    by,
-                    &action.request_id,
-                    hash_assign(action),
-                )
+                (action.conversation, by, &action.request_id, hash_assign(action))
             }
             _ => return false,
         };
@@ -512,11 +452,7 @@ impl State {
         channel: &ChannelId,
     ) -> Result<u32, Refusal> {
         let agent = find_agent(self, name)?;
-        let work = Work {
-            queue,
-            channel,
-            residency: Residency::ANYWHERE,
-        };
+        let work = Work { queue, channel, residency: Residency::ANYWHERE };
         self.check_can_take(agent, &self.load_of(name), work)
     }
 
@@ -532,11 +468,7 @@ impl State {
         channel: &ChannelId,
     ) -> Result<(), Refusal> {
         if to.take_over {
-            let work = Work {
-                queue,
-                channel,
-                residency: Residency::ANYWHERE,
-            };
+            let work = Work { queue, channel, residency: Residency::ANYWHERE };
             let agent = find_agent(self, &to.agent)?;
             return self.check_can_take_over(agent, work).map(drop);
         }

@@ -169,10 +169,7 @@ pub(super) fn on_reservation_reply(
         return;
     };
     // The agent may have signed in again while the conversation was on hold.
-    wrap_up.remote = Some(RemoteWrapUp {
-        request: offer,
-        session: *session,
-    });
+    wrap_up.remote = Some(RemoteWrapUp { request: offer, session: *session });
     let conversation = wrap_up.conversation;
     batch.push(Event::RemoteWrapUpChanged {
         offer,
@@ -190,18 +187,13 @@ pub(super) fn check_may_finish(
 ) -> Result<(), Refusal> {
     let remaining_ms = ends_at.since_ms(now);
     if mode == WrapUpMode::TimeBoxedWithoutExit && remaining_ms > 0 {
-        return Err(Refusal::WrapUpNotOver {
-            conversation,
-            remaining_ms,
-        });
+        return Err(Refusal::WrapUpNotOver { conversation, remaining_ms });
     }
     Ok(())
 }
 
 fn finish_fingerprint(action: &OwnerAction) -> u64 {
-    Fingerprint::new("finish")
-        .number(action.conversation.index.0)
-        .hash()
+    Fingerprint::new("finish").number(action.conversation.index.0).hash()
 }
 
 /// Finishes the calling agent's detached wrap-up. Returns `None` if they have none for the
@@ -223,16 +215,8 @@ pub(super) fn finish_detached(
     };
     let (principal, payload_hash) = (Principal::Agent(agent.clone()), finish_fingerprint(action));
     // Refuses a request ID that the agent used for something else.
-    find_reply(
-        &record.requests,
-        &principal,
-        &action.request_id,
-        payload_hash,
-    )?;
-    if wrap_up
-        .remote
-        .is_none_or(|remote| *session < remote.session)
-    {
+    find_reply(&record.requests, &principal, &action.request_id, payload_hash)?;
+    if wrap_up.remote.is_none_or(|remote| *session < remote.session) {
         check_session(state, agent, *session)?;
     }
     let ends_at = wrap_up.since.plus_ms(wrap_up.limit_ms);
@@ -274,17 +258,9 @@ impl State {
         let Actor::Agent { agent, .. } = &action.by else {
             return false;
         };
-        let rows = self
-            .agents
-            .get(agent)
-            .map_or(&[][..], |found| &found.requests);
+        let rows = self.agents.get(agent).map_or(&[][..], |found| &found.requests);
         let principal = Principal::Agent(agent.clone());
-        let found = find_reply(
-            rows,
-            &principal,
-            &action.request_id,
-            finish_fingerprint(action),
-        );
+        let found = find_reply(rows, &principal, &action.request_id, finish_fingerprint(action));
         matches!(found, Ok(Some(_)))
     }
 }

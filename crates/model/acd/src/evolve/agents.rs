@@ -112,14 +112,9 @@ impl State {
         (queue, channel): (&QueueId, Option<&ChannelId>),
     ) {
         let (index, now) = (self.meta.applied, self.meta.now);
-        let ramps = self
-            .agents
-            .get(name)
-            .is_some_and(|agent| agent.ramp.is_some());
+        let ramps = self.agents.get(name).is_some_and(|agent| agent.ramp.is_some());
         let cost = channel.map_or(0, |channel| self.channel(channel).cost);
-        let ramp_ms = self
-            .routing_config()
-            .map_or(0, |config| config.policy.login_ramp_up_ms);
+        let ramp_ms = self.routing_config().map_or(0, |config| config.policy.login_ramp_up_ms);
         let keeps_ramping =
             ramps && ramp_ms > 0 && !self.has_reached_average_load(name, queue, cost);
         if let Some(agent) = self.agent_mut(name) {
@@ -136,19 +131,13 @@ impl State {
     fn has_reached_average_load(&self, name: &AgentId, queue: &QueueId, units: u32) -> bool {
         let rules = self.queue_config(self.meta.config_version, queue);
         let requires = rules.map_or(&[][..], |rules| &rules.requires);
-        let mut all = LoadRatio {
-            used: 0,
-            capacity: 0,
-        };
+        let mut all = LoadRatio { used: 0, capacity: 0 };
         let mut own = LoadRatio::NONE;
         for agent in self.agents.values() {
             let used = self.load_of(&agent.name).used;
             let capacity = agent.profile.capacity;
             if agent.name == *name {
-                own = LoadRatio {
-                    used: used.saturating_add(units),
-                    capacity,
-                };
+                own = LoadRatio { used: used.saturating_add(units), capacity };
             } else if agent.is_reachable() && agent.wants_work() && is_eligible(agent, requires) {
                 all.used = all.used.saturating_add(used);
                 all.capacity = all.capacity.saturating_add(capacity);
@@ -179,10 +168,9 @@ impl State {
             return;
         }
         // The amount by which cell time jumped forward also counts as time without a leader.
-        leader.extensions.push(TimerExtension {
-            at: now,
-            ms: without_leader_ms.saturating_add(moved_ms),
-        });
+        leader
+            .extensions
+            .push(TimerExtension { at: now, ms: without_leader_ms.saturating_add(moved_ms) });
         if leader.extensions.len() > EXTENSIONS_MAX {
             let oldest = leader.extensions.remove(0);
             leader.extensions[0].ms = leader.extensions[0].ms.saturating_add(oldest.ms);

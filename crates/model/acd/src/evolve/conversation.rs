@@ -88,10 +88,7 @@ impl State {
         let after = ConversationEntries::from_conversation(self, found);
         if found.phase.is_over() && !was_over {
             self.meta.open = self.meta.open.saturating_sub(1);
-            let (id, at) = (
-                found.id,
-                CustomerRecordKey::new(&found.account, &found.customer),
-            );
+            let (id, at) = (found.id, CustomerRecordKey::new(&found.account, &found.customer));
             if let Some(customer) = self.customers.get_mut(&at)
                 && customer.open == Some(id)
             {
@@ -179,22 +176,12 @@ impl State {
     }
 
     pub(super) fn enter_queue(&mut self, event: &Event) {
-        let Event::QueueEntered {
-            conversation,
-            queue,
-            pinned,
-            priority,
-            boost_ms,
-            first,
-            at,
-        } = event
+        let Event::QueueEntered { conversation, queue, pinned, priority, boost_ms, first, at } =
+            event
         else {
             return;
         };
-        let widened = self
-            .queues
-            .get(queue)
-            .map_or(0, |record| record.overflow_steps);
+        let widened = self.queues.get(queue).map_or(0, |record| record.overflow_steps);
         self.cancel_pending_request(conversation.index);
         self.update_conversation(conversation.index, |record| {
             record.queue = queue.clone();
@@ -253,9 +240,7 @@ impl State {
             if let Some(decision) = offered.filter(|_| !reason.is_empty()) {
                 Arc::make_mut(decision).declined = Some(reason.into());
             }
-            record
-                .skipped_agents
-                .retain(|old| old.agent != passed.agent);
+            record.skipped_agents.retain(|old| old.agent != passed.agent);
             if record.skipped_agents.len() >= SKIPPED_AGENTS_MAX {
                 record.skipped_agents.remove(0);
             }
@@ -370,10 +355,7 @@ impl State {
                     sealed: None,
                 }),
                 Phase::Closed(closed) => Phase::Closed(closed),
-                _ => Phase::Queued(Waiting {
-                    prefer: None,
-                    exclusivity: Exclusivity::No,
-                }),
+                _ => Phase::Queued(Waiting { prefer: None, exclusivity: Exclusivity::No }),
             };
         });
     }
@@ -416,9 +398,6 @@ impl State {
 impl QueueSortKey {
     /// Returns the ID of the conversation at this queue position.
     pub fn conversation(&self, state: &State) -> ConversationId {
-        ConversationId {
-            cell: state.meta.cell,
-            index: self.index,
-        }
+        ConversationId { cell: state.meta.cell, index: self.index }
     }
 }

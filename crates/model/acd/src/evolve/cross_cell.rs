@@ -18,29 +18,16 @@ use types::ids::{CellId, LogIndex, OfferId};
 impl State {
     pub(super) fn evolve_cross_cell(&mut self, event: &Event) {
         match event {
-            Event::RemoteRequestStarted {
-                offer,
-                conversation,
-                only_agent,
-                queued,
-                selection,
-            } => {
+            Event::RemoteRequestStarted { offer, conversation, only_agent, queued, selection } => {
                 let stage = RemoteRequestStage::Pending {
                     only_agent: only_agent.clone(),
                     queued: *queued,
                     selection: selection.clone(),
                 };
                 self.start_remote_request(*offer, conversation.index, stage);
-                self.indexes
-                    .pending_requests
-                    .insert(conversation.index, *offer);
+                self.indexes.pending_requests.insert(conversation.index, *offer);
             }
-            Event::RemoteAgentReserved {
-                offer,
-                conversation,
-                agent,
-                session,
-            } => {
+            Event::RemoteAgentReserved { offer, conversation, agent, session } => {
                 let guest = RemoteAgent {
                     cell: offer.agent_cell,
                     agent: agent.clone(),
@@ -48,19 +35,12 @@ impl State {
                     request_number: Some(offer.n),
                 };
                 self.set_request_stage(*offer, RemoteRequestStage::Reserved);
-                self.cross_cell_mut()
-                    .remote_agents
-                    .insert(conversation.index, guest);
+                self.cross_cell_mut().remote_agents.insert(conversation.index, guest);
             }
             Event::RemoteRequestEnded { offer, outcome } => {
                 self.end_remote_request(*offer, *outcome)
             }
-            Event::RemoteWrapUpChanged {
-                offer,
-                conversation,
-                agent,
-                reserved,
-            } => {
+            Event::RemoteWrapUpChanged { offer, conversation, agent, reserved } => {
                 let (agent, reserved) = (agent.clone(), *reserved);
                 self.set_wrap_up_request(
                     *offer,
@@ -69,16 +49,12 @@ impl State {
                 );
             }
             Event::RemoteRequestReleased { offer } => self.remove_remote_request(*offer),
-            Event::ReservationAnswered {
-                offer,
-                released_below,
-                reservation,
-            } => self.record_reservation_response(*offer, *released_below, reservation.as_deref()),
-            Event::RemoteRequestQueued {
-                offer,
-                released_below,
-                request: position,
-            } => self.enqueue_remote_request(*offer, *released_below, position),
+            Event::ReservationAnswered { offer, released_below, reservation } => {
+                self.record_reservation_response(*offer, *released_below, reservation.as_deref())
+            }
+            Event::RemoteRequestQueued { offer, released_below, request: position } => {
+                self.enqueue_remote_request(*offer, *released_below, position)
+            }
             Event::ReservationReleased { offer, .. } => self.free_reservation(*offer),
             _ => {}
         }
@@ -90,15 +66,8 @@ impl State {
         conversation: LogIndex,
         stage: RemoteRequestStage,
     ) {
-        let remote_request = RemoteAgentRequest {
-            conversation,
-            since: self.meta.now,
-            stage,
-        };
-        let of_cell = self
-            .cross_cell_mut()
-            .remote_requests
-            .entry(offer.agent_cell);
+        let remote_request = RemoteAgentRequest { conversation, since: self.meta.now, stage };
+        let of_cell = self.cross_cell_mut().remote_requests.entry(offer.agent_cell);
         let of_cell = of_cell.or_default();
         of_cell.last_number = of_cell.last_number.max(offer.n);
         of_cell.live.insert(offer.n, remote_request);
@@ -123,10 +92,7 @@ impl State {
     }
 
     fn set_request_stage(&mut self, offer: OfferId, stage: RemoteRequestStage) {
-        let of_cell = self
-            .cross_cell_mut()
-            .remote_requests
-            .get_mut(&offer.agent_cell);
+        let of_cell = self.cross_cell_mut().remote_requests.get_mut(&offer.agent_cell);
         let remote_request = of_cell.and_then(|of_cell| of_cell.live.get_mut(&offer.n));
         if let Some(remote_request) = remote_request {
             let conversation = remote_request.conversation;
@@ -161,11 +127,7 @@ impl State {
 
     fn remove_remote_request(&mut self, offer: OfferId) {
         self.set_request_stage(offer, RemoteRequestStage::Reserved);
-        if let Some(of_cell) = self
-            .cross_cell_mut()
-            .remote_requests
-            .get_mut(&offer.agent_cell)
-        {
+        if let Some(of_cell) = self.cross_cell_mut().remote_requests.get_mut(&offer.agent_cell) {
             of_cell.live.remove(&offer.n);
         }
     }
@@ -199,9 +161,7 @@ impl State {
             let class = self.class_for(&kind);
             self.indexes.classes.join(class, &kind, position.key);
         }
-        self.indexes
-            .queued_requests
-            .insert(position.key.index, offer);
+        self.indexes.queued_requests.insert(position.key.index, offer);
     }
 
     /// Removes another cell's request from the queue in which it waits, if any.
@@ -227,8 +187,7 @@ impl State {
     /// cells send them again.
     pub(super) fn dequeue_all_remote_requests(&mut self) {
         let all: Vec<OfferId> = self.indexes.queued_requests.values().copied().collect();
-        all.into_iter()
-            .for_each(|offer| self.dequeue_remote_request(offer));
+        all.into_iter().for_each(|offer| self.dequeue_remote_request(offer));
     }
 
     fn record_reservation_response(
@@ -261,11 +220,7 @@ impl State {
 
     fn free_reservation(&mut self, offer: OfferId) {
         self.dequeue_remote_request(offer);
-        let of_cell = self
-            .cross_cell_mut()
-            .reservations
-            .entry(offer.cell)
-            .or_default();
+        let of_cell = self.cross_cell_mut().reservations.entry(offer.cell).or_default();
         let slot = match mutant!(SettledSlotStays) {
             true => None,
             false => of_cell.live.remove(&offer.n),
@@ -298,10 +253,8 @@ impl State {
             return;
         };
         if let Some(offer) = self.indexes.pending_requests.get(&index).copied()
-            && let Some(RemoteRequestStage::Pending { only_agent, .. }) = self
-                .cross_cell
-                .remote_request(offer)
-                .map(|remote_request| &remote_request.stage)
+            && let Some(RemoteRequestStage::Pending { only_agent, .. }) =
+                self.cross_cell.remote_request(offer).map(|remote_request| &remote_request.stage)
             && !self.needs_agent(&found, only_agent.as_ref())
             && !mutant!(GrantForWhoIsServed)
         {
@@ -313,10 +266,7 @@ impl State {
         let Some(guest) = self.remote_agent(index) else {
             return;
         };
-        let takes = found
-            .phase
-            .capacity_users()
-            .any(|(agent, _)| *agent == guest.agent);
+        let takes = found.phase.capacity_users().any(|(agent, _)| *agent == guest.agent);
         let owns = found.phase.owner() == Some(&guest.agent);
         let held = self.reserved_request(&found);
         let ends = !takes && !mutant!(ClaimOutlivesWork);
@@ -333,9 +283,7 @@ impl State {
         let across = self.cross_cell.clone();
         for (offer, remote_request) in across.all_remote_requests(self.meta.cell) {
             if matches!(remote_request.stage, RemoteRequestStage::Pending { .. }) {
-                self.indexes
-                    .pending_requests
-                    .insert(remote_request.conversation, offer);
+                self.indexes.pending_requests.insert(remote_request.conversation, offer);
             }
             if !remote_request.stage.is_reserved() {
                 self.indexes.requests_to_send.insert(offer);

@@ -16,10 +16,7 @@ impl State {
     pub(super) fn give_region(&mut self, region: &SiteId) {
         // A cell without a bucket assignment serves all customers.
         let held = self.meta.buckets.get_or_insert_with(|| {
-            Box::new(OwnedBuckets {
-                owns_unlisted_regions: true,
-                ..OwnedBuckets::default()
-            })
+            Box::new(OwnedBuckets { owns_unlisted_regions: true, ..OwnedBuckets::default() })
         });
         held.regions.insert(region.clone(), BucketSet::default());
     }

@@ -84,9 +84,7 @@ impl State {
             (Some(one), Some(other)) => (one.min(other), Some(one.max(other))),
         };
         let line = index.waiting.range(from..);
-        line.take_while(|key| to.is_none_or(|to| **key < to))
-            .map(|key| key.index)
-            .collect()
+        line.take_while(|key| to.is_none_or(|to| **key < to)).map(|key| key.index).collect()
     }
 
     fn track_pending_suspension(&mut self, queue: &QueueId) {

@@ -40,13 +40,7 @@ impl State {
     }
 
     pub(super) fn count(&mut self, event: &Event) {
-        let Event::Counted {
-            queue,
-            site,
-            delta,
-            synthetic: false,
-        } = event
-        else {
+        let Event::Counted { queue, site, delta, synthetic: false } = event else {
             return;
         };
         self.update_queue_totals(queue, site, |totals| match *delta {
@@ -57,11 +51,7 @@ impl State {
                 add_saturating(&mut totals.answer_wait_ms, wait_ms);
                 totals.answer_wait_ms_max = totals.answer_wait_ms_max.max(wait_ms);
             }
-            CounterDelta::Abandoned {
-                wait_ms,
-                within,
-                short,
-            } => {
+            CounterDelta::Abandoned { wait_ms, within, short } => {
                 totals.abandoned += 1;
                 totals.abandoned_in += u64::from(within);
                 totals.abandoned_short += u64::from(short);
@@ -86,15 +76,7 @@ impl State {
     }
 
     pub(super) fn end_offer(&mut self, event: &Event) {
-        let Event::OfferEnded {
-            offer,
-            conversation,
-            queue,
-            site,
-            agent,
-            outcome,
-            at,
-        } = event
+        let Event::OfferEnded { offer, conversation, queue, site, agent, outcome, at } = event
         else {
             return;
         };
@@ -120,20 +102,14 @@ impl State {
             return;
         };
         let second = at.0 / 1_000;
-        record
-            .window
-            .retain(|old| old.second + SPIKE_WINDOW_S > second);
+        record.window.retain(|old| old.second + SPIKE_WINDOW_S > second);
         let expired = u32::from(outcome == OfferOutcome::Expired);
         match record.window.back_mut() {
             Some(last) if last.second == second => {
                 last.ended += 1;
                 last.expired += expired;
             }
-            _ => record.window.push_back(SpikeSecond {
-                second,
-                ended: 1,
-                expired,
-            }),
+            _ => record.window.push_back(SpikeSecond { second, ended: 1, expired }),
         }
     }
 
@@ -148,13 +124,7 @@ impl State {
         let shard = Arc::make_mut(&mut self.ended_offers[offer.n as usize % OFFER_SHARDS]);
         shard.insert(
             offer_key(offer),
-            EndedOffer {
-                id: offer,
-                conversation,
-                agent: agent.clone(),
-                outcome,
-                at,
-            },
+            EndedOffer { id: offer, conversation, agent: agent.clone(), outcome, at },
         );
         while shard.len() > ENDED_OFFERS_MAX {
             shard.pop_first();

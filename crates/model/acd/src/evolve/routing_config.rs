@@ -21,8 +21,7 @@ impl State {
         let revived = self.restored_queues(&adopted.config);
         let moved = self.unindex_waiting(&revived);
         let previous = self.routing_config().cloned();
-        self.routing_configs
-            .insert(adopted.version, adopted.config.clone());
+        self.routing_configs.insert(adopted.version, adopted.config.clone());
         self.meta.config_version = adopted.version;
         if !bounds.is_empty() {
             self.meta.retained_residency.insert(adopted.version, bounds);
@@ -38,9 +37,7 @@ impl State {
         self.indexes.classes.profiles_changed();
         self.indexes.staffing.config_changed();
         for index in self.indexes.agents.values_mut() {
-            index
-                .class_memberships
-                .retain(|class, _| !dropped.contains(class));
+            index.class_memberships.retain(|class, _| !dropped.contains(class));
         }
         let names: Vec<AgentId> = self.agents.keys().cloned().collect();
         for name in names {
@@ -53,19 +50,16 @@ impl State {
     /// Returns the residency restrictions of channel accounts that the new configuration omits but
     /// that still have open conversations.
     fn retained_residencies(&self, config: &RoutingConfig) -> BTreeMap<AccountId, Residency> {
-        let accounts = self
-            .routing_config()
-            .into_iter()
-            .flat_map(|config| &config.channel_accounts);
+        let accounts =
+            self.routing_config().into_iter().flat_map(|config| &config.channel_accounts);
         let named = accounts.map(|(account, found)| (account, &found.residency));
         let kept = self.meta.retained_residency.get(&self.meta.config_version);
         let bounds = named.chain(kept.into_iter().flatten());
         let lost = bounds.filter(|(account, residency)| {
             !residency.is_anywhere() && !config.channel_accounts.contains_key(*account)
         });
-        let mut lost: BTreeMap<AccountId, Residency> = lost
-            .map(|(account, residency)| (account.clone(), residency.clone()))
-            .collect();
+        let mut lost: BTreeMap<AccountId, Residency> =
+            lost.map(|(account, residency)| (account.clone(), residency.clone())).collect();
         if !lost.is_empty() {
             let alive = self.indexes.pinned.iter();
             let alive = alive.filter_map(|(_, index)| self.conversations.get(index));
@@ -86,12 +80,9 @@ impl State {
     /// Removes the conversations waiting in these queues from all indexes. This must run while the
     /// old rules are still readable.
     fn unindex_waiting(&mut self, queues: &BTreeSet<QueueId>) -> Vec<LogIndex> {
-        let lines = queues
-            .iter()
-            .filter_map(|queue| self.indexes.queues.get(queue));
-        let waiting: Vec<LogIndex> = lines
-            .flat_map(|index| index.waiting.iter().map(|key| key.index))
-            .collect();
+        let lines = queues.iter().filter_map(|queue| self.indexes.queues.get(queue));
+        let waiting: Vec<LogIndex> =
+            lines.flat_map(|index| index.waiting.iter().map(|key| key.index)).collect();
         for index in &waiting {
             let found = self.conversations.get(index);
             if let Some(spot) =
@@ -150,9 +141,7 @@ impl State {
             }
             Arc::make_mut(record).retired = true;
             let live = |gauges: &Gauges| *gauges != Gauges::default();
-            let busy = derived
-                .get(name)
-                .is_some_and(|index| index.gauges.values().any(live));
+            let busy = derived.get(name).is_some_and(|index| index.gauges.values().any(live));
             busy || !record.totals.is_empty() || record.paused_by().is_some()
         });
     }

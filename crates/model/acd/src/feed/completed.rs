@@ -49,12 +49,7 @@ pub(crate) fn completed_event(
     event: &Event,
     cause: Option<&Command>,
 ) -> Option<records::Event> {
-    let Event::PhaseChanged {
-        conversation,
-        phase,
-        ..
-    } = event
-    else {
+    let Event::PhaseChanged { conversation, phase, .. } = event else {
         return None;
     };
     if !phase.is_over() || state.meta.version < WORKFORCE_VERSION {

@@ -40,11 +40,7 @@ impl InvariantChecker {
         applied: &Applied,
     ) -> Result<(), InvariantViolation> {
         self.recent.add(state, entry, &applied.events);
-        let at = AppliedEntry {
-            state,
-            entry,
-            applied,
-        };
+        let at = AppliedEntry { state, entry, applied };
         self.for_each_invariant(|rule, known| rule.on_entry_start(known, &at))?;
         self.shadow.now = state.now();
         for event in &applied.events {
@@ -74,9 +70,7 @@ impl InvariantChecker {
         mut check: impl FnMut(&mut dyn Invariant, &ShadowState) -> CheckResult,
     ) -> CheckResult {
         let known = &self.shadow;
-        self.rules
-            .iter_mut()
-            .try_for_each(|rule| check(rule.as_mut(), known))
+        self.rules.iter_mut().try_for_each(|rule| check(rule.as_mut(), known))
     }
 
     /// Drops tracking data for conversations that are no longer in the state.

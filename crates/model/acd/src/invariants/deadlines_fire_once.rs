@@ -76,9 +76,7 @@ impl DeadlinesFireOnce {
         let agent = state.agents.get(name);
         let pauses = agent.into_iter().flat_map(|agent| &agent.backoffs);
         let running = pauses.filter(|pause| pause.until > CellTime(0));
-        let running: Vec<_> = running
-            .map(|pause| (pause.channel.clone(), pause.until))
-            .collect();
+        let running: Vec<_> = running.map(|pause| (pause.channel.clone(), pause.until)).collect();
         match running.is_empty() {
             true => drop(self.pauses.remove(name)),
             false => drop(self.pauses.insert(name.clone(), running)),
@@ -159,8 +157,7 @@ impl Invariant for DeadlinesFireOnce {
     fn prune(&mut self, state: &State) {
         let gone = |index: &LogIndex| state.conversations.get(index).is_none();
         let gone: Vec<LogIndex> = self.armed.keys().copied().filter(gone).collect();
-        gone.into_iter()
-            .for_each(|index| self.set_timers(index, Vec::new()));
+        gone.into_iter().for_each(|index| self.set_timers(index, Vec::new()));
     }
 }
 
@@ -176,12 +173,7 @@ impl DeadlinesFireOnce {
         event: &Event,
     ) -> CheckResult {
         match event {
-            Event::OfferEnded {
-                offer,
-                conversation,
-                outcome,
-                ..
-            } => {
+            Event::OfferEnded { offer, conversation, outcome, .. } => {
                 let seen = known.tracked(conversation.index);
                 let mut open = seen.into_iter().flat_map(|seen| &seen.offers);
                 if seen.is_some() && !open.any(|(open, ..)| open == offer) {
@@ -227,15 +219,15 @@ impl DeadlinesFireOnce {
                     self.effects_mut(index).add(event);
                 }
             }
-            Event::DeadlineDropped {
-                subject: DeadlineSubject::Agent(name),
-            } => drop(self.pauses.remove(name)),
+            Event::DeadlineDropped { subject: DeadlineSubject::Agent(name) } => {
+                drop(self.pauses.remove(name))
+            }
             Event::ReplyRecorded { object, .. } => {
                 let of = match object {
                     IdempotencyScope::Conversation(id) => Some(*id),
-                    IdempotencyScope::Customer(account, customer) => state
-                        .customer(account, customer)
-                        .and_then(|customer| customer.last),
+                    IdempotencyScope::Customer(account, customer) => {
+                        state.customer(account, customer).and_then(|customer| customer.last)
+                    }
                     IdempotencyScope::Agent(_) | IdempotencyScope::Queue(_) => None,
                 };
                 if let Some(id) = of {
@@ -322,14 +314,8 @@ impl DeadlinesFireOnce {
     fn check_none_due(&self, state: &State) -> CheckResult {
         let now = state.now();
         if let Some((due, index)) = self.by_due.first().filter(|(due, _)| *due <= now) {
-            let id = ConversationId {
-                cell: state.meta.cell,
-                index: *index,
-            };
-            let set = self
-                .armed
-                .get(index)
-                .map(|all| all.iter().min_by_key(|armed| armed.due));
+            let id = ConversationId { cell: state.meta.cell, index: *index };
+            let set = self.armed.get(index).map(|all| all.iter().min_by_key(|armed| armed.due));
             let timer = set.flatten().map(|armed| armed.timer);
             let what = format!(
                 "timer {timer:?} of conversation {id} was due at {} but has not fired",

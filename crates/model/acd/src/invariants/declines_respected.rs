@@ -19,11 +19,7 @@ pub(super) struct DeclinesRespected {
 impl Invariant for DeclinesRespected {
     fn on_event(&mut self, _: &ShadowState, _: &AppliedEntry<'_>, event: &Event) -> CheckResult {
         match event {
-            Event::AgentSkipped {
-                conversation,
-                skipped,
-                ..
-            } => {
+            Event::AgentSkipped { conversation, skipped, .. } => {
                 let exclusions = self.until.entry(conversation.index).or_default();
                 exclusions.insert(skipped.agent.clone(), skipped.until);
             }
@@ -42,8 +38,7 @@ impl Invariant for DeclinesRespected {
     }
 
     fn prune(&mut self, state: &State) {
-        self.until
-            .retain(|index, _| state.conversations.get(index).is_some());
+        self.until.retain(|index, _| state.conversations.get(index).is_some());
     }
 }
 
@@ -78,10 +73,7 @@ mod tests {
     /// Builds an entry in which Ana declines an offer and then gets the same offer again.
     fn reoffer_after_decline() -> (EntryFixture, ConversationId) {
         let (mut acd, ann) = cell_with_open_offer();
-        let offered = acd
-            .last_events
-            .iter()
-            .find(|event| matches!(event, Event::OfferMade(_)));
+        let offered = acd.last_events.iter().find(|event| matches!(event, Event::OfferMade(_)));
         let offered = offered.expect("ana should have an offer").clone();
         let decline = Decline {
             request_id: acd.next_request_id(),
@@ -104,10 +96,7 @@ mod tests {
     #[test]
     fn allows_offer_after_exclusion_expires() {
         let (mut made, ann) = reoffer_after_decline();
-        let lapsed = Event::SkipsExpired {
-            conversation: ann,
-            upto: CellTime(u64::MAX),
-        };
+        let lapsed = Event::SkipsExpired { conversation: ann, upto: CellTime(u64::MAX) };
         let last = made.events.len() - 1;
         made.events.insert(last, lapsed);
         assert_eq!(made.check_with(DeclinesRespected::default()), Ok(()));

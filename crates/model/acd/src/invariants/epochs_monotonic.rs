@@ -14,9 +14,7 @@ impl Invariant for EpochsMonotonic {
     fn check_transition(&self, before: &FullState<'_>, after: &FullState<'_>) -> CheckResult {
         before.state.conversations().try_for_each(|old| {
             let new = after.state.conversation(old.id);
-            new.map_or(Ok(()), |new| {
-                check(old.id, old.owner_epoch, new.owner_epoch)
-            })
+            new.map_or(Ok(()), |new| check(old.id, old.owner_epoch, new.owner_epoch))
         })
     }
 

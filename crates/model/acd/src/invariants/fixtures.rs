@@ -50,16 +50,9 @@ impl EntryFixture {
     }
 
     fn entry(&self) -> (Entry, Applied) {
-        let entry = Entry {
-            at: self.after.now(),
-            wall_ms: 0,
-            command: self.command.clone(),
-            txn: None,
-        };
-        let applied = Applied {
-            reply: self.reply.clone(),
-            events: self.events.clone(),
-        };
+        let entry =
+            Entry { at: self.after.now(), wall_ms: 0, command: self.command.clone(), txn: None };
+        let applied = Applied { reply: self.reply.clone(), events: self.events.clone() };
         (entry, applied)
     }
 
@@ -71,20 +64,14 @@ impl EntryFixture {
 
     /// Returns the invariant that the entry violates. Panics if there is none.
     pub(super) fn violated_rule(&self) -> InvariantKind {
-        self.check_all()
-            .expect_err("an invariant should be violated")
-            .rule
+        self.check_all().expect_err("an invariant should be violated").rule
     }
 
     /// Checks the entry against a single invariant.
     pub(super) fn check_with(&self, mut rule: impl Invariant) -> CheckResult {
         let (entry, applied) = self.entry();
         let (state, mut known) = (&self.after, ShadowState::from_state(&self.before));
-        let at = AppliedEntry {
-            state,
-            entry: &entry,
-            applied: &applied,
-        };
+        let at = AppliedEntry { state, entry: &entry, applied: &applied };
         rule.on_entry_start(&known, &at)?;
         known.now = state.now();
         for event in &applied.events {
@@ -104,10 +91,7 @@ impl EntryFixture {
     /// Adds an event with no effect of its own, so that the checker treats the conversation as
     /// affected by the entry and examines it.
     pub(super) fn touch(&mut self, conversation: ConversationId) {
-        self.events.push(Event::CustomerPresence {
-            conversation,
-            disconnect: None,
-        });
+        self.events.push(Event::CustomerPresence { conversation, disconnect: None });
     }
 
     /// Returns a mutable reference to a conversation in the state after the entry.
@@ -128,9 +112,7 @@ pub(super) fn agent_mut<'s>(state: &'s mut State, name: &str) -> &'s mut Agent {
 
 /// Returns the invariant that a state violates. Panics if there is none.
 pub(super) fn violated_rule(state: &State) -> InvariantKind {
-    check_invariants(state)
-        .expect_err("an invariant should be violated")
-        .rule
+    check_invariants(state).expect_err("an invariant should be violated").rule
 }
 
 /// Checks a state against a single invariant.
@@ -149,9 +131,7 @@ pub(super) fn check_transition(
 
 /// Returns the violated invariant, or `None` if the check passed.
 pub(super) fn rule_of(found: CheckResult) -> Option<InvariantKind> {
-    found
-        .err()
-        .map(|violation: InvariantViolation| violation.rule)
+    found.err().map(|violation: InvariantViolation| violation.rule)
 }
 
 /// Builds a test cell in which agent Ana has accepted Ann's conversation and Bob is waiting.

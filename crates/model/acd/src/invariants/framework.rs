@@ -82,11 +82,7 @@ pub(super) fn violated(
     about: impl Into<ViolationSubject>,
     what: impl Into<String>,
 ) -> CheckResult {
-    Err(InvariantViolation {
-        rule,
-        subject: about.into(),
-        what: what.into(),
-    })
+    Err(InvariantViolation { rule, subject: about.into(), what: what.into() })
 }
 
 /// An applied log entry, with its outcome and the resulting state.
@@ -146,17 +142,11 @@ impl<'e> TouchedRecords<'e> {
             | Event::Unquarantined { conversation }
             | Event::Quarantined { conversation, .. } => Some(*conversation),
             Event::PhaseChanged { conversation, .. } => Some(*conversation),
-            Event::DeadlineRescheduled {
-                subject: DeadlineSubject::Conversation(index),
-            } => {
+            Event::DeadlineRescheduled { subject: DeadlineSubject::Conversation(index) } => {
                 self.conversations.insert(*index);
                 None
             }
-            Event::OfferEnded {
-                conversation,
-                agent,
-                ..
-            } => {
+            Event::OfferEnded { conversation, agent, .. } => {
                 self.freed.insert(agent);
                 Some(*conversation)
             }

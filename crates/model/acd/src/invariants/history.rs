@@ -58,11 +58,7 @@ impl EntryHistory {
     /// Describes the most recent entries that affected the object of a violation, oldest first. For
     /// a cell or a queue, all entries are considered.
     pub(super) fn describe(&self, about: &ViolationSubject) -> Vec<String> {
-        let lines = self
-            .entries
-            .iter()
-            .rev()
-            .filter_map(|past| format_entry(past, about));
+        let lines = self.entries.iter().rev().filter_map(|past| format_entry(past, about));
         let mut lines: Vec<String> = lines.take(REPORTED_MAX).collect();
         lines.reverse();
         lines
@@ -101,55 +97,35 @@ fn is_about(touch: &EventSummary, about: &ViolationSubject) -> bool {
 
 fn touch(event: &Event) -> Option<EventSummary> {
     let of = |id: ConversationId, agent: Option<&AgentId>, label| {
-        Some(EventSummary {
-            conversation: Some(id.index),
-            agent: agent.cloned(),
-            label,
-        })
+        Some(EventSummary { conversation: Some(id.index), agent: agent.cloned(), label })
     };
     match event {
         Event::Opened { conversation } => of(conversation.id, None, "opened"),
         Event::ItemAdded { conversation, .. } => of(*conversation, None, "item added"),
         Event::RemarkAdded { conversation, .. } => of(*conversation, None, "remark added"),
-        Event::PhaseChanged {
-            conversation,
-            phase,
-            ..
-        } => of(*conversation, phase.holder(), phase.as_str()),
-        Event::OwnerChanged {
-            conversation,
-            owner,
-            ..
-        } => of(*conversation, owner.as_ref(), "owner changed"),
+        Event::PhaseChanged { conversation, phase, .. } => {
+            of(*conversation, phase.holder(), phase.as_str())
+        }
+        Event::OwnerChanged { conversation, owner, .. } => {
+            of(*conversation, owner.as_ref(), "owner changed")
+        }
         Event::DetailsUpdated { conversation } => of(conversation.id, None, "described"),
         Event::QueueEntered { conversation, .. } => of(*conversation, None, "entered queue"),
         Event::OfferMade(made) => of(made.conversation, Some(&made.agent), "offer made"),
         Event::OfferAcked { conversation, .. } => of(*conversation, None, "offer shown"),
-        Event::OfferEnded {
-            conversation,
-            agent,
-            outcome,
-            ..
-        } => of(*conversation, Some(agent), offer_label(*outcome)),
-        Event::AgentSkipped {
-            conversation,
-            skipped,
-            ..
-        } => of(*conversation, Some(&skipped.agent), "agent excluded"),
+        Event::OfferEnded { conversation, agent, outcome, .. } => {
+            of(*conversation, Some(agent), offer_label(*outcome))
+        }
+        Event::AgentSkipped { conversation, skipped, .. } => {
+            of(*conversation, Some(&skipped.agent), "agent excluded")
+        }
         Event::Sealed { conversation, .. } => of(*conversation, None, "sealed"),
         Event::SkipsExpired { conversation, .. } => of(*conversation, None, "exclusions expired"),
-        Event::CustomerPresence {
-            conversation,
-            disconnect,
-        } => {
+        Event::CustomerPresence { conversation, disconnect } => {
             let label = disconnect.map_or("customer connected", |_| "customer disconnected");
             of(*conversation, None, label)
         }
-        Event::Warned {
-            conversation,
-            agent,
-            ..
-        } => of(*conversation, Some(agent), "warned"),
+        Event::Warned { conversation, agent, .. } => of(*conversation, Some(agent), "warned"),
         Event::Ended { conversation, .. } => of(*conversation, None, "ended"),
         Event::Quarantined { conversation, .. } => of(*conversation, None, "quarantined"),
         Event::Unquarantined { conversation } => of(*conversation, None, "unquarantined"),
@@ -160,11 +136,9 @@ fn touch(event: &Event) -> Option<EventSummary> {
             agent: Some(agent.name.clone()),
             label: "changed",
         }),
-        Event::LeaderStarted { .. } => Some(EventSummary {
-            conversation: None,
-            agent: None,
-            label: "leader started",
-        }),
+        Event::LeaderStarted { .. } => {
+            Some(EventSummary { conversation: None, agent: None, label: "leader started" })
+        }
         _ => None,
     }
 }
@@ -248,40 +222,23 @@ mod tests {
         let mut acd = TestAcd::new();
         let mut checker = InvariantChecker::new(acd.state());
         let open = acd.open_command("ann");
-        let commands = [
-            Command::Open(open.clone()),
-            Command::Open(acd.open_command("bob")),
-            Command::tick(),
-        ];
+        let commands =
+            [Command::Open(open.clone()), Command::Open(acd.open_command("bob")), Command::tick()];
         let mut ids = Vec::new();
         for command in commands {
-            let entry = Entry {
-                at: CellTime(acd.now_ms),
-                wall_ms: 0,
-                command: command.clone(),
-                txn: None,
-            };
+            let entry =
+                Entry { at: CellTime(acd.now_ms), wall_ms: 0, command: command.clone(), txn: None };
             let applied = acd.apply(command);
             checker.check(acd.state(), &entry, &applied).unwrap();
             ids.push(acd.state().meta.applied);
         }
-        let ann = ConversationId {
-            cell: CELL,
-            index: ids[0],
-        };
+        let ann = ConversationId { cell: CELL, index: ids[0] };
         let descriptions = checker.recent(&ViolationSubject::Conversation(ann));
         assert_eq!(descriptions.len(), 1, "{descriptions:?}");
-        assert!(
-            descriptions[0].starts_with(&format!("entry {} at", ids[0].0)),
-            "{descriptions:?}"
-        );
+        assert!(descriptions[0].starts_with(&format!("entry {} at", ids[0].0)), "{descriptions:?}");
         assert!(descriptions[0].contains("open: opened"), "{descriptions:?}");
         assert_eq!(checker.recent(&ViolationSubject::Cell).len(), 2);
-        assert!(
-            checker
-                .recent(&ViolationSubject::Agent(agent("ana")))
-                .is_empty()
-        );
+        assert!(checker.recent(&ViolationSubject::Agent(agent("ana"))).is_empty());
     }
 
     #[test]
@@ -290,18 +247,10 @@ mod tests {
         let ann = acd.open("ann");
         let mut recent = EntryHistory::default();
         let event = Event::Unquarantined { conversation: ann };
-        let entry = Entry {
-            at: CellTime(0),
-            wall_ms: 0,
-            command: Command::tick(),
-            txn: None,
-        };
+        let entry = Entry { at: CellTime(0), wall_ms: 0, command: Command::tick(), txn: None };
         for _ in 0..20 {
             recent.add(acd.state(), &entry, std::slice::from_ref(&event));
         }
-        assert_eq!(
-            recent.describe(&ViolationSubject::Conversation(ann)).len(),
-            REPORTED_MAX
-        );
+        assert_eq!(recent.describe(&ViolationSubject::Conversation(ann)).len(), REPORTED_MAX);
     }
 }

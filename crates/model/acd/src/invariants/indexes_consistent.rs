@@ -34,9 +34,7 @@ fn fail(about: impl Into<ViolationSubject>, what: impl Into<String>) -> CheckRes
 }
 
 fn check_config_versions(state: &State) -> CheckResult {
-    let mut live = state
-        .conversations()
-        .filter(|found| !matches!(found.phase, Phase::Closed(_)));
+    let mut live = state.conversations().filter(|found| !matches!(found.phase, Phase::Closed(_)));
     let readable = live.all(|found| {
         state.routing_config_at(found.pinned).is_some() && state.rules(found).is_some()
     });
@@ -99,10 +97,7 @@ fn check_outsourced(whole: &FullState<'_>) -> CheckResult {
 /// all agents. This is checked for unrestricted customers and for customers restricted to each
 /// single site.
 fn check_staffing(state: &State) -> CheckResult {
-    let queues = state
-        .routing_config()
-        .into_iter()
-        .flat_map(|config| &config.queues);
+    let queues = state.routing_config().into_iter().flat_map(|config| &config.queues);
     let sites: BTreeSet<&SiteId> = state.agents.values().map(|one| &one.profile.site).collect();
     let alone = sites.into_iter().map(|site| [site.clone()].into());
     let residencies: Vec<BTreeSet<SiteId>> = alone.chain([BTreeSet::new()]).collect();
@@ -123,15 +118,9 @@ fn check_staffing(state: &State) -> CheckResult {
                 first.map(|(step, _)| step)
             };
             let within = Residency::restricted_to(sites.clone());
-            let counted = (
-                state.staffed_from(queue, &within),
-                state.served_from(queue, &within),
-            );
+            let counted = (state.staffed_from(queue, &within), state.served_from(queue, &within));
             if counted
-                != (
-                    first_staffed_step(Agent::is_present),
-                    first_staffed_step(Agent::takes_work),
-                )
+                != (first_staffed_step(Agent::is_present), first_staffed_step(Agent::takes_work))
             {
                 let what = format!(
                     "the indexed staffing of queue {queue} does not match the agent records"
@@ -282,30 +271,18 @@ fn first_mismatched_index(state: &State, fresh: &State) -> Option<&'static str> 
 fn gauges(state: &State) -> BTreeMap<(QueueId, SiteId), Gauges> {
     let queues = state.indexes.queues.iter();
     let all = queues.flat_map(|(queue, index)| {
-        index
-            .gauges
-            .iter()
-            .map(move |(site, found)| ((queue.clone(), site.clone()), *found))
+        index.gauges.iter().map(move |(site, found)| ((queue.clone(), site.clone()), *found))
     });
-    all.filter(|(_, found)| *found != Gauges::default())
-        .collect()
+    all.filter(|(_, found)| *found != Gauges::default()).collect()
 }
 
 type QueueContents = (BTreeSet<QueueSortKey>, BTreeSet<(CellTime, LogIndex)>, u64);
 
 fn queue_contents(state: &State) -> BTreeMap<QueueId, QueueContents> {
-    let queues = state
-        .indexes
-        .queues
-        .iter()
-        .filter(|(_, index)| !index.waiting.is_empty());
+    let queues = state.indexes.queues.iter().filter(|(_, index)| !index.waiting.is_empty());
     queues
         .map(|(queue, index)| {
-            let line = (
-                index.waiting.clone(),
-                index.entered.clone(),
-                index.entered_ms,
-            );
+            let line = (index.waiting.clone(), index.entered.clone(), index.entered_ms);
             (queue.clone(), line)
         })
         .collect()
@@ -314,11 +291,7 @@ fn queue_contents(state: &State) -> BTreeMap<QueueId, QueueContents> {
 /// Returns the waiting conversations and available agents of each non-empty routing class (group of
 /// conversations with identical routing requirements).
 fn classes(state: &State) -> (WaitingByClass, AvailabilityByClass) {
-    let busy = state
-        .indexes
-        .classes
-        .iter()
-        .filter(|(_, class)| !class.waiting.is_empty());
+    let busy = state.indexes.classes.iter().filter(|(_, class)| !class.waiting.is_empty());
     let mut lines = WaitingByClass::new();
     let mut free = AvailabilityByClass::new();
     for (_, class) in busy {

@@ -23,10 +23,7 @@ impl LeaderHistory {
     /// Initializes the history from the state's leader record.
     pub(super) fn from_state(state: &State) -> Self {
         let leader = &state.meta.leader;
-        let extensions = leader
-            .extensions
-            .iter()
-            .map(|extension| (extension.at, extension.ms));
+        let extensions = leader.extensions.iter().map(|extension| (extension.at, extension.ms));
         Self {
             started_at: (leader.starts > 0).then_some(leader.started_at),
             full_since: leader.full_since,
@@ -36,13 +33,7 @@ impl LeaderHistory {
 
     /// Applies an event. `now` is the cell time after its entry.
     pub(super) fn apply_event(&mut self, event: &Event, now: CellTime) {
-        let Event::LeaderStarted {
-            full,
-            without_leader_ms,
-            moved_ms,
-            ..
-        } = event
-        else {
+        let Event::LeaderStarted { full, without_leader_ms, moved_ms, .. } = event else {
             return;
         };
         self.started_at = Some(now);
@@ -51,8 +42,7 @@ impl LeaderHistory {
             self.extensions.clear();
             return;
         }
-        self.extensions
-            .push((now, without_leader_ms.saturating_add(*moved_ms)));
+        self.extensions.push((now, without_leader_ms.saturating_add(*moved_ms)));
         if self.extensions.len() > EXTENSIONS_MAX {
             // Over the limit, the state machine merges the oldest extension into the next. Timers
             // that started between the two get extra time.
@@ -80,12 +70,7 @@ mod tests {
     use super::*;
 
     fn start(full: bool, without_leader_ms: u64) -> Event {
-        Event::LeaderStarted {
-            series: 1,
-            full,
-            without_leader_ms,
-            moved_ms: 0,
-        }
+        Event::LeaderStarted { series: 1, full, without_leader_ms, moved_ms: 0 }
     }
 
     #[test]

@@ -46,11 +46,7 @@ impl Invariant for MatchingTerminates {
                     return Ok(());
                 }
                 let what = format!("matching has not finished after {steps} entries");
-                violated(
-                    InvariantKind::MatchingTerminates,
-                    ViolationSubject::Cell,
-                    what,
-                )
+                violated(InvariantKind::MatchingTerminates, ViolationSubject::Cell, what)
             }
             // An entry without events adds no work.
             Some(_) if at.applied.events.is_empty() => Ok(()),
@@ -80,10 +76,8 @@ fn max_entries_needed(state: &State) -> u64 {
         false => 0,
     };
     let suspending = state.queues.values().filter(|queue| {
-        let paused = queue
-            .supervisor_override
-            .as_ref()
-            .is_some_and(|queue_override| queue_override.paused);
+        let paused =
+            queue.supervisor_override.as_ref().is_some_and(|queue_override| queue_override.paused);
         // While a queue is partly suspended, the boundary is neither `None` nor the first position.
         paused != queue.parked_from.is_some() || queue.parked_from != queue.target_parked_from()
     });
@@ -91,11 +85,8 @@ fn max_entries_needed(state: &State) -> u64 {
         let in_queue = of_queues.get(&queue.name).copied().unwrap_or(0);
         in_queue.max(1).div_ceil(RECLASS_MAX)
     });
-    let moves = [
-        behind.div_ceil(RECLASS_MAX),
-        named.div_ceil(RECLASS_MAX),
-        suspension_batches.sum(),
-    ];
+    let moves =
+        [behind.div_ceil(RECLASS_MAX), named.div_ceil(RECLASS_MAX), suspension_batches.sum()];
     let longest = moves.into_iter().max().unwrap_or(0);
     (longest + waiting.div_ceil(MATCHES_MAX)).max(1) as u64
 }
@@ -117,47 +108,23 @@ mod tests {
         let mut state = before.clone();
         state.meta.more_due = true;
         let mut checker = InvariantChecker::new(&before);
-        let applied = Applied {
-            reply: Ok(CommandResult::Nothing),
-            events: Vec::new(),
-        };
-        let entry = |command| Entry {
-            at: state.now(),
-            wall_ms: 0,
-            command,
-            txn: None,
-        };
-        checker
-            .check(&state, &entry(Command::tick()), &applied)
-            .unwrap();
+        let applied = Applied { reply: Ok(CommandResult::Nothing), events: Vec::new() };
+        let entry = |command| Entry { at: state.now(), wall_ms: 0, command, txn: None };
+        checker.check(&state, &entry(Command::tick()), &applied).unwrap();
         let match_more = entry(Command::MatchMore);
-        (0..100)
-            .take_while(|_| checker.check(&state, &match_more, &applied).is_ok())
-            .count()
+        (0..100).take_while(|_| checker.check(&state, &match_more, &applied).is_ok()).count()
     }
 
     #[test]
     fn detects_matching_that_exceeds_bound() {
         let mut acd = TestAcd::new();
-        assert_eq!(
-            accepted_entries(&acd),
-            0,
-            "one entry is enough for an empty queue"
-        );
+        assert_eq!(accepted_entries(&acd), 0, "one entry is enough for an empty queue");
         for n in 0..64 {
             acd.open(&format!("c{n}"));
         }
-        assert_eq!(
-            accepted_entries(&acd),
-            0,
-            "one entry is enough for 64 conversations"
-        );
+        assert_eq!(accepted_entries(&acd), 0, "one entry is enough for 64 conversations");
         acd.open("one more");
-        assert_eq!(
-            accepted_entries(&acd),
-            1,
-            "the 65th conversation needs a second entry"
-        );
+        assert_eq!(accepted_entries(&acd), 1, "the 65th conversation needs a second entry");
     }
 
     #[test]
@@ -176,24 +143,12 @@ mod tests {
         let mut state = acd.state().clone();
         state.meta.more_due = true;
         let mut checker = InvariantChecker::new(&state);
-        let applied = Applied {
-            reply: Ok(CommandResult::Nothing),
-            events: Vec::new(),
-        };
+        let applied = Applied { reply: Ok(CommandResult::Nothing), events: Vec::new() };
         let commands = [Command::tick(), Command::MatchMore].into_iter().cycle();
         let accepted_entries = commands.take(100).take_while(|command| {
-            let entry = Entry {
-                at: state.now(),
-                wall_ms: 0,
-                command: command.clone(),
-                txn: None,
-            };
+            let entry = Entry { at: state.now(), wall_ms: 0, command: command.clone(), txn: None };
             checker.check(&state, &entry, &applied).is_ok()
         });
-        assert_eq!(
-            accepted_entries.count(),
-            1,
-            "one entry is enough when only bob is waiting"
-        );
+        assert_eq!(accepted_entries.count(), 1, "one entry is enough when only bob is waiting");
     }
 }

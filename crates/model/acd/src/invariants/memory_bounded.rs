@@ -37,12 +37,7 @@ impl Invariant for MemoryBounded {
         for agent in state.agents.values() {
             let name = &agent.name;
             check_limit(name, "devices", agent.devices.len(), DEVICES_MAX)?;
-            check_limit(
-                name,
-                "wrap-ups",
-                agent.wrap_ups.len(),
-                DETACHED_WRAP_UPS_MAX,
-            )?;
+            check_limit(name, "wrap-ups", agent.wrap_ups.len(), DETACHED_WRAP_UPS_MAX)?;
             check_limit(name, "requests", agent.requests.len(), ROWS_MAX)?;
             check_limit(
                 name,
@@ -50,22 +45,12 @@ impl Invariant for MemoryBounded {
                 agent.occupancy_days.len(),
                 OCCUPANCY_DAYS_MAX,
             )?;
-            check_limit(
-                name,
-                "minutes of hourly usage",
-                agent.hourly_usage.len(),
-                MINUTES_MAX,
-            )?;
+            check_limit(name, "minutes of hourly usage", agent.hourly_usage.len(), MINUTES_MAX)?;
         }
         for queue in state.queues.values() {
             let name = &queue.name;
             let seconds = SPIKE_WINDOW_S as usize + 1;
-            check_limit(
-                name,
-                "seconds in its offer expiry window",
-                queue.window.len(),
-                seconds,
-            )?;
+            check_limit(name, "seconds in its offer expiry window", queue.window.len(), seconds)?;
             // Every site that appears in a time slice also appears in the totals.
             let slices = RECENT_SLICES as usize * queue.totals.len();
             check_limit(name, "recent time slices", queue.recent.len(), slices)?;
@@ -103,12 +88,7 @@ fn check(found: &Conversation) -> CheckResult {
     check_limit(found.id, "items and remarks", found.entries(), items)?;
     let (bytes, most) = (found.message_bytes as usize, STAFF_LIMIT.bytes as usize);
     check_limit(found.id, "bytes of text", bytes, most)?;
-    check_limit(
-        found.id,
-        "excluded agents",
-        found.skipped_agents.len(),
-        SKIPPED_AGENTS_MAX,
-    )?;
+    check_limit(found.id, "excluded agents", found.skipped_agents.len(), SKIPPED_AGENTS_MAX)?;
     check_limit(
         found.id,
         "routing decisions",
@@ -119,39 +99,18 @@ fn check(found: &Conversation) -> CheckResult {
     check_limit(found.id, "topics", found.topics.len(), TOPICS_MAX)?;
     let attributes = found.attributes.len();
     check_limit(found.id, "attributes", attributes, ATTRIBUTES_MAX)?;
-    let named = found
-        .routing_decisions
-        .iter()
-        .map(|decision| decision.excluded.len());
+    let named = found.routing_decisions.iter().map(|decision| decision.excluded.len());
     let most = named.max().unwrap_or(0);
-    check_limit(
-        found.id,
-        "excluded agents in a routing decision",
-        most,
-        EXCLUSIONS_MAX,
-    )?;
-    let free = found
-        .routing_decisions
-        .iter()
-        .map(|decision| decision.considered.len());
+    check_limit(found.id, "excluded agents in a routing decision", most, EXCLUSIONS_MAX)?;
+    let free = found.routing_decisions.iter().map(|decision| decision.considered.len());
     let most = free.max().unwrap_or(0);
-    check_limit(
-        found.id,
-        "candidate agents in a routing decision",
-        most,
-        CONSIDERED_MAX,
-    )
+    check_limit(found.id, "candidate agents in a routing decision", most, CONSIDERED_MAX)
 }
 
 fn check_cell(state: &State) -> CheckResult {
     let cell = || ViolationSubject::Cell;
     for shard in &state.ended_offers {
-        check_limit(
-            cell(),
-            "ended offers in a shard",
-            shard.len(),
-            ENDED_OFFERS_MAX,
-        )?;
+        check_limit(cell(), "ended offers in a shard", shard.len(), ENDED_OFFERS_MAX)?;
     }
     let given = state.meta.leader.extensions.len();
     check_limit(cell(), "deadline extensions", given, EXTENSIONS_MAX)?;
@@ -167,9 +126,7 @@ fn check_cell(state: &State) -> CheckResult {
     check_limit(cell(), "conversations", all, CONVERSATIONS_MAX as usize)?;
     let customers = state.customers.iter();
     for (_, customer) in customers {
-        let about = customer
-            .last
-            .map_or(ViolationSubject::Cell, ViolationSubject::from);
+        let about = customer.last.map_or(ViolationSubject::Cell, ViolationSubject::from);
         check_limit(
             about,
             "idempotency records for its customer",
@@ -221,10 +178,7 @@ mod tests {
         let mut fixture = EntryFixture::no_op(&acd);
         fixture.touch(ann);
         assert_eq!(fixture.check_with(MemoryBounded), Ok(()));
-        let passed = |n| SkippedAgent {
-            agent: agent(&format!("a{n}")),
-            until: CellTime(0),
-        };
+        let passed = |n| SkippedAgent { agent: agent(&format!("a{n}")), until: CellTime(0) };
         fixture.after(ann).skipped_agents = (0..=SKIPPED_AGENTS_MAX).map(passed).collect();
         let found = fixture.check_with(MemoryBounded);
         assert_eq!(rule_of(found), Some(InvariantKind::MemoryBounded));
@@ -258,10 +212,7 @@ mod tests {
 
     #[test]
     fn detects_oversized_cell_level_lists() {
-        let given = TimerExtension {
-            at: CellTime(0),
-            ms: 1,
-        };
+        let given = TimerExtension { at: CellTime(0), ms: 1 };
         let found = violation_after(|state| {
             state.meta.leader.extensions = vec![given; EXTENSIONS_MAX + 1];
         });

@@ -60,10 +60,7 @@ impl NoOutagePenalty {
         for agent in state.agents.values() {
             rule.track_misses(agent);
         }
-        let spiking = state
-            .queues
-            .values()
-            .filter(|queue| queue.spike_since.is_some());
+        let spiking = state.queues.values().filter(|queue| queue.spike_since.is_some());
         rule.spiking = spiking.map(|queue| queue.name.clone()).collect();
         rule
     }
@@ -103,43 +100,27 @@ impl Invariant for NoOutagePenalty {
                 Some(_) => drop(self.spiking.insert(queue.clone())),
                 None => drop(self.spiking.remove(queue)),
             },
-            Event::OfferEnded {
-                offer,
-                conversation,
-                agent,
-                outcome,
-                queue,
-                ..
-            } => {
+            Event::OfferEnded { offer, conversation, agent, outcome, queue, .. } => {
                 let shown = self.shown.remove(offer);
                 let whose = (*conversation, agent);
                 if *outcome == OfferOutcome::Expired && !is_server_fault(known, at, whose, shown) {
                     self.missed.insert((agent.clone(), queue.clone()));
                 }
             }
-            Event::RemoteRequestEnded {
-                offer,
-                outcome: ReservationOutcome::Missed,
-            } => {
+            Event::RemoteRequestEnded { offer, outcome: ReservationOutcome::Missed } => {
                 return self.check_remote_miss(*offer);
             }
-            Event::ReservationReleased {
-                offer,
-                outcome: ReservationOutcome::Missed,
-            } => self
-                .reported_missed
-                .extend(known.reserved_agent(*offer).cloned()),
-            Event::Ended {
-                conversation,
-                how: Ending::Abandoned { .. },
-            } if matches!(at.entry.command, Command::Tick(_)) => {
+            Event::ReservationReleased { offer, outcome: ReservationOutcome::Missed } => {
+                self.reported_missed.extend(known.reserved_agent(*offer).cloned())
+            }
+            Event::Ended { conversation, how: Ending::Abandoned { .. } }
+                if matches!(at.entry.command, Command::Tick(_)) =>
+            {
                 return check_abandoned(known, at.state, *conversation);
             }
-            Event::PhaseChanged {
-                conversation,
-                phase: Phase::OnHold(hold),
-                ..
-            } if hold.reason == HoldReason::AgentLost => {
+            Event::PhaseChanged { conversation, phase: Phase::OnHold(hold), .. }
+                if hold.reason == HoldReason::AgentLost =>
+            {
                 return check_lost(known, at, *conversation, &hold.agent);
             }
             Event::ItemAdded { conversation, item } if is_agent_lost_requeue(&item.kind) => {
@@ -159,10 +140,8 @@ impl Invariant for NoOutagePenalty {
     }
 
     fn prune(&mut self, state: &State) {
-        self.shown
-            .retain(|offer, _| state.offered(*offer).is_some());
-        self.misses
-            .retain(|name, _| state.agents.contains_key(name));
+        self.shown.retain(|offer, _| state.offered(*offer).is_some());
+        self.misses.retain(|name, _| state.agents.contains_key(name));
     }
 }
 
@@ -182,9 +161,8 @@ fn is_server_fault(
     let Command::Tick(tick) = &at.entry.command else {
         return true;
     };
-    let Some((made_at, period_ms)) = known
-        .tracked(conversation.index)
-        .and_then(|seen| seen.offered)
+    let Some((made_at, period_ms)) =
+        known.tracked(conversation.index).and_then(|seen| seen.offered)
     else {
         return false;
     };
@@ -223,13 +201,9 @@ fn check_lease_expiry(known: &ShadowState, state: &State, agent: &Agent) -> Chec
     if !is_expired || agent.lease_since != known.now {
         return Ok(());
     }
-    let heartbeat_ms = state
-        .routing_config()
-        .map_or(5_000, |config| config.policy.heartbeat_ms);
-    let earliest = known
-        .leaders
-        .started_at
-        .map(|at| at.plus_ms(heartbeat_ms.saturating_mul(HEARTBEATS)));
+    let heartbeat_ms = state.routing_config().map_or(5_000, |config| config.policy.heartbeat_ms);
+    let earliest =
+        known.leaders.started_at.map(|at| at.plus_ms(heartbeat_ms.saturating_mul(HEARTBEATS)));
     match earliest {
         Some(earliest) if known.now < earliest => {
             let name = &agent.name;
@@ -265,11 +239,7 @@ fn check_lost(
             away.silent_ms
         );
         let about = ViolationSubject::ConversationAndAgent(id, name.clone());
-        return if away.silent_ms >= ms {
-            Ok(())
-        } else {
-            fail(about, what)
-        };
+        return if away.silent_ms >= ms { Ok(()) } else { fail(about, what) };
     }
     let due = known.leaders.due_at(agent.silent_since, ms);
     if known.now >= due {
@@ -279,10 +249,7 @@ fn check_lost(
         "conversation {id} was taken from agent {name} at {}, before the timeout at {}",
         known.now.0, due.0
     );
-    fail(
-        ViolationSubject::ConversationAndAgent(id, name.clone()),
-        what,
-    )
+    fail(ViolationSubject::ConversationAndAgent(id, name.clone()), what)
 }
 
 /// Returns how long, in milliseconds, a conversation's owner may be silent before the lost-agent
@@ -319,9 +286,7 @@ impl NoOutagePenalty {
         let none = Vec::new();
         let before = self.misses.get(&agent.name).unwrap_or(&none);
         for pause in &agent.backoffs {
-            let was = before
-                .iter()
-                .find(|(channel, ..)| *channel == pause.channel);
+            let was = before.iter().find(|(channel, ..)| *channel == pause.channel);
             let (misses, silent) = was.map_or((0, false), |(_, misses, silent)| (*misses, *silent));
             let grew = pause.misses > misses || (pause.not_responding && !silent);
             let is_own_miss = |(name, queue): &(AgentId, QueueId)| {
@@ -357,11 +322,7 @@ mod tests {
     /// extended deadline.
     fn due(acd: &mut TestAcd) -> EntryFixture {
         loop {
-            acd.now_ms = acd
-                .cell
-                .next_deadline()
-                .expect("a deadline should be set")
-                .0;
+            acd.now_ms = acd.cell.next_deadline().expect("a deadline should be set").0;
             let fixture = EntryFixture::apply(acd, Command::tick());
             let is_reschedule = |event: &Event| matches!(event, Event::DeadlineRescheduled { .. });
             if !fixture.events.iter().all(is_reschedule) {
@@ -372,12 +333,8 @@ mod tests {
 
     /// Inserts a leader change as the first event of the entry.
     fn insert_leader_change(fixture: &mut EntryFixture) {
-        let started = Event::LeaderStarted {
-            series: 1,
-            full: true,
-            without_leader_ms: 30_000,
-            moved_ms: 0,
-        };
+        let started =
+            Event::LeaderStarted { series: 1, full: true, without_leader_ms: 30_000, moved_ms: 0 };
         fixture.events.insert(0, started);
     }
 
@@ -406,15 +363,8 @@ mod tests {
     #[test]
     fn edge_outage_requires_longer_abandon_timeout() {
         let (mut fixture, ann) = abandoned();
-        let at = fixture
-            .after(ann)
-            .disconnect
-            .expect("ann should be disconnected")
-            .at;
-        fixture.after(ann).disconnect = Some(CustomerDisconnect {
-            at,
-            our_fault: true,
-        });
+        let at = fixture.after(ann).disconnect.expect("ann should be disconnected").at;
+        fixture.after(ann).disconnect = Some(CustomerDisconnect { at, our_fault: true });
         assert_eq!(violation(&fixture), Some(InvariantKind::NoOutagePenalty));
         fixture.after(ann).disconnect = None;
         assert_eq!(
@@ -429,9 +379,7 @@ mod tests {
         let (mut acd, _) = cell_with_open_offer();
         let mut fixture = due(&mut acd);
         assert_eq!(violation(&fixture), None, "ana did not respond");
-        fixture.command = Command::Tick(Tick {
-            unreachable: vec![agent("ana")],
-        });
+        fixture.command = Command::Tick(Tick { unreachable: vec![agent("ana")] });
         assert_eq!(
             violation(&fixture),
             Some(InvariantKind::NoOutagePenalty),
@@ -439,16 +387,9 @@ mod tests {
         );
         fixture.command = Command::tick();
         insert_leader_change(&mut fixture);
-        assert_eq!(
-            violation(&fixture),
-            Some(InvariantKind::NoOutagePenalty),
-            "the leader changed"
-        );
+        assert_eq!(violation(&fixture), Some(InvariantKind::NoOutagePenalty), "the leader changed");
         fixture.events.remove(0);
-        let spike = Event::SpikeChanged {
-            queue: queue("sales"),
-            since: Some(CellTime(0)),
-        };
+        let spike = Event::SpikeChanged { queue: queue("sales"), since: Some(CellTime(0)) };
         fixture.events.insert(0, spike);
         assert_eq!(
             violation(&fixture),

@@ -14,9 +14,7 @@ impl Invariant for OneOwnerPerEpoch {
     fn check_transition(&self, before: &FullState<'_>, after: &FullState<'_>) -> CheckResult {
         before.state.conversations().try_for_each(|old| {
             let new = after.state.conversation(old.id);
-            new.map_or(Ok(()), |new| {
-                check((old.phase.owner(), old.owner_epoch), new)
-            })
+            new.map_or(Ok(()), |new| check((old.phase.owner(), old.owner_epoch), new))
         })
     }
 
@@ -36,10 +34,7 @@ fn check((was, epoch): (Option<&AgentId>, OwnerEpoch), is: &Conversation) -> Che
     if owner.is_none() || owner == was || is.owner_epoch != epoch {
         return Ok(());
     }
-    let what = format!(
-        "conversation {} changed its owner within epoch {epoch}",
-        is.id
-    );
+    let what = format!("conversation {} changed its owner within epoch {epoch}", is.id);
     violated(InvariantKind::OneOwnerPerEpoch, is.id, what)
 }
 
@@ -59,18 +54,12 @@ mod tests {
         let Phase::Active(active) = fixture.after(ann).phase.clone() else {
             panic!("ana should own the conversation")
         };
-        fixture.after(ann).phase = Phase::Active(Active {
-            agent: agent("ben"),
-            ..active
-        });
+        fixture.after(ann).phase = Phase::Active(Active { agent: agent("ben"), ..active });
         assert_eq!(fixture.violated_rule(), InvariantKind::OneOwnerPerEpoch);
         let found = check_transition(&OneOwnerPerEpoch, &fixture.before, &fixture.after);
         assert_eq!(rule_of(found), Some(InvariantKind::OneOwnerPerEpoch));
         fixture.after(ann).owner_epoch.0 += 1;
         assert_eq!(fixture.check_with(OneOwnerPerEpoch), Ok(()));
-        assert_eq!(
-            check_transition(&OneOwnerPerEpoch, &fixture.before, &fixture.after),
-            Ok(())
-        );
+        assert_eq!(check_transition(&OneOwnerPerEpoch, &fixture.before, &fixture.after), Ok(()));
     }
 }

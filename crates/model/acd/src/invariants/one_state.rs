@@ -30,14 +30,9 @@ impl Invariant for OneState {
     }
 
     fn check_transition(&self, before: &FullState<'_>, after: &FullState<'_>) -> CheckResult {
-        let (was, is) = (
-            before.state.meta.conversations,
-            after.state.meta.conversations,
-        );
-        let lost = before
-            .state
-            .conversations()
-            .filter(|old| after.state.conversation(old.id).is_none());
+        let (was, is) = (before.state.meta.conversations, after.state.meta.conversations);
+        let lost =
+            before.state.conversations().filter(|old| after.state.conversation(old.id).is_none());
         // Each new conversation must increment the count once, and each removed one must decrement
         // it once.
         let left = lost.count() as u64;
@@ -171,9 +166,8 @@ fn check_queues(state: &State) -> CheckResult {
     let remote_requests: Vec<&QueuedRemoteRequest> =
         remote_requests.map(|(_, position)| position).collect();
     for (name, index) in &state.indexes.agents {
-        let matching_requests = remote_requests
-            .iter()
-            .filter(|position| position.only_agent.as_ref() == Some(name));
+        let matching_requests =
+            remote_requests.iter().filter(|position| position.only_agent.as_ref() == Some(name));
         let mut own = index.personal_queue.clone();
         own.retain(|key| remote_requests.iter().all(|position| position.key != *key));
         if index.personal_queue.len() - own.len() != matching_requests.count()
@@ -189,10 +183,7 @@ fn check_queues(state: &State) -> CheckResult {
             position.only_agent.is_none() && class_of_remote_request(state, position) == class.key
         });
         if class.waiting.len() - own.len() != matching_requests.count() {
-            return differs(format!(
-                "the queue of remote agent requests for {:?}",
-                class.key
-            ));
+            return differs(format!("the queue of remote agent requests for {:?}", class.key));
         }
         if line(&own) != lines.classes.remove(&class.key).unwrap_or_default() {
             return differs(format!("the queue of routing class {:?}", class.key));
@@ -207,9 +198,7 @@ fn check_queues(state: &State) -> CheckResult {
 /// Returns the routing class (the group of work with identical routing requirements) in which
 /// another cell's request for an agent waits, under the active routing configuration.
 fn class_of_remote_request(state: &State, position: &QueuedRemoteRequest) -> ClassKey {
-    let rules = state
-        .routing_config()
-        .and_then(|config| config.queues.get(&position.queue));
+    let rules = state.routing_config().and_then(|config| config.queues.get(&position.queue));
     let key = match rules {
         Some(rules) => ClassKey::for_queue(rules, &position.channel, position.overflow_steps),
         None => ClassKey::without_rules(&position.channel),
@@ -239,10 +228,7 @@ mod tests {
     #[test]
     fn detects_second_open_offer() {
         let (acd, _) = cell_with_open_offer();
-        let offered = acd
-            .last_events
-            .iter()
-            .find(|event| matches!(event, Event::OfferMade(_)));
+        let offered = acd.last_events.iter().find(|event| matches!(event, Event::OfferMade(_)));
         let mut made = EntryFixture::no_op(&acd);
         assert_eq!(made.check_all(), Ok(()));
         made.events.extend(offered.cloned());
@@ -255,8 +241,7 @@ mod tests {
         let (acd, ann) = cell_with_open_offer();
         let mut made = EntryFixture::no_op(&acd);
         made.events = acd.last_events.clone();
-        made.events
-            .retain(|event| matches!(event, Event::OfferMade(_)));
+        made.events.retain(|event| matches!(event, Event::OfferMade(_)));
         made.before.conversations.remove(&ann.index);
         let found = made.check_with(OneState);
         assert_eq!(rule_of(found), Some(InvariantKind::OneState));
@@ -268,10 +253,7 @@ mod tests {
         let mut state = acd.state().clone();
         assert_eq!(check_state(&OneState, &state), Ok(()));
         state.meta.open += 1;
-        assert_eq!(
-            rule_of(check_state(&OneState, &state)),
-            Some(InvariantKind::OneState)
-        );
+        assert_eq!(rule_of(check_state(&OneState, &state)), Some(InvariantKind::OneState));
         let mut state = acd.state().clone();
         state.conversations.remove(&ann.index);
         let found = check_transition(&OneState, acd.state(), &state);
@@ -284,10 +266,7 @@ mod tests {
         let mut state = acd.state().clone();
         let customer = conversation_mut(&mut state, ann).customer.clone();
         conversation_mut(&mut state, bob).customer = customer;
-        assert_eq!(
-            rule_of(check_state(&OneState, &state)),
-            Some(InvariantKind::OneState)
-        );
+        assert_eq!(rule_of(check_state(&OneState, &state)), Some(InvariantKind::OneState));
     }
 
     #[test]

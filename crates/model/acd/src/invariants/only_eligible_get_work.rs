@@ -30,11 +30,9 @@ impl Invariant for OnlyEligibleGetWork {
         );
         let (id, name) = match event {
             Event::OfferMade(made) => (made.conversation, &made.agent),
-            Event::PhaseChanged {
-                conversation,
-                phase: Phase::Active(active),
-                ..
-            } if !by_owner && known.is_on_hold(conversation.index) => {
+            Event::PhaseChanged { conversation, phase: Phase::Active(active), .. }
+                if !by_owner && known.is_on_hold(conversation.index) =>
+            {
                 (*conversation, &active.agent)
             }
             _ => return Ok(()),

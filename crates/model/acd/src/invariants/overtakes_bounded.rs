@@ -54,10 +54,7 @@ fn check(
         let Some(other) = state.conversations.get(index) else {
             continue;
         };
-        let passed = other
-            .skipped_agents
-            .iter()
-            .any(|passed| passed.agent == *name);
+        let passed = other.skipped_agents.iter().any(|passed| passed.agent == *name);
         if other.id != winner.id
             && !passed
             && cache.compute(other, || could_take(state, (agent, held), other))

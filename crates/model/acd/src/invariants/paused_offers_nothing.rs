@@ -27,19 +27,14 @@ fn check(state: &State, queue: &QueueRecord) -> CheckResult {
         );
         violated(InvariantKind::PausedOffersNothing, &queue.name, what)
     };
-    let paused = queue
-        .supervisor_override
-        .as_ref()
-        .filter(|queue_override| queue_override.paused);
+    let paused = queue.supervisor_override.as_ref().filter(|queue_override| queue_override.paused);
     if !state.meta.more_due && paused.is_some() != queue.parked_from.is_some() {
         return fail();
     }
     let Some(paused) = paused else {
         return Ok(());
     };
-    let in_queue = state
-        .conversations()
-        .filter(|found| found.queue == queue.name);
+    let in_queue = state.conversations().filter(|found| found.queue == queue.name);
     for conversation in in_queue {
         if let Phase::Offered(offer) = &conversation.phase {
             let named = conversation
@@ -94,10 +89,6 @@ mod tests {
         let found = check_state(&PausedOffersNothing, &state);
         assert_eq!(rule_of(found), Some(InvariantKind::PausedOffersNothing));
         state.meta.more_due = true;
-        assert_eq!(
-            check_state(&PausedOffersNothing, &state),
-            Ok(()),
-            "suspension is in progress"
-        );
+        assert_eq!(check_state(&PausedOffersNothing, &state), Ok(()), "suspension is in progress");
     }
 }

@@ -16,8 +16,7 @@ impl Invariant for QueuePositionKept {
             let waits = |new: &&std::sync::Arc<Conversation>| {
                 old.is_waiting() && new.is_waiting() && old.queue == new.queue
             };
-            new.filter(waits)
-                .map_or(Ok(()), |new| check_position(old.rank(), new))
+            new.filter(waits).map_or(Ok(()), |new| check_position(old.rank(), new))
         })
     }
 
@@ -44,10 +43,7 @@ fn check_position(was: i64, is: &Conversation) -> CheckResult {
     if is.rank() <= was {
         return Ok(());
     }
-    let what = format!(
-        "conversation {} lost its position in queue {}",
-        is.id, is.queue
-    );
+    let what = format!("conversation {} lost its position in queue {}", is.id, is.queue);
     violated(InvariantKind::QueuePositionKept, is.id, what)
 }
 
@@ -57,10 +53,7 @@ fn check_age(was: CellTime, is: &Conversation) -> CheckResult {
         return Ok(());
     }
     let (id, since) = (is.id, is.first_queued_at.0);
-    let what = format!(
-        "the wait start of conversation {id} moved to {since} from {}",
-        was.0
-    );
+    let what = format!("the wait start of conversation {id} moved to {since} from {}", was.0);
     violated(InvariantKind::QueuePositionKept, id, what)
 }
 
@@ -97,9 +90,6 @@ mod tests {
         fixture.touch(bob);
         fixture.after(bob).boost_ms += 10;
         assert_eq!(fixture.check_with(QueuePositionKept), Ok(()));
-        assert_eq!(
-            check_transition(&QueuePositionKept, &fixture.before, &fixture.after),
-            Ok(())
-        );
+        assert_eq!(check_transition(&QueuePositionKept, &fixture.before, &fixture.after), Ok(()));
     }
 }

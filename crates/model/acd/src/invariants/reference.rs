@@ -41,9 +41,7 @@ pub fn work(state: &State) -> BTreeMap<AgentId, AgentWorkload> {
         }
     }
     for agent in state.agents().filter(|agent| !agent.wrap_ups.is_empty()) {
-        all.entry(agent.name.clone())
-            .or_default()
-            .extend(detached_work(agent));
+        all.entry(agent.name.clone()).or_default().extend(detached_work(agent));
     }
     let slots = state.cross_cell.reservations.values();
     for slot in slots.flat_map(|of_cell| of_cell.live.values()) {
@@ -104,11 +102,7 @@ pub fn requires<'s>(
         return &[];
     };
     let mut last = &rules.requires;
-    for step in rules
-        .overflow
-        .iter()
-        .take(conversation.overflow_steps.into())
-    {
+    for step in rules.overflow.iter().take(conversation.overflow_steps.into()) {
         last = &step.requires;
     }
     last
@@ -185,9 +179,7 @@ pub fn fits_in_shift(agent: &Agent, conversation: &Conversation) -> bool {
 fn has_capacity(state: &State, agent: &Agent, work: &AgentWorkload, channel: &ChannelId) -> bool {
     let channel_config = state.channel(channel);
     let exclusive = |name: &ChannelId| {
-        let known = state
-            .routing_config()
-            .and_then(|acd| acd.channels.get(name));
+        let known = state.routing_config().and_then(|acd| acd.channels.get(name));
         known.is_some_and(|channel| channel.exclusive)
     };
     let alone = if channel_config.exclusive {
@@ -196,14 +188,8 @@ fn has_capacity(state: &State, agent: &Agent, work: &AgentWorkload, channel: &Ch
         !work.iter().any(|(name, _)| exclusive(name))
     };
     let in_channel = work.iter().filter(|(name, _)| name == channel).count() as u64;
-    let limits = [
-        channel_config.count_max,
-        agent.profile.count_max.get(channel).copied(),
-    ];
-    let within = limits
-        .into_iter()
-        .flatten()
-        .all(|limit| in_channel < u64::from(limit));
+    let limits = [channel_config.count_max, agent.profile.count_max.get(channel).copied()];
+    let within = limits.into_iter().flatten().all(|limit| in_channel < u64::from(limit));
     let fits = units(work) + u64::from(channel_config.cost) <= u64::from(agent.profile.capacity);
     fits && within && alone
 }
@@ -243,12 +229,10 @@ pub fn is_paused_by_supervisor(state: &State, conversation: &Conversation) -> bo
 /// according to its queue's record.
 pub fn is_suspended(state: &State, conversation: &Conversation) -> bool {
     let queue = state.queues.get(&conversation.queue);
-    queue
-        .and_then(|queue| queue.parked_from)
-        .is_some_and(|from| {
-            let from = (priority(from.priority), i128::from(from.rank), from.index);
-            queue_position(conversation) >= from
-        })
+    queue.and_then(|queue| queue.parked_from).is_some_and(|from| {
+        let from = (priority(from.priority), i128::from(from.rank), from.index);
+        queue_position(conversation) >= from
+    })
 }
 
 /// Returns the sort key of a conversation's queue position: priority, arrival time minus any head
@@ -363,7 +347,5 @@ pub(crate) fn compare_agents(
             of_one.len().cmp(&of_other.len())
         }
     };
-    by_strategy
-        .then(by_work)
-        .then_with(|| idle(one).cmp(&idle(other)))
+    by_strategy.then(by_work).then_with(|| idle(one).cmp(&idle(other)))
 }

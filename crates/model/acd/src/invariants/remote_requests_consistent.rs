@@ -96,10 +96,8 @@ fn check_remote_agents(state: &State) -> CheckResult {
             }
         };
         if !agrees {
-            let what = format!(
-                "conversation {} is inconsistent with its remote agent record",
-                found.id
-            );
+            let what =
+                format!("conversation {} is inconsistent with its remote agent record", found.id);
             return fail(found.id, what);
         }
     }
@@ -140,10 +138,7 @@ fn check_reservations(state: &State) -> CheckResult {
     for (offer, slot) in state.cross_cell.all_reservations(state.meta.cell) {
         let of_cell = state.cross_cell.reservations.get(&offer.cell);
         if offer.cell == state.meta.cell || of_cell.is_none_or(|all| all.is_released(offer.n)) {
-            return fail(
-                &slot.agent,
-                format!("reservation {offer} is both held and released"),
-            );
+            return fail(&slot.agent, format!("reservation {offer} is both held and released"));
         }
     }
     for (offer, position) in state.cross_cell.all_queued_requests(state.meta.cell) {
@@ -179,9 +174,7 @@ fn check_reservations(state: &State) -> CheckResult {
 fn max_queued_per_queue(of_cell: &InboundReservations) -> usize {
     let mut by_queue = BTreeMap::new();
     for position in of_cell.queued.values() {
-        *by_queue
-            .entry((&position.queue, &position.only_agent))
-            .or_default() += 1;
+        *by_queue.entry((&position.queue, &position.only_agent)).or_default() += 1;
     }
     by_queue.into_values().max().unwrap_or(0)
 }
@@ -227,11 +220,7 @@ mod tests {
     }
 
     fn claim(state: &mut State) -> &mut RemoteAgentRequest {
-        let of_cell = state
-            .cross_cell_mut()
-            .remote_requests
-            .get_mut(&REMOTE_CELL)
-            .unwrap();
+        let of_cell = state.cross_cell_mut().remote_requests.get_mut(&REMOTE_CELL).unwrap();
         of_cell.live.get_mut(&1).unwrap()
     }
 
@@ -249,20 +238,12 @@ mod tests {
             }) as fn(&mut State),
             |state| state.cross_cell_mut().remote_agents.clear(),
             |state| {
-                state
-                    .cross_cell_mut()
-                    .remote_requests
-                    .get_mut(&REMOTE_CELL)
-                    .unwrap()
-                    .last_number = 0
+                state.cross_cell_mut().remote_requests.get_mut(&REMOTE_CELL).unwrap().last_number =
+                    0
             },
             |state| {
                 let again = claim(state).clone();
-                let of_cell = state
-                    .cross_cell_mut()
-                    .remote_requests
-                    .get_mut(&REMOTE_CELL)
-                    .unwrap();
+                let of_cell = state.cross_cell_mut().remote_requests.get_mut(&REMOTE_CELL).unwrap();
                 of_cell.last_number = 2;
                 of_cell.live.insert(2, again);
             },
@@ -275,10 +256,7 @@ mod tests {
                 guests.next().unwrap().request_number = None;
             },
         ] {
-            assert_eq!(
-                violation_after(change),
-                Some(InvariantKind::RemoteRequestsConsistent)
-            );
+            assert_eq!(violation_after(change), Some(InvariantKind::RemoteRequestsConsistent));
         }
         assert_eq!(
             violation_after(|state| claim(state).stage = settling),

@@ -51,9 +51,8 @@ fn check_messages(conversation: &Conversation) -> CheckResult {
     }
     let items: Vec<Item> = conversation.items.iter().collect();
     let messages = items.iter().filter_map(|item| item.message());
-    let mut ids: Vec<_> = messages
-        .map(|message| (&message.id, author_key(&message.author)))
-        .collect();
+    let mut ids: Vec<_> =
+        messages.map(|message| (&message.id, author_key(&message.author))).collect();
     ids.sort_unstable();
     if ids.windows(2).all(|pair| pair[0] != pair[1]) {
         return Ok(());
@@ -84,10 +83,7 @@ fn check_table(rows: &[IdempotencyRecord], subject: impl Fn() -> ViolationSubjec
         if of_caller.count() > REQUESTS_MAX + FINAL_REQUESTS_MAX
             || of_role.count() > ROLE_REQUESTS_MAX + FINAL_REQUESTS_MAX
         {
-            let what = format!(
-                "the idempotency table of {} exceeds its size limit",
-                subject()
-            );
+            let what = format!("the idempotency table of {} exceeds its size limit", subject());
             return violated(InvariantKind::RequestsIdempotent, subject(), what);
         }
     }
@@ -125,10 +121,7 @@ fn check_recorded_once(
     if times <= 1 {
         return Ok(());
     }
-    let what = format!(
-        "request {} is recorded {times} times in its idempotency table",
-        row.id
-    );
+    let what = format!("request {} is recorded {times} times in its idempotency table", row.id);
     violated(InvariantKind::RequestsIdempotent, about, what)
 }
 
@@ -180,15 +173,9 @@ mod tests {
         let (acd, ann, _) = cell_with_busy_agent();
         let mut state = acd.state().clone();
         let found = conversation_mut(&mut state, ann);
-        let row = found
-            .requests
-            .first()
-            .expect("the accept request should be recorded")
-            .clone();
-        let more = (0..REQUESTS_MAX + FINAL_REQUESTS_MAX).map(|n| IdempotencyRecord {
-            id: rid(&format!("more{n}")),
-            ..row.clone()
-        });
+        let row = found.requests.first().expect("the accept request should be recorded").clone();
+        let more = (0..REQUESTS_MAX + FINAL_REQUESTS_MAX)
+            .map(|n| IdempotencyRecord { id: rid(&format!("more{n}")), ..row.clone() });
         found.requests.extend(more);
         assert_eq!(violated_rule(&state), InvariantKind::RequestsIdempotent);
     }

@@ -18,10 +18,8 @@ impl Invariant for ResidencyRespected {
             return Ok(());
         };
         let state = at.state;
-        let (found, agent) = (
-            state.conversation(fixture.conversation),
-            state.agents.get(&fixture.agent),
-        );
+        let (found, agent) =
+            (state.conversation(fixture.conversation), state.agents.get(&fixture.agent));
         let Some((found, agent)) = found.zip(agent) else {
             return Ok(());
         };
@@ -57,10 +55,7 @@ mod tests {
         fixture.events.clone_from(&acd.last_events);
         assert_eq!(fixture.check_with(ResidencyRespected), Ok(()));
         for config in fixture.after.routing_configs.values_mut() {
-            for account in std::sync::Arc::make_mut(config)
-                .channel_accounts
-                .values_mut()
-            {
+            for account in std::sync::Arc::make_mut(config).channel_accounts.values_mut() {
                 account.residency = Residency::restricted_to([site("muc")].into());
             }
         }

@@ -32,11 +32,7 @@ impl Invariant for SealedImmutable {
     fn check_transition(&self, before: &FullState<'_>, after: &FullState<'_>) -> CheckResult {
         before.state.conversations().try_for_each(|old| {
             let fail = |what: &str| {
-                violated(
-                    InvariantKind::SealedImmutable,
-                    old.id,
-                    format!("{} {what}", old.id),
-                )
+                violated(InvariantKind::SealedImmutable, old.id, format!("{} {what}", old.id))
             };
             match after.state.conversation(old.id) {
                 None if is_archived(old, after.state) => Ok(()),
@@ -56,9 +52,7 @@ fn is_archived(old: &Conversation, after: &State) -> bool {
     let Phase::Closed(closed) = &old.phase else {
         return false;
     };
-    closed
-        .sealed
-        .is_some_and(|sealed| sealed <= after.meta.archive.upto)
+    closed.sealed.is_some_and(|sealed| sealed <= after.meta.archive.upto)
 }
 
 #[cfg(test)]
@@ -86,10 +80,7 @@ mod tests {
         let command = Command::ArchivedUpto(acd.archived_command());
         let fixture = EntryFixture::apply(&mut acd, command);
         assert_eq!(fixture.check_all(), Ok(()));
-        assert_eq!(
-            check_transition(&SealedImmutable, &fixture.before, &fixture.after),
-            Ok(())
-        );
+        assert_eq!(check_transition(&SealedImmutable, &fixture.before, &fixture.after), Ok(()));
         assert_eq!(check_state(&SealedImmutable, &fixture.after), Ok(()));
     }
 

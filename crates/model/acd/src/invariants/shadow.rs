@@ -157,9 +157,7 @@ impl ShadowState {
     fn track_wrap_ups(&mut self, agent: &Agent) {
         match agent.wrap_ups.is_empty() {
             true => self.wrap_ups.remove(&agent.name),
-            false => self
-                .wrap_ups
-                .insert(agent.name.clone(), reference::detached_work(agent)),
+            false => self.wrap_ups.insert(agent.name.clone(), reference::detached_work(agent)),
         };
     }
 
@@ -243,32 +241,22 @@ impl ShadowState {
                     seen.offered = Some((now, made.expires_at.since_ms(now)));
                 }
             }
-            Event::OfferEnded {
-                conversation,
-                offer,
-                ..
-            } => {
+            Event::OfferEnded { conversation, offer, .. } => {
                 if let Some(seen) = self.tracked.get_mut(&conversation.index) {
                     seen.offers.retain(|(open, ..)| open != offer);
                 }
             }
-            Event::PhaseChanged {
-                conversation,
-                phase,
-                ..
-            } => self.phase_changed(state, *conversation, phase),
-            Event::ReservationAnswered {
-                offer,
-                reservation: Some(slot),
-                ..
-            } => self.add_reservation(*offer, slot),
+            Event::PhaseChanged { conversation, phase, .. } => {
+                self.phase_changed(state, *conversation, phase)
+            }
+            Event::ReservationAnswered { offer, reservation: Some(slot), .. } => {
+                self.add_reservation(*offer, slot)
+            }
             Event::ReservationReleased { offer, .. } => self.remove_reservation(*offer),
             // A change of priority or boost changes the queue position.
             Event::DetailsUpdated { conversation } => {
                 let index = conversation.id.index;
-                let is_queued = self
-                    .tracked(index)
-                    .is_some_and(|seen| seen.position.is_some());
+                let is_queued = self.tracked(index).is_some_and(|seen| seen.position.is_some());
                 if let Some(found) = state.conversation(conversation.id).filter(|_| is_queued) {
                     self.update_position(index, Some(reference::queue_position(found)), Vec::new());
                 }
@@ -284,10 +272,7 @@ impl ShadowState {
     fn add_reservation(&mut self, offer: OfferId, slot: &Reservation) {
         self.remove_reservation(offer);
         self.reservations.insert(offer, slot.agent.clone());
-        let work = self
-            .reservations_by_agent
-            .entry(slot.agent.clone())
-            .or_default();
+        let work = self.reservations_by_agent.entry(slot.agent.clone()).or_default();
         work.insert(offer, (slot.channel.clone(), slot.units));
     }
 
@@ -305,10 +290,9 @@ impl ShadowState {
         // The fields that determine the position are final before matching reads the queue, so the
         // record after the entry can be used.
         let position = match phase {
-            Phase::Queued(waiting) if waiting.exclusivity == Exclusivity::No => found
-                .quarantined
-                .is_none()
-                .then(|| reference::queue_position(found)),
+            Phase::Queued(waiting) if waiting.exclusivity == Exclusivity::No => {
+                found.quarantined.is_none().then(|| reference::queue_position(found))
+            }
             _ => None,
         };
         self.update_position(id.index, position, capacity_use_of(found, phase));

@@ -92,12 +92,7 @@ pub(super) fn armed(
         Phase::Active(active) => {
             let is_remote = state.remote_agent_of(found).is_some();
             let owner = state.agents.get(&active.agent).filter(|_| !is_remote);
-            add_active_timers(
-                owner.map(|owner| &**owner),
-                &rules.timers,
-                active,
-                &mut timers,
-            );
+            add_active_timers(owner.map(|owner| &**owner), &rules.timers, active, &mut timers);
         }
         Phase::OnHold(hold) => add_hold_timers(state, found, hold, rules, &mut timers),
         Phase::WrapUp(wrap_up) if wrap_up.mode != WrapUpMode::Mandatory => {
@@ -150,10 +145,7 @@ fn add_hold_timers(
     let should_requeue_when_agent_lost = rules.on_agent_lost == OnAgentLost::Requeue
         && found.is_held_awaiting_reply()
         && state.remote_agent_of(found).is_none();
-    let holder = state
-        .agents
-        .get(&hold.agent)
-        .filter(|_| should_requeue_when_agent_lost);
+    let holder = state.agents.get(&hold.agent).filter(|_| should_requeue_when_agent_lost);
     add_lost_timer(holder.map(|holder| &**holder), &rules.timers, timers);
     if !hold.replied && hold.reason == HoldReason::ByAgent {
         let earlier = (hold.first_reply_spent_ms, hold.first_reply_warned);
@@ -192,10 +184,7 @@ fn add_lost_timer(agent: Option<&Agent>, periods: &QueueTimers, timers: &mut Tim
 /// Returns the start and length in milliseconds of a waiting customer's abandon timeout, if it is
 /// running.
 pub(super) fn disconnection(state: &State, found: &Conversation) -> Option<(CellTime, u64)> {
-    if !matches!(
-        found.phase,
-        Phase::Bot | Phase::Queued(_) | Phase::Offered(_)
-    ) {
+    if !matches!(found.phase, Phase::Bot | Phase::Queued(_) | Phase::Offered(_)) {
         return None;
     }
     abandon_timeout_in_any_phase(state, found)

@@ -71,13 +71,8 @@ fn is_consistent(conversation: &Conversation) -> bool {
     let messages = items.iter().filter_map(|item| item.message());
     let count = messages.count() as u32;
     let bytes: u64 = items.iter().map(|item| item.size_bytes() as u64).sum();
-    let noted: u64 = remarks
-        .iter()
-        .map(|remark| remark.body.bytes.len() as u64)
-        .sum();
-    let tags = items
-        .iter()
-        .map(|item| item.message().map_or(0, |message| message.id.tag()));
+    let noted: u64 = remarks.iter().map(|remark| remark.body.bytes.len() as u64).sum();
+    let tags = items.iter().map(|item| item.message().map_or(0, |message| message.id.tag()));
     let counts = conversation.messages == count && conversation.message_bytes == bytes + noted;
     let bounded = conversation.entries() <= ENTRIES_MAX + 2;
     let tagged = tags.eq(conversation.items.tags().iter().copied());
@@ -99,10 +94,7 @@ mod tests {
         fixture.touch(ann);
         assert_eq!(fixture.check_with(TranscriptsGapless), Ok(()));
         assert_eq!(check_state(&TranscriptsGapless, &fixture.after), Ok(()));
-        assert_eq!(
-            check_transition(&TranscriptsGapless, &fixture.before, &fixture.after),
-            Ok(())
-        );
+        assert_eq!(check_transition(&TranscriptsGapless, &fixture.before, &fixture.after), Ok(()));
     }
 
     #[test]
@@ -120,10 +112,7 @@ mod tests {
         let last = fixture.after(ann).items.last().unwrap();
         fixture.after(ann).items.push(&last);
         assert_eq!(fixture.violated_rule(), InvariantKind::TranscriptsGapless);
-        assert_eq!(
-            violated_rule(&fixture.after),
-            InvariantKind::TranscriptsGapless
-        );
+        assert_eq!(violated_rule(&fixture.after), InvariantKind::TranscriptsGapless);
     }
 
     #[test]

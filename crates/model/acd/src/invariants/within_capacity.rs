@@ -52,20 +52,12 @@ impl Invariant for WithinCapacity {
         at: &AppliedEntry<'_>,
         event: &Event,
     ) -> CheckResult {
-        if let Event::ReservationAnswered {
-            reservation: Some(slot),
-            ..
-        } = event
+        if let Event::ReservationAnswered { reservation: Some(slot), .. } = event
             && !slot.for_wrap_up
         {
             self.record_usage(known, &slot.agent);
         }
-        let Event::PhaseChanged {
-            conversation,
-            phase,
-            ..
-        } = event
-        else {
+        let Event::PhaseChanged { conversation, phase, .. } = event else {
             return Ok(());
         };
         let seen = known.tracked(conversation.index);
@@ -74,9 +66,7 @@ impl Invariant for WithinCapacity {
         let found = at.state.conversation(*conversation);
         let is_local = found.is_some_and(|found| at.state.remote_agent_of(found).is_none());
         if is_local && !matches!(phase, Phase::WrapUp(_)) {
-            phase
-                .capacity_users()
-                .for_each(|(agent, _)| self.record_usage(known, agent));
+            phase.capacity_users().for_each(|(agent, _)| self.record_usage(known, agent));
         }
         Ok(())
     }
@@ -87,12 +77,10 @@ impl Invariant for WithinCapacity {
         at: &AppliedEntry<'_>,
         _: &TouchedRecords<'_>,
     ) -> CheckResult {
-        self.units_before
-            .iter()
-            .try_for_each(|(agent, units_before)| {
-                let used = reference::units(&known.capacity_in_use(agent));
-                check_capacity(at.state, agent, (*units_before, used))
-            })
+        self.units_before.iter().try_for_each(|(agent, units_before)| {
+            let used = reference::units(&known.capacity_in_use(agent));
+            check_capacity(at.state, agent, (*units_before, used))
+        })
     }
 }
 
@@ -108,21 +96,15 @@ impl WithinCapacity {
 
 /// Returns the units that an agent uses for wrap-up.
 fn wrap_up_units(state: &State, name: &AgentId) -> u64 {
-    let attached = state
-        .conversations()
-        .filter_map(|found| match &found.phase {
-            Phase::WrapUp(wrap_up) if wrap_up.agent == *name => Some(wrap_up.units),
-            _ => None,
-        });
+    let attached = state.conversations().filter_map(|found| match &found.phase {
+        Phase::WrapUp(wrap_up) if wrap_up.agent == *name => Some(wrap_up.units),
+        _ => None,
+    });
     let detached = state.agents.get(name).into_iter();
-    let detached = detached
-        .flat_map(|agent| &agent.wrap_ups)
-        .map(|one| one.units);
+    let detached = detached.flat_map(|agent| &agent.wrap_ups).map(|one| one.units);
     let slots = state.cross_cell.all_reservations(state.meta.cell);
     let slots = slots.filter(|(_, slot)| slot.for_wrap_up && slot.agent == *name);
-    let all = attached
-        .chain(detached)
-        .chain(slots.map(|(_, slot)| slot.units));
+    let all = attached.chain(detached).chain(slots.map(|(_, slot)| slot.units));
     all.map(u64::from).sum()
 }
 
@@ -180,11 +162,7 @@ mod tests {
         let mut profile = (*ana.profile).clone();
         profile.capacity = capacity;
         ana.profile = profile.into();
-        fixture.events = vec![Event::PhaseChanged {
-            conversation: ann,
-            phase,
-            owner_epoch,
-        }];
+        fixture.events = vec![Event::PhaseChanged { conversation: ann, phase, owner_epoch }];
         fixture.after.meta.more_due = true;
         // Raise the epoch too. Otherwise the change of owner within one epoch would be reported
         // first.
@@ -216,16 +194,10 @@ mod tests {
     fn detects_units_that_differ_from_channel_cost_or_change() {
         let (acd, ann, _) = cell_with_busy_agent();
         let found = acd.state().conversation(ann).unwrap();
-        let Phase::Active(active) = &found.phase else {
-            panic!("ana should own the conversation")
-        };
+        let Phase::Active(active) = &found.phase else { panic!("ana should own the conversation") };
         let changed = |agent: AgentId, units| Event::PhaseChanged {
             conversation: ann,
-            phase: Phase::Active(Active {
-                agent,
-                units,
-                ..active.clone()
-            }),
+            phase: Phase::Active(Active { agent, units, ..active.clone() }),
             owner_epoch: found.owner_epoch,
         };
         let mut fixture = EntryFixture::no_op(&acd);

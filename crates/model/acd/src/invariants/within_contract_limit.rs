@@ -39,27 +39,19 @@ impl Invariant for WithinContractLimit {
         event: &Event,
     ) -> CheckResult {
         match event {
-            Event::ReservationAnswered {
-                reservation: Some(slot),
-                ..
-            } if !slot.for_wrap_up => self.record_count(known, at.state, &slot.agent),
+            Event::ReservationAnswered { reservation: Some(slot), .. } if !slot.for_wrap_up => {
+                self.record_count(known, at.state, &slot.agent)
+            }
             Event::AgentChanged { agent } => {
-                let started = agent
-                    .wrap_ups
-                    .len()
-                    .saturating_sub(known.wrap_up_count(&agent.name));
+                let started = agent.wrap_ups.len().saturating_sub(known.wrap_up_count(&agent.name));
                 if agent.profile.pool == Pool::Outsourcer && started > 0 {
-                    *self
-                        .wrap_ups_started
-                        .entry(agent.profile.site.clone())
-                        .or_default() += started;
+                    *self.wrap_ups_started.entry(agent.profile.site.clone()).or_default() +=
+                        started;
                 }
             }
-            Event::PhaseChanged {
-                conversation,
-                phase,
-                ..
-            } if !matches!(phase, Phase::WrapUp(_)) => {
+            Event::PhaseChanged { conversation, phase, .. }
+                if !matches!(phase, Phase::WrapUp(_)) =>
+            {
                 let found = at.state.conversation(*conversation);
                 // Remote agents are subject to their own cell's routing configuration.
                 let is_local = found.is_some_and(|found| at.state.remote_agent_of(found).is_none());
@@ -77,26 +69,20 @@ impl Invariant for WithinContractLimit {
         at: &AppliedEntry<'_>,
         _: &TouchedRecords<'_>,
     ) -> CheckResult {
-        self.count_before
-            .iter()
-            .try_for_each(|(site, count_before)| {
-                let started = self.wrap_ups_started.get(site).copied().unwrap_or(0);
-                let has = count_outsourced(known, at.state, site).saturating_sub(started);
-                match allowed(at.state, site) {
-                    Some(allowed) if has > *count_before && has > allowed => {
-                        let what = format!(
-                            "outsourced agents at {site} have {has} conversations, but their \
+        self.count_before.iter().try_for_each(|(site, count_before)| {
+            let started = self.wrap_ups_started.get(site).copied().unwrap_or(0);
+            let has = count_outsourced(known, at.state, site).saturating_sub(started);
+            match allowed(at.state, site) {
+                Some(allowed) if has > *count_before && has > allowed => {
+                    let what = format!(
+                        "outsourced agents at {site} have {has} conversations, but their \
                          contract allows {allowed}"
-                        );
-                        violated(
-                            InvariantKind::WithinContractLimit,
-                            ViolationSubject::Cell,
-                            what,
-                        )
-                    }
-                    _ => Ok(()),
+                    );
+                    violated(InvariantKind::WithinContractLimit, ViolationSubject::Cell, what)
                 }
-            })
+                _ => Ok(()),
+            }
+        })
     }
 }
 
@@ -129,9 +115,7 @@ fn count_outsourced(known: &ShadowState, state: &State, site: &SiteId) -> usize 
         let profile = &agent.profile;
         profile.pool == Pool::Outsourcer && profile.site == *site
     });
-    agents
-        .map(|agent| known.capacity_in_use(&agent.name).len())
-        .sum()
+    agents.map(|agent| known.capacity_in_use(&agent.name).len()).sum()
 }
 
 #[cfg(test)]
@@ -159,11 +143,7 @@ mod tests {
         let open = acd.open_command("bob");
         let mut fixture = EntryFixture::apply(&mut acd, Command::Open(open));
         let active_version = fixture.after.meta.config_version;
-        let config = fixture
-            .after
-            .routing_configs
-            .get_mut(&active_version)
-            .unwrap();
+        let config = fixture.after.routing_configs.get_mut(&active_version).unwrap();
         let fra = Arc::make_mut(config).sites.get_mut(&site("fra")).unwrap();
         fra.outsourced_max = Some(allowed);
         fixture
@@ -182,9 +162,7 @@ mod tests {
         let mut fixture = offer_second_conversation(1);
         fixture.before = fixture.after.clone();
         // Nothing changes: Ben's offer already existed.
-        fixture
-            .events
-            .retain(|event| matches!(event, Event::PhaseChanged { .. }));
+        fixture.events.retain(|event| matches!(event, Event::PhaseChanged { .. }));
         assert_eq!(fixture.check_with(WithinContractLimit::default()), Ok(()));
     }
 }

@@ -33,10 +33,7 @@ impl Invariant for WorkConserving {
         let ready: Vec<_> = ready.filter(|agent| reference::is_ready(agent)).collect();
         let mut cache: Vec<EligibilityCache<'_>> =
             ready.iter().map(|_| EligibilityCache::default()).collect();
-        for found in state
-            .conversations()
-            .filter(|found| reference::is_queued(found))
-        {
+        for found in state.conversations().filter(|found| reference::is_queued(found)) {
             for (agent, cache) in ready.iter().zip(&mut cache) {
                 let held = || whole.work.get(&agent.name).unwrap_or(&none).clone();
                 check_pair_cached(state, found, (agent, &held), cache)?;
@@ -63,11 +60,7 @@ impl Invariant for WorkConserving {
         });
         for wanted in waiting.filter_map(|found| OfferableWork::new(state, found)) {
             for agent in state.agents.values() {
-                check_pair(
-                    state,
-                    &wanted,
-                    (agent, &|| known.capacity_in_use(&agent.name)),
-                )?;
+                check_pair(state, &wanted, (agent, &|| known.capacity_in_use(&agent.name)))?;
             }
         }
         let freed = touched.freed.iter();
@@ -154,10 +147,7 @@ fn check_pair(
     (agent, held): (&Agent, &dyn Fn() -> AgentWorkload),
 ) -> CheckResult {
     let (found, name) = (wanted.found, &agent.name);
-    let passed = found
-        .skipped_agents
-        .iter()
-        .any(|passed| passed.agent == *name);
+    let passed = found.skipped_agents.iter().any(|passed| passed.agent == *name);
     if passed || !could_be_offered(state, wanted, (agent, held)) {
         return Ok(());
     }
@@ -182,10 +172,8 @@ mod tests {
         fixture.touch(bob);
         assert_eq!(fixture.check_all(), Ok(()), "ana is busy");
         // Remove Ana's work without running matching again.
-        conversation_mut(&mut fixture.before, ann).phase = Phase::Queued(Waiting {
-            prefer: None,
-            exclusivity: Exclusivity::PersonalQueue,
-        });
+        conversation_mut(&mut fixture.before, ann).phase =
+            Phase::Queued(Waiting { prefer: None, exclusivity: Exclusivity::PersonalQueue });
         assert_eq!(fixture.violated_rule(), InvariantKind::WorkConserving);
         fixture.after.meta.more_due = true;
         assert_eq!(fixture.check_all(), Ok(()));

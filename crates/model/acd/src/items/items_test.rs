@@ -16,19 +16,11 @@ fn name<T: std::str::FromStr<Err = IdError>>(text: &str) -> T {
 
 /// Generates either one of a few repeated names or a random name.
 fn names() -> impl Strategy<Value = String> {
-    prop_oneof![
-        Just("ana".to_owned()),
-        Just("bo".to_owned()),
-        "[a-zäß]{1,40}"
-    ]
+    prop_oneof![Just("ana".to_owned()), Just("bo".to_owned()), "[a-zäß]{1,40}"]
 }
 
 fn numbers() -> impl Strategy<Value = u64> {
-    prop_oneof![
-        0..200_u64,
-        1_700_000_000_000..1_800_000_000_000_u64,
-        any::<u64>()
-    ]
+    prop_oneof![0..200_u64, 1_700_000_000_000..1_800_000_000_000_u64, any::<u64>()]
 }
 
 fn ids() -> impl Strategy<Value = RequestId> {
@@ -49,12 +41,8 @@ fn authors() -> impl Strategy<Value = Author> {
 }
 
 fn instances() -> impl Strategy<Value = Option<Box<ClientInstance>>> {
-    let made = (names(), numbers()).prop_map(|(device, counter)| {
-        Box::new(ClientInstance {
-            device: name(&device),
-            counter,
-        })
-    });
+    let made = (names(), numbers())
+        .prop_map(|(device, counter)| Box::new(ClientInstance { device: name(&device), counter }));
     proptest::option::of(made)
 }
 
@@ -113,20 +101,11 @@ fn events() -> impl Strategy<Value = ItemKind> {
         requeue.prop_map(|reason| ItemKind::Requeued { reason }),
         hold.prop_map(|reason| ItemKind::Held { reason }),
         Just(ItemKind::Resumed),
-        names().prop_map(|queue| ItemKind::TransferredToQueue {
-            queue: name(&queue)
-        }),
-        names().prop_map(|agent| ItemKind::TransferredToAgent {
-            agent: name(&agent)
-        }),
-        (notice, ".{0,200}").prop_map(|(kind, text)| ItemKind::Notice {
-            kind,
-            text: text.into(),
-        }),
-        (authors(), proptest::option::of(".{0,60}")).prop_map(|(by, reason)| ItemKind::Closed {
-            by,
-            reason: reason.map(Box::from),
-        }),
+        names().prop_map(|queue| ItemKind::TransferredToQueue { queue: name(&queue) }),
+        names().prop_map(|agent| ItemKind::TransferredToAgent { agent: name(&agent) }),
+        (notice, ".{0,200}").prop_map(|(kind, text)| ItemKind::Notice { kind, text: text.into() }),
+        (authors(), proptest::option::of(".{0,60}"))
+            .prop_map(|(by, reason)| ItemKind::Closed { by, reason: reason.map(Box::from) }),
     ]
 }
 
@@ -302,8 +281,5 @@ fn only_equal_strings_are_interned() {
 fn debug_output_omits_message_text() {
     let items: Items = [message_item(1, "secret")].into_iter().collect();
     let shown = format!("{items:?}");
-    assert!(
-        shown.contains("6 bytes") && !shown.contains("secret"),
-        "{shown}"
-    );
+    assert!(shown.contains("6 bytes") && !shown.contains("secret"), "{shown}");
 }

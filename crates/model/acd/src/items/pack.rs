@@ -132,10 +132,7 @@ pub(super) fn pack(item: &Item, context: &mut PackContext) -> Arc<[u8]> {
                 return head.finish(&[&pack_attachments(&message.body.attachments), tail].concat());
             }
         }
-        ItemKind::Joined {
-            agent,
-            display_name,
-        } => {
+        ItemKind::Joined { agent, display_name } => {
             head.name(agent.text(), context);
             head.number(context.intern(display_name));
         }
@@ -193,35 +190,22 @@ pub(super) fn unpack(packed: &[u8], context: &PackContext) -> Option<Item> {
             agent: AgentId::from_shared(reader.name(context)?),
             display_name: reader.text(context)?,
         },
-        REQUEUED => ItemKind::Requeued {
-            reason: requeue_reason(reader.byte()?)?,
-        },
-        HELD => ItemKind::Held {
-            reason: hold_reason(reader.byte()?)?,
-        },
+        REQUEUED => ItemKind::Requeued { reason: requeue_reason(reader.byte()?)? },
+        HELD => ItemKind::Held { reason: hold_reason(reader.byte()?)? },
         RESUMED => ItemKind::Resumed,
-        TO_QUEUE => ItemKind::TransferredToQueue {
-            queue: QueueId::from_shared(reader.name(context)?),
-        },
-        TO_AGENT => ItemKind::TransferredToAgent {
-            agent: AgentId::from_shared(reader.name(context)?),
-        },
-        NOTICE => ItemKind::Notice {
-            kind: notice_kind(reader.byte()?)?,
-            text: reader.text(context)?,
-        },
-        CLOSED => ItemKind::Closed {
-            by: reader.author(context)?,
-            reason: reader.reason(first)?,
-        },
+        TO_QUEUE => {
+            ItemKind::TransferredToQueue { queue: QueueId::from_shared(reader.name(context)?) }
+        }
+        TO_AGENT => {
+            ItemKind::TransferredToAgent { agent: AgentId::from_shared(reader.name(context)?) }
+        }
+        NOTICE => {
+            ItemKind::Notice { kind: notice_kind(reader.byte()?)?, text: reader.text(context)? }
+        }
+        CLOSED => ItemKind::Closed { by: reader.author(context)?, reason: reader.reason(first)? },
         _ => return None,
     };
-    reader.0.is_empty().then_some(Item {
-        sequence,
-        at,
-        wall_ms,
-        kind,
-    })
+    reader.0.is_empty().then_some(Item { sequence, at, wall_ms, kind })
 }
 
 /// A stack buffer for an item's header, and for its text if that is short.
@@ -232,10 +216,7 @@ struct ItemWriter {
 
 impl ItemWriter {
     fn new() -> Self {
-        Self {
-            bytes: [0; HEAD_BYTES + TAIL_BYTES],
-            length: 0,
-        }
+        Self { bytes: [0; HEAD_BYTES + TAIL_BYTES], length: 0 }
     }
 
     /// Returns the header followed by `tail` in a new allocation.
@@ -399,20 +380,14 @@ impl<'b> Reader<'b> {
         };
         let key_id = u32::try_from(self.number()?).ok()?;
         let attachments = if first & WITH_ATTACHMENTS != 0 {
-            (0..self.number()?)
-                .map(|_| self.attachment())
-                .collect::<Option<_>>()?
+            (0..self.number()?).map(|_| self.attachment()).collect::<Option<_>>()?
         } else {
             Box::default()
         };
         Some(Message {
             id,
             author,
-            body: Body {
-                key_id,
-                bytes: Arc::from(self.rest()),
-                attachments,
-            },
+            body: Body { key_id, bytes: Arc::from(self.rest()), attachments },
             sent_ms,
             instance,
         })

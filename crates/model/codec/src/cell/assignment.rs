@@ -19,10 +19,9 @@ use crate::routing_config::{from_wire, to_wire};
 type DecodeResult<T> = Result<T, CodecError>;
 
 pub(super) fn skills_to_wire(skills: &BTreeMap<SkillId, Level>) -> Vec<pb::NamedCount> {
-    let rows = skills.iter().map(|(skill, level)| pb::NamedCount {
-        id: skill.to_string(),
-        count: level.0.into(),
-    });
+    let rows = skills
+        .iter()
+        .map(|(skill, level)| pb::NamedCount { id: skill.to_string(), count: level.0.into() });
     rows.collect()
 }
 

@@ -45,31 +45,18 @@ proptest! {
 
 #[test]
 fn newer_entry_format_is_rejected() {
-    let mut bytes = encode_entry(&Entry {
-        at: CellTime(5),
-        wall_ms: 6,
-        command: Command::tick(),
-        txn: None,
-    });
+    let mut bytes =
+        encode_entry(&Entry { at: CellTime(5), wall_ms: 6, command: Command::tick(), txn: None });
     // The encoding starts with field 1: its tag, then the format version.
     assert_eq!(bytes[..2], [8, 1]);
     bytes[1] = 9;
-    assert_eq!(
-        decode_entry(&bytes),
-        Err(CodecError::NewerFormat {
-            found: 9,
-            supported: 1
-        })
-    );
+    assert_eq!(decode_entry(&bytes), Err(CodecError::NewerFormat { found: 9, supported: 1 }));
 }
 
 #[test]
 fn newer_machine_version_is_rejected_before_command_is_decoded() {
     let newer = MachineVersion(NEWEST_VERSION.0 + 1);
-    let refused = Err(CodecError::NewerMachineVersion {
-        found: newer,
-        supported: NEWEST_VERSION,
-    });
+    let refused = Err(CodecError::NewerMachineVersion { found: newer, supported: NEWEST_VERSION });
     let raise = encode_entry(&Entry {
         at: CellTime(5),
         wall_ms: 6,
@@ -98,30 +85,20 @@ fn raise_to_unsupported_version_is_rejected_regardless_of_entry_header() {
     bytes.push(newer.0 as u8);
     assert_eq!(
         decode_entry(&bytes),
-        Err(CodecError::NewerMachineVersion {
-            found: newer,
-            supported: NEWEST_VERSION,
-        })
+        Err(CodecError::NewerMachineVersion { found: newer, supported: NEWEST_VERSION })
     );
 }
 
 #[test]
 fn entry_without_format_or_command_is_rejected() {
     assert_eq!(decode_entry(&[]), Err(CodecError::NoFormat));
-    assert_eq!(
-        decode_entry(&[8, 1]),
-        Err(CodecError::Missing { field: "command" })
-    );
+    assert_eq!(decode_entry(&[8, 1]), Err(CodecError::Missing { field: "command" }));
 }
 
 #[test]
 fn tick_encoding_is_stable() {
     // Golden value: logs written by earlier releases contain these bytes.
-    let bytes = encode_entry(&Entry {
-        at: CellTime(5),
-        wall_ms: 6,
-        command: Command::tick(),
-        txn: None,
-    });
+    let bytes =
+        encode_entry(&Entry { at: CellTime(5), wall_ms: 6, command: Command::tick(), txn: None });
     assert_eq!(bytes, [8, 1, 16, 5, 24, 6, 90, 0]);
 }

@@ -89,25 +89,20 @@ pub(super) fn remote_request_answered(
 pub fn reservation_reply_to_wire(answer: &ReservationReply) -> pb::ReserveReply {
     use pb::reserve_reply::Outcome;
     let answer = match answer {
-        ReservationReply::Reserved {
-            agent,
-            session,
-            units,
-            alternatives,
-        } => Outcome::Reserved(pb::AgentReserved {
-            agent: agent.to_string(),
-            session: session.0,
-            units: *units,
-            others: Some(alternatives_to_wire(alternatives)),
-        }),
+        ReservationReply::Reserved { agent, session, units, alternatives } => {
+            Outcome::Reserved(pb::AgentReserved {
+                agent: agent.to_string(),
+                session: session.0,
+                units: *units,
+                others: Some(alternatives_to_wire(alternatives)),
+            })
+        }
         ReservationReply::NoAgentAvailable => Outcome::NoAgentAvailable(pb::NoAgentAvailable {}),
         ReservationReply::AgentAbsent => Outcome::AgentOffline(pb::AgentOffline {}),
         ReservationReply::AlreadyReleased => Outcome::AlreadyReleased(pb::AlreadyReleased {}),
         ReservationReply::Queued => Outcome::Queued(pb::RemoteRequestQueued {}),
     };
-    pb::ReserveReply {
-        outcome: Some(answer),
-    }
+    pb::ReserveReply { outcome: Some(answer) }
 }
 
 /// Decodes the response to a remote agent request.
@@ -179,11 +174,7 @@ pub fn reserve_to_wire(request: &Reserve) -> pb::ReserveAgent {
         overflow_level: criteria.overflow_steps.into(),
         target: selector,
         preferred_agent: criteria.prefer.as_ref().map(ToString::to_string),
-        excluded_agents: criteria
-            .skipped_agents
-            .iter()
-            .map(ToString::to_string)
-            .collect(),
+        excluded_agents: criteria.skipped_agents.iter().map(ToString::to_string).collect(),
         residency: residency_to_wire(&criteria.residency),
         queue_rank: criteria.queue_priority.map(|position| pb::RemoteQueueRank {
             priority: priority_to_wire(position.priority).into(),
@@ -310,9 +301,7 @@ pub fn remote_agent_presence(
     Ok(RemoteAgentPresence {
         agent: name(&stored.agent, "remote_agent_presence.agent")?,
         session: Session(stored.session),
-        offers: offers
-            .map(|found| offer(Some(found)))
-            .collect::<DecodeResult<_>>()?,
+        offers: offers.map(|found| offer(Some(found))).collect::<DecodeResult<_>>()?,
         state: lease_state(stored.state)?,
         silent_ms: stored.silent_ms,
         our_fault: stored.server_fault,
@@ -325,35 +314,30 @@ pub(crate) fn outbound_requests_to_wire(
     outbound_requests: &OutboundRequests,
 ) -> pb::RemoteAgentRequests {
     use pb::remote_agent_request::Stage as Stored;
-    let live = outbound_requests
-        .live
-        .iter()
-        .map(|(n, remote_request)| pb::RemoteAgentRequest {
-            number: *n,
-            conversation: remote_request.conversation.0,
-            since_ms: remote_request.since.0,
-            stage: Some(match &remote_request.stage {
-                RemoteRequestStage::Pending {
-                    only_agent,
-                    queued: queued_request,
-                    selection,
-                } => Stored::Pending(pb::RemoteRequestPending {
+    let live = outbound_requests.live.iter().map(|(n, remote_request)| pb::RemoteAgentRequest {
+        number: *n,
+        conversation: remote_request.conversation.0,
+        since_ms: remote_request.since.0,
+        stage: Some(match &remote_request.stage {
+            RemoteRequestStage::Pending { only_agent, queued: queued_request, selection } => {
+                Stored::Pending(pb::RemoteRequestPending {
                     only_agent: only_agent.as_ref().map(ToString::to_string),
                     queued: *queued_request,
                     choice: selection.as_deref().map(cell_selection_to_wire),
-                }),
-                RemoteRequestStage::Reserved => Stored::Reserved(pb::RemoteRequestReserved {}),
-                RemoteRequestStage::WrapUp { agent, reserved } => {
-                    Stored::WrapUp(pb::RemoteRequestWrapUp {
-                        agent: agent.to_string(),
-                        reserved: *reserved,
-                    })
-                }
-                RemoteRequestStage::Releasing(end) => {
-                    Stored::Releasing(reservation_outcome_to_wire(*end).into())
-                }
-            }),
-        });
+                })
+            }
+            RemoteRequestStage::Reserved => Stored::Reserved(pb::RemoteRequestReserved {}),
+            RemoteRequestStage::WrapUp { agent, reserved } => {
+                Stored::WrapUp(pb::RemoteRequestWrapUp {
+                    agent: agent.to_string(),
+                    reserved: *reserved,
+                })
+            }
+            RemoteRequestStage::Releasing(end) => {
+                Stored::Releasing(reservation_outcome_to_wire(*end).into())
+            }
+        }),
+    });
     pb::RemoteAgentRequests {
         agent_cell: cell.0,
         last: outbound_requests.last_number,
@@ -388,26 +372,16 @@ pub(crate) fn outbound_requests(
             since: CellTime(row.since_ms),
             stage,
         };
-        reject_duplicate(
-            "remote_requests",
-            row.number,
-            live.insert(row.number, remote_request),
-        )?;
+        reject_duplicate("remote_requests", row.number, live.insert(row.number, remote_request))?;
     }
-    let outbound_requests = OutboundRequests {
-        last_number: stored.last,
-        live,
-    };
+    let outbound_requests = OutboundRequests { last_number: stored.last, live };
     Ok((CellId(stored.agent_cell), outbound_requests))
 }
 
 fn reject_duplicate<T>(field: &'static str, n: u64, before: Option<T>) -> DecodeResult<()> {
     match before {
         None => Ok(()),
-        Some(_) => Err(CodecError::DuplicateKey {
-            field,
-            key: n.to_string(),
-        }),
+        Some(_) => Err(CodecError::DuplicateKey { field, key: n.to_string() }),
     }
 }
 
@@ -450,19 +424,13 @@ pub(crate) fn inbound_reservations_to_wire(
     pb::CellReservations {
         cell: cell.0,
         released_below: inbound_reservations.released_below,
-        live: live
-            .map(|(n, reservation)| reservation_to_wire(*n, reservation))
-            .collect(),
+        live: live.map(|(n, reservation)| reservation_to_wire(*n, reservation)).collect(),
         released_ranges: inbound_reservations
             .released
             .iter()
             .flat_map(|(first, last)| [first, last])
             .collect(),
-        queued: inbound_reservations
-            .queued
-            .iter()
-            .map(queued_request_to_wire)
-            .collect(),
+        queued: inbound_reservations.queued.iter().map(queued_request_to_wire).collect(),
     }
 }
 
@@ -476,11 +444,7 @@ pub(super) fn queued_request_to_wire(
         channel: position.channel.to_string(),
         config_version: position.config_version.0,
         overflow_level: position.overflow_steps.into(),
-        excluded_agents: position
-            .skipped_agents
-            .iter()
-            .map(ToString::to_string)
-            .collect(),
+        excluded_agents: position.skipped_agents.iter().map(ToString::to_string).collect(),
         sort_key: Some(queue_sort_key_to_wire(position.key)),
         refreshed_at_ms: position.refreshed_at.0,
         residency: residency_to_wire(&position.residency),
@@ -511,19 +475,12 @@ pub(crate) fn inbound_reservations(
 ) -> DecodeResult<(CellId, InboundReservations)> {
     let mut live = BTreeMap::new();
     for row in &stored.live {
-        reject_duplicate(
-            "reservations",
-            row.number,
-            live.insert(row.number, reservation(row)?),
-        )?;
+        reject_duplicate("reservations", row.number, live.insert(row.number, reservation(row)?))?;
     }
     let mut released = RangeSet::default();
     let mut next = 0;
     for pair in stored.released_ranges.chunks(2) {
-        let bad = |value| CodecError::BadValue {
-            field: "reservations.released_ranges",
-            value,
-        };
+        let bad = |value| CodecError::BadValue { field: "reservations.released_ranges", value };
         let [first, last] = *pair else {
             return Err(bad(pair[0]));
         };
@@ -535,11 +492,7 @@ pub(crate) fn inbound_reservations(
     }
     let mut waiting = BTreeMap::new();
     for row in &stored.queued {
-        reject_duplicate(
-            "queued",
-            row.number,
-            waiting.insert(row.number, queued_request(row)?),
-        )?;
+        reject_duplicate("queued", row.number, waiting.insert(row.number, queued_request(row)?))?;
     }
     let inbound_reservations = InboundReservations {
         released_below: stored.released_below,

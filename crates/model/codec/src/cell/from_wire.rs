@@ -112,9 +112,7 @@ fn command(stored: &Stored) -> DecodeResult<Command> {
 
 /// Decodes the list of queues whose conversations would not finish before the agent's shift ends.
 pub(crate) fn blocked_queues(stored: &[String]) -> DecodeResult<Vec<QueueId>> {
-    let queues = stored
-        .iter()
-        .map(|queue| name(queue, "agent.blocked_queues"));
+    let queues = stored.iter().map(|queue| name(queue, "agent.blocked_queues"));
     queues.collect()
 }
 
@@ -172,20 +170,11 @@ pub(crate) fn owned_buckets(stored: &pb::OwnedBuckets) -> DecodeResult<OwnedBuck
             value: bits.len() as u64,
         })?;
         let set = BucketSet::from_bytes(bytes);
-        if regions
-            .insert(name(&row.region, "buckets.region")?, set)
-            .is_some()
-        {
-            return Err(CodecError::DuplicateKey {
-                field: "buckets",
-                key: row.region.clone(),
-            });
+        if regions.insert(name(&row.region, "buckets.region")?, set).is_some() {
+            return Err(CodecError::DuplicateKey { field: "buckets", key: row.region.clone() });
         }
     }
-    Ok(OwnedBuckets {
-        regions,
-        owns_unlisted_regions: stored.others,
-    })
+    Ok(OwnedBuckets { regions, owns_unlisted_regions: stored.others })
 }
 
 pub(crate) fn versioned_routing_config(
@@ -216,12 +205,7 @@ fn open(stored: &pb::Open) -> DecodeResult<Open> {
         bot_first: stored.bot_first,
         synthetic: stored.synthetic,
         asynchronous: stored.asynchronous,
-        agent: stored
-            .agent
-            .as_ref()
-            .map(cross_cell::agent_target)
-            .transpose()?
-            .map(Box::new),
+        agent: stored.agent.as_ref().map(cross_cell::agent_target).transpose()?.map(Box::new),
         body: stored.body.as_ref().map(body),
         sent_ms: stored.sent_ms,
         instance: instance(stored.instance.as_ref())?,
@@ -231,11 +215,7 @@ fn open(stored: &pb::Open) -> DecodeResult<Open> {
         last_agent: optional_name(stored.last_agent.as_ref(), "open.last_agent")?,
         staffed_elsewhere: stored.staffed_elsewhere,
         profile_attributes: stored.profile_attributes,
-        hook_result: stored
-            .hook_decision
-            .as_ref()
-            .map(routing_hook_result)
-            .transpose()?,
+        hook_result: stored.hook_decision.as_ref().map(routing_hook_result).transpose()?,
         intake_matches: stored.intake_matches.as_ref().map(|intake_matches| {
             Box::new(IntakeMatches {
                 config_version: RoutingConfigVersion(intake_matches.config_version),
@@ -347,9 +327,7 @@ pub(crate) fn agent_status(stored: Option<&pb::AgentStatus>) -> DecodeResult<Age
     Ok(if stored.ready {
         AgentStatus::Ready
     } else {
-        AgentStatus::NotReady {
-            reason: stored.reason.clone(),
-        }
+        AgentStatus::NotReady { reason: stored.reason.clone() }
     })
 }
 

@@ -22,11 +22,7 @@ struct ChainedCell {
 
 impl ChainedCell {
     fn new() -> Self {
-        Self {
-            cell: Cell::new(CellId(1)),
-            applier: HashChainApplier::default(),
-            index: 0,
-        }
+        Self { cell: Cell::new(CellId(1)), applier: HashChainApplier::default(), index: 0 }
     }
 
     /// Returns a cell that has a routing configuration.
@@ -41,12 +37,8 @@ impl ChainedCell {
 
     fn apply(&mut self, command: Command) -> Vec<Event> {
         self.index += 1;
-        let entry = Entry {
-            at: CellTime(self.index),
-            wall_ms: 1_700_000_000_000,
-            command,
-            txn: None,
-        };
+        let entry =
+            Entry { at: CellTime(self.index), wall_ms: 1_700_000_000_000, command, txn: None };
         let index = LogIndex(self.index);
         self.applier.apply(&mut self.cell, index, &entry).events
     }
@@ -74,10 +66,7 @@ fn open(customer: &str) -> Command {
 
 fn send(index: u64, text: &str) -> Command {
     Command::Send(Send {
-        conversation: ConversationId {
-            cell: CellId(1),
-            index: LogIndex(index),
-        },
+        conversation: ConversationId { cell: CellId(1), index: LogIndex(index) },
         request_id: RequestId::new("r-1").expect("well formed"),
         author: Actor::Customer,
         body: Body::plaintext(text),
@@ -98,10 +87,7 @@ fn chain_starts_at_the_first_entry() {
 fn chain_covers_the_content_of_a_routing_config() {
     let mut changed = sample_config();
     changed.agents.pop_first().expect("the sample has agents");
-    let (one, other) = (
-        ChainedCell::with(sample_config()),
-        ChainedCell::with(changed),
-    );
+    let (one, other) = (ChainedCell::with(sample_config()), ChainedCell::with(changed));
     assert_ne!(one.chain(), other.chain());
 }
 
@@ -110,12 +96,7 @@ fn every_entry_advances_chain_including_refusals_and_no_ops() {
     let mut chained = ChainedCell::with(sample_config());
     let mut seen = vec![chained.chain()];
     // The message to an unknown conversation is refused, and the tick has no timers to fire.
-    for command in [
-        open("ann"),
-        send(99, "hi"),
-        Command::tick(),
-        Command::MatchMore,
-    ] {
+    for command in [open("ann"), send(99, "hi"), Command::tick(), Command::MatchMore] {
         chained.apply(command);
         assert!(!seen.contains(&chained.chain()));
         seen.push(chained.chain());
@@ -148,10 +129,7 @@ fn chain_hash_of_known_log_is_stable() {
     chained.apply(open("ann"));
     chained.apply(send(2, "hi"));
     chained.apply(send(99, "nobody hears this"));
-    assert_eq!(
-        chained.chain().to_string(),
-        "ba835e898f3d02805f5b6679978fbe26"
-    );
+    assert_eq!(chained.chain().to_string(), "ba835e898f3d02805f5b6679978fbe26");
 }
 
 #[test]

@@ -31,10 +31,7 @@ fn limits(stored: Option<&pb::AgentLimits>) -> DecodeResult<Limits> {
 }
 
 pub(super) fn set_limits_to_wire(set: &SetLimits) -> pb::SetAgentLimits {
-    pb::SetAgentLimits {
-        agent: set.agent.to_string(),
-        limits: Some(limits_to_wire(&set.limits)),
-    }
+    pb::SetAgentLimits { agent: set.agent.to_string(), limits: Some(limits_to_wire(&set.limits)) }
 }
 
 pub(super) fn set_limits(stored: &pb::SetAgentLimits) -> DecodeResult<SetLimits> {

@@ -40,20 +40,14 @@ pub fn take_region(stored: &pb::TakeOverRegion) -> Result<TakeRegion, CodecError
     Ok(TakeRegion {
         region: name(&stored.region, "region")?,
         from: CellId(stored.from),
-        customers: stored
-            .customers
-            .iter()
-            .map(customer)
-            .collect::<Result<_, _>>()?,
+        customers: stored.customers.iter().map(customer).collect::<Result<_, _>>()?,
         is_last_batch: stored.complete,
     })
 }
 
 /// Encodes the command by which a cell hands agents over to another cell.
 pub fn give_agents_to_wire(command: &GiveAgents) -> pb::HandOverAgents {
-    pb::HandOverAgents {
-        agents: agent_placements_to_wire(&command.agents),
-    }
+    pb::HandOverAgents { agents: agent_placements_to_wire(&command.agents) }
 }
 
 /// Decodes the command by which a cell hands agents over to another cell.

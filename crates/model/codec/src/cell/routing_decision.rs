@@ -63,10 +63,9 @@ pub(crate) fn considered(stored: &[pb::ConsideredAgent]) -> DecodeResult<Vec<Ran
             idle_since: CellTime(row.idle_since_ms),
             metric: match &row.criterion {
                 None => RankMetric::Idle,
-                Some(Criterion::Load(load)) => RankMetric::Load {
-                    used: load.used,
-                    capacity: load.capacity,
-                },
+                Some(Criterion::Load(load)) => {
+                    RankMetric::Load { used: load.used, capacity: load.capacity }
+                }
                 Some(Criterion::LastOfferIndex(index)) => RankMetric::LastOffer(LogIndex(*index)),
                 Some(Criterion::Levels(levels)) => RankMetric::Levels(*levels),
                 Some(Criterion::Tier(tier)) => {
@@ -134,24 +133,19 @@ pub(super) fn alternatives(
 }
 
 pub(crate) fn cell_selection_to_wire(cell_selection: &CellSelection) -> pb::CellChoice {
-    let cells = cell_selection
-        .cells
-        .iter()
-        .map(|sample| pb::CellLoadSample {
-            cell: sample.cell.0,
-            age_ms: sample.age_ms,
-            idle: sample.idle,
-            cost_ms: sample.cost_ms,
-            backed_off: sample.backing_off,
-            outside_residency: sample.outside_residency,
-            queue: sample
-                .queue
-                .map(|remote_queue_state| pb::RemoteQueueSample {
-                    queued_requests: remote_queue_state.own_queued,
-                    waited_ms: remote_queue_state.waited_ms,
-                    priority: priority_to_wire(remote_queue_state.priority),
-                }),
-        });
+    let cells = cell_selection.cells.iter().map(|sample| pb::CellLoadSample {
+        cell: sample.cell.0,
+        age_ms: sample.age_ms,
+        idle: sample.idle,
+        cost_ms: sample.cost_ms,
+        backed_off: sample.backing_off,
+        outside_residency: sample.outside_residency,
+        queue: sample.queue.map(|remote_queue_state| pb::RemoteQueueSample {
+            queued_requests: remote_queue_state.own_queued,
+            waited_ms: remote_queue_state.waited_ms,
+            priority: priority_to_wire(remote_queue_state.priority),
+        }),
+    });
     pb::CellChoice {
         local_cell: cell_selection.query.own_cell.0,
         queued: cell_selection.query.queued,

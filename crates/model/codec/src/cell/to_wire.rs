@@ -126,9 +126,7 @@ fn set_shift(set: &acd::command::SetShift) -> pb::SetShift {
 }
 
 pub(super) fn give_region(region: &SiteId) -> pb::HandOverRegion {
-    pb::HandOverRegion {
-        region: region.to_string(),
-    }
+    pb::HandOverRegion { region: region.to_string() }
 }
 
 pub(super) fn archived_upto(next: &ArchivedUpto) -> pb::ArchivedUpto {
@@ -193,21 +191,15 @@ fn open(open: &Open) -> pb::Open {
         last_agent: open.last_agent.as_ref().map(ToString::to_string),
         staffed_elsewhere: open.staffed_elsewhere,
         profile_attributes: open.profile_attributes,
-        intake_matches: open
-            .intake_matches
-            .as_ref()
-            .map(|intake_matches| pb::IntakeMatches {
-                config_version: intake_matches.config_version.0,
-                rows: intake_matches.rows.clone(),
-            }),
-        hook_decision: open
-            .hook_result
-            .as_ref()
-            .map(|hook_result| pb::HookDecision {
-                queue: hook_result.queue.as_ref().map(ToString::to_string),
-                priority: optional_priority(hook_result.priority).into(),
-                boost_ms: hook_result.boost_ms,
-            }),
+        intake_matches: open.intake_matches.as_ref().map(|intake_matches| pb::IntakeMatches {
+            config_version: intake_matches.config_version.0,
+            rows: intake_matches.rows.clone(),
+        }),
+        hook_decision: open.hook_result.as_ref().map(|hook_result| pb::HookDecision {
+            queue: hook_result.queue.as_ref().map(ToString::to_string),
+            priority: optional_priority(hook_result.priority).into(),
+            boost_ms: hook_result.boost_ms,
+        }),
         closed: open.closed.as_ref().map(|closed| pb::OutOfHours {
             queue: closed.queue.to_string(),
             opens_wall_ms: closed.opens_wall_ms,
@@ -235,9 +227,7 @@ fn send(send: &Send) -> pb::Send {
 }
 
 fn send_batch(sends: &[Send]) -> pb::SendBatch {
-    pb::SendBatch {
-        sends: sends.iter().map(send).collect(),
-    }
+    pb::SendBatch { sends: sends.iter().map(send).collect() }
 }
 
 fn customer_presence(cmd: &CustomerPresence) -> pb::CustomerPresence {
@@ -292,14 +282,10 @@ fn hand_off(hand_off: &HandOff) -> pb::HandOff {
 
 pub(crate) fn agent_status(agent_status: &AgentStatus) -> pb::AgentStatus {
     match agent_status {
-        AgentStatus::Ready => pb::AgentStatus {
-            ready: true,
-            reason: String::new(),
-        },
-        AgentStatus::NotReady { reason } => pb::AgentStatus {
-            ready: false,
-            reason: reason.clone(),
-        },
+        AgentStatus::Ready => pb::AgentStatus { ready: true, reason: String::new() },
+        AgentStatus::NotReady { reason } => {
+            pb::AgentStatus { ready: false, reason: reason.clone() }
+        }
     }
 }
 

@@ -30,33 +30,21 @@ fn profiles() -> impl Strategy<Value = TimingProfile> {
 }
 
 fn joins() -> impl Strategy<Value = Join> {
-    (
-        names(),
-        names(),
-        texts(),
-        texts(),
-        texts(),
-        profiles(),
-        1_u32..9,
-    )
-        .prop_map(
-            |(node, site, time_zone, peer, software_version, profile, machine)| Join {
-                credential: topology::command::NodeCredential {
-                    public_key: [7; 32],
-                    token_id: machine.into(),
-                },
-                request_id: request("j-1"),
-                node,
-                site: SiteDescriptor { site, time_zone },
-                addresses: NodeAddresses {
-                    api: format!("{peer}0"),
-                    peer,
-                },
-                profile,
-                software_version,
-                machine_version: MachineVersion(machine),
+    (names(), names(), texts(), texts(), texts(), profiles(), 1_u32..9).prop_map(
+        |(node, site, time_zone, peer, software_version, profile, machine)| Join {
+            credential: topology::command::NodeCredential {
+                public_key: [7; 32],
+                token_id: machine.into(),
             },
-        )
+            request_id: request("j-1"),
+            node,
+            site: SiteDescriptor { site, time_zone },
+            addresses: NodeAddresses { api: format!("{peer}0"), peer },
+            profile,
+            software_version,
+            machine_version: MachineVersion(machine),
+        },
+    )
 }
 
 fn drain_targets() -> impl Strategy<Value = DrainTarget> {
@@ -71,22 +59,15 @@ fn site_and_node_commands() -> impl Strategy<Value = ControlCommand> {
     prop_oneof![
         (names(), 0..4_usize).prop_map(|(site, at)| ControlCommand::SetSiteState {
             site,
-            state: [
-                SiteState::Up,
-                SiteState::Degraded,
-                SiteState::Down,
-                SiteState::ExtendedOutage
-            ][at],
+            state: [SiteState::Up, SiteState::Degraded, SiteState::Down, SiteState::ExtendedOutage]
+                [at],
         }),
         any::<(u64, bool)>().prop_map(|(node, absent)| ControlCommand::SetNodeAbsent {
             node: NodeId(node),
             absent,
         }),
         (names(), names(), any::<u32>()).prop_map(|(site, to, ms)| {
-            ControlCommand::RecordSiteRtts {
-                site,
-                rtt_ms: [(to, ms)].into(),
-            }
+            ControlCommand::RecordSiteRtts { site, rtt_ms: [(to, ms)].into() }
         }),
         (drain_targets(), names(), texts(), any::<u64>()).prop_map(
             |(target, by, reason, spread_ms)| {
@@ -120,10 +101,8 @@ fn site_and_node_commands() -> impl Strategy<Value = ControlCommand> {
 fn layouts() -> impl Strategy<Value = ControlCommand> {
     let sites = proptest::collection::btree_set(names(), 0..4);
     let changes = prop_oneof![
-        (any::<u32>(), sites).prop_map(|(cell, sites)| LayoutChange::Assign {
-            cell: CellId(cell),
-            sites,
-        }),
+        (any::<u32>(), sites)
+            .prop_map(|(cell, sites)| LayoutChange::Assign { cell: CellId(cell), sites }),
         any::<u64>().prop_map(|version| LayoutChange::Restore { version }),
         Just(LayoutChange::Discard),
     ];
@@ -146,11 +125,7 @@ fn layouts() -> impl Strategy<Value = ControlCommand> {
             cell: CellId(cell),
         })),
         (names(), any::<u64>()).prop_map(|(by, version)| ControlCommand::ApplyLayout(
-            ApplyLayout {
-                request_id: request("l-2"),
-                by,
-                version,
-            }
+            ApplyLayout { request_id: request("l-2"), by, version }
         )),
     ]
 }
@@ -203,11 +178,7 @@ fn commands() -> impl Strategy<Value = ControlCommand> {
             })
         }),
         (any::<u32>(), members(), members()).prop_map(|(cell, members, secondary_voters)| {
-            ControlCommand::PlaceCell(PlaceCell {
-                cell: CellId(cell),
-                members,
-                secondary_voters,
-            })
+            ControlCommand::PlaceCell(PlaceCell { cell: CellId(cell), members, secondary_voters })
         }),
         any::<u32>().prop_map(|cell| ControlCommand::CellRunning { cell: CellId(cell) }),
         (names(), any::<u64>(), routing_configs(), texts()).prop_map(
@@ -270,11 +241,5 @@ fn embedded_routing_config_has_its_own_format_version() {
     // The tenant is preceded by its tag and length, and those by the configuration's format
     // version.
     bytes[tenant - 3] = 7;
-    assert_eq!(
-        decode_entry(&bytes),
-        Err(CodecError::NewerFormat {
-            found: 7,
-            supported: 1
-        })
-    );
+    assert_eq!(decode_entry(&bytes), Err(CodecError::NewerFormat { found: 7, supported: 1 }));
 }

@@ -32,11 +32,7 @@ pub(super) fn entry(stored: &pb::ControlEntry) -> DecodeResult<ControlEntry> {
         (command, Some(txn)) => ControlCommand::WithTxn(Box::new(command), shared_txn(txn)?),
         (command, None) => command,
     };
-    Ok(ControlEntry {
-        at: CellTime(stored.at_ms),
-        wall_ms: stored.wall_ms,
-        command,
-    })
+    Ok(ControlEntry { at: CellTime(stored.at_ms), wall_ms: stored.wall_ms, command })
 }
 
 fn command(stored: &Stored) -> DecodeResult<ControlCommand> {
@@ -80,9 +76,7 @@ fn command(stored: &Stored) -> DecodeResult<ControlCommand> {
             members: members(&placed.members)?,
             secondary_voters: members(&placed.secondary_voters)?,
         }),
-        Stored::CellRunning(running) => ControlCommand::CellRunning {
-            cell: CellId(running.cell),
-        },
+        Stored::CellRunning(running) => ControlCommand::CellRunning { cell: CellId(running.cell) },
         Stored::ApplyRoutingConfig(cmd) => {
             ControlCommand::ApplyRoutingConfig(apply_routing_config(cmd)?)
         }
@@ -95,10 +89,9 @@ fn command(stored: &Stored) -> DecodeResult<ControlCommand> {
             site: name(&declared.site, "site")?,
             state: site_state(declared.state)?,
         },
-        Stored::DeclareNode(declared) => ControlCommand::SetNodeAbsent {
-            node: NodeId(declared.node),
-            absent: declared.absent,
-        },
+        Stored::DeclareNode(declared) => {
+            ControlCommand::SetNodeAbsent { node: NodeId(declared.node), absent: declared.absent }
+        }
         Stored::MeasureSite(measured) => ControlCommand::RecordSiteRtts {
             site: name(&measured.site, "site")?,
             rtt_ms: site_rtts(&measured.rtts)?,
@@ -112,8 +105,7 @@ fn command(stored: &Stored) -> DecodeResult<ControlCommand> {
 /// Fails if a site ID is malformed.
 pub fn site_rtts(stored: &[pb::SiteRtt]) -> Result<SiteRtts, CodecError> {
     let rtts = stored.iter();
-    rtts.map(|rtt| Ok((name(&rtt.site, "rtts.site")?, rtt.rtt_ms)))
-        .collect()
+    rtts.map(|rtt| Ok((name(&rtt.site, "rtts.site")?, rtt.rtt_ms))).collect()
 }
 
 pub(crate) fn site_state(value: i32) -> DecodeResult<SiteState> {
@@ -122,18 +114,14 @@ pub(crate) fn site_state(value: i32) -> DecodeResult<SiteState> {
         Ok(pb::SiteState::Degraded) => Ok(SiteState::Degraded),
         Ok(pb::SiteState::Down) => Ok(SiteState::Down),
         Ok(pb::SiteState::Evicted) => Ok(SiteState::ExtendedOutage),
-        Err(_) => Err(CodecError::BadValue {
-            field: "state",
-            value: u64::from(value.unsigned_abs()),
-        }),
+        Err(_) => {
+            Err(CodecError::BadValue { field: "state", value: u64::from(value.unsigned_abs()) })
+        }
     }
 }
 
 pub(crate) fn cluster(text: &str) -> DecodeResult<ClusterId> {
-    ClusterId::new(text).map_err(|problem| CodecError::BadId {
-        field: "cluster",
-        problem,
-    })
+    ClusterId::new(text).map_err(|problem| CodecError::BadId { field: "cluster", problem })
 }
 
 pub(crate) fn profile(value: i32) -> DecodeResult<TimingProfile> {
@@ -142,32 +130,22 @@ pub(crate) fn profile(value: i32) -> DecodeResult<TimingProfile> {
         Ok(pb::Profile::Regional) => Ok(TimingProfile::Regional),
         Ok(pb::Profile::Global) => Ok(TimingProfile::Global),
         Ok(pb::Profile::Dedicated) => Ok(TimingProfile::Dedicated),
-        Ok(pb::Profile::Unspecified) | Err(_) => Err(CodecError::BadValue {
-            field: "profile",
-            value: u64::from(value.unsigned_abs()),
-        }),
+        Ok(pb::Profile::Unspecified) | Err(_) => {
+            Err(CodecError::BadValue { field: "profile", value: u64::from(value.unsigned_abs()) })
+        }
     }
 }
 
 pub(crate) fn addresses(stored: Option<&pb::Addresses>) -> DecodeResult<NodeAddresses> {
     let stored = required(stored, "addresses")?;
-    Ok(NodeAddresses {
-        peer: stored.peer.clone(),
-        api: stored.api.clone(),
-    })
+    Ok(NodeAddresses { peer: stored.peer.clone(), api: stored.api.clone() })
 }
 
 pub(crate) fn members(stored: &[pb::Member]) -> DecodeResult<BTreeMap<SiteId, NodeId>> {
     let mut members = BTreeMap::new();
     for member in stored {
-        if members
-            .insert(name(&member.site, "members.site")?, NodeId(member.node))
-            .is_some()
-        {
-            return Err(CodecError::DuplicateKey {
-                field: "members",
-                key: member.site.clone(),
-            });
+        if members.insert(name(&member.site, "members.site")?, NodeId(member.node)).is_some() {
+            return Err(CodecError::DuplicateKey { field: "members", key: member.site.clone() });
         }
     }
     Ok(members)
@@ -175,10 +153,7 @@ pub(crate) fn members(stored: &[pb::Member]) -> DecodeResult<BTreeMap<SiteId, No
 
 fn site(stored: Option<&pb::SiteProfile>) -> DecodeResult<SiteDescriptor> {
     let stored = required(stored, "site")?;
-    Ok(SiteDescriptor {
-        site: name(&stored.site, "site")?,
-        time_zone: stored.time_zone.clone(),
-    })
+    Ok(SiteDescriptor { site: name(&stored.site, "site")?, time_zone: stored.time_zone.clone() })
 }
 
 fn bootstrap(stored: &pb::Bootstrap) -> DecodeResult<BootstrapCluster> {
@@ -275,10 +250,7 @@ fn resume(stored: &pb::Resume) -> DecodeResult<Resume> {
 }
 
 fn voter_sites(stored: &pb::CellVoterSites) -> DecodeResult<(CellId, BTreeSet<SiteId>)> {
-    let sites = stored
-        .sites
-        .iter()
-        .map(|site| name(site, "voter_sites.site"));
+    let sites = stored.sites.iter().map(|site| name(site, "voter_sites.site"));
     Ok((CellId(stored.cell), sites.collect::<DecodeResult<_>>()?))
 }
 
@@ -287,11 +259,7 @@ pub(crate) fn layout(stored: &pb::Layout) -> DecodeResult<Layout> {
         version: stored.version,
         wall_ms: stored.wall_ms,
         by: name(&stored.by, "layout.by")?,
-        voter_sites: stored
-            .voter_sites
-            .iter()
-            .map(voter_sites)
-            .collect::<DecodeResult<_>>()?,
+        voter_sites: stored.voter_sites.iter().map(voter_sites).collect::<DecodeResult<_>>()?,
     })
 }
 

@@ -71,34 +71,28 @@ fn command(command: &ControlCommand) -> Stored {
             by: cmd.by.to_string(),
             cell: cmd.cell.0,
         }),
-        ControlCommand::MoveRegion { region, cell } => Stored::MoveRegion(pb::MoveRegion {
-            region: region.to_string(),
-            cell: cell.0,
-        }),
-        ControlCommand::MoveAgents(agents) => Stored::MoveAgents(pb::MoveAgents {
-            agents: agent_placements_to_wire(agents),
-        }),
+        ControlCommand::MoveRegion { region, cell } => {
+            Stored::MoveRegion(pb::MoveRegion { region: region.to_string(), cell: cell.0 })
+        }
+        ControlCommand::MoveAgents(agents) => {
+            Stored::MoveAgents(pb::MoveAgents { agents: agent_placements_to_wire(agents) })
+        }
         ControlCommand::SetSiteState { site, state } => Stored::DeclareSite(pb::DeclareSite {
             site: site.to_string(),
             state: site_state(*state).into(),
         }),
-        ControlCommand::SetNodeAbsent { node, absent } => Stored::DeclareNode(pb::DeclareNode {
-            node: node.0,
-            absent: *absent,
-        }),
-        ControlCommand::RecordSiteRtts { site, rtt_ms } => Stored::MeasureSite(pb::MeasureSite {
-            site: site.to_string(),
-            rtts: site_rtts(rtt_ms),
-        }),
+        ControlCommand::SetNodeAbsent { node, absent } => {
+            Stored::DeclareNode(pb::DeclareNode { node: node.0, absent: *absent })
+        }
+        ControlCommand::RecordSiteRtts { site, rtt_ms } => {
+            Stored::MeasureSite(pb::MeasureSite { site: site.to_string(), rtts: site_rtts(rtt_ms) })
+        }
     }
 }
 
 /// Encodes the round-trip times to other sites.
 pub fn site_rtts(away_ms: &SiteRtts) -> Vec<pb::SiteRtt> {
-    let rtts = away_ms.iter().map(|(site, ms)| pb::SiteRtt {
-        site: site.to_string(),
-        rtt_ms: *ms,
-    });
+    let rtts = away_ms.iter().map(|(site, ms)| pb::SiteRtt { site: site.to_string(), rtt_ms: *ms });
     rtts.collect()
 }
 
@@ -121,27 +115,15 @@ pub(crate) fn profile(profile: TimingProfile) -> pb::Profile {
 }
 
 pub(crate) fn addresses(addresses: &NodeAddresses) -> pb::Addresses {
-    pb::Addresses {
-        peer: addresses.peer.clone(),
-        api: addresses.api.clone(),
-    }
+    pb::Addresses { peer: addresses.peer.clone(), api: addresses.api.clone() }
 }
 
 pub(crate) fn members(members: &BTreeMap<SiteId, NodeId>) -> Vec<pb::Member> {
-    members
-        .iter()
-        .map(|(site, node)| pb::Member {
-            site: site.to_string(),
-            node: node.0,
-        })
-        .collect()
+    members.iter().map(|(site, node)| pb::Member { site: site.to_string(), node: node.0 }).collect()
 }
 
 fn site(site: &SiteDescriptor) -> pb::SiteProfile {
-    pb::SiteProfile {
-        site: site.site.to_string(),
-        time_zone: site.time_zone.clone(),
-    }
+    pb::SiteProfile { site: site.site.to_string(), time_zone: site.time_zone.clone() }
 }
 
 fn bootstrap(bootstrap: &BootstrapCluster) -> pb::Bootstrap {
@@ -245,10 +227,7 @@ fn resume(resume: &Resume) -> pb::Resume {
 }
 
 fn voter_sites(cell: CellId, sites: &BTreeSet<SiteId>) -> pb::CellVoterSites {
-    pb::CellVoterSites {
-        cell: cell.0,
-        sites: sites.iter().map(ToString::to_string).collect(),
-    }
+    pb::CellVoterSites { cell: cell.0, sites: sites.iter().map(ToString::to_string).collect() }
 }
 
 pub(crate) fn layout(layout: &Layout) -> pb::Layout {

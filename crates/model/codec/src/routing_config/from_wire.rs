@@ -55,20 +55,13 @@ pub(crate) fn routing_config(stored: &pb::RoutingConfig) -> DecodeResult<Routing
         attributes: table("config.attributes", &stored.attributes, |row| {
             Ok((name(&row.id, "config.attributes")?, attribute(row)?))
         })?,
-        intake: stored
-            .intake
-            .iter()
-            .map(rule)
-            .collect::<DecodeResult<_>>()?,
+        intake: stored.intake.iter().map(rule).collect::<DecodeResult<_>>()?,
         intents: table("config.intents", &stored.intents, |row| {
             Ok((name(&row.id, "config.intents")?, row.phrases.clone()))
         })?,
         hours: table("config.hours", &stored.hours, |row| {
             let (time_zone, open) = (row.time_zone.clone(), row.open.clone());
-            Ok((
-                name(&row.id, "config.hours")?,
-                HoursConfig { time_zone, open },
-            ))
+            Ok((name(&row.id, "config.hours")?, HoursConfig { time_zone, open }))
         })?,
         queues: table("config.queues", &stored.queues, |row| {
             Ok((name(&row.id, "config.queues")?, queue(row)?))
@@ -147,10 +140,7 @@ fn rule(stored: &pb::IntakeRule) -> DecodeResult<IntakeRule> {
 }
 
 fn criteria(stored: &pb::ContentRule) -> DecodeResult<Box<IntakeCriteria>> {
-    let (field, value) = (
-        "intake.min_confidence",
-        stored.min_confidence_permille.into(),
-    );
+    let (field, value) = ("intake.min_confidence", stored.min_confidence_permille.into());
     let min_confidence = u16::try_from(stored.min_confidence_permille);
     let intents = stored.intents.iter();
     let condition = stored.when.as_ref().map(|source| {
@@ -184,31 +174,29 @@ fn level(field: &'static str, stored: u32) -> DecodeResult<Level> {
 fn requirement(stored: &pb::Requirement) -> DecodeResult<Requirement> {
     use pb::requirement::Attribute;
     let level = level("requirement.level", stored.level)?;
-    Ok(
-        match required(stored.attribute.as_ref(), "requirement.attribute")? {
-            Attribute::Skill(skill) => Requirement::Skill(name(skill, "requirement.skill")?, level),
-            Attribute::Language(language) => {
-                Requirement::Language(name(language, "requirement.language")?, level)
-            }
-            Attribute::Sites(found) => {
-                let sites = found.sites.iter();
-                let sites = sites.map(|site| name(site, "requirement.sites"));
-                Requirement::Sites(sites.collect::<DecodeResult<_>>()?)
-            }
-            Attribute::Tier(tier) => Requirement::Tier(narrow_u8(*tier, "requirement.tier")?),
-            Attribute::Pools(found) => {
-                let pools = found.pools.iter().map(|stored| pool(*stored));
-                Requirement::Pools(pools.collect::<DecodeResult<_>>()?)
-            }
-            Attribute::Condition(source) => {
-                let field = "requirement.condition";
-                let condition = Expression::compile(source);
-                Requirement::Condition(
-                    condition.map_err(|problem| CodecError::BadCondition { field, problem })?,
-                )
-            }
-        },
-    )
+    Ok(match required(stored.attribute.as_ref(), "requirement.attribute")? {
+        Attribute::Skill(skill) => Requirement::Skill(name(skill, "requirement.skill")?, level),
+        Attribute::Language(language) => {
+            Requirement::Language(name(language, "requirement.language")?, level)
+        }
+        Attribute::Sites(found) => {
+            let sites = found.sites.iter();
+            let sites = sites.map(|site| name(site, "requirement.sites"));
+            Requirement::Sites(sites.collect::<DecodeResult<_>>()?)
+        }
+        Attribute::Tier(tier) => Requirement::Tier(narrow_u8(*tier, "requirement.tier")?),
+        Attribute::Pools(found) => {
+            let pools = found.pools.iter().map(|stored| pool(*stored));
+            Requirement::Pools(pools.collect::<DecodeResult<_>>()?)
+        }
+        Attribute::Condition(source) => {
+            let field = "requirement.condition";
+            let condition = Expression::compile(source);
+            Requirement::Condition(
+                condition.map_err(|problem| CodecError::BadCondition { field, problem })?,
+            )
+        }
+    })
 }
 
 pub(crate) fn pool(stored: i32) -> DecodeResult<Pool> {
@@ -230,14 +218,12 @@ fn overflow_step(stored: &pb::OverflowStep) -> DecodeResult<OverflowStep> {
         after_ms: stored.after_ms,
         requires: requirements(&stored.requires)?,
         trigger: OverflowTrigger {
-            queue_depth: stored.queue_depth.map(|crowd| QueueDepthTrigger {
-                waiting: crowd.waiting,
-                until: crowd.until,
-            }),
-            expected_wait: stored.wait_time.map(|long| ExpectedWaitTrigger {
-                from_ms: long.from_ms,
-                until_ms: long.until_ms,
-            }),
+            queue_depth: stored
+                .queue_depth
+                .map(|crowd| QueueDepthTrigger { waiting: crowd.waiting, until: crowd.until }),
+            expected_wait: stored
+                .wait_time
+                .map(|long| ExpectedWaitTrigger { from_ms: long.from_ms, until_ms: long.until_ms }),
             below_target: stored.below_target,
             site_degraded: stored.site_degraded,
         },
@@ -252,11 +238,7 @@ fn sticky(stored: pb::Sticky) -> DecodeResult<StickyRouting> {
         pb::StickyCondition::LoggedIn => StickyCondition::LoggedIn,
         pb::StickyCondition::Unspecified => return Err(bad_enum("sticky.only_if", stored.only_if)),
     };
-    Ok(StickyRouting {
-        within_ms: stored.within_ms,
-        wait_ms: stored.wait_ms,
-        only_if,
-    })
+    Ok(StickyRouting { within_ms: stored.within_ms, wait_ms: stored.wait_ms, only_if })
 }
 
 fn weights(stored: Option<&pb::Weights>) -> StrategyWeights {
@@ -268,10 +250,7 @@ fn weights(stored: Option<&pb::Weights>) -> StrategyWeights {
 }
 
 fn site_cost(stored: &pb::SiteCost) -> DecodeResult<(SiteId, u64)> {
-    Ok((
-        name(&stored.site, "queue.local_wait_by_site.site")?,
-        stored.ms,
-    ))
+    Ok((name(&stored.site, "queue.local_wait_by_site.site")?, stored.ms))
 }
 
 fn agent_cost(stored: &pb::AgentCost) -> DecodeResult<AgentCost> {
@@ -287,11 +266,7 @@ pub(crate) fn queue(stored: &pb::QueueConfig) -> DecodeResult<QueueConfig> {
     let texts = required(stored.texts.as_ref(), "queue.texts")?;
     Ok(QueueConfig {
         requires: requirements(&stored.requires)?,
-        overflow: stored
-            .overflow
-            .iter()
-            .map(overflow_step)
-            .collect::<DecodeResult<_>>()?,
+        overflow: stored.overflow.iter().map(overflow_step).collect::<DecodeResult<_>>()?,
         weights: weights(stored.weights.as_ref()),
         priority: priority(stored.priority)?,
         strategy: strategy(stored)?,
@@ -314,11 +289,7 @@ pub(crate) fn queue(stored: &pb::QueueConfig) -> DecodeResult<QueueConfig> {
             .iter()
             .map(site_cost)
             .collect::<DecodeResult<_>>()?,
-        costs: stored
-            .costs
-            .iter()
-            .map(agent_cost)
-            .collect::<DecodeResult<_>>()?,
+        costs: stored.costs.iter().map(agent_cost).collect::<DecodeResult<_>>()?,
         simultaneous_offers: narrow_u8(
             stored.simultaneous_offers.max(1),
             "queue.simultaneous_offers",
@@ -417,18 +388,11 @@ fn service_level(stored: &pb::ServiceLevel) -> DecodeResult<ServiceLevel> {
         Stored::ShortAbandonsPositive => ServiceLevelDefinition::ShortAbandonsPositive,
         Stored::ShortAbandonsExcluded => ServiceLevelDefinition::ShortAbandonsExcluded,
         Stored::Unspecified => {
-            return Err(bad_enum(
-                "queue.service_level.definition",
-                stored.definition,
-            ));
+            return Err(bad_enum("queue.service_level.definition", stored.definition));
         }
     };
     let (threshold_ms, target_permille) = (stored.threshold_ms, stored.target_permille);
-    Ok(ServiceLevel {
-        threshold_ms,
-        target_permille,
-        definition,
-    })
+    Ok(ServiceLevel { threshold_ms, target_permille, definition })
 }
 
 pub(crate) fn agent(stored: &pb::AgentConfig) -> DecodeResult<AgentProfile> {
@@ -437,16 +401,10 @@ pub(crate) fn agent(stored: &pb::AgentConfig) -> DecodeResult<AgentProfile> {
         site: name(&stored.site, "agent.site")?,
         capacity: stored.capacity,
         skills: table("agent.skills", &stored.skills, |row| {
-            Ok((
-                name(&row.id, "agent.skills")?,
-                level("agent.skills", row.count)?,
-            ))
+            Ok((name(&row.id, "agent.skills")?, level("agent.skills", row.count)?))
         })?,
         languages: table("agent.languages", &stored.languages, |row| {
-            Ok((
-                name(&row.id, "agent.languages")?,
-                level("agent.languages", row.count)?,
-            ))
+            Ok((name(&row.id, "agent.languages")?, level("agent.languages", row.count)?))
         })?,
         count_max: table("agent.count_max", &stored.count_max, |row| {
             Ok((name(&row.id, "agent.count_max")?, row.count))

@@ -32,10 +32,7 @@ fn newer_config_format_is_rejected() {
     // Field 1 (the format version) with the varint value 2.
     assert_eq!(
         decode_routing_config(&[8, 2]),
-        Err(CodecError::NewerFormat {
-            found: 2,
-            supported: 1
-        })
+        Err(CodecError::NewerFormat { found: 2, supported: 1 })
     );
     assert_eq!(decode_routing_config(&[]), Err(CodecError::NoFormat));
 }
@@ -44,20 +41,12 @@ fn newer_config_format_is_rejected() {
 fn config_larger_than_one_mebibyte_is_invalid() {
     let mut config = empty_routing_config();
     for n in 0..300 {
-        config.skills.insert(
-            format!("s{n}").parse().expect("well formed"),
-            "x".repeat(4_096),
-        );
+        config.skills.insert(format!("s{n}").parse().expect("well formed"), "x".repeat(4_096));
     }
-    let problems: Vec<_> = validate_routing_config(&config)
-        .into_iter()
-        .map(|error| error.problem)
-        .collect();
+    let problems: Vec<_> =
+        validate_routing_config(&config).into_iter().map(|error| error.problem).collect();
     assert!(matches!(
         problems[..],
-        [ValidationProblem::TooLarge {
-            limit: ROUTING_CONFIG_BYTES_MAX,
-            ..
-        }]
+        [ValidationProblem::TooLarge { limit: ROUTING_CONFIG_BYTES_MAX, .. }]
     ));
 }

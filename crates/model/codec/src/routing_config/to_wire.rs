@@ -27,24 +27,16 @@ pub(crate) fn routing_config(routing_config: &RoutingConfig) -> pb::RoutingConfi
             outsourced_max: site.outsourced_max,
             outsourced_per_hour: site.outsourced_per_hour,
         }),
-        skills: rows(&routing_config.skills, |id, text| pb::Label {
-            id,
-            text: text.clone(),
-        }),
-        languages: rows(&routing_config.languages, |id, text| pb::Label {
-            id,
-            text: text.clone(),
-        }),
+        skills: rows(&routing_config.skills, |id, text| pb::Label { id, text: text.clone() }),
+        languages: rows(&routing_config.languages, |id, text| pb::Label { id, text: text.clone() }),
         channels: rows(&routing_config.channels, channel),
-        accounts: rows(&routing_config.channel_accounts, |id, account| {
-            pb::AccountConfig {
-                id,
-                channel: account.channel.to_string(),
-                site: account.site.to_string(),
-                queue: account.queue.to_string(),
-                boost_ms: account.boost_ms,
-                residency: residency_to_wire(&account.residency),
-            }
+        accounts: rows(&routing_config.channel_accounts, |id, account| pb::AccountConfig {
+            id,
+            channel: account.channel.to_string(),
+            site: account.site.to_string(),
+            queue: account.queue.to_string(),
+            boost_ms: account.boost_ms,
+            residency: residency_to_wire(&account.residency),
         }),
         intake: routing_config.intake.iter().map(rule).collect(),
         attributes: rows(&routing_config.attributes, attribute),
@@ -64,10 +56,7 @@ pub(crate) fn routing_config(routing_config: &RoutingConfig) -> pb::RoutingConfi
 }
 
 fn rows<K: Display, V, R>(table: &BTreeMap<K, V>, row: impl Fn(String, &V) -> R) -> Vec<R> {
-    table
-        .iter()
-        .map(|(key, value)| row(key.to_string(), value))
-        .collect()
+    table.iter().map(|(key, value)| row(key.to_string(), value)).collect()
 }
 
 fn channel(id: String, channel: &ChannelConfig) -> pb::ChannelConfig {
@@ -92,11 +81,7 @@ fn attribute(id: String, attribute: &AttributeConfig) -> pb::AttributeConfig {
         AttributeConfig::Any(AttributeType::Flag) => (pb::AttributeType::Flag, Vec::new()),
         AttributeConfig::Any(AttributeType::Text) => (pb::AttributeType::Text, Vec::new()),
     };
-    pb::AttributeConfig {
-        id,
-        kind: kind.into(),
-        values,
-    }
+    pb::AttributeConfig { id, kind: kind.into(), values }
 }
 
 fn rule(rule: &IntakeRule) -> pb::IntakeRule {
@@ -117,14 +102,11 @@ fn rule(rule: &IntakeRule) -> pb::IntakeRule {
                     values: values.clone(),
                 })
                 .collect(),
-            recent: criteria
-                .recent
-                .as_ref()
-                .map(|recent| pb::RepeatContactRule {
-                    count_min: recent.count_min,
-                    within_ms: recent.within_ms,
-                    topic: recent.topic.clone(),
-                }),
+            recent: criteria.recent.as_ref().map(|recent| pb::RepeatContactRule {
+                count_min: recent.count_min,
+                within_ms: recent.within_ms,
+                topic: recent.topic.clone(),
+            }),
             when: (criteria.condition.as_ref()).map(|condition| condition.source().to_owned()),
         }),
         priority: optional_priority(rule.priority).into(),
@@ -155,10 +137,7 @@ fn requirement(requirement: &Requirement) -> pb::Requirement {
             (Attribute::Condition(condition.source().to_owned()), 0)
         }
     };
-    pb::Requirement {
-        attribute: Some(attribute),
-        level: level.into(),
-    }
+    pb::Requirement { attribute: Some(attribute), level: level.into() }
 }
 
 pub(crate) fn pool(pool: Pool) -> pb::Pool {
@@ -175,14 +154,12 @@ fn overflow_step(step: &OverflowStep) -> pb::OverflowStep {
     pb::OverflowStep {
         after_ms: step.after_ms,
         requires: requirements(&step.requires),
-        queue_depth: trigger.queue_depth.map(|crowd| pb::QueueDepthTrigger {
-            waiting: crowd.waiting,
-            until: crowd.until,
-        }),
-        wait_time: trigger.expected_wait.map(|long| pb::WaitTimeTrigger {
-            from_ms: long.from_ms,
-            until_ms: long.until_ms,
-        }),
+        queue_depth: trigger
+            .queue_depth
+            .map(|crowd| pb::QueueDepthTrigger { waiting: crowd.waiting, until: crowd.until }),
+        wait_time: trigger
+            .expected_wait
+            .map(|long| pb::WaitTimeTrigger { from_ms: long.from_ms, until_ms: long.until_ms }),
         below_target: trigger.below_target,
         site_degraded: trigger.site_degraded,
         callback: step.callback,
@@ -195,25 +172,15 @@ fn sticky(sticky: StickyRouting) -> pb::Sticky {
         StickyCondition::Ready => pb::StickyCondition::Ready,
         StickyCondition::LoggedIn => pb::StickyCondition::LoggedIn,
     };
-    pb::Sticky {
-        within_ms: sticky.within_ms,
-        wait_ms: sticky.wait_ms,
-        only_if: only_if.into(),
-    }
+    pb::Sticky { within_ms: sticky.within_ms, wait_ms: sticky.wait_ms, only_if: only_if.into() }
 }
 
 fn site_cost((site, ms): (&SiteId, &u64)) -> pb::SiteCost {
-    pb::SiteCost {
-        site: site.to_string(),
-        ms: *ms,
-    }
+    pb::SiteCost { site: site.to_string(), ms: *ms }
 }
 
 fn agent_cost(cost: &AgentCost) -> pb::AgentCost {
-    pb::AgentCost {
-        agents: cost.agents.source().to_owned(),
-        ms: cost.ms,
-    }
+    pb::AgentCost { agents: cost.agents.source().to_owned(), ms: cost.ms }
 }
 
 pub(crate) fn queue(id: String, queue: &QueueConfig) -> pb::QueueConfig {
@@ -335,10 +302,7 @@ fn service_level(level: &ServiceLevel) -> pb::ServiceLevel {
 }
 
 pub(crate) fn agent(id: String, agent: &AgentProfile) -> pb::AgentConfig {
-    let level = |id: String, level: &Level| pb::NamedCount {
-        id,
-        count: u32::from(level.0),
-    };
+    let level = |id: String, level: &Level| pb::NamedCount { id, count: u32::from(level.0) };
     pb::AgentConfig {
         id,
         display_name: agent.display_name.clone(),
@@ -346,10 +310,7 @@ pub(crate) fn agent(id: String, agent: &AgentProfile) -> pb::AgentConfig {
         capacity: agent.capacity,
         skills: rows(&agent.skills, level),
         languages: rows(&agent.languages, level),
-        count_max: rows(&agent.count_max, |id, count| pb::NamedCount {
-            id,
-            count: *count,
-        }),
+        count_max: rows(&agent.count_max, |id, count| pb::NamedCount { id, count: *count }),
         team: agent.team.clone(),
         tier: agent.tier.into(),
         pool: pool(agent.pool).into(),

@@ -70,24 +70,16 @@ pub fn differences(
         };
         found.extend(difference.map(|difference| (sort_key.0, difference)));
     }
-    for (sort_key, (part, pairs)) in new
-        .iter()
-        .filter(|(sort_key, _)| !old.contains_key(*sort_key))
+    for (sort_key, (part, pairs)) in new.iter().filter(|(sort_key, _)| !old.contains_key(*sort_key))
     {
-        found.push((
-            sort_key.0,
-            whole_section(DifferenceKind::Added, part, pairs),
-        ));
+        found.push((sort_key.0, whole_section(DifferenceKind::Added, part, pairs)));
     }
     let row = |difference| (rank(INTAKE), difference);
     found.extend(rows(&old_rows, &new_rows).into_iter().map(row));
     // The sort is stable. Within a section type, removed and changed sections come first, by name,
     // and then added ones. Intake rules stay in position order.
     found.sort_by_key(|(rank, _)| *rank);
-    found
-        .into_iter()
-        .map(|(_, difference)| difference)
-        .collect()
+    found.into_iter().map(|(_, difference)| difference).collect()
 }
 
 /// The sort key of a section: the rank of its type, then its name.
@@ -126,9 +118,7 @@ fn flatten_keys(section: &RenderedSection) -> Pairs {
         match value {
             RenderedValue::Plain(value) => pairs.push((key.clone(), value.clone())),
             RenderedValue::Inline(inside) => pairs.extend(
-                inside
-                    .iter()
-                    .map(|(inner, value)| (format!("{key}.{inner}"), value.clone())),
+                inside.iter().map(|(inner, value)| (format!("{key}.{inner}"), value.clone())),
             ),
         }
     }
@@ -145,18 +135,9 @@ fn whole_section(
             DifferenceKind::Removed => (Some(value.clone()), None),
             DifferenceKind::Added | DifferenceKind::Changed => (None, Some(value.clone())),
         };
-        KeyDifference {
-            key: key.clone(),
-            old,
-            new,
-        }
+        KeyDifference { key: key.clone(), old, new }
     };
-    SectionDifference {
-        kind,
-        section,
-        name: name.clone(),
-        keys: pairs.iter().map(key).collect(),
-    }
+    SectionDifference { kind, section, name: name.clone(), keys: pairs.iter().map(key).collect() }
 }
 
 fn changed((section, name): &SectionHeader, old: &Pairs, new: &Pairs) -> Option<SectionDifference> {
@@ -164,9 +145,7 @@ fn changed((section, name): &SectionHeader, old: &Pairs, new: &Pairs) -> Option<
         let found = pairs.iter().find(|(known, _)| known == key);
         found.map(|(_, value)| value.clone())
     };
-    let only_new = new
-        .iter()
-        .filter(|(key, _)| old.iter().all(|(known, _)| known != key));
+    let only_new = new.iter().filter(|(key, _)| old.iter().all(|(known, _)| known != key));
     let keys = old.iter().chain(only_new).map(|(key, _)| KeyDifference {
         key: key.clone(),
         old: value(old, key),
@@ -186,9 +165,7 @@ fn changed((section, name): &SectionHeader, old: &Pairs, new: &Pairs) -> Option<
 fn rows(old: &[Pairs], new: &[Pairs]) -> Vec<SectionDifference> {
     let mut found = Vec::new();
     let (mut at_old, mut at_new) = (0, 0);
-    for (same_old, same_new) in matching_rows(old, new)
-        .into_iter()
-        .chain([(old.len(), new.len())])
+    for (same_old, same_new) in matching_rows(old, new).into_iter().chain([(old.len(), new.len())])
     {
         let part = |at: usize| (INTAKE, (at + 1).to_string());
         let paired = (same_old - at_old).min(same_new - at_new);
@@ -211,12 +188,7 @@ fn rows(old: &[Pairs], new: &[Pairs]) -> Vec<SectionDifference> {
 fn matching_rows(old: &[Pairs], new: &[Pairs]) -> Vec<(usize, usize)> {
     let head = old.iter().zip(new).take_while(|(a, b)| a == b).count();
     let (old_rest, new_rest) = (&old[head..], &new[head..]);
-    let tail = old_rest
-        .iter()
-        .rev()
-        .zip(new_rest.iter().rev())
-        .take_while(|(a, b)| a == b)
-        .count();
+    let tail = old_rest.iter().rev().zip(new_rest.iter().rev()).take_while(|(a, b)| a == b).count();
     let inner_old = &old_rest[..old_rest.len() - tail];
     let inner_new = &new_rest[..new_rest.len() - tail];
     let mut same: Vec<(usize, usize)> = (0..head).map(|at| (at, at)).collect();

@@ -27,10 +27,7 @@ fn diff_lines(before: &RoutingConfig, after: &RoutingConfig) -> Vec<String> {
             .iter()
             .map(|key| format!("{} {} -> {}", key.key, value(&key.old), value(&key.new)));
         let (kind, section, name) = (difference.kind, difference.section, &difference.name);
-        format!(
-            "{kind:?} {section} {name}: {}",
-            keys.collect::<Vec<_>>().join(", ")
-        )
+        format!("{kind:?} {section} {name}: {}", keys.collect::<Vec<_>>().join(", "))
     };
     differences(Some(before), after).iter().map(line).collect()
 }
@@ -39,10 +36,7 @@ fn diff_lines(before: &RoutingConfig, after: &RoutingConfig) -> Vec<String> {
 fn with_rows(indexes: &[usize]) -> RoutingConfig {
     let sample = sample();
     let row = |index: &usize| sample.intake[*index].clone();
-    RoutingConfig {
-        intake: indexes.iter().map(row).collect(),
-        ..sample
-    }
+    RoutingConfig { intake: indexes.iter().map(row).collect(), ..sample }
 }
 
 proptest! {
@@ -66,9 +60,7 @@ fn changed_key_reports_old_and_new_toml_values() {
     assert!(!before.paused && before.timers.offer_ms == 20_000);
     assert_eq!(
         diff_lines(&sample(), &after),
-        [format!(
-            "Changed queue {name}: paused false -> true, timers.offer \"20s\" -> \"45s\""
-        )]
+        [format!("Changed queue {name}: paused false -> true, timers.offer \"20s\" -> \"45s\"")]
     );
 }
 
@@ -80,10 +72,7 @@ fn agent_skill_is_diffed_as_separate_key() {
     let (skill, level) = agent.skills.pop_first().expect("a skill");
     assert_eq!(
         diff_lines(&sample(), &after),
-        [format!(
-            "Changed agent {name}: skills.{skill} {} -> -",
-            level.0
-        )]
+        [format!("Changed agent {name}: skills.{skill} {} -> -", level.0)]
     );
 }
 

@@ -35,9 +35,7 @@ pub(super) fn requires<'d>(
     all.extend(reader.names(table, "sites").map(Requirement::Sites));
     all.extend(reader.number(table, "tier").map(Requirement::Tier));
     let pools = reader.keywords(table, "pools", &Pool::NAMES);
-    all.push(Requirement::Pools(
-        pools.unwrap_or_else(|| [Pool::Frontline].into()),
-    ));
+    all.push(Requirement::Pools(pools.unwrap_or_else(|| [Pool::Frontline].into())));
     all.extend(condition(reader, table).map(Requirement::Condition));
     all
 }
@@ -116,10 +114,8 @@ fn trigger<'d>(reader: &mut TomlReader<'d>, row: &TomlSection<'d>) -> OverflowTr
     let wait_ms = reader.duration(row, "expected_wait");
     let wait_until_ms = reader.duration(row, "expected_wait_until");
     OverflowTrigger {
-        queue_depth: waiting.map(|waiting| QueueDepthTrigger {
-            waiting,
-            until: until.unwrap_or(waiting / 2),
-        }),
+        queue_depth: waiting
+            .map(|waiting| QueueDepthTrigger { waiting, until: until.unwrap_or(waiting / 2) }),
         expected_wait: wait_ms.map(|from_ms| ExpectedWaitTrigger {
             from_ms,
             until_ms: wait_until_ms.unwrap_or(from_ms / 2),
@@ -133,20 +129,14 @@ fn trigger<'d>(reader: &mut TomlReader<'d>, row: &TomlSection<'d>) -> OverflowTr
 /// requirement.
 fn relax<'d>(reader: &mut TomlReader<'d>, row: &TomlSection<'d>, requires: &mut Vec<Requirement>) {
     for (skill, level) in levels::<SkillId>(reader, row, "skills") {
-        set_requirement(
-            requires,
-            Requirement::Skill(skill, level),
-            level == Level(0),
-        );
+        set_requirement(requires, Requirement::Skill(skill, level), level == Level(0));
     }
     for (language, level) in levels::<LanguageId>(reader, row, "languages") {
         let drops = level == Level(0);
         set_requirement(requires, Requirement::Language(language, level), drops);
     }
     let more: BTreeSet<SiteId> = reader.names(row, "sites").unwrap_or_default();
-    let more_pools = reader
-        .keywords(row, "pools", &Pool::NAMES)
-        .unwrap_or_default();
+    let more_pools = reader.keywords(row, "pools", &Pool::NAMES).unwrap_or_default();
     for requirement in requires.iter_mut() {
         match requirement {
             Requirement::Sites(sites) => sites.extend(more.iter().cloned()),
@@ -228,23 +218,17 @@ pub(super) fn render(builder: &mut TomlBuilder, requires: &[Requirement]) {
 pub(super) fn render_steps(first: &[Requirement], steps: &[OverflowStep]) -> String {
     let later = steps.iter().map(|step| &step.requires[..]);
     let before = [first].into_iter().chain(later);
-    let rows = before
-        .zip(steps)
-        .map(|(before, step)| render_step(before, step));
+    let rows = before.zip(steps).map(|(before, step)| render_step(before, step));
     format!("[{}]", rows.collect::<Vec<_>>().join(", "))
 }
 
 fn render_step(before: &[Requirement], step: &OverflowStep) -> String {
     let now = &step.requires;
-    let mut keys = vec![format!(
-        "after = {}",
-        quoted(&format_duration(step.after_ms))
-    )];
+    let mut keys = vec![format!("after = {}", quoted(&format_duration(step.after_ms)))];
     keys.extend(render_trigger(step.trigger));
-    for (key, old, new) in [
-        ("skills", skills(before), skills(now)),
-        ("languages", languages(before), languages(now)),
-    ] {
+    for (key, old, new) in
+        [("skills", skills(before), skills(now)), ("languages", languages(before), languages(now))]
+    {
         let levels = changed(old, new);
         if !levels.is_empty() {
             keys.push(format!("{key} = {}", RenderedValue::table(levels)));
@@ -254,16 +238,10 @@ fn render_step(before: &[Requirement], step: &OverflowStep) -> String {
         let old = before.iter().find(|old| old.has_same_subject(one));
         keys.extend(match (one, old) {
             (Requirement::Sites(sites), Some(Requirement::Sites(old))) if sites != old => {
-                Some(format!(
-                    "sites = {}",
-                    texts(sites.difference(old).map(SiteId::as_str))
-                ))
+                Some(format!("sites = {}", texts(sites.difference(old).map(SiteId::as_str))))
             }
             (Requirement::Pools(pools), Some(Requirement::Pools(old))) if pools != old => {
-                Some(format!(
-                    "pools = {}",
-                    texts(pools.difference(old).map(|pool| pool.name()))
-                ))
+                Some(format!("pools = {}", texts(pools.difference(old).map(|pool| pool.name()))))
             }
             (Requirement::Tier(tier), old) if old != Some(one) => Some(format!("tier = {tier}")),
             _ => None,
@@ -286,23 +264,16 @@ fn render_step(before: &[Requirement], step: &OverflowStep) -> String {
 /// Renders the conditions, such as queue depth, that activate an overflow step for all waiting
 /// conversations.
 fn render_trigger(trigger: OverflowTrigger) -> impl Iterator<Item = String> {
-    let queue_depth = trigger
-        .queue_depth
-        .map(|QueueDepthTrigger { waiting, until }| {
-            let until = format!("queue_depth_until = {until}");
-            [format!("queue_depth = {waiting}"), until]
-        });
-    let long_wait = trigger
-        .expected_wait
-        .map(|ExpectedWaitTrigger { from_ms, until_ms }| {
-            let text = |ms| quoted(&format_duration(ms));
-            let until = format!("expected_wait_until = {}", text(until_ms));
-            [format!("expected_wait = {}", text(from_ms)), until]
-        });
-    let flags = [
-        ("below_target", trigger.below_target),
-        ("site_degraded", trigger.site_degraded),
-    ];
+    let queue_depth = trigger.queue_depth.map(|QueueDepthTrigger { waiting, until }| {
+        let until = format!("queue_depth_until = {until}");
+        [format!("queue_depth = {waiting}"), until]
+    });
+    let long_wait = trigger.expected_wait.map(|ExpectedWaitTrigger { from_ms, until_ms }| {
+        let text = |ms| quoted(&format_duration(ms));
+        let until = format!("expected_wait_until = {}", text(until_ms));
+        [format!("expected_wait = {}", text(from_ms)), until]
+    });
+    let flags = [("below_target", trigger.below_target), ("site_degraded", trigger.site_degraded)];
     let flags = flags.into_iter().filter(|(_, set)| *set);
     let pairs = queue_depth.into_iter().chain(long_wait).flatten();
     pairs.chain(flags.map(|(key, _)| format!("{key} = true")))
@@ -329,11 +300,7 @@ fn languages(requires: &[Requirement]) -> Levels {
 /// Returns the required skill or language levels that differ between `old` and `new`, with 0 for
 /// those that were removed.
 fn changed(old: Levels, new: Levels) -> Levels {
-    let same: BTreeSet<_> = old
-        .iter()
-        .filter(|row| new.contains(row))
-        .cloned()
-        .collect();
+    let same: BTreeSet<_> = old.iter().filter(|row| new.contains(row)).cloned().collect();
     let dropped = old.into_iter().map(|(name, _)| (name, 0));
     let now = dropped.chain(new).collect::<BTreeMap<_, _>>();
     now.into_iter().filter(|row| !same.contains(row)).collect()

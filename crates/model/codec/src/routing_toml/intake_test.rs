@@ -18,10 +18,7 @@ fn condition_supports_and_or_and_not() {
     let condition =
         "customer.level has \"gold\" and not channel == \"voice\" or number.orders >= 3";
     let config = parse_with_condition(condition).expect("the configuration is valid");
-    let words = config.intake[0]
-        .criteria
-        .as_ref()
-        .expect("the rule has criteria");
+    let words = config.intake[0].criteria.as_ref().expect("the rule has criteria");
     let found = words.condition.as_ref().map(|found| found.source());
     assert_eq!(found, Some(condition));
 }
@@ -37,26 +34,10 @@ fn unsatisfiable_condition_is_reported_at_its_position() {
         messages.collect::<Vec<_>>()
     };
     for (condition, column, message) in [
-        (
-            "customer.levle has \"gold\"",
-            9,
-            ": unknown attribute \"levle\"",
-        ),
-        (
-            "customer.level has \"golden\"",
-            28,
-            ": unknown value \"golden\"",
-        ),
-        (
-            "customer.orders has \"3\"",
-            9,
-            ": \"orders\" is a number: use number.orders >= 1",
-        ),
-        (
-            "number.level >= 3",
-            9,
-            ": \"level\" is not a number: use customer.level has \"a value\"",
-        ),
+        ("customer.levle has \"gold\"", 9, ": unknown attribute \"levle\""),
+        ("customer.level has \"golden\"", 28, ": unknown value \"golden\""),
+        ("customer.orders has \"3\"", 9, ": \"orders\" is a number: use number.orders >= 1"),
+        ("number.level >= 3", 9, ": \"level\" is not a number: use customer.level has \"a value\""),
         ("region == \"far\"", 19, ": unknown site \"far\""),
         (
             "topics == \"refund\"",

@@ -40,10 +40,8 @@ pub(super) const ON_AGENT_LOST: &[(&str, OnAgentLost)] = &[
     ("notify", OnAgentLost::Notify),
 ];
 
-pub(super) const WHEN_ISOLATED: &[(&str, WhenIsolated)] = &[
-    ("refuse", WhenIsolated::Refuse),
-    ("spool", WhenIsolated::Spool),
-];
+pub(super) const WHEN_ISOLATED: &[(&str, WhenIsolated)] =
+    &[("refuse", WhenIsolated::Refuse), ("spool", WhenIsolated::Spool)];
 
 pub(super) const WRAP_UP: &[(&str, WrapUpMode)] = &[
     ("optional", WrapUpMode::Optional),
@@ -54,33 +52,15 @@ pub(super) const WRAP_UP: &[(&str, WrapUpMode)] = &[
 ];
 
 pub(super) const SERVICE_LEVEL_DEFINITION: &[(&str, ServiceLevelDefinition)] = &[
-    (
-        "early-abandons-positive",
-        ServiceLevelDefinition::EarlyAbandonsPositive,
-    ),
+    ("early-abandons-positive", ServiceLevelDefinition::EarlyAbandonsPositive),
     ("answered-only", ServiceLevelDefinition::AnsweredOnly),
-    (
-        "all-abandons-negative",
-        ServiceLevelDefinition::AllAbandonsNegative,
-    ),
-    (
-        "late-abandons-negative",
-        ServiceLevelDefinition::LateAbandonsNegative,
-    ),
-    (
-        "short-abandons-positive",
-        ServiceLevelDefinition::ShortAbandonsPositive,
-    ),
-    (
-        "short-abandons-excluded",
-        ServiceLevelDefinition::ShortAbandonsExcluded,
-    ),
+    ("all-abandons-negative", ServiceLevelDefinition::AllAbandonsNegative),
+    ("late-abandons-negative", ServiceLevelDefinition::LateAbandonsNegative),
+    ("short-abandons-positive", ServiceLevelDefinition::ShortAbandonsPositive),
+    ("short-abandons-excluded", ServiceLevelDefinition::ShortAbandonsExcluded),
 ];
 
 /// Returns the keyword for `value`.
 pub(super) fn keyword_for<T: PartialEq>(keywords: &[(&'static str, T)], value: &T) -> &'static str {
-    keywords
-        .iter()
-        .find(|(_, known)| known == value)
-        .map_or("", |(keyword, _)| *keyword)
+    keywords.iter().find(|(_, known)| known == value).map_or("", |(keyword, _)| *keyword)
 }

@@ -43,10 +43,7 @@ languages = { de = 5 }
 
 /// Applies a replacement to `SMALL` and returns the resulting error messages.
 fn error_messages(from: &str, to: &str) -> Vec<String> {
-    assert!(
-        SMALL.contains(from),
-        "{from} is not in the small configuration"
-    );
+    assert!(SMALL.contains(from), "{from} is not in the small configuration");
     let found = parse(&SMALL.replacen(from, to, 1)).expect_err("the configuration is invalid");
     found.iter().map(ToString::to_string).collect()
 }
@@ -82,15 +79,9 @@ fn small_config_is_valid() {
 #[test]
 fn sample_is_valid_with_three_sites_six_queues_and_forty_agents() {
     let config = parse(SAMPLE).expect("the sample configuration is valid");
-    assert_eq!(
-        (config.sites.len(), config.queues.len(), config.agents.len()),
-        (3, 6, 40)
-    );
-    let languages: Vec<&str> = config
-        .languages
-        .keys()
-        .map(types::ids::LanguageId::as_str)
-        .collect();
+    assert_eq!((config.sites.len(), config.queues.len(), config.agents.len()), (3, 6, 40));
+    let languages: Vec<&str> =
+        config.languages.keys().map(types::ids::LanguageId::as_str).collect();
     assert_eq!(languages, ["de", "en", "zh"]);
     assert!(encode_routing_config(&config).len() < 16 * 1_024);
     assert_eq!(parse(&render(&config)), Ok(config));
@@ -132,10 +123,7 @@ fn bot_and_ticket_overflow_are_reported_as_unsupported() {
         );
         let found = error_messages("languages = { de = 3 }", &step);
         let messages = format!("\"{action}\": this overflow action is not supported yet");
-        assert!(
-            found.iter().any(|error| error.contains(&messages)),
-            "{found:?}"
-        );
+        assert!(found.iter().any(|error| error.contains(&messages)), "{found:?}");
         assert!(!found.iter().any(|error| error.contains("unknown key")));
     }
 }
@@ -150,10 +138,7 @@ fn validation_errors_have_line_and_column() {
         ]
     );
     assert_eq!(
-        error_messages(
-            "queue = \"orders\"\n\n[queue",
-            "queue = \"order\"\n\n[queue"
-        ),
+        error_messages("queue = \"orders\"\n\n[queue", "queue = \"order\"\n\n[queue"),
         ["22:9: intake[0].queue: unknown queue \"order\"; did you mean \"orders\"?"]
     );
 }
@@ -179,11 +164,9 @@ fn wrong_type_or_keyword_is_reported_at_its_position() {
             "skills = { orders = 2 }",
             "strategy = \"longest_idle\"\nskills = { orders = 2 }"
         ),
-        [
-            "25:12: queue.orders.strategy: \"longest_idle\" is not one of longest-idle, \
+        ["25:12: queue.orders.strategy: \"longest_idle\" is not one of longest-idle, \
              least-load, round-robin, best-skill, tier-order, weighted; did you mean \
-             \"longest-idle\"?"
-        ]
+             \"longest-idle\"?"]
     );
 }
 
@@ -215,18 +198,11 @@ fn overflow_step_lists_only_relaxations_and_keeps_other_requirements() {
     let text = SMALL.replacen("[agent.ana]", &format!("{step}\n[agent.ana]"), 1);
     let config = parse(&text).expect("the configuration is valid");
     let queue = config.queues.values().next().expect("the queue exists");
-    let words: Vec<String> = queue
-        .requirements_at(1)
-        .iter()
-        .map(|one| format!("{one:?}"))
-        .collect();
+    let words: Vec<String> =
+        queue.requirements_at(1).iter().map(|one| format!("{one:?}")).collect();
     assert_eq!(
         words,
-        [
-            "Skill(orders, Level(1))",
-            "Language(de, Level(3))",
-            "Pools({Frontline, Reserve})"
-        ]
+        ["Skill(orders, Level(1))", "Language(de, Level(3))", "Pools({Frontline, Reserve})"]
     );
     assert!(render(&config).contains(step), "{}", render(&config));
     let more = text.replacen("orders = 1", "orders = 3", 1);
@@ -267,35 +243,17 @@ fn overflow_step_can_drop_condition_or_allow_any_agent() {
     };
     let last = |step: &str| {
         let config = parse(&with(step)).expect("the configuration is valid");
-        assert_eq!(
-            parse(&render(&config)).as_ref(),
-            Ok(&config),
-            "{}",
-            render(&config)
-        );
-        let queue = config
-            .queues
-            .into_values()
-            .next()
-            .expect("the queue exists");
+        assert_eq!(parse(&render(&config)).as_ref(), Ok(&config), "{}", render(&config));
+        let queue = config.queues.into_values().next().expect("the queue exists");
         let last = queue.final_requirements().iter();
         last.map(|one| format!("{one:?}")).collect::<Vec<_>>()
     };
     let (german, pools) = ("Language(de, Level(3))", "Pools({Frontline, Reserve})");
     assert_eq!(
         last("{ after = \"10m\", agents = \"\" }"),
-        [
-            "Skill(orders, Level(2))",
-            german,
-            "Sites({fra})",
-            "Tier(1)",
-            pools
-        ]
+        ["Skill(orders, Level(2))", german, "Sites({fra})", "Tier(1)", pools]
     );
-    assert_eq!(
-        last("{ after = \"10m\", any_agent = true }"),
-        [german, "Tier(3)", pools]
-    );
+    assert_eq!(last("{ after = \"10m\", any_agent = true }"), [german, "Tier(3)", pools]);
     let found = parse(&with("{ after = \"10m\", agents = 'tier == 1' }"));
     assert_eq!(
         found.expect_err("a different condition could exclude agents")[0].message,
@@ -311,16 +269,8 @@ fn overflow_trigger_clears_at_half_its_threshold_by_default() {
     };
     let parse_trigger = |trigger: &str| {
         let config = parse(&with_overflow(trigger)).expect("the configuration is valid");
-        assert_eq!(
-            parse(&render(&config)).as_ref(),
-            Ok(&config),
-            "the configuration round-trips"
-        );
-        let queue = config
-            .queues
-            .into_values()
-            .next()
-            .expect("the queue exists");
+        assert_eq!(parse(&render(&config)).as_ref(), Ok(&config), "the configuration round-trips");
+        let queue = config.queues.into_values().next().expect("the queue exists");
         queue.overflow[0].trigger
     };
     let long = parse_trigger("queue_depth = 50, expected_wait = \"3m\"");
@@ -329,9 +279,7 @@ fn overflow_trigger_clears_at_half_its_threshold_by_default() {
     assert!(!long.below_target && !long.site_degraded);
     let explicit = parse_trigger("below_target = true, site_degraded = true");
     assert!(explicit.below_target && explicit.site_degraded && explicit.queue_depth.is_none());
-    let found = parse(&with_overflow(
-        "expected_wait = \"3m\", expected_wait_until = \"3m\"",
-    ));
+    let found = parse(&with_overflow("expected_wait = \"3m\", expected_wait_until = \"3m\""));
     assert_eq!(
         found.expect_err("the trigger would fire and clear at the same value")[0].message,
         "queue.orders.overflow[0].expected_wait_until: 180000 ms is out of range (0 ms to 179999 ms)"
@@ -392,12 +340,7 @@ fn explicit_channel_settings_override_defaults() {
         parse(&SMALL.replacen("[channel.web]", explicit, 1)).expect("the configuration is valid");
     let voice = &config.channels[&"voice".parse().expect("well formed")];
     assert_eq!(
-        (
-            voice.cost,
-            voice.exclusive,
-            voice.short_abandon_ms,
-            voice.abandon_timeout_ms
-        ),
+        (voice.cost, voice.exclusive, voice.short_abandon_ms, voice.abandon_timeout_ms),
         (50, false, 3_000, 120_000)
     );
 }
@@ -405,16 +348,8 @@ fn explicit_channel_settings_override_defaults() {
 #[test]
 fn boost_is_parsed_and_rejected_if_no_queue_allows_it() {
     let boosted = SMALL
-        .replacen(
-            "language = \"de\"\n",
-            "language = \"de\"\nboost = \"2m\"\n",
-            1,
-        )
-        .replacen(
-            "site = \"fra\"\nqueue",
-            "site = \"fra\"\nboost = \"30s\"\nqueue",
-            1,
-        );
+        .replacen("language = \"de\"\n", "language = \"de\"\nboost = \"2m\"\n", 1)
+        .replacen("site = \"fra\"\nqueue", "site = \"fra\"\nboost = \"30s\"\nqueue", 1);
     let messages = parse(&boosted).expect_err("the queue allows no boost");
     let messages: Vec<String> = messages.iter().map(ToString::to_string).collect();
     assert_eq!(
@@ -426,15 +361,9 @@ fn boost_is_parsed_and_rejected_if_no_queue_allows_it() {
     );
     let allowed = boosted.replacen("[queue.orders]", "[queue.orders]\nboost_max = \"5m\"", 1);
     let config = parse(&allowed).expect("the configuration is valid");
-    let accounts: Vec<u64> = config
-        .channel_accounts
-        .values()
-        .map(|account| account.boost_ms)
-        .collect();
-    assert_eq!(
-        (config.intake[0].boost_ms, accounts),
-        (120_000, vec![30_000])
-    );
+    let accounts: Vec<u64> =
+        config.channel_accounts.values().map(|account| account.boost_ms).collect();
+    assert_eq!((config.intake[0].boost_ms, accounts), (120_000, vec![30_000]));
 }
 
 #[test]
@@ -470,11 +399,7 @@ fn residency_requires_three_sites_including_home_and_eligible_agents() {
     );
     let config =
         parse(&with_residency("[\"muc\", \"dub\", \"fra\"]")).expect("the configuration is valid");
-    let account = config
-        .channel_accounts
-        .values()
-        .next()
-        .expect("the channel account exists");
+    let account = config.channel_accounts.values().next().expect("the channel account exists");
     assert_eq!(account.residency.to_string(), "dub, fra, muc");
 }
 
@@ -489,15 +414,9 @@ fn intake_rule_can_match_customer_attributes_and_history() {
         "attributes = { level = [\"gold\", \"platinum\"], region = [\"fra\"] }\nrecent = { count = 2, within = \"7d\" }",
     );
     let config = parse(&known).expect("the configuration is valid");
-    let words = config.intake[0]
-        .criteria
-        .as_ref()
-        .expect("the rule has criteria");
+    let words = config.intake[0].criteria.as_ref().expect("the rule has criteria");
     assert_eq!(words.attributes["level"], ["gold", "platinum"]);
-    let recent = words
-        .recent
-        .as_ref()
-        .expect("the rule has a history condition");
+    let recent = words.recent.as_ref().expect("the rule has a history condition");
     assert_eq!((recent.count_min, recent.within_ms), (2, 604_800_000));
     let messages = |criteria: &str| {
         let found = parse(&row(criteria)).expect_err("the configuration is invalid");
@@ -534,10 +453,7 @@ fn attribute_requires_either_values_or_type() {
         let found = parse(&text).expect_err("the configuration is invalid");
         found.into_iter().map(|error| error.message).collect()
     };
-    assert_eq!(
-        messages("level]"),
-        ["attribute.level.values or type is required, but not both"]
-    );
+    assert_eq!(messages("level]"), ["attribute.level.values or type is required, but not both"]);
     assert_eq!(
         messages("orders]\ntype = \"nubmer\""),
         ["attribute.orders.type: \"nubmer\" is not one of number, flag, text"]
@@ -565,17 +481,10 @@ fn sample_routes_each_topic_to_queue_of_same_language() {
     let config = parse(SAMPLE).expect("the sample configuration is valid");
     let queue = |language: &str, topic: &str| {
         let is_match = |rule: &&types::routing_config::IntakeRule| {
-            rule.language
-                .as_ref()
-                .is_none_or(|known| known.as_str() == language)
+            rule.language.as_ref().is_none_or(|known| known.as_str() == language)
                 && rule.topic.as_ref().is_none_or(|known| known == topic)
         };
-        config
-            .intake
-            .iter()
-            .find(is_match)
-            .map(|rule| rule.queue.to_string())
-            .unwrap_or_default()
+        config.intake.iter().find(is_match).map(|rule| rule.queue.to_string()).unwrap_or_default()
     };
     let routed = [
         ("en", "frequent_traveller", "travel-en"),
@@ -601,12 +510,7 @@ fn sample_has_expected_costs_short_abandons_and_default_capacity() {
         .collect();
     assert_eq!(
         channels,
-        [
-            ("app", 25, 10_000),
-            ("email", 10, 10_000),
-            ("voice", 100, 5_000),
-            ("web", 25, 10_000),
-        ]
+        [("app", 25, 10_000), ("email", 10, 10_000), ("voice", 100, 5_000), ("web", 25, 10_000),]
     );
     let without_capacity = SAMPLE
         .split("[agent.")
@@ -614,20 +518,14 @@ fn sample_has_expected_costs_short_abandons_and_default_capacity() {
         .find(|section| !section.contains("\ncapacity"))
         .expect("at least one agent has no explicit capacity");
     let name = without_capacity.split(']').next().expect("a name");
-    assert_eq!(
-        config.agents[&name.parse().expect("well formed")].capacity,
-        100
-    );
+    assert_eq!(config.agents[&name.parse().expect("well formed")].capacity, 100);
 }
 
 #[test]
 fn dotted_keys_in_nested_inline_tables_are_refused() {
     let level = format!("{{ {} = ", ["a"; 70].join("."));
     let deep = format!("\nb = {}1{}", level.repeat(70), " }".repeat(70));
-    for errors in [
-        parse(&deep).unwrap_err(),
-        parse_unchecked(&deep).unwrap_err(),
-    ] {
+    for errors in [parse(&deep).unwrap_err(), parse_unchecked(&deep).unwrap_err()] {
         let found = (errors[0].line, errors[0].message.as_str());
         assert_eq!(found, (2, "nested more than 32 levels deep"));
     }

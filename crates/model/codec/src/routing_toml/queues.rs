@@ -54,18 +54,12 @@ pub(super) fn queue<'d>(
         overflow: overflow_steps(reader, table, &requires),
         requires,
         weights: weights(reader, table),
-        priority: reader
-            .keyword(table, "priority", PRIORITY)
-            .unwrap_or(defaults.priority),
-        strategy: reader
-            .keyword(table, "strategy", STRATEGY)
-            .unwrap_or(defaults.strategy),
+        priority: reader.keyword(table, "priority", PRIORITY).unwrap_or(defaults.priority),
+        strategy: reader.keyword(table, "strategy", STRATEGY).unwrap_or(defaults.strategy),
         simultaneous_offers: reader
             .number(table, "simultaneous_offers")
             .unwrap_or(defaults.simultaneous_offers),
-        waiting_max: reader
-            .number(table, "waiting_max")
-            .unwrap_or(defaults.waiting_max),
+        waiting_max: reader.number(table, "waiting_max").unwrap_or(defaults.waiting_max),
         paused: reader.flag(table, "paused").unwrap_or(false),
         hours: reader.name(table, "hours"),
         sticky: sticky(reader, table),
@@ -75,9 +69,7 @@ pub(super) fn queue<'d>(
         when_isolated: reader
             .keyword(table, "when_isolated", WHEN_ISOLATED)
             .unwrap_or(defaults.when_isolated),
-        wrap_up: reader
-            .keyword(table, "wrap_up", WRAP_UP)
-            .unwrap_or(defaults.wrap_up),
+        wrap_up: reader.keyword(table, "wrap_up", WRAP_UP).unwrap_or(defaults.wrap_up),
         timers: timers(reader, table),
         service_level: service_level(reader, table),
         boost_max_ms: reader.duration(table, "boost_max").unwrap_or(0),
@@ -112,11 +104,7 @@ fn weights<'d>(reader: &mut TomlReader<'d>, queue: &TomlSection<'d>) -> Strategy
     };
     reader.reject_unknown_keys(&table, &["load", "skill", "tier"]);
     let mut read = |key| reader.duration(&table, key).unwrap_or(0);
-    StrategyWeights {
-        load_ms: read("load"),
-        skill_ms: read("skill"),
-        tier_ms: read("tier"),
-    }
+    StrategyWeights { load_ms: read("load"), skill_ms: read("skill"), tier_ms: read("tier") }
 }
 
 /// Parses the last-agent routing settings. Returns `None`, which disables the feature, if the table
@@ -125,9 +113,7 @@ fn sticky<'d>(reader: &mut TomlReader<'d>, queue: &TomlSection<'d>) -> Option<St
     let table = reader.table(queue, "sticky")?;
     reader.reject_unknown_keys(&table, &["within", "wait", "only_if"]);
     Some(StickyRouting {
-        within_ms: reader
-            .duration(&table, "within")
-            .unwrap_or(STICKY_WITHIN_MS),
+        within_ms: reader.duration(&table, "within").unwrap_or(STICKY_WITHIN_MS),
         wait_ms: reader.duration(&table, "wait").unwrap_or(STICKY_WAIT_MS),
         only_if: reader
             .keyword(&table, "only_if", STICKY_CONDITION)
@@ -143,34 +129,23 @@ fn timers<'d>(reader: &mut TomlReader<'d>, queue: &TomlSection<'d>) -> QueueTime
     let keys: [(&str, &mut u64); 11] = [
         ("offer", &mut timers.offer_ms),
         ("missed_offer_backoff", &mut timers.missed_offer_backoff_ms),
-        (
-            "missed_offer_backoff_max",
-            &mut timers.missed_offer_backoff_max_ms,
-        ),
+        ("missed_offer_backoff_max", &mut timers.missed_offer_backoff_max_ms),
         ("first_reply_warn", &mut timers.first_reply_warn_ms),
         ("first_reply_reclaim", &mut timers.first_reply_reclaim_ms),
-        (
-            "customer_idle_warning",
-            &mut timers.customer_idle_warning_ms,
-        ),
+        ("customer_idle_warning", &mut timers.customer_idle_warning_ms),
         ("customer_idle_hold", &mut timers.customer_idle_hold_ms),
         ("agent_lost", &mut timers.agent_lost_ms),
         ("preferred_agent_wait", &mut timers.preferred_agent_wait_ms),
         ("wrap_up", &mut timers.wrap_up_ms),
         ("hold_close", &mut timers.hold_close_ms),
     ];
-    let known: Vec<&str> = keys
-        .iter()
-        .map(|(key, _)| *key)
-        .chain(["max_missed_offers"])
-        .collect();
+    let known: Vec<&str> = keys.iter().map(|(key, _)| *key).chain(["max_missed_offers"]).collect();
     reader.reject_unknown_keys(&table, &known);
     for (key, value) in keys {
         *value = reader.duration(&table, key).unwrap_or(*value);
     }
-    timers.max_missed_offers = reader
-        .number(&table, "max_missed_offers")
-        .unwrap_or(timers.max_missed_offers);
+    timers.max_missed_offers =
+        reader.number(&table, "max_missed_offers").unwrap_or(timers.max_missed_offers);
     timers
 }
 
@@ -181,12 +156,8 @@ fn service_level<'d>(reader: &mut TomlReader<'d>, queue: &TomlSection<'d>) -> Se
     };
     reader.reject_unknown_keys(&table, &["within", "target", "definition"]);
     ServiceLevel {
-        threshold_ms: reader
-            .duration(&table, "within")
-            .unwrap_or(defaults.threshold_ms),
-        target_permille: reader
-            .percentage(&table, "target")
-            .unwrap_or(defaults.target_permille),
+        threshold_ms: reader.duration(&table, "within").unwrap_or(defaults.threshold_ms),
+        target_permille: reader.percentage(&table, "target").unwrap_or(defaults.target_permille),
         definition: reader
             .keyword(&table, "definition", SERVICE_LEVEL_DEFINITION)
             .unwrap_or(defaults.definition),
@@ -197,10 +168,7 @@ fn texts<'d>(reader: &mut TomlReader<'d>, queue: &TomlSection<'d>) -> QueueTexts
     let Some(table) = reader.table(queue, "texts") else {
         return QueueTexts::default();
     };
-    reader.reject_unknown_keys(
-        &table,
-        &["greeting", "full", "paused", "no_agents", "closed"],
-    );
+    reader.reject_unknown_keys(&table, &["greeting", "full", "paused", "no_agents", "closed"]);
     let mut read = |key| reader.text(&table, key).unwrap_or_default().into();
     QueueTexts {
         greeting: read("greeting"),

@@ -59,11 +59,7 @@ impl<'d> TomlReader<'d> {
     }
 
     pub(super) fn root(&mut self, table: &'d dyn TableLike) -> TomlSection<'d> {
-        TomlSection {
-            table,
-            path: RoutingKeyPath::default(),
-            at: 0,
-        }
+        TomlSection { table, path: RoutingKeyPath::default(), at: 0 }
     }
 
     pub(super) fn add_error(&mut self, at: usize, message: String, suggestion: Option<String>) {
@@ -82,12 +78,7 @@ impl<'d> TomlReader<'d> {
             .into_iter()
             .map(|(at, message, suggestion)| {
                 let (line, column) = line_and_column(text, at);
-                RoutingTomlError {
-                    line,
-                    column,
-                    message,
-                    suggestion,
-                }
+                RoutingTomlError { line, column, message, suggestion }
             })
             .collect();
         errors.sort();
@@ -119,10 +110,8 @@ impl<'d> TomlReader<'d> {
     /// Records an error for every key of `section` that is not in `known`.
     pub(super) fn reject_unknown_keys(&mut self, section: &TomlSection<'_>, known: &[&str]) {
         #[cfg(test)]
-        self.accepted_keys.push((
-            section.path.clone(),
-            known.iter().map(|&key| key.into()).collect(),
-        ));
+        self.accepted_keys
+            .push((section.path.clone(), known.iter().map(|&key| key.into()).collect()));
         for (key, _) in section.table.iter() {
             if known.contains(&key) {
                 continue;
@@ -161,11 +150,7 @@ impl<'d> TomlReader<'d> {
         let item = self.item(section, key)?;
         let path = section.path.key(key);
         match item.as_table_like() {
-            Some(table) => Some(TomlSection {
-                table,
-                at: self.offset_of(&path),
-                path,
-            }),
+            Some(table) => Some(TomlSection { table, at: self.offset_of(&path), path }),
             None => self.type_error(&path, item, "a table"),
         }
     }
@@ -192,41 +177,29 @@ impl<'d> TomlReader<'d> {
         };
         let path = section.path.key(key);
         let tables: Vec<(&'d dyn TableLike, Option<usize>)> = match item {
-            Item::ArrayOfTables(tables) => tables
-                .iter()
-                .map(|table| (table as &dyn TableLike, start(table.span())))
-                .collect(),
+            Item::ArrayOfTables(tables) => {
+                tables.iter().map(|table| (table as &dyn TableLike, start(table.span()))).collect()
+            }
             Item::Value(Value::Array(rows)) if rows.iter().all(Value::is_inline_table) => rows
                 .iter()
                 .filter_map(|row| {
                     Some((row.as_inline_table()? as &dyn TableLike, start(row.span())))
                 })
                 .collect(),
-            _ => self
-                .type_error(&path, item, "an array of tables")
-                .unwrap_or_default(),
+            _ => self.type_error(&path, item, "an array of tables").unwrap_or_default(),
         };
         let rows = tables.into_iter().enumerate().map(|(index, (table, at))| {
             let path = path.index(index);
-            TomlSection {
-                table,
-                at: at.unwrap_or(section.at),
-                path,
-            }
+            TomlSection { table, at: at.unwrap_or(section.at), path }
         });
         let rows: Vec<_> = rows.collect();
-        self.offsets
-            .extend(rows.iter().map(|row| (row.path.clone(), row.at)));
+        self.offsets.extend(rows.iter().map(|row| (row.path.clone(), row.at)));
         rows
     }
 
     /// Returns the keys of a table.
     pub(super) fn keys(&self, section: &TomlSection<'d>) -> Vec<String> {
-        section
-            .table
-            .iter()
-            .map(|(key, _)| key.to_owned())
-            .collect()
+        section.table.iter().map(|(key, _)| key.to_owned()).collect()
     }
 
     /// Reads a string.
@@ -247,11 +220,9 @@ impl<'d> TomlReader<'d> {
         let item = self.item(section, key)?;
         match item.as_integer().map(T::try_from) {
             Some(Ok(number)) => Some(number),
-            Some(Err(_)) => self.type_error(
-                &section.path.key(key),
-                item,
-                "a number within the allowed range",
-            ),
+            Some(Err(_)) => {
+                self.type_error(&section.path.key(key), item, "a number within the allowed range")
+            }
             None => self.type_error(&section.path.key(key), item, "an integer"),
         }
     }
@@ -259,8 +230,7 @@ impl<'d> TomlReader<'d> {
     /// Reads a boolean.
     pub(super) fn flag(&mut self, section: &TomlSection<'d>, key: &str) -> Option<bool> {
         let item = self.item(section, key)?;
-        item.as_bool()
-            .or_else(|| self.type_error(&section.path.key(key), item, "true or false"))
+        item.as_bool().or_else(|| self.type_error(&section.path.key(key), item, "true or false"))
     }
 
     /// Reads a duration such as `"20s"`, in milliseconds.
@@ -391,16 +361,12 @@ impl<'d> TomlReader<'d> {
         section: &TomlSection<'d>,
         key: &str,
     ) -> Option<T> {
-        self.require(section, key)
-            .then(|| self.name(section, key))
-            .flatten()
+        self.require(section, key).then(|| self.name(section, key)).flatten()
     }
 
     /// Reads a string, and records an error if the key is missing.
     pub(super) fn required_text(&mut self, section: &TomlSection<'d>, key: &str) -> Option<String> {
-        self.require(section, key)
-            .then(|| self.text(section, key))
-            .flatten()
+        self.require(section, key).then(|| self.text(section, key)).flatten()
     }
 
     /// Reads a duration in milliseconds, and records an error if the key is missing.
@@ -409,9 +375,7 @@ impl<'d> TomlReader<'d> {
         section: &TomlSection<'d>,
         key: &str,
     ) -> Option<u64> {
-        self.require(section, key)
-            .then(|| self.duration(section, key))
-            .flatten()
+        self.require(section, key).then(|| self.duration(section, key)).flatten()
     }
 
     fn require(&mut self, section: &TomlSection<'_>, key: &str) -> bool {
@@ -434,11 +398,7 @@ impl<'d> TomlReader<'d> {
         match text.parse() {
             Ok(name) => Some(name),
             Err(problem) => {
-                self.add_error(
-                    self.offset_of(path),
-                    format!("{path}: the name {problem}"),
-                    None,
-                );
+                self.add_error(self.offset_of(path), format!("{path}: the name {problem}"), None);
                 None
             }
         }
@@ -450,11 +410,7 @@ impl<'d> TomlReader<'d> {
         // The position of a table is that of its name. The position of a value is where the value
         // starts.
         let key_start = key_offset(section, key);
-        let at = if item.is_value() {
-            start(item.span()).unwrap_or(key_start)
-        } else {
-            key_start
-        };
+        let at = if item.is_value() { start(item.span()).unwrap_or(key_start) } else { key_start };
         self.offsets.insert(section.path.key(key), at);
         Some(item)
     }
@@ -478,11 +434,7 @@ fn with_article(kind: &str) -> String {
 }
 
 fn key_offset(section: &TomlSection<'_>, key: &str) -> usize {
-    section
-        .table
-        .key(key)
-        .and_then(|key| start(key.span()))
-        .unwrap_or(section.at)
+    section.table.key(key).and_then(|key| start(key.span())).unwrap_or(section.at)
 }
 
 fn start(span: Option<std::ops::Range<usize>>) -> Option<usize> {
@@ -491,17 +443,10 @@ fn start(span: Option<std::ops::Range<usize>>) -> Option<usize> {
 
 /// Converts a byte offset to a 1-based line and column. The column counts characters.
 pub(super) fn line_and_column(text: &str, at: usize) -> (u32, u32) {
-    let at = (0..=at.min(text.len()))
-        .rev()
-        .find(|at| text.is_char_boundary(*at))
-        .unwrap_or(0);
+    let at = (0..=at.min(text.len())).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
     let before = &text[..at];
     let line = before.matches('\n').count() + 1;
-    let column = before
-        .rsplit('\n')
-        .next()
-        .map_or(0, |line| line.chars().count())
-        + 1;
+    let column = before.rsplit('\n').next().map_or(0, |line| line.chars().count()) + 1;
     let bounded = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     (bounded(line), bounded(column))
 }

@@ -72,9 +72,7 @@ fn page_lists_exactly_the_keys_that_the_parser_accepts() {
 
     let mut tables: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for (heading, key, _) in documented() {
-        let path = heading
-            .trim_start_matches("Top level")
-            .trim_matches(['[', ']']);
+        let path = heading.trim_start_matches("Top level").trim_matches(['[', ']']);
         tables.entry(path).or_default().insert(key);
     }
     for (path, keys) in &reader.accepted_keys {

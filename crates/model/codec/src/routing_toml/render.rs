@@ -25,9 +25,7 @@ pub(super) const INTAKE: &str = "intake";
 /// Renders a routing configuration as the text of a `routing.toml` file.
 pub fn render(config: &RoutingConfig) -> String {
     let mut text = String::new();
-    sections(config)
-        .iter()
-        .for_each(|section| print(&mut text, section));
+    sections(config).iter().for_each(|section| print(&mut text, section));
     text
 }
 
@@ -99,17 +97,11 @@ fn policy(builder: &mut TomlBuilder, policy: &RoutingPolicy) {
     builder.duration("heartbeat", policy.heartbeat_ms);
     builder.duration("agent_suspect_timeout", policy.agent_suspect_timeout_ms);
     builder.duration("agent_lost_timeout", policy.agent_lost_timeout_ms);
-    builder.duration(
-        "agent_lost_site_down_timeout",
-        policy.agent_lost_site_down_timeout_ms,
-    );
+    builder.duration("agent_lost_site_down_timeout", policy.agent_lost_site_down_timeout_ms);
     builder.plain("customer_commands_max", policy.customer_commands_max);
     builder.duration("customer_window", policy.customer_window_ms);
     builder.plain("expiry_spike_min", policy.expiry_spike_min);
-    builder.text(
-        "expiry_spike_share",
-        &format_percentage(policy.expiry_spike_permille),
-    );
+    builder.text("expiry_spike_share", &format_percentage(policy.expiry_spike_permille));
     builder.duration("failback", policy.failback_ms);
     builder.duration("login_ramp_up", policy.login_ramp_up_ms);
 }
@@ -162,10 +154,7 @@ fn rule(builder: &mut TomlBuilder, rule: &IntakeRule) {
             let intents = words.intents.iter().map(IntentId::as_str);
             builder.plain("intents", texts(intents));
         }
-        builder.text(
-            "min_confidence",
-            &format_percentage(words.min_confidence_permille.into()),
-        );
+        builder.text("min_confidence", &format_percentage(words.min_confidence_permille.into()));
         if !words.attributes.is_empty() {
             let known = words.attributes.iter();
             builder.inline(
@@ -201,10 +190,7 @@ fn sticky_values(sticky: &StickyRouting) -> [(String, String); 3] {
     let values = [
         ("within", format_duration(sticky.within_ms)),
         ("wait", format_duration(sticky.wait_ms)),
-        (
-            "only_if",
-            keyword_for(STICKY_CONDITION, &sticky.only_if).to_owned(),
-        ),
+        ("only_if", keyword_for(STICKY_CONDITION, &sticky.only_if).to_owned()),
     ];
     values.map(|(key, value)| (key.to_owned(), quoted(&value)))
 }
@@ -219,11 +205,8 @@ fn queue(builder: &mut TomlBuilder, queue: &QueueConfig) {
     builder.text("strategy", keyword_for(STRATEGY, &queue.strategy));
     if queue.weights != StrategyWeights::default() {
         let weights = &queue.weights;
-        let weights = [
-            ("load", weights.load_ms),
-            ("skill", weights.skill_ms),
-            ("tier", weights.tier_ms),
-        ];
+        let weights =
+            [("load", weights.load_ms), ("skill", weights.skill_ms), ("tier", weights.tier_ms)];
         builder.durations("weights", weights);
     }
     builder.plain("simultaneous_offers", queue.simultaneous_offers);
@@ -235,14 +218,8 @@ fn queue(builder: &mut TomlBuilder, queue: &QueueConfig) {
     if let Some(sticky) = &queue.sticky {
         builder.inline("sticky", sticky_values(sticky));
     }
-    builder.text(
-        "on_agent_lost",
-        keyword_for(ON_AGENT_LOST, &queue.on_agent_lost),
-    );
-    builder.text(
-        "when_isolated",
-        keyword_for(WHEN_ISOLATED, &queue.when_isolated),
-    );
+    builder.text("on_agent_lost", keyword_for(ON_AGENT_LOST, &queue.on_agent_lost));
+    builder.text("when_isolated", keyword_for(WHEN_ISOLATED, &queue.when_isolated));
     builder.text("wrap_up", keyword_for(WRAP_UP, &queue.wrap_up));
     builder.duration("boost_max", queue.boost_max_ms);
     remote_costs(builder, queue);
@@ -250,14 +227,8 @@ fn queue(builder: &mut TomlBuilder, queue: &QueueConfig) {
     builder.inline(
         "service_level",
         [
-            (
-                "within".to_owned(),
-                quoted(&format_duration(level.threshold_ms)),
-            ),
-            (
-                "target".to_owned(),
-                quoted(&format_percentage(level.target_permille)),
-            ),
+            ("within".to_owned(), quoted(&format_duration(level.threshold_ms))),
+            ("target".to_owned(), quoted(&format_percentage(level.target_permille))),
             (
                 "definition".to_owned(),
                 quoted(keyword_for(SERVICE_LEVEL_DEFINITION, &level.definition)),
@@ -299,10 +270,7 @@ fn timers(builder: &mut TomlBuilder, timers: &QueueTimers) {
     for (key, ms) in [
         ("offer", timers.offer_ms),
         ("missed_offer_backoff", timers.missed_offer_backoff_ms),
-        (
-            "missed_offer_backoff_max",
-            timers.missed_offer_backoff_max_ms,
-        ),
+        ("missed_offer_backoff_max", timers.missed_offer_backoff_max_ms),
         ("first_reply_warn", timers.first_reply_warn_ms),
         ("first_reply_reclaim", timers.first_reply_reclaim_ms),
         ("customer_idle_warning", timers.customer_idle_warning_ms),
@@ -320,27 +288,16 @@ fn agent(builder: &mut TomlBuilder, agent: &AgentProfile) {
     builder.text("name", &agent.display_name);
     builder.text("site", agent.site.as_str());
     builder.plain("capacity", agent.capacity);
-    builder.inline(
-        "skills",
-        agent
-            .skills
-            .iter()
-            .map(|(skill, level)| (skill.to_string(), level.0)),
-    );
+    builder
+        .inline("skills", agent.skills.iter().map(|(skill, level)| (skill.to_string(), level.0)));
     builder.inline(
         "languages",
-        agent
-            .languages
-            .iter()
-            .map(|(language, level)| (language.to_string(), level.0)),
+        agent.languages.iter().map(|(language, level)| (language.to_string(), level.0)),
     );
     if !agent.count_max.is_empty() {
         builder.inline(
             "count_max",
-            agent
-                .count_max
-                .iter()
-                .map(|(channel, count)| (channel.to_string(), *count)),
+            agent.count_max.iter().map(|(channel, count)| (channel.to_string(), *count)),
         );
     }
     builder.text("team", &agent.team);
@@ -394,11 +351,7 @@ pub(super) struct TomlBuilder(Vec<RenderedSection>);
 
 impl TomlBuilder {
     fn new_section(kind: &'static str, name: &str) -> RenderedSection {
-        RenderedSection {
-            kind,
-            name: name.to_owned(),
-            pairs: Vec::new(),
-        }
+        RenderedSection { kind, name: name.to_owned(), pairs: Vec::new() }
     }
 
     fn header(&mut self, kind: &'static str, name: &str) {
@@ -416,10 +369,7 @@ impl TomlBuilder {
     /// Adds an inline table that maps names to durations.
     fn durations<N: Display>(&mut self, key: &str, times: impl IntoIterator<Item = (N, u64)>) {
         let times = times.into_iter();
-        self.inline(
-            key,
-            times.map(|(name, ms)| (name.to_string(), quoted(&format_duration(ms)))),
-        );
+        self.inline(key, times.map(|(name, ms)| (name.to_string(), quoted(&format_duration(ms)))));
     }
 
     /// Adds a string under a dotted key.
@@ -472,11 +422,7 @@ impl Display for RenderedValue {
 
 fn bare_or_quoted(key: &str) -> String {
     let is_bare = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
-    if !key.is_empty() && key.bytes().all(is_bare) {
-        key.to_owned()
-    } else {
-        quoted(key)
-    }
+    if !key.is_empty() && key.bytes().all(is_bare) { key.to_owned() } else { quoted(key) }
 }
 
 /// Renders a TOML basic string, escaping quotes, backslashes and control characters.

@@ -49,9 +49,7 @@ pub(super) fn routing_config<'d>(
     root: &TomlSection<'d>,
 ) -> Option<RoutingConfig> {
     reader.reject_unknown_keys(root, SECTIONS);
-    let tenant = reader
-        .name(root, "tenant")
-        .or_else(|| TenantId::new(DEFAULT_TENANT).ok());
+    let tenant = reader.name(root, "tenant").or_else(|| TenantId::new(DEFAULT_TENANT).ok());
     let policy = policy(reader, root);
     let sites = records(reader, (root, "site"), site);
     let skills = labels(reader, root, "skill");
@@ -63,11 +61,7 @@ pub(super) fn routing_config<'d>(
         reader.reject_unknown_keys(table, &["phrases"]);
         Some(reader.texts(table, "phrases").unwrap_or_default())
     });
-    let intake = reader
-        .rows(root, "intake")
-        .iter()
-        .filter_map(|row| rule(reader, row))
-        .collect();
+    let intake = reader.rows(root, "intake").iter().filter_map(|row| rule(reader, row)).collect();
     let hours = records(reader, (root, "hours"), hours);
     let queues = records(reader, (root, "queue"), queues::queue);
     let agents = records(reader, (root, "agent"), agent);
@@ -120,9 +114,7 @@ pub(super) fn levels<'d, K: FromStr<Err = IdError> + Ord>(
     section: &TomlSection<'d>,
     key: &str,
 ) -> BTreeMap<K, Level> {
-    values(reader, (section, key), |reader, section, key| {
-        reader.number(section, key).map(Level)
-    })
+    values(reader, (section, key), |reader, section, key| reader.number(section, key).map(Level))
 }
 
 /// Parses a table that maps IDs to durations, in milliseconds.
@@ -177,9 +169,7 @@ fn policy<'d>(reader: &mut TomlReader<'d>, root: &TomlSection<'d>) -> RoutingPol
         ],
     );
     RoutingPolicy {
-        heartbeat_ms: reader
-            .duration(&table, "heartbeat")
-            .unwrap_or(defaults.heartbeat_ms),
+        heartbeat_ms: reader.duration(&table, "heartbeat").unwrap_or(defaults.heartbeat_ms),
         agent_suspect_timeout_ms: reader
             .duration(&table, "agent_suspect_timeout")
             .unwrap_or(defaults.agent_suspect_timeout_ms),
@@ -201,9 +191,7 @@ fn policy<'d>(reader: &mut TomlReader<'d>, root: &TomlSection<'d>) -> RoutingPol
         expiry_spike_permille: reader
             .percentage(&table, "expiry_spike_share")
             .unwrap_or(defaults.expiry_spike_permille),
-        failback_ms: reader
-            .duration(&table, "failback")
-            .unwrap_or(defaults.failback_ms),
+        failback_ms: reader.duration(&table, "failback").unwrap_or(defaults.failback_ms),
         login_ramp_up_ms: reader
             .duration(&table, "login_ramp_up")
             .unwrap_or(defaults.login_ramp_up_ms),
@@ -229,10 +217,7 @@ fn hours<'d>(reader: &mut TomlReader<'d>, table: &TomlSection<'d>) -> Option<Hou
     reader.reject_unknown_keys(table, &["time_zone", "open"]);
     let time_zone = reader.required_text(table, "time_zone");
     let open = reader.texts(table, "open").unwrap_or_default();
-    Some(HoursConfig {
-        time_zone: time_zone?,
-        open,
-    })
+    Some(HoursConfig { time_zone: time_zone?, open })
 }
 
 /// Parses a channel. The defaults for omitted keys depend on the channel's name.
@@ -253,9 +238,7 @@ fn channel<'d>(reader: &mut TomlReader<'d>, table: &TomlSection<'d>) -> Option<C
     Some(ChannelConfig {
         cost: reader.number(table, "cost").unwrap_or(defaults.cost),
         count_max: reader.number(table, "count_max").or(defaults.count_max),
-        exclusive: reader
-            .flag(table, "exclusive")
-            .unwrap_or(defaults.exclusive),
+        exclusive: reader.flag(table, "exclusive").unwrap_or(defaults.exclusive),
         abandon_timeout_ms: reader
             .duration(table, "abandon_timeout")
             .unwrap_or(defaults.abandon_timeout_ms),
@@ -369,10 +352,8 @@ fn criteria<'d>(reader: &mut TomlReader<'d>, table: &TomlSection<'d>) -> Option<
         recent: recent(reader, table),
     };
     // `min_confidence` on its own is not a criterion.
-    let no_criteria = IntakeCriteria {
-        min_confidence_permille: criteria.min_confidence_permille,
-        ..defaults
-    };
+    let no_criteria =
+        IntakeCriteria { min_confidence_permille: criteria.min_confidence_permille, ..defaults };
     (criteria != no_criteria).then_some(criteria)
 }
 
@@ -438,9 +419,7 @@ fn agent<'d>(reader: &mut TomlReader<'d>, table: &TomlSection<'d>) -> Option<Age
     let count_max = values(reader, (table, "count_max"), TomlReader::number);
     let team = reader.text(table, "team").unwrap_or_default();
     let tier = reader.number(table, "tier").unwrap_or(1);
-    let pool = reader
-        .keyword(table, "pool", &Pool::NAMES)
-        .unwrap_or_default();
+    let pool = reader.keyword(table, "pool", &Pool::NAMES).unwrap_or_default();
     let tags = reader.texts(table, "tags").unwrap_or_default();
     let (display_name, site) = (display_name?, site?);
     Some(AgentProfile {

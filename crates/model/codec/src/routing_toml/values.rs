@@ -2,13 +2,8 @@
 //! to the same number.
 
 /// The duration units and their lengths in milliseconds, longest first.
-const UNITS: [(&str, u64); 5] = [
-    ("d", 86_400_000),
-    ("h", 3_600_000),
-    ("m", 60_000),
-    ("s", 1_000),
-    ("ms", 1),
-];
+const UNITS: [(&str, u64); 5] =
+    [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
 
 /// Parses a duration such as `"20s"` into milliseconds. The format is digits followed by one unit:
 /// `ms`, `s`, `m`, `h` or `d`.
@@ -21,9 +16,7 @@ pub(super) fn parse_duration(text: &str) -> Option<u64> {
 
 /// Formats milliseconds using the largest unit that divides them evenly.
 pub fn format_duration(ms: u64) -> String {
-    let whole = UNITS
-        .iter()
-        .find(|(_, unit_ms)| ms > 0 && ms.is_multiple_of(*unit_ms));
+    let whole = UNITS.iter().find(|(_, unit_ms)| ms > 0 && ms.is_multiple_of(*unit_ms));
     let (unit, unit_ms) = whole.unwrap_or(&("s", 1_000));
     format!("{}{unit}", ms / unit_ms)
 }
@@ -36,11 +29,7 @@ pub(super) fn parse_percentage(text: &str) -> Option<u32> {
     if !is_digits(whole) || !is_digits(tenth) || tenth.len() != 1 {
         return None;
     }
-    whole
-        .parse::<u32>()
-        .ok()?
-        .checked_mul(10)?
-        .checked_add(tenth.parse().ok()?)
+    whole.parse::<u32>().ok()?.checked_mul(10)?.checked_add(tenth.parse().ok()?)
 }
 
 /// Formats thousandths as a percentage.
@@ -57,13 +46,9 @@ mod tests {
 
     #[test]
     fn duration_requires_digits_and_exactly_one_unit() {
-        for (text, ms) in [
-            ("20s", 20_000),
-            ("10m", 600_000),
-            ("24h", 86_400_000),
-            ("250ms", 250),
-            ("0s", 0),
-        ] {
+        for (text, ms) in
+            [("20s", 20_000), ("10m", 600_000), ("24h", 86_400_000), ("250ms", 250), ("0s", 0)]
+        {
             assert_eq!(parse_duration(text), Some(ms), "{text}");
         }
         for text in [
@@ -84,23 +69,16 @@ mod tests {
 
     #[test]
     fn duration_is_formatted_in_largest_exact_unit() {
-        for (ms, text) in [
-            (0, "0s"),
-            (1, "1ms"),
-            (1_500, "1500ms"),
-            (90_000, "90s"),
-            (86_400_000, "1d"),
-        ] {
+        for (ms, text) in
+            [(0, "0s"), (1, "1ms"), (1_500, "1500ms"), (90_000, "90s"), (86_400_000, "1d")]
+        {
             assert_eq!(format_duration(ms), text);
         }
     }
 
     #[test]
     fn percentage_allows_at_most_one_decimal() {
-        assert_eq!(
-            (parse_percentage("80%"), parse_percentage("82.5%")),
-            (Some(800), Some(825))
-        );
+        assert_eq!((parse_percentage("80%"), parse_percentage("82.5%")), (Some(800), Some(825)));
         for text in ["80", "%", ".5%", "82.55%", "-1%", "99999999999%"] {
             assert_eq!(parse_percentage(text), None, "{text}");
         }

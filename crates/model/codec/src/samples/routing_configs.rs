@@ -60,9 +60,8 @@ fn requirements() -> impl Strategy<Value = Vec<Requirement>> {
     )
         .prop_map(|(skills, languages, sites, tier, pools, condition)| {
             let skills = skills.into_iter();
-            let mut all: Vec<_> = skills
-                .map(|(skill, level)| Requirement::Skill(skill, level))
-                .collect();
+            let mut all: Vec<_> =
+                skills.map(|(skill, level)| Requirement::Skill(skill, level)).collect();
             let languages = languages.into_iter();
             all.extend(languages.map(|(language, level)| Requirement::Language(language, level)));
             all.extend(sites.map(Requirement::Sites));
@@ -112,22 +111,14 @@ fn overflow_steps(first: &[Requirement], steps: Vec<Step>) -> Vec<OverflowStep> 
             Requirement::Pools(pools) => drop(pools.insert(Pool::Outsourcer)),
             Requirement::Condition(_) => drop(requires.remove(at)),
         }
-        OverflowStep {
-            after_ms,
-            trigger,
-            requires: requires.clone(),
-            callback: pick % 2 == 0,
-        }
+        OverflowStep { after_ms, trigger, requires: requires.clone(), callback: pick % 2 == 0 }
     });
     steps.collect()
 }
 
 fn timers() -> impl Strategy<Value = QueueTimers> {
-    (
-        proptest::array::uniform11(0_u64..=i64::MAX as u64),
-        any::<u32>(),
-    )
-        .prop_map(|(ms, max_missed_offers)| QueueTimers {
+    (proptest::array::uniform11(0_u64..=i64::MAX as u64), any::<u32>()).prop_map(
+        |(ms, max_missed_offers)| QueueTimers {
             offer_ms: ms[0],
             max_missed_offers,
             missed_offer_backoff_ms: ms[1],
@@ -140,7 +131,8 @@ fn timers() -> impl Strategy<Value = QueueTimers> {
             preferred_agent_wait_ms: ms[8],
             wrap_up_ms: ms[9],
             hold_close_ms: ms[10],
-        })
+        },
+    )
 }
 
 fn service_levels() -> impl Strategy<Value = ServiceLevel> {
@@ -164,34 +156,18 @@ fn service_levels() -> impl Strategy<Value = ServiceLevel> {
 
 /// Generates durations that fit in TOML's signed 64-bit integers.
 fn milliseconds() -> impl Strategy<Value = u64> {
-    prop_oneof![
-        0_u64..200_000,
-        0_u64..=i64::MAX as u64,
-        (0_u64..1_000).prop_map(|n| n * 60_000)
-    ]
+    prop_oneof![0_u64..200_000, 0_u64..=i64::MAX as u64, (0_u64..1_000).prop_map(|n| n * 60_000)]
 }
 
 fn sticky() -> impl Strategy<Value = StickyRouting> {
-    let only_if = select(vec![
-        StickyCondition::Free,
-        StickyCondition::Ready,
-        StickyCondition::LoggedIn,
-    ]);
-    (milliseconds(), milliseconds(), only_if).prop_map(|(within_ms, wait_ms, only_if)| {
-        StickyRouting {
-            within_ms,
-            wait_ms,
-            only_if,
-        }
-    })
+    let only_if =
+        select(vec![StickyCondition::Free, StickyCondition::Ready, StickyCondition::LoggedIn]);
+    (milliseconds(), milliseconds(), only_if)
+        .prop_map(|(within_ms, wait_ms, only_if)| StickyRouting { within_ms, wait_ms, only_if })
 }
 
 pub(super) fn priorities() -> impl Strategy<Value = Priority> {
-    select(vec![
-        Priority::Emergency,
-        Priority::Normal,
-        Priority::Background,
-    ])
+    select(vec![Priority::Emergency, Priority::Normal, Priority::Background])
 }
 
 fn wrap_ups() -> impl Strategy<Value = WrapUpMode> {
@@ -219,11 +195,7 @@ fn queues() -> impl Strategy<Value = QueueConfig> {
         Pick::Weighted,
     ]);
     let weights = [(); 3].map(|()| milliseconds());
-    let lost_policy = select(vec![
-        OnAgentLost::Hold,
-        OnAgentLost::Requeue,
-        OnAgentLost::Notify,
-    ]);
+    let lost_policy = select(vec![OnAgentLost::Hold, OnAgentLost::Requeue, OnAgentLost::Notify]);
     let behavior = (
         priorities(),
         strategy,
@@ -248,11 +220,7 @@ fn queues() -> impl Strategy<Value = QueueConfig> {
         QueueConfig {
             overflow: overflow_steps(&objective.0, behavior.7.1),
             requires: objective.0,
-            weights: StrategyWeights {
-                load_ms,
-                skill_ms,
-                tier_ms,
-            },
+            weights: StrategyWeights { load_ms, skill_ms, tier_ms },
             priority: behavior.0,
             strategy: behavior.1,
             waiting_max: behavior.4,
@@ -309,11 +277,7 @@ fn hours() -> impl Strategy<Value = HoursConfig> {
 }
 
 fn attributes() -> impl Strategy<Value = AttributeConfig> {
-    let types = [
-        AttributeType::Number,
-        AttributeType::Flag,
-        AttributeType::Text,
-    ];
+    let types = [AttributeType::Number, AttributeType::Flag, AttributeType::Text];
     prop_oneof![
         vec(texts(), 0..3).prop_map(AttributeConfig::Listed),
         select(types.to_vec()).prop_map(AttributeConfig::Any),
@@ -326,19 +290,9 @@ fn criteria() -> impl Strategy<Value = IntakeCriteria> {
     let intents = btree_set(names(), 0..3);
     let attributes = btree_map(texts(), vec(texts(), 1..3), 0..3);
     let message_criteria = (vec(texts(), 1..3), of(texts()), intents, 0_u16..2_000);
-    (
-        message_criteria,
-        attributes,
-        of(intake_conditions()),
-        of(recent()),
-    )
-        .prop_map(
-            |(
-                (keywords, pattern, intents, min_confidence_permille),
-                attributes,
-                condition,
-                recent,
-            )| IntakeCriteria {
+    (message_criteria, attributes, of(intake_conditions()), of(recent())).prop_map(
+        |((keywords, pattern, intents, min_confidence_permille), attributes, condition, recent)| {
+            IntakeCriteria {
                 keywords,
                 pattern,
                 intents: intents.into_iter().collect(),
@@ -346,8 +300,9 @@ fn criteria() -> impl Strategy<Value = IntakeCriteria> {
                 attributes,
                 condition,
                 recent,
-            },
-        )
+            }
+        },
+    )
 }
 
 /// Generates `when` conditions for intake rules.
@@ -362,11 +317,7 @@ fn intake_conditions() -> impl Strategy<Value = Expression<ContactAttribute>> {
 
 fn recent() -> impl Strategy<Value = RecentContacts> {
     (1_u32..9, 0_u64..1_000_000, of(tags())).prop_map(|(count_min, seconds, topic)| {
-        RecentContacts {
-            count_min,
-            within_ms: seconds * 1_000,
-            topic,
-        }
+        RecentContacts { count_min, within_ms: seconds * 1_000, topic }
     })
 }
 
@@ -382,11 +333,7 @@ fn channels() -> impl Strategy<Value = ChannelConfig> {
                 cost,
                 count_max,
                 exclusive,
-                [
-                    abandon_timeout_ms,
-                    abandon_timeout_outage_ms,
-                    short_abandon_ms,
-                ],
+                [abandon_timeout_ms, abandon_timeout_outage_ms, short_abandon_ms],
             )| {
                 ChannelConfig {
                     cost,
@@ -402,14 +349,9 @@ fn channels() -> impl Strategy<Value = ChannelConfig> {
 }
 
 fn policies() -> impl Strategy<Value = RoutingPolicy> {
-    (
-        proptest::array::uniform7(0_u64..=i64::MAX as u64),
-        any::<u32>(),
-        any::<u32>(),
-        0_u32..2_000,
-    )
-        .prop_map(
-            |(ms, customer_commands_max, expiry_spike_min, expiry_spike_permille)| RoutingPolicy {
+    (proptest::array::uniform7(0_u64..=i64::MAX as u64), any::<u32>(), any::<u32>(), 0_u32..2_000)
+        .prop_map(|(ms, customer_commands_max, expiry_spike_min, expiry_spike_permille)| {
+            RoutingPolicy {
                 heartbeat_ms: ms[0],
                 agent_suspect_timeout_ms: ms[1],
                 agent_lost_timeout_ms: ms[2],
@@ -420,8 +362,8 @@ fn policies() -> impl Strategy<Value = RoutingPolicy> {
                 expiry_spike_permille,
                 failback_ms: ms[5],
                 login_ramp_up_ms: ms[6],
-            },
-        )
+            }
+        })
 }
 
 fn rules() -> impl Strategy<Value = IntakeRule> {
@@ -432,8 +374,8 @@ fn rules() -> impl Strategy<Value = IntakeRule> {
         names(),
         (milliseconds(), of(priorities())),
     )
-        .prop_map(
-            |((language, channel), topic, words, queue, (boost_ms, priority))| IntakeRule {
+        .prop_map(|((language, channel), topic, words, queue, (boost_ms, priority))| {
+            IntakeRule {
                 language,
                 channel,
                 criteria: words.map(Box::new),
@@ -441,8 +383,8 @@ fn rules() -> impl Strategy<Value = IntakeRule> {
                 queue,
                 boost_ms,
                 priority,
-            },
-        )
+            }
+        })
 }
 
 pub(super) fn residencies() -> impl Strategy<Value = Residency> {
@@ -476,11 +418,7 @@ pub(crate) fn routing_configs() -> impl Strategy<Value = RoutingConfig> {
         ),
         0..3,
     );
-    let criteria = (
-        names(),
-        btree_map(names(), texts(), 0..3),
-        btree_map(names(), texts(), 0..3),
-    );
+    let criteria = (names(), btree_map(names(), texts(), 0..3), btree_map(names(), texts(), 0..3));
     let routes = (
         sites,
         btree_map(names(), channels(), 0..3),
@@ -492,30 +430,25 @@ pub(crate) fn routing_configs() -> impl Strategy<Value = RoutingConfig> {
     (
         criteria,
         routes,
-        (
-            btree_map(names(), hours(), 0..3),
-            btree_map(names(), queues(), 0..3),
-        ),
+        (btree_map(names(), hours(), 0..3), btree_map(names(), queues(), 0..3)),
         btree_map(names(), agents(), 0..3),
         policies(),
     )
-        .prop_map(
-            |(criteria, routes, (hours, queues), agents, policy)| RoutingConfig {
-                hours,
-                tenant: criteria.0,
-                sites: routes.0,
-                skills: criteria.1,
-                languages: criteria.2,
-                channels: routes.1,
-                channel_accounts: routes.2,
-                intents: routes.4,
-                attributes: routes.5,
-                intake: routes.3,
-                queues,
-                agents,
-                policy,
-            },
-        )
+        .prop_map(|(criteria, routes, (hours, queues), agents, policy)| RoutingConfig {
+            hours,
+            tenant: criteria.0,
+            sites: routes.0,
+            skills: criteria.1,
+            languages: criteria.2,
+            channels: routes.1,
+            channel_accounts: routes.2,
+            intents: routes.4,
+            attributes: routes.5,
+            intake: routes.3,
+            queues,
+            agents,
+            policy,
+        })
 }
 
 /// Returns an empty routing configuration, for states and entries that need one.

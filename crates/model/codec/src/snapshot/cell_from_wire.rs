@@ -52,9 +52,7 @@ pub(super) fn records<C: AsRef<[u8]>>(chunks: &[C]) -> DecodeResult<Vec<Snapshot
     let mut reader = ChunkReader::new(chunks);
     let mut next = || -> DecodeResult<Option<Body>> {
         let record = reader.next::<pb::CellRecord>()?;
-        record
-            .map(|record| required(record.record, "record"))
-            .transpose()
+        record.map(|record| required(record.record, "record")).transpose()
     };
     let mut records = Vec::new();
     loop {
@@ -62,9 +60,7 @@ pub(super) fn records<C: AsRef<[u8]>>(chunks: &[C]) -> DecodeResult<Vec<Snapshot
             None => return Err(corrupt_snapshot("the tail record is missing")),
             Some(Body::Tail(tail)) if tail.records == records.len() as u64 => break,
             Some(Body::Tail(_)) => {
-                return Err(corrupt_snapshot(
-                    "the record count does not match the tail record",
-                ));
+                return Err(corrupt_snapshot("the record count does not match the tail record"));
             }
             Some(record) => records.push(snapshot_record(&record)?),
         }
@@ -121,11 +117,7 @@ fn head(stored: &pb::CellHead) -> DecodeResult<Meta> {
         true => Digest::default(),
         false => digest(&stored.chain, "head.chain")?,
     };
-    let checkpoint = stored
-        .checkpoint
-        .as_ref()
-        .map(checkpoint_hashes)
-        .transpose()?;
+    let checkpoint = stored.checkpoint.as_ref().map(checkpoint_hashes).transpose()?;
     let aliases = stored.aliases.iter();
     let extensions = stored.leader_extensions.iter();
     Ok(Meta {
@@ -141,12 +133,7 @@ fn head(stored: &pb::CellHead) -> DecodeResult<Meta> {
         open: stored.open,
         config_version: RoutingConfigVersion(stored.config_version),
         aliases: aliases
-            .map(|alias| {
-                (
-                    RoutingConfigVersion(alias.from),
-                    RoutingConfigVersion(alias.to),
-                )
-            })
+            .map(|alias| (RoutingConfigVersion(alias.from), RoutingConfigVersion(alias.to)))
             .collect(),
         retained_residency: retained_residency(&stored.retained_residency)?,
         leader: LeaderRecord {
@@ -155,19 +142,12 @@ fn head(stored: &pb::CellHead) -> DecodeResult<Meta> {
             series: stored.leader_series,
             full_since: CellTime(stored.leader_timers_reset_ms),
             extensions: extensions
-                .map(|added| TimerExtension {
-                    at: CellTime(added.at_ms),
-                    ms: added.added_ms,
-                })
+                .map(|added| TimerExtension { at: CellTime(added.at_ms), ms: added.added_ms })
                 .collect(),
         },
         archive: ArchiveRecord {
             upto: LogIndex(stored.archived_upto),
-            ranges: stored
-                .archived
-                .iter()
-                .map(archived)
-                .collect::<DecodeResult<_>>()?,
+            ranges: stored.archived.iter().map(archived).collect::<DecodeResult<_>>()?,
         },
         chain,
         checkpoint: checkpoint.map(|hashes| Checkpoint {
@@ -183,9 +163,8 @@ fn retained_residency(
 ) -> DecodeResult<BTreeMap<RoutingConfigVersion, BTreeMap<AccountId, Residency>>> {
     let mut retained_residency = BTreeMap::<_, BTreeMap<_, _>>::new();
     for retained in stored {
-        let by_account = retained_residency
-            .entry(RoutingConfigVersion(retained.config_version))
-            .or_default();
+        let by_account =
+            retained_residency.entry(RoutingConfigVersion(retained.config_version)).or_default();
         let account = name(&retained.account, "retained_residency.account")?;
         by_account.insert(account, residency(&retained.residency)?);
     }
@@ -208,29 +187,13 @@ fn queue(stored: &pb::QueueRecord) -> DecodeResult<QueueRecord> {
         config: Arc::new(queue_from_wire(queue_config)?),
         retired: stored.removed,
         totals,
-        recent: stored
-            .recent
-            .iter()
-            .map(recent_slice)
-            .collect::<DecodeResult<_>>()?,
+        recent: stored.recent.iter().map(recent_slice).collect::<DecodeResult<_>>()?,
         window: window.collect(),
         spike_since: stored.spike_since_ms.map(CellTime),
-        supervisor_override: stored
-            .supervisor_override
-            .as_ref()
-            .map(queue_override)
-            .transpose()?,
-        parked_from: stored
-            .parked_from
-            .as_ref()
-            .map(queue_sort_key)
-            .transpose()?,
+        supervisor_override: stored.supervisor_override.as_ref().map(queue_override).transpose()?,
+        parked_from: stored.parked_from.as_ref().map(queue_sort_key).transpose()?,
         overflow_steps: narrow_u8(stored.overflow_level, "queue.overflow_level")?,
-        requests: stored
-            .requests
-            .iter()
-            .map(idempotency_record)
-            .collect::<DecodeResult<_>>()?,
+        requests: stored.requests.iter().map(idempotency_record).collect::<DecodeResult<_>>()?,
     })
 }
 
@@ -325,32 +288,16 @@ fn agent(stored: &pb::AgentRecord) -> DecodeResult<Agent> {
         worked_ms: stored.worked_ms,
         occupancy_days: stored.daily_occupancy.iter().map(occupancy_day).collect(),
         hourly_usage: stored.hourly_usage.iter().map(handled_minute).collect(),
-        backoffs: stored
-            .channels
-            .iter()
-            .map(channel_backoff)
-            .collect::<DecodeResult<_>>()?,
-        requests: stored
-            .requests
-            .iter()
-            .map(idempotency_record)
-            .collect::<DecodeResult<_>>()?,
+        backoffs: stored.channels.iter().map(channel_backoff).collect::<DecodeResult<_>>()?,
+        requests: stored.requests.iter().map(idempotency_record).collect::<DecodeResult<_>>()?,
         deadline: stored.deadline_ms.map(CellTime),
-        status_override: stored
-            .status_override
-            .as_ref()
-            .map(status_override)
-            .transpose()?,
+        status_override: stored.status_override.as_ref().map(status_override).transpose()?,
         departed_placement: stored.ended_placement.map(LogIndex),
         last_offer_index: LogIndex(stored.last_offer_index),
         ramp: stored.ramp_up_until_ms.map(CellTime),
         shift: shift(stored.shift)?,
         no_time_queues: blocked_queues(&stored.blocked_queues)?,
-        wrap_ups: stored
-            .wrap_ups
-            .iter()
-            .map(detached_wrap_up)
-            .collect::<DecodeResult<_>>()?,
+        wrap_ups: stored.wrap_ups.iter().map(detached_wrap_up).collect::<DecodeResult<_>>()?,
     })
 }
 
@@ -368,25 +315,16 @@ fn detached_wrap_up(stored: &pb::DetachedWrapUp) -> DecodeResult<DetachedWrapUp>
         mode: wrap_up(stored.mode)?,
         limit_ms: stored.limit_ms,
         synthetic: stored.synthetic,
-        remote: request
-            .transpose()?
-            .map(|request| RemoteWrapUp { request, session }),
+        remote: request.transpose()?.map(|request| RemoteWrapUp { request, session }),
     })
 }
 
 fn occupancy_day(stored: &pb::DailyOccupancy) -> OccupancyDay {
-    OccupancyDay {
-        day: stored.day,
-        used: stored.used_units,
-        units: stored.total_units,
-    }
+    OccupancyDay { day: stored.day, used: stored.used_units, units: stored.total_units }
 }
 
 fn handled_minute(stored: &pb::HandledMinute) -> HandledMinute {
-    HandledMinute {
-        minute: stored.minute,
-        count: stored.count,
-    }
+    HandledMinute { minute: stored.minute, count: stored.count }
 }
 
 fn status_override(stored: &pb::StatusOverride) -> DecodeResult<Box<StatusOverride>> {
@@ -416,13 +354,8 @@ pub(super) fn idempotency_record(
     stored: &pb::IdempotencyRecord,
 ) -> DecodeResult<IdempotencyRecord> {
     use pb::principal::Kind;
-    let who = required(
-        stored
-            .principal
-            .as_ref()
-            .and_then(|found| found.kind.as_ref()),
-        "principal",
-    )?;
+    let who =
+        required(stored.principal.as_ref().and_then(|found| found.kind.as_ref()), "principal")?;
     let principal = match who {
         Kind::Customer(_) => Principal::Customer,
         Kind::Agent(agent) => Principal::Agent(name(agent, "principal.agent")?),
@@ -431,10 +364,7 @@ pub(super) fn idempotency_record(
             Principal::Supervisor(name(supervisor, "principal.supervisor")?)
         }
         Kind::Machine(_) => {
-            return Err(CodecError::BadValue {
-                field: "principal",
-                value: 5,
-            });
+            return Err(CodecError::BadValue { field: "principal", value: 5 });
         }
     };
     Ok(IdempotencyRecord {
@@ -471,10 +401,9 @@ fn command_result(stored: &pb::idempotency_record::Done) -> DecodeResult<Command
             conversation: conversation_id(owned.conversation.as_ref())?,
             owner_epoch: OwnerEpoch(owned.owner_epoch),
         }),
-        Stored::Ticked(ticked) => CommandResult::Ticked(Ticked {
-            fired: ticked.fired,
-            more_due: ticked.more_due,
-        }),
+        Stored::Ticked(ticked) => {
+            CommandResult::Ticked(Ticked { fired: ticked.fired, more_due: ticked.more_due })
+        }
         Stored::ReserveReply(answer) => CommandResult::Reservation(reservation_reply(answer)?),
     })
 }
@@ -508,11 +437,7 @@ fn customer(stored: &pb::CustomerRecord) -> DecodeResult<CustomerRecord> {
         customer: name(&stored.customer, "customer.customer")?,
         open: optional_conversation(stored.open.as_ref()),
         last: optional_conversation(stored.last.as_ref()),
-        requests: stored
-            .requests
-            .iter()
-            .map(idempotency_record)
-            .collect::<DecodeResult<_>>()?,
+        requests: stored.requests.iter().map(idempotency_record).collect::<DecodeResult<_>>()?,
         previous_cell: optional_cell(stored.previous_cell),
     })
 }
@@ -527,16 +452,8 @@ mod tests {
         let config = crate::routing_toml::parse(crate::routing_toml::SAMPLE).unwrap();
         let (name, profile) = config.agents.into_iter().next().unwrap();
         let mut record = Agent::new(name, Arc::new(profile));
-        record.hourly_usage = vec![
-            HandledMinute {
-                minute: 7,
-                count: 2,
-            },
-            HandledMinute {
-                minute: 9,
-                count: 1,
-            },
-        ];
+        record.hourly_usage =
+            vec![HandledMinute { minute: 7, count: 2 }, HandledMinute { minute: 9, count: 1 }];
         let stored = cell_to_wire::agent(&record);
         assert_eq!(agent(&stored).unwrap(), record);
     }

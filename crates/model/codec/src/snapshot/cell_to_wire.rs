@@ -59,9 +59,7 @@ pub(super) fn record(part: &SnapshotRecord) -> pb::CellRecord {
 }
 
 pub(super) fn tail(records: u64) -> pb::CellRecord {
-    pb::CellRecord {
-        record: Some(Body::Tail(pb::SnapshotTail { records })),
-    }
+    pb::CellRecord { record: Some(Body::Tail(pb::SnapshotTail { records })) }
 }
 
 fn head(meta: &Meta) -> pb::CellHead {
@@ -81,20 +79,14 @@ fn head(meta: &Meta) -> pb::CellHead {
         open: meta.open,
         config_version: meta.config_version.0,
         aliases: aliases
-            .map(|(from, to)| pb::ConfigVersionAlias {
-                from: from.0,
-                to: to.0,
-            })
+            .map(|(from, to)| pb::ConfigVersionAlias { from: from.0, to: to.0 })
             .collect(),
         leader_starts: meta.leader.starts,
         leader_started_at_ms: meta.leader.started_at.0,
         leader_series: meta.leader.series,
         leader_timers_reset_ms: meta.leader.full_since.0,
         leader_extensions: extensions
-            .map(|added| pb::LeaderExtension {
-                at_ms: added.at.0,
-                added_ms: added.ms,
-            })
+            .map(|added| pb::LeaderExtension { at_ms: added.at.0, added_ms: added.ms })
             .collect(),
         archived_upto: meta.archive.upto.0,
         archived: meta.archive.ranges.iter().map(archived).collect(),
@@ -103,9 +95,7 @@ fn head(meta: &Meta) -> pb::CellHead {
         } else {
             digest_to_wire(meta.chain)
         },
-        checkpoint: meta
-            .checkpoint
-            .map(|value| checkpoint_to_wire(value.hashes)),
+        checkpoint: meta.checkpoint.map(|value| checkpoint_to_wire(value.hashes)),
         checkpoint_at_ms: meta.checkpoint.map_or(0, |value| value.at.0),
         checkpoint_entry_index: meta.checkpoint.map_or(0, |value| value.logged.0),
         retained_residency: retained_residency(meta),
@@ -114,17 +104,13 @@ fn head(meta: &Meta) -> pb::CellHead {
 
 fn retained_residency(meta: &Meta) -> Vec<pb::RetainedResidency> {
     let retained_residency =
-        meta.retained_residency
-            .iter()
-            .flat_map(|(version, retained_residency)| {
-                retained_residency
-                    .iter()
-                    .map(|(account, residency)| pb::RetainedResidency {
-                        config_version: version.0,
-                        account: account.to_string(),
-                        residency: residency_to_wire(residency),
-                    })
-            });
+        meta.retained_residency.iter().flat_map(|(version, retained_residency)| {
+            retained_residency.iter().map(|(account, residency)| pb::RetainedResidency {
+                config_version: version.0,
+                account: account.to_string(),
+                residency: residency_to_wire(residency),
+            })
+        });
     retained_residency.collect()
 }
 
@@ -151,11 +137,7 @@ fn queue(queue: &QueueRecord) -> pb::QueueRecord {
     pb::QueueRecord {
         config: Some(queue_to_wire(queue.name.to_string(), &queue.config)),
         removed: queue.retired,
-        totals: queue
-            .totals
-            .iter()
-            .map(|(site, totals)| totals_row(site, totals))
-            .collect(),
+        totals: queue.totals.iter().map(|(site, totals)| totals_row(site, totals)).collect(),
         recent: recent.collect(),
         window: window.collect(),
         spike_since_ms: queue.spike_since.map(|since| since.0),
@@ -242,15 +224,8 @@ pub(crate) fn agent(agent: &Agent) -> pb::AgentRecord {
         last_offer_index: agent.last_offer_index.0,
         ramp_up_until_ms: agent.ramp.map(|until| until.0),
         shift: shift(agent.shift).into(),
-        blocked_queues: agent
-            .no_time_queues
-            .iter()
-            .map(ToString::to_string)
-            .collect(),
-        assignment_override: agent
-            .assignment_override
-            .as_deref()
-            .map(assignment_override_to_wire),
+        blocked_queues: agent.no_time_queues.iter().map(ToString::to_string).collect(),
+        assignment_override: agent.assignment_override.as_deref().map(assignment_override_to_wire),
     }
 }
 
@@ -272,18 +247,11 @@ fn detached_wrap_up(value: &DetachedWrapUp) -> pb::DetachedWrapUp {
 }
 
 fn occupancy_day(busy: &OccupancyDay) -> pb::DailyOccupancy {
-    pb::DailyOccupancy {
-        day: busy.day,
-        used_units: busy.used,
-        total_units: busy.units,
-    }
+    pb::DailyOccupancy { day: busy.day, used_units: busy.used, total_units: busy.units }
 }
 
 fn handled_minute(part: &HandledMinute) -> pb::HandledMinute {
-    pb::HandledMinute {
-        minute: part.minute,
-        count: part.count,
-    }
+    pb::HandledMinute { minute: part.minute, count: part.count }
 }
 
 pub(crate) fn shift(shift: Shift) -> pb::Shift {
@@ -352,18 +320,16 @@ pub(crate) fn command_result(command_result: &CommandResult) -> pb::idempotency_
             at_ms: sent.at.0,
             wall_ms: sent.wall_ms,
         }),
-        CommandResult::LoggedIn(login) => Stored::LoggedIn(pb::DoneLoggedIn {
-            session: login.session.0,
-            resumed: login.resumed,
-        }),
+        CommandResult::LoggedIn(login) => {
+            Stored::LoggedIn(pb::DoneLoggedIn { session: login.session.0, resumed: login.resumed })
+        }
         CommandResult::Owned(owned) => Stored::Owned(pb::DoneOwned {
             conversation: Some(conversation_to_wire(owned.conversation)),
             owner_epoch: owned.owner_epoch.0,
         }),
-        CommandResult::Ticked(ticked) => Stored::Ticked(pb::DoneTicked {
-            fired: ticked.fired,
-            more_due: ticked.more_due,
-        }),
+        CommandResult::Ticked(ticked) => {
+            Stored::Ticked(pb::DoneTicked { fired: ticked.fired, more_due: ticked.more_due })
+        }
         CommandResult::Reservation(answer) => {
             Stored::ReserveReply(reservation_reply_to_wire(answer))
         }

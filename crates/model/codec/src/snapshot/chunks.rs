@@ -40,18 +40,14 @@ impl ChunkWriter {
         if self.pending.is_empty() {
             return None;
         }
-        let rest = self
-            .pending
-            .split_off(self.pending.len().min(CHUNK_BYTES_MAX));
+        let rest = self.pending.split_off(self.pending.len().min(CHUNK_BYTES_MAX));
         Some(std::mem::replace(&mut self.pending, rest))
     }
 
     fn append(&mut self, record: &impl Message) {
         self.pending
             .reserve(record.encoded_len() + prost::length_delimiter_len(record.encoded_len()));
-        record
-            .encode_length_delimited(&mut self.pending)
-            .expect("a Vec grows as needed");
+        record.encode_length_delimited(&mut self.pending).expect("a Vec grows as needed");
     }
 }
 
@@ -67,11 +63,7 @@ pub(super) struct ChunkReader<'c, C> {
 impl<'c, C: AsRef<[u8]>> ChunkReader<'c, C> {
     pub(super) fn new(chunks: &'c [C]) -> Self {
         let remaining = chunks.iter().map(|chunk| chunk.as_ref().len()).sum();
-        Self {
-            chunks,
-            at: 0,
-            remaining,
-        }
+        Self { chunks, at: 0, remaining }
     }
 
     /// Returns the next record, or `None` at the end of the last chunk.
@@ -95,9 +87,7 @@ impl<'c, C: AsRef<[u8]>> ChunkReader<'c, C> {
                     .map_err(|_| corrupt_snapshot("a record's length is too large"));
             }
         }
-        Err(corrupt_snapshot(
-            "a record's length prefix is not a valid varint",
-        ))
+        Err(corrupt_snapshot("a record's length prefix is not a valid varint"))
     }
 
     /// Returns the next `len` bytes. Copies them only if they span chunks.
@@ -132,9 +122,7 @@ impl<'c, C: AsRef<[u8]>> ChunkReader<'c, C> {
 }
 
 pub(super) fn corrupt_snapshot(reason: &str) -> CodecError {
-    CodecError::CorruptSnapshot {
-        reason: reason.to_owned(),
-    }
+    CodecError::CorruptSnapshot { reason: reason.to_owned() }
 }
 
 #[cfg(test)]
@@ -143,10 +131,7 @@ mod tests {
     use proto_internal::store::v1::Label;
 
     fn label(bytes: usize) -> Label {
-        Label {
-            id: String::new(),
-            text: "x".repeat(bytes),
-        }
+        Label { id: String::new(), text: "x".repeat(bytes) }
     }
 
     #[test]
@@ -173,23 +158,11 @@ mod tests {
             .expect("there is one chunk");
         let bytes: Vec<_> = whole.iter().map(|byte| [*byte]).collect();
         let mut reader = ChunkReader::new(&bytes);
-        assert_eq!(
-            reader.next::<Label>().expect("the record is intact"),
-            Some(label(5))
-        );
-        assert_eq!(
-            reader.next::<Label>().expect("the record is intact"),
-            Some(label(300))
-        );
+        assert_eq!(reader.next::<Label>().expect("the record is intact"), Some(label(5)));
+        assert_eq!(reader.next::<Label>().expect("the record is intact"), Some(label(300)));
         let truncated = [&whole[..100]];
         let mut reader = ChunkReader::new(&truncated);
-        assert_eq!(
-            reader.next::<Label>().expect("the record is intact"),
-            Some(label(5))
-        );
-        assert!(matches!(
-            reader.next::<Label>(),
-            Err(CodecError::CorruptSnapshot { .. })
-        ));
+        assert_eq!(reader.next::<Label>().expect("the record is intact"), Some(label(5)));
+        assert!(matches!(reader.next::<Label>(), Err(CodecError::CorruptSnapshot { .. })));
     }
 }

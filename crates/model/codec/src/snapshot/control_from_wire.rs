@@ -39,9 +39,7 @@ pub(super) fn machine<C: AsRef<[u8]>>(chunks: &[C]) -> DecodeResult<ControlState
     let mut reader = ChunkReader::new(chunks);
     let mut next = || -> DecodeResult<Option<Body>> {
         let record = reader.next::<pb::ControlRecord>()?;
-        record
-            .map(|record| required(record.record, "record"))
-            .transpose()
+        record.map(|record| required(record.record, "record")).transpose()
     };
     let Some(Body::Head(stored)) = next()? else {
         return Err(corrupt_snapshot("the first record is not a head record"));
@@ -54,9 +52,7 @@ pub(super) fn machine<C: AsRef<[u8]>>(chunks: &[C]) -> DecodeResult<ControlState
             None => return Err(corrupt_snapshot("the tail record is missing")),
             Some(Body::Tail(tail)) if tail.records == records => break,
             Some(Body::Tail(_)) => {
-                return Err(corrupt_snapshot(
-                    "the record count does not match the tail record",
-                ));
+                return Err(corrupt_snapshot("the record count does not match the tail record"));
             }
             Some(record) => load(&mut control_state, &mut store, record)?,
         }
@@ -140,17 +136,13 @@ fn load(state: &mut ControlState, store: &mut Records, record: Body) -> DecodeRe
             state.buckets.regions.insert(region, cells);
         }
         Body::AgentPlacement(stored) => {
-            let placement = AgentPlacement {
-                cell: CellId(stored.cell),
-                since: LogIndex(stored.since),
-            };
-            state
-                .agent_placements
-                .insert(name(&stored.agent, "agent_placement.agent")?, placement);
+            let placement =
+                AgentPlacement { cell: CellId(stored.cell), since: LogIndex(stored.since) };
+            state.agent_placements.insert(name(&stored.agent, "agent_placement.agent")?, placement);
         }
-        Body::RoutingConfig(stored) => state
-            .routing_configs
-            .push(Arc::new(routing_config(&stored)?)),
+        Body::RoutingConfig(stored) => {
+            state.routing_configs.push(Arc::new(routing_config(&stored)?))
+        }
         Body::Layout(stored) => state.layouts.applied.push(layout(&stored)?),
         Body::StagedLayout(stored) => state.layouts.staged = Some(layout(&stored)?),
         Body::Request(stored) => {
@@ -176,11 +168,7 @@ fn node(stored: &pb::ControlNode) -> DecodeResult<NodeRecord> {
         credential: credential(stored.credential.as_ref())?,
         fingerprint: stored.fingerprint,
         joined_wall_ms: stored.joined_wall_ms,
-        decommissioning: stored
-            .decommissioning
-            .as_ref()
-            .map(decommission_record)
-            .transpose()?,
+        decommissioning: stored.decommissioning.as_ref().map(decommission_record).transpose()?,
         drained: stored.drained.as_ref().map(drained).transpose()?,
         absent: stored.absent,
         removed_wall_ms: stored.removed_wall_ms,
@@ -242,10 +230,7 @@ fn buckets(runs: &[pb::BucketRun]) -> DecodeResult<Vec<CellId>> {
         let length = usize::try_from(run.length).unwrap_or(usize::MAX);
         if length > usize::from(BUCKETS) - cells.len() {
             let value = u64::from(run.length);
-            return Err(CodecError::BadValue {
-                field: "buckets.length",
-                value,
-            });
+            return Err(CodecError::BadValue { field: "buckets.length", value });
         }
         cells.extend(std::iter::repeat_n(CellId(run.cell), length));
     }
@@ -276,20 +261,13 @@ fn request(stored: &pb::ControlRequest) -> DecodeResult<(RequestScope, ControlRe
         pb::RequestScope::RoutingConfig => RequestScope::RoutingConfig,
         pb::RequestScope::Unspecified => {
             let value = u64::from(stored.scope.unsigned_abs());
-            return Err(CodecError::BadValue {
-                field: "request.scope",
-                value,
-            });
+            return Err(CodecError::BadValue { field: "request.scope", value });
         }
     };
     let outcome = match required(stored.done.as_ref(), "request.done")? {
         Done::Nothing(_) => ControlOutcome::Nothing,
-        Done::Joined(node) => ControlOutcome::Joined {
-            node: NodeId(*node),
-        },
-        Done::CellCreated(cell) => ControlOutcome::CellCreated {
-            cell: CellId(*cell),
-        },
+        Done::Joined(node) => ControlOutcome::Joined { node: NodeId(*node) },
+        Done::CellCreated(cell) => ControlOutcome::CellCreated { cell: CellId(*cell) },
         Done::Layout(version) => ControlOutcome::Layout { version: *version },
         Done::ConfigApplied(applied) => ControlOutcome::RoutingConfigApplied {
             version: RoutingConfigVersion(applied.version),

@@ -64,10 +64,7 @@ pub(super) fn records(state: &ControlState) -> Vec<Record> {
     let configs = state.routing_configs.iter();
     let configs = configs.map(|stored| Body::RoutingConfig(routing_config(stored)));
     let layouts = &state.layouts;
-    let staged = layouts
-        .staged
-        .iter()
-        .map(|it| Body::StagedLayout(layout(it)));
+    let staged = layouts.staged.iter().map(|it| Body::StagedLayout(layout(it)));
     let layouts = layouts.applied.iter().map(|it| Body::Layout(layout(it)));
     let requests = state.requests.iter().flat_map(|(scope, requests)| {
         let rows = requests.records.iter();
@@ -92,9 +89,7 @@ fn routing_config(stored: &StoredRoutingConfig) -> pb::ControlRoutingConfig {
         version: stored.version.0,
         wall_ms: stored.wall_ms,
         by: stored.by.to_string(),
-        config: Some(crate::routing_config::routing_config_to_wire(
-            &stored.config,
-        )),
+        config: Some(crate::routing_config::routing_config_to_wire(&stored.config)),
         source: stored.source.to_string(),
     }
 }
@@ -108,15 +103,11 @@ fn placement(agent: &AgentId, placement: &AgentPlacement) -> pb::ControlAgentPla
 }
 
 pub(super) fn store_part(part: &records::Part) -> Record {
-    Record {
-        record: Some(Body::Store(crate::records::part_to_wire(part))),
-    }
+    Record { record: Some(Body::Store(crate::records::part_to_wire(part))) }
 }
 
 pub(super) fn tail(records: u64) -> Record {
-    Record {
-        record: Some(Body::Tail(pb::SnapshotTail { records })),
-    }
+    Record { record: Some(Body::Tail(pb::SnapshotTail { records })) }
 }
 
 fn head(control_state: &ControlState) -> pb::ControlHead {
@@ -127,9 +118,7 @@ fn head(control_state: &ControlState) -> pb::ControlHead {
         now_ms: control_state.now.0,
         wall_ms: control_state.wall_ms,
         cluster: cluster.map(|cluster| cluster.id.to_string()),
-        cluster_name: cluster
-            .map(|cluster| cluster.name.clone())
-            .unwrap_or_default(),
+        cluster_name: cluster.map(|cluster| cluster.name.clone()).unwrap_or_default(),
         profile: cluster
             .map_or(pb::Profile::Unspecified, |cluster| profile(cluster.profile))
             .into(),
@@ -215,10 +204,7 @@ fn runs(cells: &[CellId]) -> Vec<pb::BucketRun> {
     for cell in cells {
         match runs.last_mut() {
             Some(run) if run.cell == cell.0 => run.length += 1,
-            _ => runs.push(pb::BucketRun {
-                length: 1,
-                cell: cell.0,
-            }),
+            _ => runs.push(pb::BucketRun { length: 1, cell: cell.0 }),
         }
     }
     runs
@@ -238,10 +224,7 @@ fn request(scope: RequestScope, row: &ControlRequestRecord) -> pb::ControlReques
         ControlOutcome::CellCreated { cell } => Done::CellCreated(cell.0),
         ControlOutcome::Layout { version } => Done::Layout(*version),
         ControlOutcome::RoutingConfigApplied { version, unchanged } => {
-            Done::ConfigApplied(pb::DoneConfigApplied {
-                version: version.0,
-                unchanged: *unchanged,
-            })
+            Done::ConfigApplied(pb::DoneConfigApplied { version: version.0, unchanged: *unchanged })
         }
     };
     pb::ControlRequest {

@@ -38,11 +38,7 @@ pub(crate) fn conversation(stored: &pb::Conversation) -> DecodeResult<Conversati
         channel: name(&stored.channel, "conversation.channel")?,
         site: name(&stored.site, "conversation.site")?,
         language: optional_name(stored.language.as_ref(), "conversation.language")?,
-        topics: stored
-            .topics
-            .iter()
-            .map(|topic| Box::from(topic.as_str()))
-            .collect(),
+        topics: stored.topics.iter().map(|topic| Box::from(topic.as_str())).collect(),
         attributes: attributes(&stored.attributes)?.into(),
         unclassified: stored.unclassified,
         synthetic: stored.synthetic,
@@ -112,10 +108,7 @@ fn rating(stored: &pb::Rating) -> Box<Rating> {
 
 fn customer_disconnect(stored: &pb::Conversation) -> Option<CustomerDisconnect> {
     let our_fault = stored.disconnected_by_outage;
-    stored.disconnected_at_ms.map(|at| CustomerDisconnect {
-        at: CellTime(at),
-        our_fault,
-    })
+    stored.disconnected_at_ms.map(|at| CustomerDisconnect { at: CellTime(at), our_fault })
 }
 
 fn skipped_agent(stored: &pb::AgentCooldown) -> DecodeResult<SkippedAgent> {
@@ -158,10 +151,9 @@ fn exclusivity(stored: Option<&pb::phase_queued::Restriction>) -> Exclusivity {
     use pb::phase_queued::Restriction as Stored;
     match stored {
         None => Exclusivity::No,
-        Some(Stored::PreferredWait(exclusivity)) => Exclusivity::For {
-            since: CellTime(exclusivity.since_ms),
-            ms: exclusivity.period_ms,
-        },
+        Some(Stored::PreferredWait(exclusivity)) => {
+            Exclusivity::For { since: CellTime(exclusivity.since_ms), ms: exclusivity.period_ms }
+        }
         Some(Stored::PersonalQueue(_)) => Exclusivity::PersonalQueue,
     }
 }
@@ -187,9 +179,7 @@ fn offered(stored: &pb::PhaseOffered) -> DecodeResult<Offered> {
         made_at: CellTime(stored.made_at_ms),
         period_ms: stored.period_ms,
         prefer: optional_name(stored.preferred_agent.as_ref(), "offered.preferred_agent")?,
-        to: std::iter::once(Ok(first))
-            .chain(additional)
-            .collect::<DecodeResult<_>>()?,
+        to: std::iter::once(Ok(first)).chain(additional).collect::<DecodeResult<_>>()?,
     })
 }
 
@@ -263,9 +253,7 @@ fn items(stored: &[pb::TranscriptItem]) -> DecodeResult<Items> {
     let mut pairs = std::iter::once(0).chain(sequences.clone()).zip(sequences);
     let gapless = pairs.all(|(last, next)| records::Era::follows(last, next));
     if !gapless {
-        return Err(corrupt_snapshot(
-            "a transcript has a gap in its sequence numbers",
-        ));
+        return Err(corrupt_snapshot("a transcript has a gap in its sequence numbers"));
     }
     stored.iter().map(item).collect()
 }
@@ -278,19 +266,15 @@ fn item(stored: &pb::TranscriptItem) -> DecodeResult<Item> {
             agent: name(&joined.agent, "joined.agent")?,
             display_name: Arc::from(joined.display_name.as_str()),
         },
-        Kind::Requeued(requeued) => ItemKind::Requeued {
-            reason: requeue_reason(requeued.reason)?,
-        },
-        Kind::Held(exclusivity) => ItemKind::Held {
-            reason: hold_reason(exclusivity.reason)?,
-        },
+        Kind::Requeued(requeued) => ItemKind::Requeued { reason: requeue_reason(requeued.reason)? },
+        Kind::Held(exclusivity) => ItemKind::Held { reason: hold_reason(exclusivity.reason)? },
         Kind::Resumed(_) => ItemKind::Resumed,
-        Kind::TransferredToQueue(queue) => ItemKind::TransferredToQueue {
-            queue: name(queue, "transferred_to_queue")?,
-        },
-        Kind::TransferredToAgent(agent) => ItemKind::TransferredToAgent {
-            agent: name(agent, "transferred_to_agent")?,
-        },
+        Kind::TransferredToQueue(queue) => {
+            ItemKind::TransferredToQueue { queue: name(queue, "transferred_to_queue")? }
+        }
+        Kind::TransferredToAgent(agent) => {
+            ItemKind::TransferredToAgent { agent: name(agent, "transferred_to_agent")? }
+        }
         Kind::Notice(notice) => {
             let kind = match notice.kind() {
                 pb::NoticeKind::Greeting => NoticeKind::Greeting,
@@ -299,10 +283,7 @@ fn item(stored: &pb::TranscriptItem) -> DecodeResult<Item> {
                 pb::NoticeKind::Posted => NoticeKind::Posted,
                 pb::NoticeKind::Unspecified => return Err(bad_enum("notice.kind", notice.kind)),
             };
-            ItemKind::Notice {
-                kind,
-                text: Arc::from(notice.text.as_str()),
-            }
+            ItemKind::Notice { kind, text: Arc::from(notice.text.as_str()) }
         }
         Kind::Closed(by) => ItemKind::Closed {
             by: author(Some(by))?,
@@ -328,10 +309,7 @@ fn message(stored: &pb::ItemMessage) -> DecodeResult<Message> {
 }
 
 fn remarks(stored: &[pb::InternalNote]) -> DecodeResult<Vec<Arc<RemarkItem>>> {
-    stored
-        .iter()
-        .map(|found| remark(found).map(Arc::new))
-        .collect()
+    stored.iter().map(|found| remark(found).map(Arc::new)).collect()
 }
 
 fn remark(stored: &pb::InternalNote) -> DecodeResult<RemarkItem> {
@@ -342,11 +320,7 @@ fn remark(stored: &pb::InternalNote) -> DecodeResult<RemarkItem> {
         wall_ms: stored.wall_ms,
         author: author(stored.author.as_ref())?,
         body: body(required(stored.body.as_ref(), "note.body")?),
-        request_id: stored
-            .request_id
-            .as_ref()
-            .map(|id| request_id(Some(id)))
-            .transpose()?,
+        request_id: stored.request_id.as_ref().map(|id| request_id(Some(id))).transpose()?,
     })
 }
 

@@ -23,13 +23,10 @@ use crate::ids::{
 use crate::routing_config::to_wire::{optional_priority, priority, requirements, wrap_up};
 
 pub(crate) fn conversation(value: &Conversation) -> pb::Conversation {
-    let skipped_agents = value
-        .skipped_agents
-        .iter()
-        .map(|skipped| pb::AgentCooldown {
-            agent: skipped.agent.to_string(),
-            until_ms: skipped.until.0,
-        });
+    let skipped_agents = value.skipped_agents.iter().map(|skipped| pb::AgentCooldown {
+        agent: skipped.agent.to_string(),
+        until_ms: skipped.until.0,
+    });
     pb::Conversation {
         id: Some(conversation_to_wire(value.id)),
         tenant: value.tenant.to_string(),
@@ -91,11 +88,7 @@ pub(crate) fn conversation(value: &Conversation) -> pb::Conversation {
 }
 
 pub(crate) fn rating(rating: &Rating) -> pb::Rating {
-    pb::Rating {
-        score: rating.score,
-        comment: rating.comment.to_string(),
-        at_ms: rating.at.0,
-    }
+    pb::Rating { score: rating.score, comment: rating.comment.to_string(), at_ms: rating.at.0 }
 }
 
 pub(crate) fn phase(phase: &Phase) -> pb::conversation::Phase {
@@ -125,10 +118,9 @@ fn exclusivity(exclusivity: Exclusivity) -> Option<pb::phase_queued::Restriction
     use pb::phase_queued::Restriction as Stored;
     match exclusivity {
         Exclusivity::No => None,
-        Exclusivity::For { since, ms } => Some(Stored::PreferredWait(pb::PreferredAgentWait {
-            since_ms: since.0,
-            period_ms: ms,
-        })),
+        Exclusivity::For { since, ms } => {
+            Some(Stored::PreferredWait(pb::PreferredAgentWait { since_ms: since.0, period_ms: ms }))
+        }
         Exclusivity::PersonalQueue => Some(Stored::PersonalQueue(pb::PersonalQueue {})),
     }
 }
@@ -239,19 +231,16 @@ pub(crate) fn item(item: &Item) -> pb::TranscriptItem {
     use pb::transcript_item::Kind;
     let kind = match &item.kind {
         ItemKind::Message(value) => Kind::Message(message(value)),
-        ItemKind::Joined {
-            agent,
-            display_name,
-        } => Kind::Joined(pb::ItemJoined {
+        ItemKind::Joined { agent, display_name } => Kind::Joined(pb::ItemJoined {
             agent: agent.to_string(),
             display_name: display_name.to_string(),
         }),
-        ItemKind::Requeued { reason } => Kind::Requeued(pb::ItemRequeued {
-            reason: requeue_reason(*reason).into(),
-        }),
-        ItemKind::Held { reason } => Kind::Held(pb::ItemHeld {
-            reason: hold_reason(*reason).into(),
-        }),
+        ItemKind::Requeued { reason } => {
+            Kind::Requeued(pb::ItemRequeued { reason: requeue_reason(*reason).into() })
+        }
+        ItemKind::Held { reason } => {
+            Kind::Held(pb::ItemHeld { reason: hold_reason(*reason).into() })
+        }
         ItemKind::Resumed => Kind::Resumed(pb::ItemResumed {}),
         ItemKind::TransferredToQueue { queue } => Kind::TransferredToQueue(queue.to_string()),
         ItemKind::TransferredToAgent { agent } => Kind::TransferredToAgent(agent.to_string()),
@@ -262,10 +251,7 @@ pub(crate) fn item(item: &Item) -> pb::TranscriptItem {
                 NoticeKind::Closed => pb::NoticeKind::Closed,
                 NoticeKind::Posted => pb::NoticeKind::Posted,
             };
-            Kind::Notice(pb::ItemNotice {
-                kind: kind.into(),
-                text: text.to_string(),
-            })
+            Kind::Notice(pb::ItemNotice { kind: kind.into(), text: text.to_string() })
         }
         ItemKind::Closed { by, .. } => Kind::Closed(author(by)),
     };
@@ -327,11 +313,7 @@ pub(crate) fn routing_decision(routing_decision: &RoutingDecision) -> pb::Routin
         waited_ms: routing_decision.waited_ms,
         candidates: routing_decision.candidates,
         considered: considered_to_wire(&routing_decision.considered),
-        chosen: routing_decision
-            .chosen
-            .as_ref()
-            .map(ToString::to_string)
-            .unwrap_or_default(),
+        chosen: routing_decision.chosen.as_ref().map(ToString::to_string).unwrap_or_default(),
         rule: value.into(),
         remote_cell: match routing_decision.method {
             RoutingMethod::RemoteCell(cell) => cell.0,
@@ -340,14 +322,9 @@ pub(crate) fn routing_decision(routing_decision: &RoutingDecision) -> pb::Routin
         excluded: excluded_to_wire(&routing_decision.excluded),
         excluded_omitted: routing_decision.excluded_more,
         decline_reason: routing_decision.declined.as_deref().map(str::to_owned),
-        outcome: routing_decision
-            .outcome
-            .map_or(0, |how| offer_outcome(how).into()),
+        outcome: routing_decision.outcome.map_or(0, |how| offer_outcome(how).into()),
         manual: routing_decision.directive.as_deref().map(routing_directive),
-        choice: routing_decision
-            .selection
-            .as_deref()
-            .map(cell_selection_to_wire),
+        choice: routing_decision.selection.as_deref().map(cell_selection_to_wire),
     }
 }
 

@@ -127,9 +127,8 @@ impl History {
     fn cross_cell_command(&self, agent: &str, pick: u64) -> Option<Command> {
         let state = self.cell.state();
         let requests = state.cross_cell().all_remote_requests(CellId(1));
-        let requests: Vec<_> = requests
-            .map(|(offer, remote_request)| (offer, remote_request.stage.clone()))
-            .collect();
+        let requests: Vec<_> =
+            requests.map(|(offer, remote_request)| (offer, remote_request.stage.clone())).collect();
         let cross_cell_event = requests.get(pick as usize % requests.len().max(1));
         match (pick % 5, cross_cell_event) {
             (0, Some((offer, RemoteRequestStage::Releasing(_)))) => {
@@ -144,22 +143,12 @@ impl History {
                     alternatives: Arc::default(),
                 };
                 let offer = *offer;
-                Some(Command::RemoteRequestAnswered(RemoteRequestAnswered {
-                    offer,
-                    reply,
-                }))
+                Some(Command::RemoteRequestAnswered(RemoteRequestAnswered { offer, reply }))
             }
             (3, _) => {
-                let offer = OfferId {
-                    cell: CellId(3),
-                    agent_cell: CellId(1),
-                    n: pick / 5 % 16,
-                };
+                let offer = OfferId { cell: CellId(3), agent_cell: CellId(1), n: pick / 5 % 16 };
                 let outcome = ReservationOutcome::Answered { handled: true };
-                Some(Command::ReleaseReservation(ReleaseReservation {
-                    offer,
-                    outcome,
-                }))
+                Some(Command::ReleaseReservation(ReleaseReservation { offer, outcome }))
             }
             (4, _) => self.reserve(agent, pick),
             _ => {
@@ -178,17 +167,10 @@ impl History {
     fn reserve(&self, agent: &str, pick: u64) -> Option<Command> {
         let found = self.pick_conversation(pick, |_| true)?;
         Some(Command::Reserve(Reserve {
-            offer: OfferId {
-                cell: CellId(3),
-                agent_cell: CellId(1),
-                n: pick / 5 % 16,
-            },
+            offer: OfferId { cell: CellId(3), agent_cell: CellId(1), n: pick / 5 % 16 },
             released_below: pick / 5 % 16 / 4,
             criteria: RemoteAgentCriteria {
-                conversation: ConversationId {
-                    cell: CellId(3),
-                    index: LogIndex(pick),
-                },
+                conversation: ConversationId { cell: CellId(3), index: LogIndex(pick) },
                 queue: found.queue.clone(),
                 channel: found.channel.clone(),
                 config_version: RoutingConfigVersion(0),
@@ -201,10 +183,9 @@ impl History {
                 },
                 prefer: None,
                 skipped_agents: Vec::new(),
-                queue_priority: pick.is_multiple_of(3).then_some(RemoteQueuePriority {
-                    priority: found.priority,
-                    waited_ms: pick,
-                }),
+                queue_priority: pick
+                    .is_multiple_of(3)
+                    .then_some(RemoteQueuePriority { priority: found.priority, waited_ms: pick }),
                 max_cost_ms: None,
             },
         }))
@@ -236,13 +217,8 @@ impl History {
         pick: u64,
         predicate: impl Fn(&Conversation) -> bool,
     ) -> Option<Arc<Conversation>> {
-        let found: Vec<_> = self
-            .cell
-            .state()
-            .conversations()
-            .filter(|found| predicate(found))
-            .cloned()
-            .collect();
+        let found: Vec<_> =
+            self.cell.state().conversations().filter(|found| predicate(found)).cloned().collect();
         let at = pick.checked_rem(found.len() as u64)?;
         found.get(at as usize).cloned()
     }
@@ -254,11 +230,7 @@ impl History {
     fn owner(&self, conversation: &Conversation) -> Option<Actor> {
         let agent = conversation.phase.owner()?.clone();
         let session = self.session(&agent)?;
-        Some(Actor::Agent {
-            agent,
-            session,
-            owner_epoch: conversation.owner_epoch,
-        })
+        Some(Actor::Agent { agent, session, owner_epoch: conversation.owner_epoch })
     }
 
     fn open(&self, pick: u64) -> Option<Command> {
@@ -279,9 +251,7 @@ impl History {
             ..Open::new(
                 self.request(),
                 "web-cn".parse().expect("well formed"),
-                format!("customer-{}", pick % 23)
-                    .parse()
-                    .expect("well formed"),
+                format!("customer-{}", pick % 23).parse().expect("well formed"),
                 "fra".parse().expect("well formed"),
             )
         }))
@@ -289,10 +259,8 @@ impl History {
 
     fn send(&self, pick: u64) -> Option<Command> {
         let conversation = self.pick_conversation(pick, |_| true)?;
-        let author = self
-            .owner(&conversation)
-            .filter(|_| pick.is_multiple_of(2))
-            .unwrap_or(Actor::Customer);
+        let author =
+            self.owner(&conversation).filter(|_| pick.is_multiple_of(2)).unwrap_or(Actor::Customer);
         Some(Command::Send(Send {
             conversation: conversation.id,
             request_id: self.request(),
@@ -311,9 +279,7 @@ impl History {
         let session = self.session(&agent);
         Some(Command::LogIn(LogIn {
             request_id: self.request(),
-            device: format!("device-{}", self.index % 3)
-                .parse()
-                .expect("well formed"),
+            device: format!("device-{}", self.index % 3).parse().expect("well formed"),
             session,
             status: AgentStatus::Ready,
             site: "iad".parse().expect("well formed"),
@@ -329,11 +295,8 @@ impl History {
             return None;
         };
         let offer = &offered.to[pick as usize % offered.to.len()];
-        let offer = OfferRef {
-            offer: offer.id,
-            agent: offer.agent.clone(),
-            session: offer.session,
-        };
+        let offer =
+            OfferRef { offer: offer.id, agent: offer.agent.clone(), session: offer.session };
         Some((offer, conversation.owner_epoch))
     }
 
@@ -342,11 +305,7 @@ impl History {
         if pick % 5 == 4 {
             return Some(Command::AckOffer(offer));
         }
-        Some(Command::Accept(Accept {
-            request_id: self.request(),
-            offer,
-            owner_epoch,
-        }))
+        Some(Command::Accept(Accept { request_id: self.request(), offer, owner_epoch }))
     }
 
     fn decline(&self, pick: u64) -> Option<Command> {
@@ -361,11 +320,7 @@ impl History {
     fn owner_action(&self, pick: u64, command: fn(OwnerAction) -> Command) -> Option<Command> {
         let conversation = self.pick_conversation(pick, |found| found.phase.owner().is_some())?;
         let by = self.owner(&conversation)?;
-        Some(command(OwnerAction {
-            conversation: conversation.id,
-            request_id: self.request(),
-            by,
-        }))
+        Some(command(OwnerAction { conversation: conversation.id, request_id: self.request(), by }))
     }
 
     fn transfer(&self, pick: u64) -> Option<Command> {
@@ -404,48 +359,28 @@ impl History {
     fn presence(&self, pick: u64) -> Option<Command> {
         let conversation = self.pick_conversation(pick, |_| true)?.id;
         let (attached, our_fault) = (pick.is_multiple_of(3), pick.is_multiple_of(2));
-        Some(Command::CustomerPresence(CustomerPresence {
-            conversation,
-            attached,
-            our_fault,
-        }))
+        Some(Command::CustomerPresence(CustomerPresence { conversation, attached, our_fault }))
     }
 
     fn rate(&self, pick: u64) -> Option<Command> {
-        let conversation = self
-            .pick_conversation(pick, |found| found.phase.is_over())?
-            .id;
+        let conversation = self.pick_conversation(pick, |found| found.phase.is_over())?.id;
         let (score, comment) = ((pick % 5) as u32 + 1, "谢谢".to_owned());
-        Some(Command::Rate(Rate {
-            conversation,
-            request_id: self.request(),
-            score,
-            comment,
-        }))
+        Some(Command::Rate(Rate { conversation, request_id: self.request(), score, comment }))
     }
 
     fn note(&self, pick: u64) -> Option<Command> {
         let conversation = self.pick_conversation(pick, |_| true)?;
-        let supervisor = Actor::Supervisor {
-            supervisor: "sue".parse().expect("well formed"),
-        };
+        let supervisor = Actor::Supervisor { supervisor: "sue".parse().expect("well formed") };
         let author = self.owner(&conversation).unwrap_or(supervisor);
         let (conversation, body) = (conversation.id, Body::plaintext("a remark"));
-        Some(Command::Note(Note {
-            conversation,
-            request_id: self.request(),
-            author,
-            body,
-        }))
+        Some(Command::Note(Note { conversation, request_id: self.request(), author, body }))
     }
 
     fn set_status(&self, agent: &str, pick: u64) -> Option<Command> {
         let agent: AgentId = agent.parse().expect("well formed");
         let session = Some(self.session(&agent)?);
         let status = match pick % 3 {
-            0 => AgentStatus::NotReady {
-                reason: "lunch".to_owned(),
-            },
+            0 => AgentStatus::NotReady { reason: "lunch".to_owned() },
             _ => AgentStatus::Ready,
         };
         let set = SetStatus {
@@ -473,16 +408,9 @@ impl History {
             supervisor: "mia".parse().expect("well formed"),
             reason: "maintenance".to_owned(),
         };
-        let conversation = self
-            .pick_conversation(pick, |found| !found.phase.is_over())?
-            .id;
+        let conversation = self.pick_conversation(pick, |found| !found.phase.is_over())?.id;
         Some(match pick % 6 {
-            0 => Command::Requeue(Requeue {
-                conversation,
-                request_id,
-                supervisor,
-                reason,
-            }),
+            0 => Command::Requeue(Requeue { conversation, request_id, supervisor, reason }),
             1 | 2 => Command::Assign(Assign {
                 conversation,
                 request_id,
@@ -513,9 +441,7 @@ impl History {
                 request_id,
                 session: None,
                 supervisor: Some(supervisor),
-                status: AgentStatus::NotReady {
-                    reason: "tea".to_owned(),
-                },
+                status: AgentStatus::NotReady { reason: "tea".to_owned() },
                 reason,
             }),
         })
@@ -529,22 +455,13 @@ impl History {
             1 => LeaseState::Lost,
             _ => LeaseState::Alive,
         };
-        Some(Command::Lease(Lease {
-            agent,
-            session,
-            state,
-            our_fault: pick.is_multiple_of(2),
-        }))
+        Some(Command::Lease(Lease { agent, session, state, our_fault: pick.is_multiple_of(2) }))
     }
 
     fn hand_off(&self, pick: u64) -> Option<Command> {
         let conversation = self.pick_conversation(pick, |found| found.phase == Phase::Bot)?;
         let (owner_epoch, conversation) = (conversation.owner_epoch, conversation.id);
-        Some(Command::HandOff(HandOff {
-            conversation,
-            request_id: self.request(),
-            owner_epoch,
-        }))
+        Some(Command::HandOff(HandOff { conversation, request_id: self.request(), owner_epoch }))
     }
 }
 

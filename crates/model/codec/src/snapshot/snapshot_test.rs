@@ -126,12 +126,7 @@ fn residency_of_removed_account_round_trips() {
     let mut cell = Cell::new(CellId(1));
     let commands = [adopt(1, config), Command::Open(open), adopt(2, without)];
     for (command, index) in commands.into_iter().zip(1..) {
-        let entry = Entry {
-            at: CellTime(0),
-            wall_ms: 0,
-            command,
-            txn: None,
-        };
+        let entry = Entry { at: CellTime(0), wall_ms: 0, command, txn: None };
         cell.apply(LogIndex(index), &entry).reply.unwrap();
     }
     assert_eq!(cell.state().meta().retained_residency.len(), 1);
@@ -148,9 +143,8 @@ fn random_histories_reach_every_phase() {
     let mut number = 1_u64;
     for _ in 0..4_000 {
         // Knuth's linear congruential generator gives a fixed, well-mixed sequence.
-        number = number
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
+        number =
+            number.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         history.step(number >> 11);
         let across = history.cell.state().cross_cell();
         let requests = across.all_remote_requests(CellId(1));
@@ -159,22 +153,10 @@ fn random_histories_reach_every_phase() {
             shared[1] |= remote_request.stage == RemoteRequestStage::Reserved;
             shared[2] |= matches!(remote_request.stage, RemoteRequestStage::Releasing(_));
         }
-        shared[3] |= across
-            .reservations
-            .values()
-            .any(|slots| !slots.live.is_empty());
-        shared[4] |= across
-            .reservations
-            .values()
-            .any(|slots| slots.released.len() > 1);
+        shared[3] |= across.reservations.values().any(|slots| !slots.live.is_empty());
+        shared[4] |= across.reservations.values().any(|slots| slots.released.len() > 1);
         shared[5] |= !across.remote_agents.is_empty();
-        reached.extend(
-            history
-                .cell
-                .state()
-                .conversations()
-                .map(|found| found.phase.as_str()),
-        );
+        reached.extend(history.cell.state().conversations().map(|found| found.phase.as_str()));
         for found in history.cell.state().conversations() {
             attached |= found.attached_once;
             capped |= found.boost_ms < found.requested_boost_ms;
@@ -196,15 +178,7 @@ fn random_histories_reach_every_phase() {
         "the histories should reach every remote agent request stage, and both active and \
          released reservations: {shared:?}"
     );
-    let all = [
-        "active",
-        "closed",
-        "in wrap-up",
-        "offered",
-        "on hold",
-        "queued",
-        "with a bot",
-    ];
+    let all = ["active", "closed", "in wrap-up", "offered", "on hold", "queued", "with a bot"];
     assert_eq!(reached.into_iter().collect::<Vec<_>>(), all);
 }
 
@@ -217,10 +191,7 @@ fn newer_snapshot_format_is_rejected() {
     bytes[4] = 9;
     assert_eq!(
         decode_cell(&[bytes]).err(),
-        Some(CodecError::NewerFormat {
-            found: 9,
-            supported: 1
-        })
+        Some(CodecError::NewerFormat { found: 9, supported: 1 })
     );
 }
 
@@ -262,26 +233,14 @@ fn newer_machine_version_is_rejected_and_reported() {
     let refused = decode_cell(&chunks(&cell)).expect_err("the version is too new");
     assert!(refused.requires_upgrade());
     let known = NEWEST_VERSION;
-    assert_eq!(
-        refused,
-        CodecError::NewerMachineVersion {
-            found: newer,
-            supported: known
-        }
-    );
+    assert_eq!(refused, CodecError::NewerMachineVersion { found: newer, supported: known });
 }
 
 #[test]
 fn snapshot_without_tail_is_rejected() {
     let empty: [&[u8]; 0] = [];
-    assert!(matches!(
-        decode_cell(&empty),
-        Err(CodecError::CorruptSnapshot { .. })
-    ));
-    assert!(matches!(
-        decode_control(&empty),
-        Err(CodecError::CorruptSnapshot { .. })
-    ));
+    assert!(matches!(decode_cell(&empty), Err(CodecError::CorruptSnapshot { .. })));
+    assert!(matches!(decode_control(&empty), Err(CodecError::CorruptSnapshot { .. })));
 }
 
 fn request(text: &str) -> RequestId {
@@ -293,15 +252,8 @@ fn operator() -> StaffId {
 }
 
 fn found() -> ControlCommand {
-    let Join {
-        node,
-        site,
-        addresses,
-        profile,
-        software_version,
-        machine_version,
-        ..
-    } = join("fra-n1", "fra");
+    let Join { node, site, addresses, profile, software_version, machine_version, .. } =
+        join("fra-n1", "fra");
     ControlCommand::Bootstrap(BootstrapCluster {
         credential: topology::command::NodeCredential::default(),
         cluster: ClusterId::new("c-1").expect("well formed"),
@@ -325,10 +277,7 @@ fn join(node: &str, site: &str) -> Join {
             site: site.parse().expect("well formed"),
             time_zone: "Europe/Berlin".to_owned(),
         },
-        addresses: NodeAddresses {
-            peer: format!("{node}:1"),
-            api: format!("{node}:2"),
-        },
+        addresses: NodeAddresses { peer: format!("{node}:1"), api: format!("{node}:2") },
         profile: TimingProfile::Regional,
         software_version: "0.1.0".to_owned(),
         machine_version: MachineVersion(2),
@@ -360,15 +309,9 @@ fn apply_routing_config(expected: u32) -> ControlCommand {
 
 fn apply_command(control: &mut ControlStateMachine, command: ControlCommand) {
     let index = control.state().applied.0 + 1;
-    let entry = ControlEntry {
-        at: CellTime(index * 10),
-        wall_ms: 1_700_000_000_000 + index,
-        command,
-    };
-    control
-        .apply(LogIndex(index), &entry)
-        .reply
-        .expect("the command succeeds");
+    let entry =
+        ControlEntry { at: CellTime(index * 10), wall_ms: 1_700_000_000_000 + index, command };
+    control.apply(LogIndex(index), &entry).reply.expect("the command succeeds");
 }
 
 /// Applies one layout (an operator's choice of voter sites for each cell) and stages another
@@ -379,19 +322,12 @@ fn add_layouts(control: &mut ControlStateMachine) {
         let stage = StageLayout {
             request_id: request(id),
             by: operator(),
-            change: LayoutChange::Assign {
-                cell: CellId(1),
-                sites: sites.collect(),
-            },
+            change: LayoutChange::Assign { cell: CellId(1), sites: sites.collect() },
         };
         apply_command(control, ControlCommand::StageLayout(stage));
         if id == "r5" {
             let (request_id, by, version) = (request("r6"), operator(), 1);
-            let apply = ApplyLayout {
-                request_id,
-                by,
-                version,
-            };
+            let apply = ApplyLayout { request_id, by, version };
             apply_command(control, ControlCommand::ApplyLayout(apply));
         }
     }
@@ -408,11 +344,7 @@ fn site_commands() -> [ControlCommand; 3] {
         rtt_ms: [("sha".parse().expect("well formed"), 220)].into(),
     };
     let (node, absent) = (NodeId(3), true);
-    [
-        declared,
-        measured,
-        ControlCommand::SetNodeAbsent { node, absent },
-    ]
+    [declared, measured, ControlCommand::SetNodeAbsent { node, absent }]
 }
 
 /// Builds a control state with three sites, a cell, several routing configurations, a removed node
@@ -425,19 +357,9 @@ fn control() -> ControlStateMachine {
     }
     let create = create_cell(&control);
     apply_command(&mut control, create);
-    apply_command(
-        &mut control,
-        ControlCommand::CellRunning { cell: CellId(1) },
-    );
+    apply_command(&mut control, ControlCommand::CellRunning { cell: CellId(1) });
     let (request_id, by, node) = (request("r"), operator(), NodeId(4));
-    apply_command(
-        &mut control,
-        ControlCommand::RemoveNode(RemoveNode {
-            request_id,
-            by,
-            node,
-        }),
-    );
+    apply_command(&mut control, ControlCommand::RemoveNode(RemoveNode { request_id, by, node }));
     apply_command(&mut control, ControlCommand::Join(join("sha-n2", "sha")));
     let retire = DecommissionNode {
         request_id: request("r2"),
@@ -465,13 +387,8 @@ fn control() -> ControlStateMachine {
     add_layouts(&mut control);
     (0..3).for_each(|version| apply_command(&mut control, apply_routing_config(version)));
     let mut state = control.state().clone();
-    let placement = AgentPlacement {
-        cell: CellId(1),
-        since: LogIndex(7),
-    };
-    state
-        .agent_placements
-        .insert("ana".parse().expect("well formed"), placement);
+    let placement = AgentPlacement { cell: CellId(1), since: LogIndex(7) };
+    state.agent_placements.insert("ana".parse().expect("well formed"), placement);
     let left = ["web-cn", "app-cn"].map(|account| account.parse().expect("well formed"));
     state.residual_accounts.insert(CellId(1), left.into());
     for (id, by) in [(2, None), (3, Some(operator()))] {
@@ -489,10 +406,8 @@ fn control() -> ControlStateMachine {
 /// Adds a region (one site's customers) with both cells that owned it before and a cell that is
 /// designated to take it over.
 fn with_lineage(mut state: ControlState) -> ControlState {
-    let descent = RegionLineage {
-        successor: Some(CellId(1)),
-        previous_cells: [CellId(4), CellId(5)].into(),
-    };
+    let descent =
+        RegionLineage { successor: Some(CellId(1)), previous_cells: [CellId(4), CellId(5)].into() };
     let region = state.buckets.regions.keys().next().cloned();
     let region = region.expect("there is at least one region");
     state.lineages.insert(region, descent);
@@ -535,9 +450,8 @@ fn random_histories_reach_supervisor_actions() {
     let mut history = History::new();
     let mut number = 7_u64;
     for _ in 0..4_000 {
-        number = number
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
+        number =
+            number.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         history.step(number >> 11);
         let state = history.cell.state();
         for queue in state.queues() {
@@ -546,14 +460,8 @@ fn random_histories_reach_supervisor_actions() {
         }
         set |= state.agents().any(|agent| agent.status_override.is_some());
         for found in state.conversations() {
-            ordered |= found
-                .routing_decisions
-                .iter()
-                .any(|one| one.directive.is_some());
-            declined |= found
-                .routing_decisions
-                .iter()
-                .any(|one| one.outcome.is_some());
+            ordered |= found.routing_decisions.iter().any(|one| one.directive.is_some());
+            declined |= found.routing_decisions.iter().any(|one| one.outcome.is_some());
         }
     }
     assert!(paused && resumed && set && ordered && declined);

@@ -18,9 +18,7 @@ pub(super) fn check(config: &RoutingConfig, errors: &mut ErrorCollector) {
         let path = RoutingKeyPath::keys(["site", id.as_str()]);
         errors.require_text(path.key("name"), &site.display_name, (1, LABEL_BYTES_MAX));
         if !has_time_zone_form(&site.time_zone) {
-            let problem = ValidationProblem::BadTimeZone {
-                zone: site.time_zone.clone(),
-            };
+            let problem = ValidationProblem::BadTimeZone { zone: site.time_zone.clone() };
             errors.add(path.key("time_zone"), problem);
         }
         for (key, limit) in [
@@ -33,12 +31,7 @@ pub(super) fn check(config: &RoutingConfig, errors: &mut ErrorCollector) {
         }
     }
     for (id, agent) in &config.agents {
-        check_agent(
-            config,
-            &RoutingKeyPath::keys(["agent", id.as_str()]),
-            agent,
-            errors,
-        );
+        check_agent(config, &RoutingKeyPath::keys(["agent", id.as_str()]), agent, errors);
     }
 }
 
@@ -51,11 +44,7 @@ fn check_agent(
     errors.require_text(path.key("name"), &agent.display_name, (1, LABEL_BYTES_MAX));
     errors.require_text(path.key("team"), &agent.team, (0, LABEL_BYTES_MAX));
     let site = ("site", agent.site.as_str());
-    errors.require_known(
-        path.key("site"),
-        site,
-        config.sites.keys().map(SiteId::as_str),
-    );
+    errors.require_known(path.key("site"), site, config.sites.keys().map(SiteId::as_str));
     if let Some(shift) = &agent.shift {
         let known = config.hours.keys().map(HoursId::as_str);
         errors.require_known(path.key("shift"), ("hours", shift.as_str()), known);
@@ -91,21 +80,13 @@ fn check_capacity(
 ) {
     let path = path.key("capacity");
     errors.require_range(path.clone(), agent.capacity.into(), (1, UNITS_MAX.into()));
-    let costs = config
-        .channels
-        .iter()
-        .filter(|(id, _)| agent.count_max.get(*id) != Some(&0));
+    let costs = config.channels.iter().filter(|(id, _)| agent.count_max.get(*id) != Some(&0));
     let Some(cheapest) = costs.map(|(_, channel)| channel.cost).min() else {
         return;
     };
     if agent.capacity < cheapest {
-        errors.add(
-            path,
-            ValidationProblem::CapacityTooSmall {
-                capacity: agent.capacity,
-                cheapest,
-            },
-        );
+        errors
+            .add(path, ValidationProblem::CapacityTooSmall { capacity: agent.capacity, cheapest });
     }
 }
 
@@ -134,10 +115,7 @@ pub(super) fn require_language(
 
 fn require_level(path: &RoutingKeyPath, level: Level, errors: &mut ErrorCollector) {
     if !(1..=LEVEL_MAX.0).contains(&level.0) {
-        errors.add(
-            path.clone(),
-            ValidationProblem::LevelOutOfRange { level: level.0 },
-        );
+        errors.add(path.clone(), ValidationProblem::LevelOutOfRange { level: level.0 });
     }
 }
 
@@ -146,9 +124,7 @@ fn require_level(path: &RoutingKeyPath, level: Level, errors: &mut ErrorCollecto
 fn has_time_zone_form(zone: &str) -> bool {
     let part = |part: &str| {
         part.starts_with(|first: char| first.is_ascii_alphabetic())
-            && part
-                .chars()
-                .all(|letter| letter.is_ascii_alphanumeric() || "_-+".contains(letter))
+            && part.chars().all(|letter| letter.is_ascii_alphanumeric() || "_-+".contains(letter))
     };
     zone.len() <= TIME_ZONE_BYTES_MAX
         && (zone == "UTC" || zone.contains('/'))

@@ -82,19 +82,11 @@ fn check_accounts(
             config.channels.keys().map(ChannelId::as_str),
         );
         let site = ("site", account.site.as_str());
-        errors.require_known(
-            path.key("site"),
-            site,
-            config.sites.keys().map(SiteId::as_str),
-        );
+        errors.require_known(path.key("site"), site, config.sites.keys().map(SiteId::as_str));
         if config.queues.is_empty() {
             errors.add(path.key("queue"), ValidationProblem::NoFallback);
         } else {
-            errors.require_known(
-                path.key("queue"),
-                ("queue", account.queue.as_str()),
-                queues(),
-            );
+            errors.require_known(path.key("queue"), ("queue", account.queue.as_str()), queues());
         }
         check_account_boost((config, reach), &path.key("boost"), account, errors);
     }
@@ -122,10 +114,7 @@ fn check_rules(config: &RoutingConfig, errors: &mut ErrorCollector) {
             errors.require_text(path.key("topic"), topic, (1, LABEL_BYTES_MAX));
         }
         check_rule_boost(config, &path.key("boost"), rule, errors);
-        if let Some(by) = config.intake[..at]
-            .iter()
-            .position(|earlier| shadows(earlier, rule))
-        {
+        if let Some(by) = config.intake[..at].iter().position(|earlier| shadows(earlier, rule)) {
             errors.add(path, ValidationProblem::RuleUnreachable { by: by + 1 });
         }
     }
@@ -208,12 +197,7 @@ fn check_condition(
     condition: &Expression<ContactAttribute>,
     errors: &mut ErrorCollector,
 ) {
-    for AttributeRef {
-        attribute,
-        text,
-        at,
-    } in condition.references()
-    {
+    for AttributeRef { attribute, text, at } in condition.references() {
         let path = path.byte(at.start);
         match (&attribute, text.as_deref()) {
             (ContactAttribute::Language, Some(language)) => {
@@ -280,10 +264,7 @@ fn check_rule_boost(
     errors: &mut ErrorCollector,
 ) {
     errors.require_ms(path.clone(), rule.boost_ms, (0, BOOST_MS_MAX));
-    let refused = config
-        .queues
-        .get(&rule.queue)
-        .is_some_and(|queue| queue.boost_max_ms == 0);
+    let refused = config.queues.get(&rule.queue).is_some_and(|queue| queue.boost_max_ms == 0);
     if rule.boost_ms > 0 && refused {
         let queue = rule.queue.to_string();
         errors.add(path.clone(), ValidationProblem::BoostNotAllowed { queue });
@@ -300,10 +281,8 @@ fn check_account_boost(
 ) {
     errors.require_ms(path.clone(), account.boost_ms, (0, BOOST_MS_MAX));
     let reached = reach.queues(account).into_iter();
-    let allowed = reached
-        .filter_map(|queue| config.queues.get(queue))
-        .map(|queue| queue.boost_max_ms)
-        .max();
+    let allowed =
+        reached.filter_map(|queue| config.queues.get(queue)).map(|queue| queue.boost_max_ms).max();
     if account.boost_ms > 0 && allowed == Some(0) {
         errors.add(path.clone(), ValidationProblem::BoostAllowedNowhere);
     }

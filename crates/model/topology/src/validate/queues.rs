@@ -52,33 +52,21 @@ pub(super) fn check(
 }
 
 fn check_numbers(path: &RoutingKeyPath, queue: &QueueConfig, errors: &mut ErrorCollector) {
-    errors.require_range(
-        path.key("waiting_max"),
-        queue.waiting_max.into(),
-        (1, UNITS_MAX.into()),
-    );
+    errors.require_range(path.key("waiting_max"), queue.waiting_max.into(), (1, UNITS_MAX.into()));
     errors.require_range(
         path.key("simultaneous_offers"),
         queue.simultaneous_offers.into(),
         (1, SIMULTANEOUS_OFFERS_MAX.into()),
     );
     errors.require_ms(path.key("boost_max"), queue.boost_max_ms, (0, BOOST_MS_MAX));
-    errors.require_ms(
-        path.key("local_wait"),
-        queue.local_wait_ms,
-        (0, TIMER_MS_MAX),
-    );
+    errors.require_ms(path.key("local_wait"), queue.local_wait_ms, (0, TIMER_MS_MAX));
     let level = path.key("service_level");
     errors.require_range(
         level.key("target"),
         queue.service_level.target_permille.into(),
         (1, 1_000),
     );
-    errors.require_range(
-        level.key("within"),
-        queue.service_level.threshold_ms,
-        (1, TIMER_MS_MAX),
-    );
+    errors.require_range(level.key("within"), queue.service_level.threshold_ms, (1, TIMER_MS_MAX));
 }
 
 fn check_texts(path: &RoutingKeyPath, queue: &QueueConfig, errors: &mut ErrorCollector) {
@@ -99,11 +87,8 @@ fn check_staffing(
     (path, id, queue): (&RoutingKeyPath, &QueueId, &QueueConfig),
     errors: &mut ErrorCollector,
 ) {
-    let eligible: Vec<&AgentProfile> = config
-        .agents
-        .values()
-        .filter(|agent| queue.is_eligible(agent))
-        .collect();
+    let eligible: Vec<&AgentProfile> =
+        config.agents.values().filter(|agent| queue.is_eligible(agent)).collect();
     if eligible.is_empty() {
         let nearest = requirements::nearest_agent(config, queue);
         errors.add(path.clone(), ValidationProblem::NoEligibleAgent { nearest });
@@ -142,30 +127,17 @@ fn check_classes(config: &RoutingConfig, errors: &mut ErrorCollector) {
     let sets = config.queues.values().flat_map(|queue| {
         let steps = queue.overflow.iter().map(|step| &step.requires);
         let sets = [&queue.requires].into_iter().chain(steps);
-        sets.map(|requires| {
-            (
-                requires,
-                queue.strategy,
-                queue.weights,
-                queue.ranking_requirements(),
-            )
-        })
+        sets.map(|requires| (requires, queue.strategy, queue.weights, queue.ranking_requirements()))
     });
     let sets = sets.collect::<BTreeSet<_>>().len();
     let accounts = config.channel_accounts.values();
     let bound = accounts.filter(|account| !account.residency.is_anywhere());
-    let bound: BTreeSet<_> = bound
-        .map(|account| (&account.channel, &account.residency))
-        .collect();
+    let bound: BTreeSet<_> = bound.map(|account| (&account.channel, &account.residency)).collect();
     let channels = config.channels.len() + bound.len();
     let classes = sets.saturating_mul(channels);
     if classes > CLASSES_MAX {
-        let problem = ValidationProblem::TooManyClasses {
-            sets,
-            channels,
-            classes,
-            limit: CLASSES_MAX,
-        };
+        let problem =
+            ValidationProblem::TooManyClasses { sets, channels, classes, limit: CLASSES_MAX };
         errors.add(RoutingKeyPath::keys(["queue"]), problem);
     }
 }

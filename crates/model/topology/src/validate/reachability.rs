@@ -30,9 +30,7 @@ impl<'p> ReachableQueues<'p> {
         let mut routes = BTreeMap::new();
         for account in config.channel_accounts.values() {
             let from = (&account.channel, &account.site);
-            routes
-                .entry(from)
-                .or_insert_with(|| IntakeRoutes::new(config, from));
+            routes.entry(from).or_insert_with(|| IntakeRoutes::new(config, from));
         }
         Self(routes)
     }
@@ -40,10 +38,7 @@ impl<'p> ReachableQueues<'p> {
     /// Returns the queues that the account's conversations can reach.
     pub(super) fn queues<'a>(&'a self, account: &'a ChannelAccountConfig) -> BTreeSet<&'a QueueId> {
         let routes = self.0.get(&(&account.channel, &account.site));
-        let by_rules = routes
-            .into_iter()
-            .flat_map(|routes| &routes.queues)
-            .copied();
+        let by_rules = routes.into_iter().flat_map(|routes| &routes.queues).copied();
         let mut queues: BTreeSet<&'a QueueId> = by_rules.collect();
         if routes.is_none_or(|routes| !routes.has_catch_all) {
             queues.insert(&account.queue);
@@ -68,10 +63,7 @@ impl<'p> IntakeRoutes<'p> {
         let is_unconditional = |rule: &IntakeRule| {
             rule.language.is_none() && rule.topic.is_none() && rule.criteria.is_none()
         };
-        Self {
-            queues,
-            has_catch_all: before.iter().any(is_unconditional),
-        }
+        Self { queues, has_catch_all: before.iter().any(is_unconditional) }
     }
 }
 
@@ -81,10 +73,7 @@ fn remaining_criteria(
     rule: &IntakeRule,
     (channel, region): (&ChannelId, &SiteId),
 ) -> Option<IntakeRule> {
-    let other_channel = rule
-        .channel
-        .as_ref()
-        .is_some_and(|required| required != channel);
+    let other_channel = rule.channel.as_ref().is_some_and(|required| required != channel);
     let mut criteria = rule.criteria.as_deref().cloned().unwrap_or_default();
     let regions = criteria.attributes.remove(REGION);
     let other_region =

@@ -49,9 +49,7 @@ pub(super) fn check_catch_all(
     errors: &mut ErrorCollector,
 ) {
     let last = queue.final_requirements();
-    let languages = last
-        .iter()
-        .filter(|one| matches!(one, Requirement::Language(..)));
+    let languages = last.iter().filter(|one| matches!(one, Requirement::Language(..)));
     let mut frontline = config.agents.iter().filter(|(_, agent)| {
         agent.pool == Pool::Frontline && languages.clone().all(|one| one.is_met_by(agent))
     });
@@ -60,9 +58,7 @@ pub(super) fn check_catch_all(
     };
     let unmet: Vec<&Requirement> = last.iter().filter(|one| !one.is_met_by(agent)).collect();
     let before_ms = queue.overflow.last().map_or(0, |step| step.after_ms);
-    let after_ms = before_ms
-        .saturating_mul(2)
-        .clamp(SUGGESTED_CATCH_ALL_MS, TIMER_MS_MAX);
+    let after_ms = before_ms.saturating_mul(2).clamp(SUGGESTED_CATCH_ALL_MS, TIMER_MS_MAX);
     let problem = ValidationProblem::NoCatchAll {
         agent: id.to_string(),
         lacks: shortfalls(agent, &unmet),
@@ -85,21 +81,13 @@ fn check_step(
         let range = (1, TIMER_MS_MAX);
         errors.require_ms(path.key("expected_wait"), long.from_ms, range);
         let below_ms = long.from_ms.saturating_sub(1);
-        errors.require_ms(
-            path.key("expected_wait_until"),
-            long.until_ms,
-            (0, below_ms),
-        );
+        errors.require_ms(path.key("expected_wait_until"), long.until_ms, (0, below_ms));
     }
     if let Some(crowd) = step.trigger.queue_depth {
         let most = UNITS_MAX.into();
         errors.require_range(path.key("queue_depth"), crowd.waiting.into(), (1, most));
         let below = u64::from(crowd.waiting.saturating_sub(1));
-        errors.require_range(
-            path.key("queue_depth_until"),
-            crowd.until.into(),
-            (0, below),
-        );
+        errors.require_range(path.key("queue_depth_until"), crowd.until.into(), (0, below));
     }
     if !are_implied(&step.requires, before) {
         errors.add(path.clone(), ValidationProblem::OverflowStepNarrows);
@@ -119,9 +107,7 @@ fn check_all(
     for requirement in requires.iter().filter(|one| !before.contains(one)) {
         check_one(config, path, requirement, errors);
     }
-    let sorted = requires
-        .windows(2)
-        .all(|pair| pair[0].subject() < pair[1].subject());
+    let sorted = requires.windows(2).all(|pair| pair[0].subject() < pair[1].subject());
     if !sorted {
         errors.add(path.clone(), ValidationProblem::RequirementsUnsorted);
     }
@@ -184,12 +170,7 @@ fn check_condition(
     condition: &Expression<AgentAttribute>,
     errors: &mut ErrorCollector,
 ) {
-    for AttributeRef {
-        attribute,
-        text,
-        at,
-    } in condition.references()
-    {
+    for AttributeRef { attribute, text, at } in condition.references() {
         let (path, text) = (&path.byte(at.start), text.as_deref());
         match (&attribute, text) {
             (AgentAttribute::Skill(skill), None) => {
@@ -228,15 +209,9 @@ pub(super) fn nearest_agent(config: &RoutingConfig, queue: &QueueConfig) -> Stri
         requires.filter(|one| !one.is_met_by(agent)).collect()
     };
     let gap = |agent: &AgentProfile, unmet: &[&Requirement]| -> u32 {
-        unmet
-            .iter()
-            .map(|one| u32::from(levels_short(agent, one)))
-            .sum()
+        unmet.iter().map(|one| u32::from(levels_short(agent, one))).sum()
     };
-    let candidates = config
-        .agents
-        .iter()
-        .map(|(id, agent)| (id, agent, unmet(agent)));
+    let candidates = config.agents.iter().map(|(id, agent)| (id, agent, unmet(agent)));
     let nearest = candidates.min_by_key(|(_, agent, unmet)| (unmet.len(), gap(agent, unmet)));
     nearest.map_or_else(
         || "the routing configuration has no agents".to_owned(),
@@ -258,10 +233,7 @@ fn levels_short(agent: &AgentProfile, requirement: &Requirement) -> u8 {
 fn shortfalls(agent: &AgentProfile, unmet: &[&Requirement]) -> String {
     let level = |kind: &str, name: &str, have: Option<&Level>, need: Level| match have {
         None => format!("lacks {kind} {name}"),
-        Some(have) => format!(
-            "has {kind} {name} at level {}, but {} is required",
-            have.0, need.0
-        ),
+        Some(have) => format!("has {kind} {name} at level {}, but {} is required", have.0, need.0),
     };
     let parts = unmet.iter().map(|one| match one {
         Requirement::Skill(skill, need) => {

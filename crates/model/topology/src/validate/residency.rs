@@ -32,10 +32,7 @@ pub(super) fn check(
         let own_count = account.residency.sites().count();
         if !before.is_anywhere() && count < least && own_count >= least {
             let site = account.site.to_string();
-            errors.add(
-                path,
-                ValidationProblem::ResidencyOverlapTooSmall { site, count, least },
-            );
+            errors.add(path, ValidationProblem::ResidencyOverlapTooSmall { site, count, least });
         }
     }
 }
@@ -58,19 +55,13 @@ fn check_account(
     }
     if !residency.allows(&account.site) {
         let site = account.site.to_string();
-        errors.add(
-            path.clone(),
-            ValidationProblem::ResidencyWithoutHome { site },
-        );
+        errors.add(path.clone(), ValidationProblem::ResidencyWithoutHome { site });
     }
     for queue in reach.queues(account) {
         let Some(rules) = config.queues.get(queue) else {
             continue;
         };
-        let mut eligible = config
-            .agents
-            .values()
-            .filter(|agent| rules.is_eligible(agent));
+        let mut eligible = config.agents.values().filter(|agent| rules.is_eligible(agent));
         // A queue without any eligible agent is reported separately.
         let has_any = eligible.clone().next().is_some();
         if has_any && !eligible.any(|agent| residency.allows(&agent.site)) {

@@ -18,21 +18,10 @@ const STICKY_WITHIN_MS_MAX: u64 = 366 * 24 * 3_600 * 1_000;
 pub(super) fn check_policy(config: &RoutingConfig, errors: &mut ErrorCollector) {
     let path = RoutingKeyPath::keys(["policy"]);
     let policy = &config.policy;
-    let mut timer = TimerValidator {
-        path: &path,
-        errors,
-    };
+    let mut timer = TimerValidator { path: &path, errors };
     timer.range("heartbeat", policy.heartbeat_ms, (1, TIMER_MS_MAX));
-    timer.range(
-        "agent_suspect_timeout",
-        policy.agent_suspect_timeout_ms,
-        (1, TIMER_MS_MAX),
-    );
-    timer.range(
-        "agent_lost_timeout",
-        policy.agent_lost_timeout_ms,
-        (1, TIMER_MS_MAX),
-    );
+    timer.range("agent_suspect_timeout", policy.agent_suspect_timeout_ms, (1, TIMER_MS_MAX));
+    timer.range("agent_lost_timeout", policy.agent_lost_timeout_ms, (1, TIMER_MS_MAX));
     timer.range(
         "agent_lost_site_down_timeout",
         policy.agent_lost_site_down_timeout_ms,
@@ -54,17 +43,9 @@ pub(super) fn check_policy(config: &RoutingConfig, errors: &mut ErrorCollector) 
         ("heartbeat", policy.heartbeat_ms),
     );
     timer.range("failback", policy.failback_ms, (0, TIMER_MS_MAX));
-    timer.range(
-        "login_ramp_up",
-        policy.login_ramp_up_ms,
-        (0, LOGIN_RAMP_UP_MS_MAX),
-    );
+    timer.range("login_ramp_up", policy.login_ramp_up_ms, (0, LOGIN_RAMP_UP_MS_MAX));
     if policy.customer_commands_max > 0 {
-        timer.range(
-            "customer_window",
-            policy.customer_window_ms,
-            (1, TIMER_MS_MAX),
-        );
+        timer.range("customer_window", policy.customer_window_ms, (1, TIMER_MS_MAX));
     }
     let permille = u64::from(policy.expiry_spike_permille);
     errors.require_range(path.key("expiry_spike_share"), permille, (1, 1_000));
@@ -82,20 +63,9 @@ pub(super) fn check_channels(config: &RoutingConfig, errors: &mut ErrorCollector
         if let Some(count) = channel.count_max {
             errors.require_range(path.key("count_max"), count.into(), (1, UNITS_MAX.into()));
         }
-        let mut timer = TimerValidator {
-            path: &path,
-            errors,
-        };
-        timer.range(
-            "abandon_timeout",
-            channel.abandon_timeout_ms,
-            (1, TIMER_MS_MAX),
-        );
-        timer.range(
-            "abandon_timeout_outage",
-            channel.abandon_timeout_outage_ms,
-            (1, TIMER_MS_MAX),
-        );
+        let mut timer = TimerValidator { path: &path, errors };
+        timer.range("abandon_timeout", channel.abandon_timeout_ms, (1, TIMER_MS_MAX));
+        timer.range("abandon_timeout_outage", channel.abandon_timeout_outage_ms, (1, TIMER_MS_MAX));
         timer.range("short_abandon", channel.short_abandon_ms, (0, TIMER_MS_MAX));
     }
 }
@@ -124,10 +94,7 @@ pub(super) fn check_queue(
     for (key, value) in [
         ("offer", timers.offer_ms),
         ("missed_offer_backoff", timers.missed_offer_backoff_ms),
-        (
-            "missed_offer_backoff_max",
-            timers.missed_offer_backoff_max_ms,
-        ),
+        ("missed_offer_backoff_max", timers.missed_offer_backoff_max_ms),
         ("first_reply_warn", timers.first_reply_warn_ms),
         ("first_reply_reclaim", timers.first_reply_reclaim_ms),
         ("customer_idle_warning", timers.customer_idle_warning_ms),
@@ -136,11 +103,7 @@ pub(super) fn check_queue(
     ] {
         timer.range(key, value, (1, TIMER_MS_MAX));
     }
-    timer.range(
-        "preferred_agent_wait",
-        timers.preferred_agent_wait_ms,
-        (0, TIMER_MS_MAX),
-    );
+    timer.range("preferred_agent_wait", timers.preferred_agent_wait_ms, (0, TIMER_MS_MAX));
     timer.range("wrap_up", timers.wrap_up_ms, (0, TIMER_MS_MAX));
     timer.range("agent_lost", timers.agent_lost_ms, AGENT_LOST_MS);
     timer.after(
@@ -177,11 +140,7 @@ impl TimerValidator<'_> {
         if value_ms <= earlier_ms {
             self.errors.add(
                 self.path.key(key),
-                ValidationProblem::TimerOrder {
-                    value_ms,
-                    earlier,
-                    earlier_ms,
-                },
+                ValidationProblem::TimerOrder { value_ms, earlier, earlier_ms },
             );
         }
     }

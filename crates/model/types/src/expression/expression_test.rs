@@ -76,9 +76,7 @@ fn evaluates_comparisons_sets_and_lists() {
 #[test]
 fn precedence_is_not_then_and_then_or() {
     assert!(evaluates_true("tier == 2 or tier == 3 and site == \"sha\""));
-    assert!(!evaluates_true(
-        "(tier == 2 or tier == 3) and site == \"sha\""
-    ));
+    assert!(!evaluates_true("(tier == 2 or tier == 3) and site == \"sha\""));
     assert!(evaluates_true("not tier == 3 and site == \"fra\""));
     assert!(!evaluates_true("not (tier == 2 or site == \"sha\")"));
 }
@@ -93,34 +91,18 @@ fn errors_report_location_and_expectation() {
             "fra",
             "unknown attribute \"fra\"; the attributes are skill.NAME, tier, site, tags",
         ),
-        (
-            "tags == \"refunds\"",
-            "\"refunds\"",
-            "use \"has\" to test a set: tags has \"refunds\"",
-        ),
+        ("tags == \"refunds\"", "\"refunds\"", "use \"has\" to test a set: tags has \"refunds\""),
         ("skill >= 2", "skill", "\"skill\" needs a name after a dot"),
-        (
-            "tier >=",
-            "",
-            "expected an attribute or a value, but the condition ends here",
-        ),
+        ("tier >=", "", "expected an attribute or a value, but the condition ends here"),
         (
             "tier == 2 site == \"fra\"",
             "site",
             "expected \"and\", \"or\" or the end of the condition",
         ),
-        (
-            "(tier == 2",
-            "",
-            "expected \")\", but the condition ends here",
-        ),
+        ("(tier == 2", "", "expected \")\", but the condition ends here"),
         ("site == \"fra", "\"fra", "the string has no closing \""),
         ("tier & 2", "&", "unexpected character \"&\""),
-        (
-            "",
-            "",
-            "expected an attribute or a value, but the condition ends here",
-        ),
+        ("", "", "expected an attribute or a value, but the condition ends here"),
     ] {
         let error = Expression::<TestAttribute>::compile(source).expect_err(source);
         let found = (&source[error.at.clone()], error.problem.as_str());

@@ -160,10 +160,7 @@ impl<A: Attribute> Parser<A> {
             (Operand::Attribute(set, kind, _), ComparisonOp::Has, Operand::Text(text, span))
             | (Operand::Text(text, span), ComparisonOp::In, Operand::Attribute(set, kind, _)) => {
                 if kind != ValueType::TextSet {
-                    return Err(error_at(
-                        at,
-                        "this attribute is not a set; compare it with ==",
-                    ));
+                    return Err(error_at(at, "this attribute is not a set; compare it with =="));
                 }
                 let text = self.literal(&set, &text, span);
                 ExprNode::Has(set, text)
@@ -177,10 +174,7 @@ impl<A: Attribute> Parser<A> {
                 return Err(error_at(at, problem));
             }
             _ => {
-                return Err(error_at(
-                    at,
-                    "one side of a comparison must be an attribute",
-                ));
+                return Err(error_at(at, "one side of a comparison must be an attribute"));
             }
         };
         Ok(node)
@@ -219,10 +213,9 @@ impl<A: Attribute> Parser<A> {
                     _ => Err(error_at(at, "strings can only be compared with == and !=")),
                 }
             }
-            (ValueType::TextSet, Operand::Text(_, at)) => Err(error_at(
-                at,
-                "use \"has\" to test a set: tags has \"refunds\"",
-            )),
+            (ValueType::TextSet, Operand::Text(_, at)) => {
+                Err(error_at(at, "use \"has\" to test a set: tags has \"refunds\""))
+            }
             (ValueType::Number, Operand::Text(_, at)) => {
                 Err(error_at(at, "expected a number without quotes"))
             }
@@ -250,15 +243,13 @@ impl<A: Attribute> Parser<A> {
             }
             (ValueType::Text, List::Texts(texts)) => {
                 let texts = texts.into_iter();
-                let texts: Box<[_]> = texts
-                    .map(|(text, span)| self.literal(&attribute, &text, span))
-                    .collect();
+                let texts: Box<[_]> =
+                    texts.map(|(text, span)| self.literal(&attribute, &text, span)).collect();
                 Ok(ExprNode::TextIn(attribute, texts))
             }
-            (ValueType::TextSet, _) => Err(error_at(
-                at,
-                "use \"has\" to test a set: tags has \"refunds\"",
-            )),
+            (ValueType::TextSet, _) => {
+                Err(error_at(at, "use \"has\" to test a set: tags has \"refunds\""))
+            }
             (ValueType::Number, _) => {
                 Err(error_at(at, "the list must contain numbers without quotes"))
             }

@@ -24,11 +24,7 @@ pub(super) enum Token {
 pub(super) type SpannedToken = (Token, Range<usize>);
 
 pub(super) fn error_at(at: Range<usize>, problem: impl Into<String>) -> ExpressionError {
-    ExpressionError {
-        at,
-        problem: problem.into(),
-        suggestion: None,
-    }
+    ExpressionError { at, problem: problem.into(), suggestion: None }
 }
 
 pub(super) fn tokens(source: &str) -> Result<Vec<SpannedToken>, ExpressionError> {
@@ -48,10 +44,7 @@ pub(super) fn tokens(source: &str) -> Result<Vec<SpannedToken>, ExpressionError>
                 (Token::Word(word.into()), word.len())
             }
             _ => symbol(rest).ok_or_else(|| {
-                error_at(
-                    at..at + first.len_utf8(),
-                    format!("unexpected character \"{first}\""),
-                )
+                error_at(at..at + first.len_utf8(), format!("unexpected character \"{first}\""))
             })?,
         };
         found.push((token, at..at + bytes));
@@ -74,10 +67,7 @@ fn take_prefix(rest: &str, belongs: impl Fn(char) -> bool) -> &str {
 fn quoted(rest: &str, at: usize) -> Result<(Token, usize), ExpressionError> {
     let quote = &rest[..1];
     let end = rest[1..].find(quote).ok_or_else(|| {
-        error_at(
-            at..at + rest.len(),
-            format!("the string has no closing {quote}"),
-        )
+        error_at(at..at + rest.len(), format!("the string has no closing {quote}"))
     })?;
     Ok((Token::Text(rest[1..=end].into()), end + 2))
 }

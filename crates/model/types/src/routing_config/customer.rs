@@ -113,9 +113,9 @@ impl RoutingConfig {
                 let is_listed = values.iter().any(|known| known == value);
                 (!is_listed).then_some(AttributeError::Unlisted)
             }
-            Some(AttributeConfig::Any(AttributeType::Number)) => parse_number(value)
-                .is_none()
-                .then_some(AttributeError::NotANumber),
+            Some(AttributeConfig::Any(AttributeType::Number)) => {
+                parse_number(value).is_none().then_some(AttributeError::NotANumber)
+            }
             Some(AttributeConfig::Any(AttributeType::Flag)) => {
                 (!FLAGS.contains(&value)).then_some(AttributeError::NotAFlag)
             }
@@ -231,9 +231,7 @@ mod tests {
             ("-3..6", vec!["-3", "6"]),
         ] {
             let all = ["-3", "6", "7", "8", "07", "many"];
-            let found = all
-                .into_iter()
-                .filter(|value| orders.matches(value, expected));
+            let found = all.into_iter().filter(|value| orders.matches(value, expected));
             let found: Vec<&str> = found.collect();
             assert_eq!(found, fitting, "{expected}");
         }

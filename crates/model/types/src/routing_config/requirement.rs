@@ -250,16 +250,8 @@ pub enum AgentAttribute {
 }
 
 impl Attribute for AgentAttribute {
-    const NAMES: &'static [&'static str] = &[
-        "skill.",
-        "language.",
-        "tier",
-        "capacity",
-        "site",
-        "team",
-        "pool",
-        "tags",
-    ];
+    const NAMES: &'static [&'static str] =
+        &["skill.", "language.", "tier", "capacity", "site", "team", "pool", "tags"];
 
     fn lookup(name: &str, member: Option<&str>) -> Option<(Self, ValueType)> {
         let found = match (name, member) {

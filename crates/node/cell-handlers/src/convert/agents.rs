@@ -21,14 +21,9 @@ pub(crate) fn agent_stats_rows(state: StateAt<'_>) -> Vec<AgentStats> {
 fn agent_stats_row(state: StateAt<'_>, agent: &Agent) -> AgentStats {
     let view = state.agent_view(&agent.name);
     let (personal_queue, held) = view.map_or_else(Default::default, |view| {
-        (
-            view.personal_queue,
-            view.conversations.len() + view.remote_conversations,
-        )
+        (view.personal_queue, view.conversations.len() + view.remote_conversations)
     });
-    let waiting = personal_queue
-        .iter()
-        .filter_map(|id| state.conversation(*id));
+    let waiting = personal_queue.iter().filter_map(|id| state.conversation(*id));
     let longest = waiting.map(|found| state.now().since_ms(found.entered_at));
     AgentStats {
         agent: agent.name.to_string(),
@@ -66,17 +61,8 @@ pub(super) fn merge_agents(rows: impl IntoIterator<Item = AgentStats>) -> Vec<Ag
             known.longest_wait_ms.max(row.longest_wait_ms),
             known.worked_ms.saturating_add(row.worked_ms),
         );
-        let base = if is_logged_in(&row) {
-            row
-        } else {
-            known.clone()
-        };
-        *known = AgentStats {
-            waiting,
-            longest_wait_ms,
-            worked_ms,
-            ..base
-        };
+        let base = if is_logged_in(&row) { row } else { known.clone() };
+        *known = AgentStats { waiting, longest_wait_ms, worked_ms, ..base };
     }
     agents.into_values().filter(is_logged_in).collect()
 }
@@ -108,11 +94,7 @@ mod tests {
             row("ana", away, 20),
             row("ben", away, 5),
         ];
-        let ana = AgentStats {
-            waiting: 3,
-            worked_ms: 1_320,
-            ..row("ana", ready, 1_000)
-        };
+        let ana = AgentStats { waiting: 3, worked_ms: 1_320, ..row("ana", ready, 1_000) };
         assert_eq!(merge_agents(rows), [ana]);
     }
 }

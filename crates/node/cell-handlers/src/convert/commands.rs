@@ -38,11 +38,7 @@ fn parse_optional<T: FromStr<Err = IdError>>(
     field: &'static str,
     text: &str,
 ) -> Result<Option<T>, Refusal> {
-    if text.is_empty() {
-        Ok(None)
-    } else {
-        parse_field(field, text).map(Some)
-    }
+    if text.is_empty() { Ok(None) } else { parse_field(field, text).map(Some) }
 }
 
 /// Parses an agent name.
@@ -72,17 +68,12 @@ pub fn bot_action(request: &BotActionRequest) -> Result<Command, Refusal> {
             sent_ms: 0,
             instance: None,
         }),
-        Some(Action::Note(text)) => Command::Note(Note {
-            conversation,
-            request_id,
-            author,
-            body: body(text)?,
-        }),
-        Some(Action::HandOff(_)) => Command::HandOff(HandOff {
-            conversation,
-            request_id,
-            owner_epoch,
-        }),
+        Some(Action::Note(text)) => {
+            Command::Note(Note { conversation, request_id, author, body: body(text)? })
+        }
+        Some(Action::HandOff(_)) => {
+            Command::HandOff(HandOff { conversation, request_id, owner_epoch })
+        }
         Some(Action::Close(reason)) => Command::Close(Close {
             conversation,
             request_id,
@@ -101,10 +92,7 @@ fn message_body(text: &str, attachments: &[proto_api::v1::Attachment]) -> Body {
         content_type: file.content_type.as_str().into(),
         size_bytes: file.size_bytes,
     });
-    Body {
-        attachments: attachments.collect(),
-        ..Body::plaintext(text)
-    }
+    Body { attachments: attachments.collect(), ..Body::plaintext(text) }
 }
 
 /// Builds the command that opens a conversation. `site` is the site of the edge that received the
@@ -232,11 +220,7 @@ pub fn log_in(request: &LogInRequest, site: &str) -> Result<LogIn, Refusal> {
         agent: agent_name(&request.agent)?,
         request_id: validate::parse_request_id(&request.request_id)?,
         device: parse_field("device_id", &request.device_id)?,
-        session: if request.session == 0 {
-            None
-        } else {
-            Some(Session(request.session))
-        },
+        session: if request.session == 0 { None } else { Some(Session(request.session)) },
         status: agent_status(request.status.as_ref()),
         site: parse_field("site", site)?,
         placement: LogIndex(0),
@@ -254,11 +238,7 @@ pub struct AgentIdentity {
 
 impl AgentIdentity {
     fn session(&self, given: u64) -> Session {
-        if given == 0 {
-            self.session
-        } else {
-            Session(given)
-        }
+        if given == 0 { self.session } else { Session(given) }
     }
 
     fn actor(&self, session: u64, owner_epoch: u64) -> Actor {
@@ -291,10 +271,7 @@ pub fn action(
     validate::action(request)?;
     let command = match request {
         Request::Hello(_) => {
-            return Err(field_invalid(
-                "request",
-                "must be an agent action, not a login",
-            ));
+            return Err(field_invalid("request", "must be an agent action, not a login"));
         }
         Request::Heartbeat(_) | Request::Indicator(_) => return Ok(None),
         Request::AckOffer(_) | Request::Accept(_) | Request::Decline(_) => {
@@ -302,12 +279,7 @@ pub fn action(
         }
         Request::SetStatus(action) => {
             let choice = agent_status(action.status.as_ref());
-            Command::SetStatus(status_change(
-                identity,
-                &action.request_id,
-                action.session,
-                choice,
-            )?)
+            Command::SetStatus(status_change(identity, &action.request_id, action.session, choice)?)
         }
         Request::SetNextStatus(action) => {
             let choice = action
@@ -391,10 +363,7 @@ fn conversation_action(request: &Request, identity: &AgentIdentity) -> Result<Co
             wrap_up: action.wrap_up,
         }),
         _ => {
-            return Err(field_invalid(
-                "request",
-                "is not an action on a conversation",
-            ));
+            return Err(field_invalid("request", "is not an action on a conversation"));
         }
     };
     Ok(command)
@@ -405,9 +374,9 @@ fn transfer(
     identity: &AgentIdentity,
 ) -> Result<Command, Refusal> {
     let target = match &action.target {
-        Some(transfer_conversation_request::Target::ToAgent(agent)) => TransferTarget::Agent(
-            AgentTarget::new(parse_field("to_agent", agent)?, action.wait),
-        ),
+        Some(transfer_conversation_request::Target::ToAgent(agent)) => {
+            TransferTarget::Agent(AgentTarget::new(parse_field("to_agent", agent)?, action.wait))
+        }
         Some(transfer_conversation_request::Target::ToSite(_)) => return Err(unresolved_site()),
         Some(transfer_conversation_request::Target::ToQueue(queue)) => {
             TransferTarget::Queue(parse_field("to_queue", queue)?)
@@ -419,11 +388,7 @@ fn transfer(
         request_id: validate::parse_request_id(&action.request_id)?,
         by: identity.actor(action.session, action.owner_epoch),
         target,
-        note: if action.note.is_empty() {
-            None
-        } else {
-            Some(Body::plaintext(&action.note))
-        },
+        note: if action.note.is_empty() { None } else { Some(Body::plaintext(&action.note)) },
     }))
 }
 
@@ -453,11 +418,7 @@ fn status_change(
 pub(super) fn agent_status(agent_status: Option<&proto_api::v1::AgentStatus>) -> AgentStatus {
     match agent_status {
         Some(agent_status) if agent_status.ready => AgentStatus::Ready,
-        Some(agent_status) => AgentStatus::NotReady {
-            reason: agent_status.reason.clone(),
-        },
-        None => AgentStatus::NotReady {
-            reason: String::new(),
-        },
+        Some(agent_status) => AgentStatus::NotReady { reason: agent_status.reason.clone() },
+        None => AgentStatus::NotReady { reason: String::new() },
     }
 }

@@ -24,10 +24,7 @@ pub(crate) fn customer_author(author: Author) -> CustomerAuthor {
         Kind::Agent | Kind::Customer => author.display_name,
         Kind::Bot | Kind::Supervisor | Kind::System | Kind::Unspecified => String::new(),
     };
-    CustomerAuthor {
-        kind: kind.into(),
-        display_name,
-    }
+    CustomerAuthor { kind: kind.into(), display_name }
 }
 
 /// Returns a transcript item as the customer sees it.
@@ -113,11 +110,7 @@ mod tests {
     fn only_a_notice_keeps_its_text() {
         use ChangeKind::{Held, Notice, Requeued, Transferred};
         for kind in [Held, Notice, Requeued, Transferred] {
-            let change = ConversationChange {
-                kind: kind.into(),
-                by: None,
-                text: "marker".into(),
-            };
+            let change = ConversationChange { kind: kind.into(), by: None, text: "marker".into() };
             let item = customer_item(TranscriptItem {
                 content: Some(transcript_item::Content::Change(change)),
                 ..TranscriptItem::default()

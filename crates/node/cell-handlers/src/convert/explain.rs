@@ -48,15 +48,12 @@ pub(crate) fn explain_conversation(
         explained.eligible = waits.eligible;
         explained.logged_in = waits.logged_in;
         let agents = waits.agents.iter();
-        explained.agents = agents
-            .map(|eligibility| verdict(state, eligibility))
-            .collect();
+        explained.agents = agents.map(|eligibility| verdict(state, eligibility)).collect();
         explained.agents_omitted = waits.agents_more;
         // An overflow step that is already due takes effect with the next log entry, so report at
         // least 1 ms.
-        explained.next_overflow_in_ms = waits
-            .next_overflow_at
-            .map_or(0, |at| at.since_ms(state.now()).max(1));
+        explained.next_overflow_in_ms =
+            waits.next_overflow_at.map_or(0, |at| at.since_ms(state.now()).max(1));
     }
     explained
 }
@@ -78,15 +75,10 @@ fn state_entered_at(found: &Conversation) -> CellTime {
 fn changes(state: StateAt<'_>, found: &Conversation) -> Vec<api::TranscriptItem> {
     let mut speakers = AuthorCache::for_conversation(found);
     let changes = found.items.iter().rev();
-    let changes = changes
-        .filter(|item| item.message().is_none())
-        .take(limits::CHANGES_EXPLAINED_MAX);
+    let changes =
+        changes.filter(|item| item.message().is_none()).take(limits::CHANGES_EXPLAINED_MAX);
     let mut shown: Vec<api::TranscriptItem> = changes
-        .map(|one| {
-            item(&one, &mut speakers, |agent| {
-                agent_display_name(&state, agent)
-            })
-        })
+        .map(|one| item(&one, &mut speakers, |agent| agent_display_name(&state, agent)))
         .collect();
     shown.reverse();
     shown
@@ -94,19 +86,13 @@ fn changes(state: StateAt<'_>, found: &Conversation) -> Vec<api::TranscriptItem>
 
 fn wait_cause(state: StateAt<'_>, cause: &WaitCause<'_>) -> api::WaitCause {
     use wait_cause::Kind;
-    let of = |kind: Kind| api::WaitCause {
-        kind: kind.into(),
-        ..Default::default()
-    };
-    let about = |kind: Kind, agent: &AgentId| api::WaitCause {
-        agent: agent.to_string(),
-        ..of(kind)
-    };
+    let of = |kind: Kind| api::WaitCause { kind: kind.into(), ..Default::default() };
+    let about =
+        |kind: Kind, agent: &AgentId| api::WaitCause { agent: agent.to_string(), ..of(kind) };
     match cause {
-        WaitCause::Quarantined(index) => api::WaitCause {
-            log_index: index.0,
-            ..of(Kind::Quarantined)
-        },
+        WaitCause::Quarantined(index) => {
+            api::WaitCause { log_index: index.0, ..of(Kind::Quarantined) }
+        }
         WaitCause::PausedBySupervisor(steered) => api::WaitCause {
             supervisor: steered.by.to_string(),
             reason: steered.reason.to_string(),
@@ -122,10 +108,9 @@ fn wait_cause(state: StateAt<'_>, cause: &WaitCause<'_>) -> api::WaitCause {
         WaitCause::NoEligibleAgents => of(Kind::NoEligibleAgents),
         WaitCause::NoAgentsLoggedIn => of(Kind::NoAgentsLoggedIn),
         WaitCause::NoAgentsAvailable => of(Kind::NoAgentsAvailable),
-        WaitCause::BehindOthers(ahead) => api::WaitCause {
-            ahead: *ahead,
-            ..of(Kind::BehindOthers)
-        },
+        WaitCause::BehindOthers(ahead) => {
+            api::WaitCause { ahead: *ahead, ..of(Kind::BehindOthers) }
+        }
         WaitCause::RestrictedTo(residency) => api::WaitCause {
             sites: residency.sites().map(ToString::to_string).collect(),
             ..of(Kind::Residency)
@@ -173,11 +158,7 @@ fn requirement(requirement: &Requirement) -> api::Requirement {
         Requirement::Pools(pools) => ("pool", join_names(pools.iter().map(|pool| pool.name())), 0),
         Requirement::Condition(condition) => ("condition", condition.source().to_owned(), 0),
     };
-    api::Requirement {
-        kind: kind.to_owned(),
-        name,
-        level: level.into(),
-    }
+    api::Requirement { kind: kind.to_owned(), name, level: level.into() }
 }
 
 fn join_names<'a>(names: impl Iterator<Item = &'a str>) -> String {
@@ -198,36 +179,23 @@ pub(crate) fn explain_agent(
         ends_in_ms: pause.until.since_ms(state.now()),
         not_responding: pause.not_responding,
     });
-    let mentions = idle
-        .mentions
-        .iter()
-        .map(|(id, one)| api::AgentRoutingDecision {
-            conversation_id: id.to_string(),
-            decision: Some(routing_decision(one, names)),
-        });
+    let mentions = idle.mentions.iter().map(|(id, one)| api::AgentRoutingDecision {
+        conversation_id: id.to_string(),
+        decision: Some(routing_decision(one, names)),
+    });
     let channels = idle.channels.iter();
     let channels = channels.map(|(channel, busy)| api::ChannelEligibility {
         channel: channel.to_string(),
         ineligible_reason: busy
-            .map_or(IneligibleReason::Unspecified, |(why, _)| {
-                ineligible_reason(why)
-            })
+            .map_or(IneligibleReason::Unspecified, |(why, _)| ineligible_reason(why))
             .into(),
         ends_in_ms: ends_in(state, busy.and_then(|(_, until)| until)),
     });
     Some(api::ExplainAgentResponse {
         agent: agent_summary(state, name),
-        causes: idle
-            .causes
-            .iter()
-            .map(|one| idle_cause(state, one))
-            .collect(),
+        causes: idle.causes.iter().map(|one| idle_cause(state, one)).collect(),
         backoffs: pauses.collect(),
-        work: idle
-            .work
-            .iter()
-            .map(|one| waiting_work(state, one))
-            .collect(),
+        work: idle.work.iter().map(|one| waiting_work(state, one)).collect(),
         routing_decisions: mentions.collect(),
         applied_index: state.meta().applied.0,
         at_ms: state.now().0,
@@ -238,10 +206,7 @@ pub(crate) fn explain_agent(
 
 fn idle_cause(state: StateAt<'_>, cause: &IdleCause<'_>) -> api::IdleCause {
     use idle_cause::Kind;
-    let of = |kind: Kind| api::IdleCause {
-        kind: kind.into(),
-        ..Default::default()
-    };
+    let of = |kind: Kind| api::IdleCause { kind: kind.into(), ..Default::default() };
     let since = |kind: Kind, since: CellTime| api::IdleCause {
         duration_ms: state.now().since_ms(since),
         ..of(kind)
@@ -252,16 +217,13 @@ fn idle_cause(state: StateAt<'_>, cause: &IdleCause<'_>) -> api::IdleCause {
         IdleCause::Unreachable(_, at) => since(Kind::Unreachable, *at),
         IdleCause::NotReady(reason, at, set_by) => api::IdleCause {
             reason: (*reason).to_owned(),
-            supervisor: set_by
-                .map(|by| by.supervisor.to_string())
-                .unwrap_or_default(),
+            supervisor: set_by.map(|by| by.supervisor.to_string()).unwrap_or_default(),
             supervisor_reason: set_by.map(|by| by.reason.to_string()).unwrap_or_default(),
             ..since(Kind::NotReady, *at)
         },
-        IdleCause::NotReadyNext(reason) => api::IdleCause {
-            reason: (*reason).to_owned(),
-            ..of(Kind::NotReadyNext)
-        },
+        IdleCause::NotReadyNext(reason) => {
+            api::IdleCause { reason: (*reason).to_owned(), ..of(Kind::NotReadyNext) }
+        }
         IdleCause::DailyLimit => of(Kind::DailyLimit),
         IdleCause::ConcurrencyCap => of(Kind::ConcurrencyCap),
         IdleCause::NoWaitingWork => of(Kind::NoWaitingWork),
@@ -271,11 +233,9 @@ fn idle_cause(state: StateAt<'_>, cause: &IdleCause<'_>) -> api::IdleCause {
 
 fn waiting_work(state: StateAt<'_>, waiting_work: &WaitingWork<'_>) -> api::WaitingWork {
     let (why, until, missing_requirement) = match waiting_work.reason {
-        NotOfferedReason::Lacks(missing_requirement) => (
-            IneligibleReason::MissingRequirement,
-            None,
-            Some(requirement(missing_requirement)),
-        ),
+        NotOfferedReason::Lacks(missing_requirement) => {
+            (IneligibleReason::MissingRequirement, None, Some(requirement(missing_requirement)))
+        }
         NotOfferedReason::Paused => (IneligibleReason::QueuePaused, None, None),
         NotOfferedReason::Excluded(why, until) => (ineligible_reason(why), until, None),
         NotOfferedReason::Declined(until) => (IneligibleReason::Declined, Some(until), None),

@@ -36,9 +36,7 @@ pub(crate) fn notes_within(
     cursor: u64,
     budget: usize,
 ) -> impl Iterator<Item = &RemarkItem> {
-    let seen = conversation
-        .remarks
-        .partition_point(|note| note.number <= cursor);
+    let seen = conversation.remarks.partition_point(|note| note.number <= cursor);
     let notes = conversation.remarks.iter().skip(seen).map(|note| &**note);
     take_bytes(notes, budget, |note| note.body.bytes.len())
 }
@@ -72,11 +70,7 @@ impl AuthorCache {
             name: conversation.customer.to_string(),
             display_name: conversation.display_name.to_string(),
         };
-        Self {
-            customer,
-            agents: BTreeMap::new(),
-            abandoned: is_abandoned(conversation),
-        }
+        Self { customer, agents: BTreeMap::new(), abandoned: is_abandoned(conversation) }
     }
 
     /// Records how the conversation ended, if it did so after the cache was created.
@@ -91,31 +85,19 @@ impl AuthorCache {
             By::Agent(agent) => {
                 let display_name = match self.agents.get(agent) {
                     Some(name) => name.clone(),
-                    None => self
-                        .agents
-                        .entry(agent.clone())
-                        .or_insert_with(|| look_up(agent))
-                        .clone(),
+                    None => {
+                        self.agents.entry(agent.clone()).or_insert_with(|| look_up(agent)).clone()
+                    }
                 };
-                Author {
-                    kind: Kind::Agent.into(),
-                    name: agent.to_string(),
-                    display_name,
-                }
+                Author { kind: Kind::Agent.into(), name: agent.to_string(), display_name }
             }
-            By::Bot => Author {
-                kind: Kind::Bot.into(),
-                ..Author::default()
-            },
+            By::Bot => Author { kind: Kind::Bot.into(), ..Author::default() },
             By::Supervisor(supervisor) => Author {
                 kind: Kind::Supervisor.into(),
                 name: supervisor.to_string(),
                 display_name: supervisor.to_string(),
             },
-            By::System => Author {
-                kind: Kind::System.into(),
-                ..Author::default()
-            },
+            By::System => Author { kind: Kind::System.into(), ..Author::default() },
         }
     }
 }
@@ -179,24 +161,17 @@ fn change(
     match kind {
         // Unreachable: `item` handles messages itself.
         ItemKind::Message(_) => ConversationChange::default(),
-        ItemKind::Joined {
-            agent,
-            display_name,
-        } => {
+        ItemKind::Joined { agent, display_name } => {
             let by = Author {
                 kind: Kind::Agent.into(),
                 name: agent.to_string(),
                 display_name: display_name.to_string(),
             };
-            ConversationChange {
-                by: Some(by),
-                ..change(ChangeKind::Joined, String::new())
-            }
+            ConversationChange { by: Some(by), ..change(ChangeKind::Joined, String::new()) }
         }
-        ItemKind::Requeued { reason } => change(
-            ChangeKind::Requeued,
-            requeue_reason_text(*reason).to_owned(),
-        ),
+        ItemKind::Requeued { reason } => {
+            change(ChangeKind::Requeued, requeue_reason_text(*reason).to_owned())
+        }
         ItemKind::Held { reason } => change(ChangeKind::Held, hold_reason_text(*reason).to_owned()),
         ItemKind::Resumed => change(ChangeKind::Resumed, String::new()),
         ItemKind::TransferredToQueue { queue } => {

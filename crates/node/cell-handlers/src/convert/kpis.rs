@@ -53,18 +53,11 @@ pub(super) fn longer_wait(
     theirs: Option<WaitEstimate>,
 ) -> Option<WaitEstimate> {
     let p80_ms = |wait: Option<WaitEstimate>| wait.map(|wait| wait.p80_ms);
-    if p80_ms(theirs) > p80_ms(ours) {
-        theirs
-    } else {
-        ours
-    }
+    if p80_ms(theirs) > p80_ms(ours) { theirs } else { ours }
 }
 
 pub(super) fn occupancy(busy: staffing::Occupancy) -> Occupancy {
-    Occupancy {
-        used_units: busy.used,
-        total_units: busy.units,
-    }
+    Occupancy { used_units: busy.used, total_units: busy.units }
 }
 
 /// Combines the agent occupancy totals of two cells.
@@ -111,19 +104,9 @@ mod tests {
     ) -> RealtimeStats {
         let sums = KpiTotals {
             longest_wait_ms,
-            occupancy: staffing::Occupancy {
-                used: 50,
-                units: 100,
-            },
-            recent: Totals {
-                answered,
-                answered_in,
-                ..Totals::default()
-            },
-            next_wait: Some(WaitEstimate {
-                p50_ms: 0,
-                p80_ms: longest_wait_ms,
-            }),
+            occupancy: staffing::Occupancy { used: 50, units: 100 },
+            recent: Totals { answered, answered_in, ..Totals::default() },
+            next_wait: Some(WaitEstimate { p50_ms: 0, p80_ms: longest_wait_ms }),
         };
         RealtimeStats {
             sites: vec![SiteView {
@@ -131,10 +114,7 @@ mod tests {
                 kpis: Some(sums.to_kpis()),
                 ..SiteView::default()
             }],
-            cells: vec![CellStats {
-                cell: cell.into(),
-                ..CellStats::default()
-            }],
+            cells: vec![CellStats { cell: cell.into(), ..CellStats::default() }],
             ..RealtimeStats::default()
         }
     }

@@ -18,17 +18,9 @@ const DAY_MS: u64 = 86_400_000;
 /// summed over all days.
 pub(crate) fn occupancy_rows(state: &State, query: &ReportQuery) -> Vec<ReportRow> {
     let mut sums: BTreeMap<(u64, String), HistoricalOccupancy> = BTreeMap::new();
-    for agent in state
-        .agents()
-        .filter(|agent| !agent.occupancy_days.is_empty())
-    {
+    for agent in state.agents().filter(|agent| !agent.occupancy_days.is_empty()) {
         let mut names = names(state, agent, query.by);
-        names.retain(|name| {
-            query
-                .name
-                .as_ref()
-                .is_none_or(|requested| requested == name)
-        });
+        names.retain(|name| query.name.as_ref().is_none_or(|requested| requested == name));
         let days = agent.occupancy_days.iter();
         for busy in days.filter(|busy| query.days.contains(&busy.day)) {
             let day_wall_ms = match query.name {
@@ -59,10 +51,7 @@ fn names(state: &State, agent: &Agent, by: ReportDimension) -> Vec<String> {
         ReportDimension::Agent => vec![agent.name.to_string()],
         ReportDimension::Site => vec![agent.profile.site.to_string()],
         ReportDimension::Unspecified | ReportDimension::Queue => {
-            let queues = state
-                .routing_config()
-                .into_iter()
-                .flat_map(|config| &config.queues);
+            let queues = state.routing_config().into_iter().flat_map(|config| &config.queues);
             let served = queues.filter(|(_, rules)| rules.is_eligible(&agent.profile));
             served.map(|(queue, _)| queue.to_string()).collect()
         }

@@ -70,13 +70,7 @@ mod tests {
     #[test]
     fn recent_stats_merge_across_cells() {
         let cell = |answered, answered_in, handle_ms, handled| {
-            let totals = Totals {
-                answered,
-                answered_in,
-                handle_ms,
-                handled,
-                ..Totals::default()
-            };
+            let totals = Totals { answered, answered_in, handle_ms, handled, ..Totals::default() };
             recent(&totals, &ServiceLevel::default())
         };
         let both = merge_recent(cell(10, 10, 1_000, 1), &cell(30, 0, 9_000, 3));

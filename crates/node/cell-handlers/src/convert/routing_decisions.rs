@@ -21,13 +21,10 @@ pub(crate) fn routing_decision(
     routing_decision: &RoutingDecision,
     names: CellNameFn<'_>,
 ) -> api::RoutingDecision {
-    let excluded = routing_decision
-        .excluded
-        .iter()
-        .map(|(agent, why)| api::ExcludedAgent {
-            agent: agent.to_string(),
-            reason: exclusion_text(*why).to_owned(),
-        });
+    let excluded = routing_decision.excluded.iter().map(|(agent, why)| api::ExcludedAgent {
+        agent: agent.to_string(),
+        reason: exclusion_text(*why).to_owned(),
+    });
     let considered = routing_decision.considered.iter();
     let considered = considered.map(|one| api::AgentConsidered {
         agent: one.agent.to_string(),
@@ -40,41 +37,21 @@ pub(crate) fn routing_decision(
         at_ms: routing_decision.at.0,
         routing_config_version: routing_decision.config_version.0,
         decision: decision_name(routing_decision.method).to_owned(),
-        agent: routing_decision
-            .chosen
-            .as_ref()
-            .map(ToString::to_string)
-            .unwrap_or_default(),
+        agent: routing_decision.chosen.as_ref().map(ToString::to_string).unwrap_or_default(),
         rule: rule_text(routing_decision.method).to_owned(),
         candidates: routing_decision.candidates,
         considered: considered.collect(),
         excluded: excluded.collect(),
         excluded_omitted: routing_decision.excluded_more,
         waited_ms: routing_decision.waited_ms,
-        outcome: routing_decision
-            .outcome
-            .map_or("", |outcome| outcome.as_str())
-            .to_owned(),
-        decline_reason: routing_decision
-            .declined
-            .as_deref()
-            .unwrap_or_default()
-            .to_owned(),
-        by: ordered
-            .filter(|order| order.by != By::System)
-            .map(|order| author(&order.by)),
+        outcome: routing_decision.outcome.map_or("", |outcome| outcome.as_str()).to_owned(),
+        decline_reason: routing_decision.declined.as_deref().unwrap_or_default().to_owned(),
+        by: ordered.filter(|order| order.by != By::System).map(|order| author(&order.by)),
         reason: ordered.map_or("", |order| &order.reason).to_owned(),
         to_queue: to.map(ToString::to_string).unwrap_or_default(),
         overflow_level: routing_decision.overflow_steps.into(),
-        cells: routing_decision
-            .selection
-            .iter()
-            .flat_map(|one| cells(one, names))
-            .collect(),
-        cells_omitted: routing_decision
-            .selection
-            .as_ref()
-            .map_or(0, |one| one.more),
+        cells: routing_decision.selection.iter().flat_map(|one| cells(one, names)).collect(),
+        cells_omitted: routing_decision.selection.as_ref().map_or(0, |one| one.more),
     }
 }
 
@@ -129,10 +106,9 @@ fn eligible_cell_text(sample: &CellLoadSample, query: &AgentQuery) -> String {
         Some(ahead) if ahead.priority.is_some_and(|first| query.priority < first) => {
             "no idle agents, head of queue had lower priority".to_owned()
         }
-        Some(ahead) => format!(
-            "no idle agents, head of queue had waited {}",
-            seconds(ahead.waited_ms)
-        ),
+        Some(ahead) => {
+            format!("no idle agents, head of queue had waited {}", seconds(ahead.waited_ms))
+        }
         None => format!("{} idle", sample.idle),
     };
     match sample.cost_ms {
@@ -165,11 +141,8 @@ fn seconds(ms: u64) -> String {
 /// Converts the party that made a routing decision into an API `Author`. Its name is the ID from
 /// the routing configuration.
 fn author(by: &By) -> Author {
-    let of = |kind: Kind, name: String| Author {
-        kind: kind.into(),
-        display_name: name.clone(),
-        name,
-    };
+    let of =
+        |kind: Kind, name: String| Author { kind: kind.into(), display_name: name.clone(), name };
     match by {
         By::Customer => of(Kind::Customer, String::new()),
         By::Agent(agent) => of(Kind::Agent, agent.to_string()),
@@ -256,10 +229,7 @@ mod tests {
             describe(RankMetric::Tier(2), 1),
             "tier 2, 1 active, last conversation ended 60 s ago"
         );
-        assert_eq!(
-            describe(RankMetric::Weighted(-5_000), 0),
-            "weighted idle time 75 s"
-        );
+        assert_eq!(describe(RankMetric::Weighted(-5_000), 0), "weighted idle time 75 s");
     }
 
     #[test]

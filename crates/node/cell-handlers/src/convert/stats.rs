@@ -44,10 +44,7 @@ fn queue_stats(
 ) -> Option<QueueView> {
     let name = &view.queue;
     let queue_config = &state.queue(name)?.config;
-    let gauges = view
-        .gauges
-        .values()
-        .fold(Gauges::default(), |sum, site| sum.plus(site));
+    let gauges = view.gauges.values().fold(Gauges::default(), |sum, site| sum.plus(site));
     let sum = |sites: &BTreeMap<SiteId, Totals>| {
         let sites = sites.values();
         sites.fold(Totals::default(), |sum, site| sum.plus(site))
@@ -109,13 +106,8 @@ fn next_wait(
         return Some(WaitEstimate::default());
     }
     let pace = waits.rates(&state, state.now(), &view.queue)?;
-    let next = pace
-        .waits_by_position()
-        .nth(usize::try_from(waiting).ok()?)?;
-    Some(WaitEstimate {
-        p50_ms: next.p50_ms(),
-        p80_ms: next.p80_ms(),
-    })
+    let next = pace.waits_by_position().nth(usize::try_from(waiting).ok()?)?;
+    Some(WaitEstimate { p50_ms: next.p50_ms(), p80_ms: next.p80_ms() })
 }
 
 fn staffing(staffing: acd::staffing::QueueStaffing) -> QueueStaffing {
@@ -153,10 +145,8 @@ fn all_service_levels(totals: &Totals) -> Vec<u32> {
 /// Returns the statistics of all queues, worst first: queues with waiting customers and no ready
 /// agent, then by longest wait relative to the service level threshold.
 pub(crate) fn queue_views_worst_first(state: StateAt<'_>, waits: &dyn EwtSource) -> Vec<QueueView> {
-    let mut views: Vec<QueueView> = state
-        .queue_views(state.now())
-        .filter_map(|view| queue_stats(state, waits, view))
-        .collect();
+    let mut views: Vec<QueueView> =
+        state.queue_views(state.now()).filter_map(|view| queue_stats(state, waits, view)).collect();
     sort_worst_first(&mut views);
     views
 }
@@ -179,18 +169,13 @@ pub fn merge_queues(cells: impl IntoIterator<Item = Vec<QueueView>>) -> Vec<Queu
 /// Returns the weighted mean of two `(mean, count)` pairs.
 pub(super) fn weighted_mean(ours: (u64, u64), theirs: (u64, u64)) -> u64 {
     let sum = |(mean, count): (u64, u64)| mean.saturating_mul(count);
-    mean(
-        sum(ours).saturating_add(sum(theirs)),
-        ours.1.saturating_add(theirs.1),
-    )
+    mean(sum(ours).saturating_add(sum(theirs)), ours.1.saturating_add(theirs.1))
 }
 
 /// Merges the averages of the same queue from two cells, weighted by their sample counts.
 fn add_means(sum: &mut QueueView, more: &QueueView) {
-    sum.wait_ms_mean = weighted_mean(
-        (sum.wait_ms_mean, sum.answered),
-        (more.wait_ms_mean, more.answered),
-    );
+    sum.wait_ms_mean =
+        weighted_mean((sum.wait_ms_mean, sum.answered), (more.wait_ms_mean, more.answered));
     sum.first_response_ms_mean = weighted_mean(
         (sum.first_response_ms_mean, sum.first_responses),
         (more.first_response_ms_mean, more.first_responses),
@@ -266,14 +251,9 @@ fn add_queue(sum: &mut QueueView, more: &QueueView) {
     sum.estimated_wait = longer_wait(sum.estimated_wait, more.estimated_wait);
     sum.offer_expiry_spike_ms = sum.offer_expiry_spike_ms.max(more.offer_expiry_spike_ms);
     // One cell may not have applied a pause or resume yet, so the most recent override wins.
-    let last = |view: &QueueView| {
-        view.supervisor_override
-            .as_ref()
-            .map(|steered| steered.wall_ms)
-    };
+    let last = |view: &QueueView| view.supervisor_override.as_ref().map(|steered| steered.wall_ms);
     if last(more) > last(sum) {
-        sum.supervisor_override
-            .clone_from(&more.supervisor_override);
+        sum.supervisor_override.clone_from(&more.supervisor_override);
         sum.paused = more.paused;
     }
     let totals = Totals {
@@ -357,19 +337,14 @@ fn past_service_level(
 /// Merges real-time statistics from several cells. The caller fills in `endpoints`, the node
 /// addresses that clients can connect to.
 pub fn merge_stats(mut cells: Vec<RealtimeStats>) -> RealtimeStats {
-    let agents = cells
-        .iter_mut()
-        .flat_map(|cell| std::mem::take(&mut cell.agents));
+    let agents = cells.iter_mut().flat_map(|cell| std::mem::take(&mut cell.agents));
     let agents = merge_agents(agents);
     if cells.len() == 1 {
         let only = cells.pop().unwrap_or_default();
         return RealtimeStats { agents, ..only };
     }
     let mut sites: BTreeMap<String, SiteView> = BTreeMap::new();
-    for view in cells
-        .iter_mut()
-        .flat_map(|cell| std::mem::take(&mut cell.sites))
-    {
+    for view in cells.iter_mut().flat_map(|cell| std::mem::take(&mut cell.sites)) {
         let site = sites.entry(view.site.clone()).or_default();
         site.site = view.site;
         site.agents += view.agents;
@@ -381,16 +356,11 @@ pub fn merge_stats(mut cells: Vec<RealtimeStats>) -> RealtimeStats {
             site.kpis = Some(merge_kpis(site.kpis.take(), figures));
         }
     }
-    let mut alone: Vec<CellStats> = cells
-        .iter_mut()
-        .flat_map(|cell| std::mem::take(&mut cell.cells))
-        .collect();
+    let mut alone: Vec<CellStats> =
+        cells.iter_mut().flat_map(|cell| std::mem::take(&mut cell.cells)).collect();
     alone.sort_by(|one, other| one.cell.cmp(&other.cell));
     RealtimeStats {
-        missing_cells: cells
-            .iter()
-            .flat_map(|cell| cell.missing_cells.clone())
-            .collect(),
+        missing_cells: cells.iter().flat_map(|cell| cell.missing_cells.clone()).collect(),
         applied_index: cells.iter().map(|cell| cell.applied_index).sum(),
         sites: sites.into_values().collect(),
         cells: alone,
@@ -404,10 +374,7 @@ fn sort_worst_first(views: &mut [QueueView]) {
     // Queues with waiting customers and no ready agent come first. Then sort by the longest wait
     // relative to the service level threshold, by queue length, and finally by name.
     views.sort_by_cached_key(|view| {
-        let threshold_ms = view
-            .service_level
-            .as_ref()
-            .map_or(1, |level| level.threshold_ms.max(1));
+        let threshold_ms = view.service_level.as_ref().map_or(1, |level| level.threshold_ms.max(1));
         let overdue = view.longest_wait_ms.saturating_mul(1_000) / threshold_ms;
         let alone = view.waiting > 0 && view.staffing.is_none_or(|staffing| staffing.ready == 0);
         let order = (Reverse(alone), Reverse(overdue), Reverse(view.waiting));
@@ -424,9 +391,7 @@ pub(crate) fn realtime_stats(
 ) -> RealtimeStats {
     let queues = queue_views_worst_first(state, waits);
     let sites = site_totals(state, &queues);
-    let whole = sites
-        .values()
-        .fold(KpiTotals::default(), |sum, (_, site)| sum.plus(site));
+    let whole = sites.values().fold(KpiTotals::default(), |sum, (_, site)| sum.plus(site));
     let cell = CellStats {
         cell: cell_name.to_owned(),
         applied_index: applied.0,
@@ -452,15 +417,11 @@ pub(crate) fn realtime_stats(
 
 /// Returns the cell's per-site totals, covering the site's customers in all queues and its agents.
 fn site_totals(state: StateAt<'_>, views: &[QueueView]) -> BTreeMap<SiteId, (SiteView, KpiTotals)> {
-    let next_waits = views
-        .iter()
-        .filter_map(|view| Some((view.queue.as_str(), view.estimated_wait?)));
+    let next_waits =
+        views.iter().filter_map(|view| Some((view.queue.as_str(), view.estimated_wait?)));
     let next_waits: BTreeMap<&str, WaitEstimate> = next_waits.collect();
     let mut sites: BTreeMap<SiteId, (SiteView, KpiTotals)> = BTreeMap::new();
-    let known = state
-        .routing_config()
-        .into_iter()
-        .flat_map(|config| config.sites.keys());
+    let known = state.routing_config().into_iter().flat_map(|config| config.sites.keys());
     for site in known {
         sites.entry(site.clone()).or_default();
     }
@@ -526,16 +487,9 @@ mod tests {
             ..Totals::default()
         };
         let level = service_level(&totals, &types::routing_config::ServiceLevel::default());
+        assert_eq!(level.all_basis_points, [8_302, 8_600, 8_113, 8_269, 8_208, 8_190]);
         assert_eq!(
-            level.all_basis_points,
-            [8_302, 8_600, 8_113, 8_269, 8_208, 8_190]
-        );
-        assert_eq!(
-            (
-                level.definition,
-                level.basis_points,
-                level.target_basis_points
-            ),
+            (level.definition, level.basis_points, level.target_basis_points),
             (4, Some(8_269), 8_000)
         );
         assert_eq!(level.threshold_ms, 20_000);
@@ -543,23 +497,15 @@ mod tests {
 
     #[test]
     fn service_level_is_absent_without_data() {
-        let level = service_level(
-            &Totals::default(),
-            &types::routing_config::ServiceLevel::default(),
-        );
-        assert_eq!(
-            (level.basis_points, level.all_basis_points),
-            (None, Vec::new())
-        );
+        let level =
+            service_level(&Totals::default(), &types::routing_config::ServiceLevel::default());
+        assert_eq!((level.basis_points, level.all_basis_points), (None, Vec::new()));
     }
 
     #[test]
     fn report_takes_occupancy_from_the_agents_home_cell() {
         let busy = |used_units| {
-            Some(proto_api::v1::HistoricalOccupancy {
-                used_units,
-                total_units: 48_000,
-            })
+            Some(proto_api::v1::HistoricalOccupancy { used_units, total_units: 48_000 })
         };
         let row = |name: &str, ended, occupancy| ReportRow {
             name: name.to_owned(),
@@ -595,10 +541,7 @@ mod tests {
             };
             past_service_level(&row, &objective).basis_points
         };
-        assert_eq!(
-            level(30_000, Definition::ShortAbandonsExcluded),
-            Some(8_190)
-        );
+        assert_eq!(level(30_000, Definition::ShortAbandonsExcluded), Some(8_190));
         assert_eq!(level(30_000, Definition::LateAbandonsNegative), Some(8_269));
         assert_eq!(level(45_000, Definition::ShortAbandonsExcluded), None);
     }

@@ -35,9 +35,7 @@ pub(crate) fn wrap_up_summary(
     wrap_up: &DetachedWrapUp,
 ) -> ConversationSummary {
     let found = state.conversation(wrap_up.conversation);
-    let current = found
-        .map(|found| summary_at(state, found, 0))
-        .unwrap_or_default();
+    let current = found.map(|found| summary_at(state, found, 0)).unwrap_or_default();
     ConversationSummary {
         conversation_id: wrap_up.conversation.to_string(),
         state: ConversationState::WrapUp.into(),
@@ -103,22 +101,12 @@ pub(crate) fn summary_at(
         customer: found.customer.to_string(),
         customer_display_name: found.display_name.to_string(),
         site: found.site.to_string(),
-        language: found
-            .language
-            .as_ref()
-            .map(ToString::to_string)
-            .unwrap_or_default(),
+        language: found.language.as_ref().map(ToString::to_string).unwrap_or_default(),
         topics: found.topics.iter().map(ToString::to_string).collect(),
-        agent: phase_agent(&found.phase)
-            .map(ToString::to_string)
-            .unwrap_or_default(),
+        agent: phase_agent(&found.phase).map(ToString::to_string).unwrap_or_default(),
         owner_epoch: found.owner_epoch.0,
         age_ms: ended_at.since_ms(found.created_at),
-        waited_ms: if waits {
-            now.since_ms(found.entered_at)
-        } else {
-            0
-        },
+        waited_ms: if waits { now.since_ms(found.entered_at) } else { 0 },
         position: u32::try_from(position).unwrap_or(u32::MAX),
         last_sequence: found.last_sequence().0,
         item_count: found.items.len() as u64,
@@ -147,10 +135,7 @@ pub(crate) fn conversation_state(phase: &Phase) -> ConversationState {
         Phase::Active(_) => ConversationState::Active,
         Phase::OnHold(_) => ConversationState::OnHold,
         Phase::WrapUp(_) => ConversationState::WrapUp,
-        Phase::Closed(Closed {
-            how: Ending::Abandoned { .. },
-            ..
-        }) => ConversationState::Abandoned,
+        Phase::Closed(Closed { how: Ending::Abandoned { .. }, .. }) => ConversationState::Abandoned,
         Phase::Closed(_) => ConversationState::Closed,
     }
 }
@@ -194,9 +179,7 @@ pub(crate) fn agent_summary(state: StateAt<'_>, name: &AgentId) -> Option<AgentS
             view.conversations.len() + view.remote_conversations + agent.wrap_ups.len(),
         )
         .unwrap_or(u32::MAX),
-        not_responding_channels: not_responding
-            .map(|pause| pause.channel.to_string())
-            .collect(),
+        not_responding_channels: not_responding.map(|pause| pause.channel.to_string()).collect(),
         idle_ms: state.now().since_ms(agent.idle_since),
         handled: agent.handled,
         skills: profile
@@ -211,32 +194,20 @@ pub(crate) fn agent_summary(state: StateAt<'_>, name: &AgentId) -> Option<AgentS
             .collect(),
         team: profile.team.clone(),
         pool: profile.pool.name().to_owned(),
-        reassigned_by: moved
-            .map(|moved| moved.supervisor.to_string())
-            .unwrap_or_default(),
-        reassign_reason: moved
-            .map(|moved| moved.reason.to_string())
-            .unwrap_or_default(),
-        status_set_by: set_by
-            .map(|set_by| set_by.supervisor.to_string())
-            .unwrap_or_default(),
-        status_set_reason: set_by
-            .map(|set_by| set_by.reason.to_string())
-            .unwrap_or_default(),
+        reassigned_by: moved.map(|moved| moved.supervisor.to_string()).unwrap_or_default(),
+        reassign_reason: moved.map(|moved| moved.reason.to_string()).unwrap_or_default(),
+        status_set_by: set_by.map(|set_by| set_by.supervisor.to_string()).unwrap_or_default(),
+        status_set_reason: set_by.map(|set_by| set_by.reason.to_string()).unwrap_or_default(),
     })
 }
 
 /// Converts an agent status into its API form.
 fn agent_status(agent_status: &AgentStatus) -> api::AgentStatus {
     match agent_status {
-        AgentStatus::Ready => api::AgentStatus {
-            ready: true,
-            reason: String::new(),
-        },
-        AgentStatus::NotReady { reason } => api::AgentStatus {
-            ready: false,
-            reason: reason.clone(),
-        },
+        AgentStatus::Ready => api::AgentStatus { ready: true, reason: String::new() },
+        AgentStatus::NotReady { reason } => {
+            api::AgentStatus { ready: false, reason: reason.clone() }
+        }
     }
 }
 

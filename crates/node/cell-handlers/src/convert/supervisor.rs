@@ -28,25 +28,19 @@ fn supervisor_id(text: &str) -> Result<StaffId, Refusal> {
 pub fn transfer(request: SupervisorServiceTransferConversationRequest) -> Result<Command, Refusal> {
     use supervisor_service_transfer_conversation_request::Target as To;
     let target = match &request.target {
-        Some(To::ToAgent(agent)) => TransferTarget::Agent(AgentTarget::new(
-            parse_field("to_agent", agent)?,
-            request.wait,
-        )),
+        Some(To::ToAgent(agent)) => {
+            TransferTarget::Agent(AgentTarget::new(parse_field("to_agent", agent)?, request.wait))
+        }
         Some(To::ToSite(_)) => return Err(unresolved_site()),
         Some(To::ToQueue(queue)) => TransferTarget::Queue(parse_field("to_queue", queue)?),
         None => {
-            return Err(field_invalid(
-                "target",
-                "is required: set to_agent, to_queue or to_site",
-            ));
+            return Err(field_invalid("target", "is required: set to_agent, to_queue or to_site"));
         }
     };
     Ok(Command::Transfer(Transfer {
         conversation: validate::conversation(&request.conversation_id)?,
         request_id: validate::parse_request_id(&request.request_id)?,
-        by: Actor::Supervisor {
-            supervisor: supervisor_id(&request.supervisor)?,
-        },
+        by: Actor::Supervisor { supervisor: supervisor_id(&request.supervisor)? },
         target,
         note: Some(Body::plaintext(&request.reason)),
     }))

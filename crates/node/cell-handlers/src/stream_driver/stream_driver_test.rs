@@ -83,9 +83,8 @@ fn server_fault(server_fault: &Mutex<Option<bool>>) -> Option<bool> {
 }
 
 fn indicator() -> StreamRequest {
-    let request = Some(stream_conversation_request::Request::Indicator(
-        SendIndicatorRequest::default(),
-    ));
+    let request =
+        Some(stream_conversation_request::Request::Indicator(SendIndicatorRequest::default()));
     StreamRequest::Message(Box::new(forward_stream_request::Request::Conversation(
         StreamConversationRequest { request },
     )))
@@ -119,10 +118,7 @@ async fn driver(
     let node = TestCell::start().await;
     let actions = InFlightActions::new(node.leader.handle.clone());
     let mut driver = StreamDriver::new(handler, actions, [welcome()], Box::pin(Client(ups)));
-    assert!(matches!(
-        driver.next().await,
-        Some(StreamResponse::Message(_))
-    ));
+    assert!(matches!(driver.next().await, Some(StreamResponse::Message(_))));
     driver
 }
 
@@ -136,10 +132,7 @@ async fn flood_without_responses_yields_to_other_tasks() {
 
 #[tokio::test(start_paused = true)]
 async fn stream_ended_by_leader_sends_reason_last_and_is_a_server_fault() {
-    let handler = CountingHandler {
-        ended: true,
-        ..CountingHandler::default()
-    };
+    let handler = CountingHandler { ended: true, ..CountingHandler::default() };
     let mut served = driver(handler, futures::stream::pending()).await;
     let Some(StreamResponse::Failed(refusal)) = served.next().await else {
         panic!("expected the end reason")
@@ -152,10 +145,7 @@ async fn stream_ended_by_leader_sends_reason_last_and_is_a_server_fault() {
 #[tokio::test(start_paused = true)]
 async fn client_closing_its_side_is_not_a_server_fault() {
     let mut served = driver(CountingHandler::default(), futures::stream::empty()).await;
-    assert!(matches!(
-        served.next().await,
-        Some(StreamResponse::Message(_))
-    ));
+    assert!(matches!(served.next().await, Some(StreamResponse::Message(_))));
     assert_eq!(server_fault(&served.handler.server_fault), Some(false));
     assert!(served.next().await.is_none());
 }
@@ -170,16 +160,10 @@ async fn dropped_stream_takes_fault_from_request_stream() {
 
 #[tokio::test(start_paused = true)]
 async fn requests_are_read_between_backlog_parts() {
-    let handler = CountingHandler {
-        parts: 3,
-        ..CountingHandler::default()
-    };
+    let handler = CountingHandler { parts: 3, ..CountingHandler::default() };
     let mut served = driver(handler, repeat_with(indicator)).await;
     for expected in 1..=3 {
-        assert!(matches!(
-            served.next().await,
-            Some(StreamResponse::Message(_))
-        ));
+        assert!(matches!(served.next().await, Some(StreamResponse::Message(_))));
         assert_eq!(served.handler.asked, expected);
     }
 }

@@ -52,9 +52,7 @@ pub(super) fn next(observed: &MembershipObservation) -> Option<MembershipAction>
         let idle = observed.learners.iter().find(|node| !wanted.contains(node));
         return idle.map(|node| MembershipAction::RemoveLearner(*node));
     }
-    let ready = wanted
-        .difference(voters)
-        .all(|node| observed.caught_up.contains(node));
+    let ready = wanted.difference(voters).all(|node| observed.caught_up.contains(node));
     // Archived conversations must stay readable on a majority of the new voters.
     let caught_up = wanted.intersection(&observed.caught_up).count();
     if !ready || caught_up <= wanted.len() / 2 {
@@ -100,10 +98,7 @@ mod tests {
             is_joint: true,
             ..observed(&[1, 2, 3], &[1, 2, 3], &[], &[1, 2, 3])
         };
-        assert_eq!(
-            next(&left),
-            Some(MembershipAction::SetVoters([1, 2, 3].into()))
-        );
+        assert_eq!(next(&left), Some(MembershipAction::SetVoters([1, 2, 3].into())));
     }
 
     #[test]
@@ -114,10 +109,7 @@ mod tests {
         let behind = observed(&wanted, &[1, 2, 3], &[4], &[1, 2]);
         assert_eq!(next(&behind), None);
         let ready = observed(&wanted, &[1, 2, 3], &[4], &[1, 2, 4]);
-        assert_eq!(
-            next(&ready),
-            Some(MembershipAction::SetVoters(wanted.into()))
-        );
+        assert_eq!(next(&ready), Some(MembershipAction::SetVoters(wanted.into())));
         let old = observed(&wanted, &wanted, &[3], &[1, 2, 4]);
         assert_eq!(next(&old), Some(MembershipAction::RemoveLearner(3)));
         assert_eq!(next(&observed(&wanted, &wanted, &[], &[])), None);
@@ -126,18 +118,11 @@ mod tests {
     #[test]
     fn voters_change_between_five_and_three_in_one_step() {
         let lost = observed(&[1, 2, 3], &[1, 2, 3, 4, 5], &[], &[1, 2, 3, 5]);
-        assert_eq!(
-            next(&lost),
-            Some(MembershipAction::SetVoters([1, 2, 3].into()))
-        );
+        assert_eq!(next(&lost), Some(MembershipAction::SetVoters([1, 2, 3].into())));
         let back = observed(&[1, 2, 3, 4, 5], &[1, 2, 3], &[4], &[1, 2, 3, 4]);
         assert_eq!(next(&back), Some(MembershipAction::AddLearner(5)));
         let waits = observed(&[1, 2, 3, 4, 5], &[1, 2, 3], &[4, 5], &[1, 2, 3, 4]);
-        assert_eq!(
-            next(&waits),
-            None,
-            "both learners must be promoted together"
-        );
+        assert_eq!(next(&waits), None, "both learners must be promoted together");
     }
 
     #[test]
@@ -150,10 +135,7 @@ mod tests {
     fn full_replacement_promotes_new_voters_before_the_leader_transfers() {
         let (new, all) = ([4, 5, 6], [1, 2, 3, 4, 5, 6]);
         let ready = observed(&new, &[1, 2, 3], &new, &all);
-        assert_eq!(
-            next(&ready),
-            Some(MembershipAction::SetVoters([1, 4, 5, 6].into()))
-        );
+        assert_eq!(next(&ready), Some(MembershipAction::SetVoters([1, 4, 5, 6].into())));
         let alongside = observed(&new, &[1, 4, 5, 6], &[2, 3], &all);
         assert_eq!(next(&alongside), Some(MembershipAction::TransferLeadership));
     }

@@ -99,9 +99,7 @@ impl Timeline {
     pub(super) fn start(saved: Option<Saved>, reading: Reading) -> Self {
         let held = saved.filter(|saved| saved.hold_ms > 0);
         let mut timeline = Self {
-            basis: Basis::Unchecked {
-                since_ms: reading.running_ms,
-            },
+            basis: Basis::Unchecked { since_ms: reading.running_ms },
             is_alone: false,
             last_known_ms: saved.map(|saved| saved.now_ms),
             stopped_in_doubt: saved.is_some_and(|saved| saved.is_waiting),
@@ -147,8 +145,7 @@ impl Timeline {
     pub(super) fn compare(&mut self, reading: Reading, peers_ms: &[i64], members: usize) {
         self.is_alone = members <= 1;
         self.machine_origin_ms = reading.machine_ms - reading.running_ms;
-        self.hold
-            .take_if(|hold| reading.running_ms - hold.at_ms >= HOLD_MS);
+        self.hold.take_if(|hold| reading.running_ms - hold.at_ms >= HOLD_MS);
         if self.is_alone {
             return self.compare_alone(reading);
         }
@@ -204,9 +201,7 @@ impl Timeline {
         } else if self.propose(reading, by_ms) >= MAJORITY_WAIT_MS {
             self.last_known_ms = Some(now_ms);
             self.pending = None;
-            self.basis = Basis::Unchecked {
-                since_ms: reading.running_ms,
-            };
+            self.basis = Basis::Unchecked { since_ms: reading.running_ms };
         }
     }
 
@@ -248,10 +243,8 @@ impl Timeline {
     /// Starts a hold, or ends the present one if this jump reverses its cause.
     fn hold_deletion(&mut self, reading: Reading, jump_ms: i64) {
         let by_ms = jump_ms + self.hold.map_or(0, |hold| hold.by_ms);
-        self.hold = (by_ms.abs() > JUMP_MS_MAX).then_some(Step {
-            by_ms,
-            at_ms: reading.running_ms,
-        });
+        self.hold =
+            (by_ms.abs() > JUMP_MS_MAX).then_some(Step { by_ms, at_ms: reading.running_ms });
     }
 
     /// Accepts the machine's clock on an operator's word. Returns false, and changes nothing, if the

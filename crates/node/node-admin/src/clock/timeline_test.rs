@@ -21,10 +21,7 @@ struct Node {
 impl Node {
     /// Starts a node whose clock is right, and lets it make its first comparison.
     fn start(members: usize) -> Self {
-        let reading = Reading {
-            running_ms: 0,
-            machine_ms: START_MS,
-        };
+        let reading = Reading { running_ms: 0, machine_ms: START_MS };
         let mut node = Self {
             timeline: Timeline::start(None, reading),
             true_ms: START_MS,
@@ -38,10 +35,7 @@ impl Node {
     }
 
     fn reading(&self) -> Reading {
-        Reading {
-            running_ms: self.running_ms,
-            machine_ms: self.true_ms + self.error_ms,
-        }
+        Reading { running_ms: self.running_ms, machine_ms: self.true_ms + self.error_ms }
     }
 
     /// Runs for `duration_ms`, with a comparison every second.
@@ -51,8 +45,7 @@ impl Node {
             self.running_ms += SECOND_MS;
             let errors_ms = self.peer_errors_ms.iter();
             let peers_ms = Vec::from_iter(errors_ms.map(|error_ms| self.true_ms + error_ms));
-            self.timeline
-                .compare(self.reading(), &peers_ms, self.members);
+            self.timeline.compare(self.reading(), &peers_ms, self.members);
         }
     }
 

@@ -48,11 +48,7 @@ impl ResettingConn {
                 std::future::pending::<()>().await;
             }
         };
-        Box::new(Self {
-            inner,
-            is_isolated,
-            isolation: Some(Box::pin(isolation)),
-        })
+        Box::new(Self { inner, is_isolated, isolation: Some(Box::pin(isolation)) })
     }
 
     fn check(&self) -> io::Result<()> {
@@ -76,8 +72,7 @@ impl AsyncRead for ResettingConn {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.isolation
-            .take_if(|isolation| isolation.as_mut().poll(context).is_ready());
+        self.isolation.take_if(|isolation| isolation.as_mut().poll(context).is_ready());
         self.check()?;
         Pin::new(&mut self.inner).poll_read(context, buffer)
     }
@@ -131,10 +126,7 @@ mod tests {
             isolation.set(true);
         };
         let (read, ()) = join(served.read_u8(), isolate).await;
-        assert_eq!(
-            read.unwrap_err().kind(),
-            std::io::ErrorKind::ConnectionReset
-        );
+        assert_eq!(read.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
         assert!(served.write_u8(1).await.is_err());
 
         let mut refused = env.network.dial(&address).await.unwrap();

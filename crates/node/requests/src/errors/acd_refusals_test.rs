@@ -8,18 +8,11 @@ use types::routing_config::Residency;
 use super::acd_refusal;
 
 fn conversation() -> ConversationId {
-    ConversationId {
-        cell: CellId(1),
-        index: LogIndex(7),
-    }
+    ConversationId { cell: CellId(1), index: LogIndex(7) }
 }
 
 fn offer_id() -> OfferId {
-    OfferId {
-        cell: CellId(1),
-        agent_cell: CellId(1),
-        n: 3,
-    }
+    OfferId { cell: CellId(1), agent_cell: CellId(1), n: 3 }
 }
 
 fn ana() -> AgentId {
@@ -53,21 +46,10 @@ fn first_cases() -> Vec<Case> {
     let conversation = conversation();
     let text = String::from("come later");
     vec![
+        (Domain::ConversationNotFound { conversation }, R::ConversationNotFound, &["conversation"]),
+        (Domain::ConversationClosed { conversation }, R::ConversationClosed, &["conversation"]),
         (
-            Domain::ConversationNotFound { conversation },
-            R::ConversationNotFound,
-            &["conversation"],
-        ),
-        (
-            Domain::ConversationClosed { conversation },
-            R::ConversationClosed,
-            &["conversation"],
-        ),
-        (
-            Domain::WrongState {
-                conversation,
-                state: "queued",
-            },
+            Domain::WrongState { conversation, state: "queued" },
             R::WrongState,
             &["conversation", "state"],
         ),
@@ -77,24 +59,10 @@ fn first_cases() -> Vec<Case> {
             R::MessageTooLarge,
             &["bytes", "limitBytes"],
         ),
+        (Domain::ScoreOutOfRange { score: 6 }, R::ScoreOutOfRange, &["score"]),
+        (Domain::QueueNotFound { queue: queue.clone() }, R::QueueNotFound, &["queue"]),
         (
-            Domain::ScoreOutOfRange { score: 6 },
-            R::ScoreOutOfRange,
-            &["score"],
-        ),
-        (
-            Domain::QueueNotFound {
-                queue: queue.clone(),
-            },
-            R::QueueNotFound,
-            &["queue"],
-        ),
-        (
-            Domain::QueuePaused {
-                queue: queue.clone(),
-                text: text.clone(),
-                by_config: true,
-            },
+            Domain::QueuePaused { queue: queue.clone(), text: text.clone(), by_config: true },
             R::QueuePaused,
             &["byRoutingConfig", "customerText", "queue"],
         ),
@@ -109,50 +77,15 @@ fn second_cases() -> Vec<Case> {
     let retry_after_ms = 500;
     vec![
         (
-            Domain::QueueFull {
-                queue: queue.clone(),
-                limit: 5,
-                text,
-                retry_after_ms,
-            },
+            Domain::QueueFull { queue: queue.clone(), limit: 5, text, retry_after_ms },
             R::QueueFull,
             &["customerText", "limit", "queue"],
         ),
-        (
-            Domain::AccountNotFound {
-                account: "web".into(),
-            },
-            R::AccountNotFound,
-            &["account"],
-        ),
-        (
-            Domain::AgentNotFound {
-                agent: agent.clone(),
-            },
-            R::AgentNotFound,
-            &["agent"],
-        ),
-        (
-            Domain::AgentNotLoggedIn {
-                agent: agent.clone(),
-            },
-            R::AgentNotLoggedIn,
-            &["agent"],
-        ),
-        (
-            Domain::AgentNotReady {
-                agent: agent.clone(),
-            },
-            R::AgentNotReady,
-            &["agent"],
-        ),
-        (
-            Domain::AgentUnreachable {
-                agent: agent.clone(),
-            },
-            R::AgentUnreachable,
-            &["agent"],
-        ),
+        (Domain::AccountNotFound { account: "web".into() }, R::AccountNotFound, &["account"]),
+        (Domain::AgentNotFound { agent: agent.clone() }, R::AgentNotFound, &["agent"]),
+        (Domain::AgentNotLoggedIn { agent: agent.clone() }, R::AgentNotLoggedIn, &["agent"]),
+        (Domain::AgentNotReady { agent: agent.clone() }, R::AgentNotReady, &["agent"]),
+        (Domain::AgentUnreachable { agent: agent.clone() }, R::AgentUnreachable, &["agent"]),
     ]
 }
 
@@ -163,28 +96,17 @@ fn third_cases() -> Vec<Case> {
     let offer = offer_id();
     vec![
         (
-            Domain::AgentAtCapacity {
-                agent: agent.clone(),
-                free: 0,
-                needed: 25,
-            },
+            Domain::AgentAtCapacity { agent: agent.clone(), free: 0, needed: 25 },
             R::AgentAtCapacity,
             &["agent", "free", "needed"],
         ),
         (
-            Domain::AgentNotSkilled {
-                agent: agent.clone(),
-                queue,
-            },
+            Domain::AgentNotSkilled { agent: agent.clone(), queue },
             R::AgentNotEligible,
             &["agent", "queue"],
         ),
         (
-            Domain::StaleSession {
-                agent: agent.clone(),
-                session: Session(1),
-                current: Session(2),
-            },
+            Domain::StaleSession { agent: agent.clone(), session: Session(1), current: Session(2) },
             R::StaleSession,
             &["agent", "currentSession", "session"],
         ),
@@ -197,11 +119,7 @@ fn third_cases() -> Vec<Case> {
             R::StaleOwnerEpoch,
             &["currentOwnerEpoch", "owner", "ownerEpoch"],
         ),
-        (
-            Domain::OfferNotFound { offer },
-            R::OfferNotFound,
-            &["offer"],
-        ),
+        (Domain::OfferNotFound { offer }, R::OfferNotFound, &["offer"]),
     ]
 }
 
@@ -213,40 +131,23 @@ fn fourth_cases() -> Vec<Case> {
     let retry_after_ms = 500;
     vec![
         (
-            Domain::OfferEnded {
-                offer,
-                outcome: "expired",
-                by: Some(agent.clone()),
-                late_ms: 4,
-            },
+            Domain::OfferEnded { offer, outcome: "expired", by: Some(agent.clone()), late_ms: 4 },
             R::OfferEnded,
             &["by", "lateMs", "offer", "outcome"],
         ),
         (
-            Domain::OfferNotYours {
-                offer,
-                agent: agent.clone(),
-            },
+            Domain::OfferNotYours { offer, agent: agent.clone() },
             R::OfferAgentMismatch,
             &["agent", "offer"],
         ),
         (
-            Domain::RequestIdReused {
-                request_id: RequestId::new("r1").expect("an id"),
-            },
+            Domain::RequestIdReused { request_id: RequestId::new("r1").expect("an id") },
             R::RequestIdReused,
             &["requestId"],
         ),
+        (Domain::TooManyRequests { retry_after_ms }, R::RateLimited, &[]),
         (
-            Domain::TooManyRequests { retry_after_ms },
-            R::RateLimited,
-            &[],
-        ),
-        (
-            Domain::CursorFromTheFuture {
-                given: Sequence(9),
-                last: Sequence(3),
-            },
+            Domain::CursorFromTheFuture { given: Sequence(9), last: Sequence(3) },
             R::CursorOutOfRange,
             &["cursor", "lastSequence"],
         ),
@@ -269,47 +170,24 @@ fn fifth_cases() -> Vec<Case> {
     let retry_after_ms = 500;
     vec![
         (
-            Domain::RoutingConfigBehind {
-                version: 4,
-                retry_after_ms,
-            },
+            Domain::RoutingConfigBehind { version: 4, retry_after_ms },
             R::RoutingConfigBehind,
             &["version"],
         ),
+        (Domain::WrongCell { retry_after_ms }, R::MigrationInProgress, &[]),
+        (Domain::CellFull { limit: 10, retry_after_ms }, R::CellFull, &["limit"]),
         (
-            Domain::WrongCell { retry_after_ms },
-            R::MigrationInProgress,
-            &[],
-        ),
-        (
-            Domain::CellFull {
-                limit: 10,
-                retry_after_ms,
-            },
-            R::CellFull,
-            &["limit"],
-        ),
-        (
-            Domain::WrapUpNotOver {
-                conversation,
-                remaining_ms: 5,
-            },
+            Domain::WrapUpNotOver { conversation, remaining_ms: 5 },
             R::WrapUpTooEarly,
             &["conversation", "remainingMs"],
         ),
         (
-            Domain::NotOwner {
-                agent: agent.clone(),
-                owner: Some(agent),
-            },
+            Domain::NotOwner { agent: agent.clone(), owner: Some(agent) },
             R::NotOwner,
             &["agent", "owner"],
         ),
         (
-            Domain::NotAllowed {
-                actor: "customer",
-                action: "transfer",
-            },
+            Domain::NotAllowed { actor: "customer", action: "transfer" },
             R::NotAllowed,
             &["action", "actor"],
         ),
@@ -320,45 +198,23 @@ fn sixth_cases() -> Vec<Case> {
     use ErrorReason as R;
     let retry_after_ms = 500;
     vec![
+        (Domain::LeaseTooEarly { retry_after_ms }, R::ResourceExhausted, &[]),
         (
-            Domain::LeaseTooEarly { retry_after_ms },
-            R::ResourceExhausted,
-            &[],
-        ),
-        (
-            Domain::FieldTooLong {
-                field: "reason",
-                limit: 128,
-            },
+            Domain::FieldTooLong { field: "reason", limit: 128 },
             R::FieldInvalid,
             &["field", "limit"],
         ),
         (
-            Domain::ArchiveBehind {
-                waiting: 10_000,
-                bytes: 9,
-                retry_after_ms,
-            },
+            Domain::ArchiveBehind { waiting: 10_000, bytes: 9, retry_after_ms },
             R::ArchiveBacklogFull,
             &["bytes", "waiting"],
         ),
         (
-            Domain::JustArchived {
-                conversation: conversation(),
-                retry_after_ms,
-            },
+            Domain::JustArchived { conversation: conversation(), retry_after_ms },
             R::ArchiveUnreachable,
             &["conversation"],
         ),
-        (
-            Domain::ArchiveMismatch {
-                upto: LogIndex(9),
-                count: 1,
-                reported: 2,
-            },
-            R::Internal,
-            &[],
-        ),
+        (Domain::ArchiveMismatch { upto: LogIndex(9), count: 1, reported: 2 }, R::Internal, &[]),
         (
             Domain::QueueAlreadyPaused {
                 queue: billing(),
@@ -369,10 +225,7 @@ fn sixth_cases() -> Vec<Case> {
             &["by", "queue", "why"],
         ),
         (
-            Domain::QueueNotPaused {
-                queue: billing(),
-                by_config: true,
-            },
+            Domain::QueueNotPaused { queue: billing(), by_config: true },
             R::QueueNotPaused,
             &["byRoutingConfig", "queue"],
         ),
@@ -383,10 +236,7 @@ fn seventh_cases() -> Vec<Case> {
     use ErrorReason as R;
     vec![
         (
-            Domain::TooManyRemoteRequests {
-                cell: CellId(2),
-                retry_after_ms: 500,
-            },
+            Domain::TooManyRemoteRequests { cell: CellId(2), retry_after_ms: 500 },
             R::ResourceExhausted,
             &["cell"],
         ),
@@ -409,11 +259,7 @@ fn seventh_cases() -> Vec<Case> {
             &["agent", "residency", "site"],
         ),
         (
-            Domain::ContractFull {
-                agent: ana(),
-                site: SiteId::new("fra").unwrap(),
-                limit: 40,
-            },
+            Domain::ContractFull { agent: ana(), site: SiteId::new("fra").unwrap(), limit: 40 },
             R::AgentAtCapacity,
             &["agent", "limit", "site"],
         ),
@@ -513,10 +359,6 @@ fn every_acd_refusal_has_its_reason_and_metadata() {
 fn transient_refusals_have_a_retry_hint() {
     for (refused, ..) in every_refusal() {
         let waits = format!("{refused:?}").contains("retry_after_ms");
-        assert_eq!(
-            acd_refusal(&refused).retry_after_ms > 0,
-            waits,
-            "{refused:?}"
-        );
+        assert_eq!(acd_refusal(&refused).retry_after_ms > 0, waits, "{refused:?}");
     }
 }

@@ -47,10 +47,9 @@ pub fn acd_refusal(refused: &Domain) -> Refusal {
     match refused {
         Domain::ConversationNotFound { conversation: id } => about(R::ConversationNotFound, id),
         Domain::ConversationClosed { conversation: id } => about(R::ConversationClosed, id),
-        Domain::WrongState {
-            conversation,
-            state,
-        } => about(R::WrongState, conversation).with("state", state),
+        Domain::WrongState { conversation, state } => {
+            about(R::WrongState, conversation).with("state", state)
+        }
         Domain::MessageEmpty
         | Domain::MessageTooLarge { .. }
         | Domain::ScoreOutOfRange { .. }
@@ -81,18 +80,15 @@ pub fn acd_refusal(refused: &Domain) -> Refusal {
         Domain::RequestIdReused { request_id } => {
             build(R::RequestIdReused).with("requestId", request_id)
         }
-        Domain::CursorFromTheFuture { given, last } => build(R::CursorOutOfRange)
-            .with("cursor", given)
-            .with("lastSequence", last),
-        Domain::WrapUpNotOver {
-            conversation,
-            remaining_ms,
-        } => build(R::WrapUpTooEarly)
+        Domain::CursorFromTheFuture { given, last } => {
+            build(R::CursorOutOfRange).with("cursor", given).with("lastSequence", last)
+        }
+        Domain::WrapUpNotOver { conversation, remaining_ms } => build(R::WrapUpTooEarly)
             .with("conversation", conversation)
             .with("remainingMs", remaining_ms),
-        Domain::NotAllowed { actor, action } => not_allowed(refused)
-            .with("actor", actor)
-            .with("action", action),
+        Domain::NotAllowed { actor, action } => {
+            not_allowed(refused).with("actor", actor).with("action", action)
+        }
         Domain::TooManyRequests { .. }
         | Domain::MachineDefect { .. }
         | Domain::RoutingConfigBehind { .. }
@@ -113,27 +109,22 @@ fn content_refusal(refused: &Domain) -> Refusal {
     let build = |reason| refusal(reason, refused.to_string());
     match refused {
         Domain::MessageEmpty => build(R::MessageEmpty),
-        Domain::MessageTooLarge { bytes, limit } => build(R::MessageTooLarge)
-            .with("bytes", bytes)
-            .with("limitBytes", limit),
+        Domain::MessageTooLarge { bytes, limit } => {
+            build(R::MessageTooLarge).with("bytes", bytes).with("limitBytes", limit)
+        }
         Domain::ScoreOutOfRange { score } => build(R::ScoreOutOfRange).with("score", score),
-        Domain::TeamOrSkillNotFound { kind, name, .. } => build(R::FieldInvalid)
-            .with("field", kind)
-            .with("name", name),
-        Domain::ConversationFull {
-            conversation,
-            limit_entries,
-            limit_bytes,
-        } => refusal(
-            R::ConversationFull,
-            format!("{refused}; close it and open a new one"),
-        )
-        .with("conversation", conversation)
-        .with("limitEntries", limit_entries)
-        .with("limitBytes", limit_bytes),
-        Domain::FieldTooLong { field, limit } => build(R::FieldInvalid)
-            .with("field", field)
-            .with("limit", limit),
+        Domain::TeamOrSkillNotFound { kind, name, .. } => {
+            build(R::FieldInvalid).with("field", kind).with("name", name)
+        }
+        Domain::ConversationFull { conversation, limit_entries, limit_bytes } => {
+            refusal(R::ConversationFull, format!("{refused}; close it and open a new one"))
+                .with("conversation", conversation)
+                .with("limitEntries", limit_entries)
+                .with("limitBytes", limit_bytes)
+        }
+        Domain::FieldTooLong { field, limit } => {
+            build(R::FieldInvalid).with("field", field).with("limit", limit)
+        }
         _ => build(R::Internal),
     }
 }
@@ -148,35 +139,20 @@ fn not_allowed(refused: &Domain) -> Refusal {
 fn queue(refused: &Domain) -> Refusal {
     let build = |reason| refusal(reason, refused.to_string());
     match refused {
-        Domain::QueuePaused {
-            queue,
-            text,
-            by_config,
-        } => build(R::QueuePaused)
+        Domain::QueuePaused { queue, text, by_config } => build(R::QueuePaused)
             .with("queue", queue)
             .with(CUSTOMER_TEXT_KEY, text)
             .with("byRoutingConfig", by_config),
-        Domain::QueueClosed {
-            queue,
-            opens_wall_ms,
-            text,
-        } => build(R::QueueClosed)
+        Domain::QueueClosed { queue, opens_wall_ms, text } => build(R::QueueClosed)
             .with("queue", queue)
             .with("opensWallMs", opens_wall_ms)
             .with(CUSTOMER_TEXT_KEY, text),
-        Domain::QueueAlreadyPaused {
-            queue,
-            by,
-            reason: why,
-        } => {
+        Domain::QueueAlreadyPaused { queue, by, reason: why } => {
             let message = match why.as_str() {
                 "" => refused.to_string(),
                 why => format!("{refused}: {why}"),
             };
-            refusal(R::QueuePaused, message)
-                .with("queue", queue)
-                .with("by", by)
-                .with("why", why)
+            refusal(R::QueuePaused, message).with("queue", queue).with("by", by).with("why", why)
         }
         Domain::QueueNotPaused { queue, by_config } => {
             let message = match by_config {
@@ -190,12 +166,7 @@ fn queue(refused: &Domain) -> Refusal {
                 .with("queue", queue)
                 .with("byRoutingConfig", by_config)
         }
-        Domain::QueueFull {
-            queue,
-            limit,
-            text,
-            retry_after_ms,
-        } => build(R::QueueFull)
+        Domain::QueueFull { queue, limit, text, retry_after_ms } => build(R::QueueFull)
             .with("queue", queue)
             .with("limit", limit)
             .with(CUSTOMER_TEXT_KEY, text)
@@ -213,29 +184,19 @@ fn agent(refused: &Domain) -> Refusal {
         Domain::AgentNotLoggedIn { agent } => build(R::AgentNotLoggedIn).with("agent", agent),
         Domain::AgentNotReady { agent } => build(R::AgentNotReady).with("agent", agent),
         Domain::AgentUnreachable { agent } => build(R::AgentUnreachable).with("agent", agent),
-        Domain::AgentAtCapacity {
-            agent,
-            free,
-            needed,
-        } => build(R::AgentAtCapacity)
-            .with("agent", agent)
-            .with("free", free)
-            .with("needed", needed),
-        Domain::AgentNotSkilled { agent, queue } => build(R::AgentNotEligible)
-            .with("agent", agent)
-            .with("queue", queue),
-        Domain::AgentOutsideResidency {
-            agent,
-            site,
-            residency,
-        } => build(R::AgentNotEligible)
+        Domain::AgentAtCapacity { agent, free, needed } => {
+            build(R::AgentAtCapacity).with("agent", agent).with("free", free).with("needed", needed)
+        }
+        Domain::AgentNotSkilled { agent, queue } => {
+            build(R::AgentNotEligible).with("agent", agent).with("queue", queue)
+        }
+        Domain::AgentOutsideResidency { agent, site, residency } => build(R::AgentNotEligible)
             .with("agent", agent)
             .with("site", site)
             .with("residency", residency),
-        Domain::ContractFull { agent, site, limit } => build(R::AgentAtCapacity)
-            .with("agent", agent)
-            .with("site", site)
-            .with("limit", limit),
+        Domain::ContractFull { agent, site, limit } => {
+            build(R::AgentAtCapacity).with("agent", agent).with("site", site).with("limit", limit)
+        }
         _ => build(R::Internal),
     }
 }
@@ -245,22 +206,12 @@ fn agent(refused: &Domain) -> Refusal {
 fn fencing_refusal(refused: &Domain) -> Refusal {
     let build = |reason| refusal(reason, refused.to_string());
     match refused {
-        Domain::StaleSession {
-            agent,
-            session,
-            current,
-        } => build(R::StaleSession)
+        Domain::StaleSession { agent, session, current } => build(R::StaleSession)
             .with("agent", agent)
             .with("session", session)
             .with("currentSession", current),
-        Domain::StaleOwnerEpoch {
-            given,
-            current,
-            owner,
-        } => with_optional(
-            build(R::StaleOwnerEpoch)
-                .with("ownerEpoch", given)
-                .with("currentOwnerEpoch", current),
+        Domain::StaleOwnerEpoch { given, current, owner } => with_optional(
+            build(R::StaleOwnerEpoch).with("ownerEpoch", given).with("currentOwnerEpoch", current),
             "owner",
             owner.as_ref(),
         ),
@@ -284,12 +235,7 @@ fn offer(refused: &Domain) -> Refusal {
     let build = |reason| refusal(reason, refused.to_string());
     match refused {
         Domain::OfferNotFound { offer } => build(R::OfferNotFound).with("offer", offer),
-        Domain::OfferEnded {
-            offer,
-            outcome,
-            by,
-            late_ms,
-        } => with_optional(
+        Domain::OfferEnded { offer, outcome, by, late_ms } => with_optional(
             build(R::OfferEnded)
                 .with("offer", offer)
                 .with("outcome", outcome)
@@ -297,9 +243,9 @@ fn offer(refused: &Domain) -> Refusal {
             "by",
             by.as_ref(),
         ),
-        Domain::OfferNotYours { offer, agent } => build(R::OfferAgentMismatch)
-            .with("offer", offer)
-            .with("agent", agent),
+        Domain::OfferNotYours { offer, agent } => {
+            build(R::OfferAgentMismatch).with("offer", offer).with("agent", agent)
+        }
         _ => build(R::Internal),
     }
 }
@@ -310,42 +256,32 @@ fn transient_refusal(refused: &Domain) -> Refusal {
     let build = |reason, after_ms: u64| refusal(reason, refused.to_string()).retry(after_ms.max(1));
     match refused {
         Domain::TooManyRequests { retry_after_ms } => build(R::RateLimited, *retry_after_ms),
-        Domain::MachineDefect {
-            conversation,
-            index,
-            retry_after_ms,
-        } => with_optional(
+        Domain::MachineDefect { conversation, index, retry_after_ms } => with_optional(
             build(R::StateMachineFault, *retry_after_ms).with("logIndex", index),
             "conversation",
             conversation.as_ref(),
         ),
-        Domain::RoutingConfigBehind {
-            version,
-            retry_after_ms,
-        } => build(R::RoutingConfigBehind, *retry_after_ms).with("version", version),
+        Domain::RoutingConfigBehind { version, retry_after_ms } => {
+            build(R::RoutingConfigBehind, *retry_after_ms).with("version", version)
+        }
         Domain::WrongCell { retry_after_ms } => build(R::MigrationInProgress, *retry_after_ms),
-        Domain::CellFull {
-            limit,
-            retry_after_ms,
-        } => build(R::CellFull, *retry_after_ms).with("limit", limit),
-        Domain::ArchiveBehind {
-            waiting,
-            bytes,
-            retry_after_ms,
-        } => build(R::ArchiveBacklogFull, *retry_after_ms)
-            .with("waiting", waiting)
-            .with("bytes", bytes),
+        Domain::CellFull { limit, retry_after_ms } => {
+            build(R::CellFull, *retry_after_ms).with("limit", limit)
+        }
+        Domain::ArchiveBehind { waiting, bytes, retry_after_ms } => {
+            build(R::ArchiveBacklogFull, *retry_after_ms)
+                .with("waiting", waiting)
+                .with("bytes", bytes)
+        }
         // The conversation was archived while the action was in flight. A retry finds it in the
         // archive.
-        Domain::JustArchived {
-            conversation,
-            retry_after_ms,
-        } => build(R::ArchiveUnreachable, *retry_after_ms).with("conversation", conversation),
+        Domain::JustArchived { conversation, retry_after_ms } => {
+            build(R::ArchiveUnreachable, *retry_after_ms).with("conversation", conversation)
+        }
         Domain::LeaseTooEarly { retry_after_ms } => build(R::ResourceExhausted, *retry_after_ms),
-        Domain::TooManyRemoteRequests {
-            cell,
-            retry_after_ms,
-        } => build(R::ResourceExhausted, *retry_after_ms).with("cell", cell),
+        Domain::TooManyRemoteRequests { cell, retry_after_ms } => {
+            build(R::ResourceExhausted, *retry_after_ms).with("cell", cell)
+        }
         _ => build(R::Internal, 0),
     }
 }

@@ -49,9 +49,7 @@ pub fn for_customer(mut refusal: Refusal) -> Refusal {
         _ => "the request could not be completed",
     };
     message.clone_into(&mut refusal.message);
-    refusal
-        .metadata
-        .retain(|key, _| CUSTOMER_KEYS.contains(&key.as_str()));
+    refusal.metadata.retain(|key, _| CUSTOMER_KEYS.contains(&key.as_str()));
     refusal
 }
 

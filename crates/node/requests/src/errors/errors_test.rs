@@ -10,9 +10,7 @@ use super::*;
 /// Returns every `ErrorReason` by counting up from 0. Asserts that `NODE_UNREACHABLE` is included,
 /// so that a gap in the numbering does not silently shorten the list.
 fn reasons() -> Vec<ErrorReason> {
-    let all: Vec<_> = (0..1_000)
-        .map_while(|number| ErrorReason::try_from(number).ok())
-        .collect();
+    let all: Vec<_> = (0..1_000).map_while(|number| ErrorReason::try_from(number).ok()).collect();
     assert!(all.contains(&ErrorReason::NodeUnreachable));
     all
 }
@@ -22,15 +20,8 @@ fn every_reason_has_a_code_and_a_valid_error_info_name() {
     for reason in reasons() {
         assert_ne!(code(reason), Code::Ok, "{reason:?}");
         let text = reason_text(reason);
-        assert!(
-            text.len() <= 63 && !text.starts_with("ERROR_REASON"),
-            "{text}"
-        );
-        assert!(
-            text.bytes()
-                .all(|byte| byte.is_ascii_uppercase() || byte == b'_'),
-            "{text}"
-        );
+        assert!(text.len() <= 63 && !text.starts_with("ERROR_REASON"), "{text}");
+        assert!(text.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_'), "{text}");
     }
 }
 
@@ -48,29 +39,19 @@ fn unavailable_means_definitely_not_applied() {
         R::NodeUnreachable,
     ];
     for reason in reasons() {
-        assert_eq!(
-            code(reason) == Code::Unavailable,
-            failed.contains(&reason),
-            "{reason:?}"
-        );
+        assert_eq!(code(reason) == Code::Unavailable, failed.contains(&reason), "{reason:?}");
     }
     assert_eq!(code(R::OutcomeUnknown), Code::Unknown);
 }
 
 #[test]
 fn a_status_carries_one_error_info_and_a_retry_hint() {
-    let refusal = Refusal {
-        retry_after_ms: 250,
-        ..message_too_large(70_000, 65_536)
-    };
+    let refusal = Refusal { retry_after_ms: 250, ..message_too_large(70_000, 65_536) };
     let status = status(refusal);
     assert_eq!(status.code(), Code::InvalidArgument);
     let details = status.get_error_details();
     let info = details.error_info().expect("an ErrorInfo");
-    assert_eq!(
-        (info.reason.as_str(), info.domain.as_str()),
-        ("MESSAGE_TOO_LARGE", "antiphon")
-    );
+    assert_eq!((info.reason.as_str(), info.domain.as_str()), ("MESSAGE_TOO_LARGE", "antiphon"));
     assert_eq!(info.metadata["limitBytes"], "65536");
     let retry = details.retry_info().expect("a RetryInfo").retry_delay;
     assert_eq!(retry, Some(std::time::Duration::from_millis(250)));
@@ -91,17 +72,11 @@ fn action_errors_map_to_expected_reasons() {
         (CellActionError::NotLeader { leader: Some(2) }, R::NotLeader),
         (CellActionError::QuorumLost, R::QuorumLost),
         (CellActionError::OutcomeUnknown, R::OutcomeUnknown),
-        (
-            CellActionError::Exhausted { retry_after_ms: 5 },
-            R::ResourceExhausted,
-        ),
+        (CellActionError::Exhausted { retry_after_ms: 5 }, R::ResourceExhausted),
         (CellActionError::DiskFull, R::ResourceExhausted),
         (CellActionError::Stopped, R::NotLeader),
         (CellActionError::Lost { conversation }, R::ConversationLost),
-        (
-            CellActionError::Refused(Domain::MessageEmpty),
-            R::MessageEmpty,
-        ),
+        (CellActionError::Refused(Domain::MessageEmpty), R::MessageEmpty),
     ];
     for (failure, reason) in failures {
         let refusal = action_error(&failure);
@@ -118,9 +93,6 @@ fn action_errors_map_to_expected_reasons() {
 
 #[test]
 fn business_rule_refusal_is_not_a_permission_error() {
-    let refused = acd_refusal(&Domain::NotAllowed {
-        actor: "customer",
-        action: "rate twice",
-    });
+    let refused = acd_refusal(&Domain::NotAllowed { actor: "customer", action: "rate twice" });
     assert_eq!(status(refused).code(), tonic::Code::FailedPrecondition);
 }

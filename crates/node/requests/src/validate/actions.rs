@@ -43,21 +43,18 @@ pub fn action_fields(request: &Request) -> ActionFields<'_> {
         Request::AckOffer(action) => of!(action, agent, offer_id),
         Request::Accept(action) => of!(action, agent, request_id, offer_id),
         Request::Decline(action) => of!(action, agent, request_id, offer_id),
-        Request::Reply(action) => ActionFields {
-            draft: &action.text,
-            ..of!(action, agent, request_id, conversation_id)
-        },
-        Request::Note(action) => ActionFields {
-            draft: &action.text,
-            ..of!(action, agent, request_id, conversation_id)
-        },
+        Request::Reply(action) => {
+            ActionFields { draft: &action.text, ..of!(action, agent, request_id, conversation_id) }
+        }
+        Request::Note(action) => {
+            ActionFields { draft: &action.text, ..of!(action, agent, request_id, conversation_id) }
+        }
         Request::Indicator(action) => of!(action, agent, conversation_id),
         Request::Hold(action) => of!(action, agent, request_id, conversation_id),
         Request::Resume(action) => of!(action, agent, request_id, conversation_id),
-        Request::Transfer(action) => ActionFields {
-            draft: &action.note,
-            ..of!(action, agent, request_id, conversation_id)
-        },
+        Request::Transfer(action) => {
+            ActionFields { draft: &action.note, ..of!(action, agent, request_id, conversation_id) }
+        }
         Request::Close(action) => of!(action, agent, request_id, conversation_id),
         Request::FinishWrapUp(action) => of!(action, agent, request_id, conversation_id),
         Request::SetStatus(action) => of!(action, agent, request_id),
@@ -71,9 +68,7 @@ pub fn action_fields(request: &Request) -> ActionFields<'_> {
 pub fn target_cell(request: &Request) -> Option<CellId> {
     let fields = action_fields(request);
     let of_conversation = conversation(fields.conversation_id).map(|id| id.cell);
-    of_conversation
-        .or_else(|_| offer(fields.offer_id).map(|id| id.cell))
-        .ok()
+    of_conversation.or_else(|_| offer(fields.offer_id).map(|id| id.cell)).ok()
 }
 
 /// Validates an agent action on a stream. The `agent` and `session` fields may be omitted, but a
@@ -107,10 +102,7 @@ pub fn unary_action(request: &Request) -> Result<(), Refusal> {
 
 fn action_content(request: &Request) -> Result<(), Refusal> {
     let fields = action_fields(request);
-    if !matches!(
-        request,
-        Request::Heartbeat(_) | Request::AckOffer(_) | Request::Indicator(_)
-    ) {
+    if !matches!(request, Request::Heartbeat(_) | Request::AckOffer(_) | Request::Indicator(_)) {
         request_id(fields.request_id)?;
     }
     name_or_empty("agent", fields.agent)?;
@@ -162,10 +154,7 @@ fn transfer(action: &proto_api::v1::TransferConversationRequest) -> Result<(), R
         Some(Target::ToAgent(agent)) => name("to_agent", agent),
         Some(Target::ToSite(site)) => name("to_site", site),
         Some(Target::ToQueue(queue)) => name("to_queue", queue),
-        None => Err(field_invalid(
-            "target",
-            "is required: set to_agent, to_queue or to_site",
-        )),
+        None => Err(field_invalid("target", "is required: set to_agent, to_queue or to_site")),
     }
 }
 

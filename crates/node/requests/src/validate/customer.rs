@@ -19,11 +19,7 @@ pub fn open(request: &OpenRequest) -> Result<(), Refusal> {
     request_id(&request.request_id)?;
     name("account", &request.account)?;
     customer_id(&request.customer)?;
-    max_bytes(
-        "display_name",
-        &request.display_name,
-        limits::SHORT_BYTES_MAX,
-    )?;
+    max_bytes("display_name", &request.display_name, limits::SHORT_BYTES_MAX)?;
     name_or_empty("queue", &request.queue)?;
     name_or_empty("agent", &request.agent)?;
     name_or_empty("language", &request.language)?;
@@ -33,11 +29,7 @@ pub fn open(request: &OpenRequest) -> Result<(), Refusal> {
     for topic in &request.topics {
         name("topics", topic)?;
     }
-    max_entries(
-        "attributes",
-        request.attributes.len(),
-        limits::ATTRIBUTES_MAX,
-    )?;
+    max_entries("attributes", request.attributes.len(), limits::ATTRIBUTES_MAX)?;
     for attribute in &request.attributes {
         name("attributes", &attribute.name)?;
         name("attributes", &attribute.value)?;

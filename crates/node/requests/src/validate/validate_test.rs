@@ -16,11 +16,7 @@ fn refused<T: std::fmt::Debug>(result: Result<T, Refusal>) -> (ErrorReason, Stri
 }
 
 fn a_send(text: &str) -> SendRequest {
-    SendRequest {
-        request_id: "r1".into(),
-        text: text.into(),
-        ..SendRequest::default()
-    }
+    SendRequest { request_id: "r1".into(), text: text.into(), ..SendRequest::default() }
 }
 
 fn an_open() -> OpenRequest {
@@ -42,10 +38,7 @@ fn ids_in_the_control_group_are_not_found() {
 
 #[test]
 fn an_empty_message_is_refused() {
-    assert_eq!(
-        refused(customer::send(&a_send(""))).0,
-        ErrorReason::MessageEmpty
-    );
+    assert_eq!(refused(customer::send(&a_send(""))).0, ErrorReason::MessageEmpty);
 }
 
 #[test]
@@ -60,11 +53,8 @@ fn a_message_over_64_kib_is_refused_with_its_size_and_the_limit() {
 #[test]
 fn missing_or_malformed_request_id_names_the_field() {
     for id in ["", "a b", "\u{e4}", &"x".repeat(37)] {
-        let request = SendRequest {
-            request_id: id.into(),
-            text: "hi".into(),
-            ..SendRequest::default()
-        };
+        let request =
+            SendRequest { request_id: id.into(), text: "hi".into(), ..SendRequest::default() };
         assert_eq!(
             refused(customer::send(&request)),
             (ErrorReason::FieldInvalid, "request_id".into()),
@@ -76,26 +66,14 @@ fn missing_or_malformed_request_id_names_the_field() {
 #[test]
 fn open_requires_account_and_customer_and_limits_topics() {
     assert_eq!(customer::open(&an_open()), Ok(()));
-    let unnamed = OpenRequest {
-        customer: String::new(),
-        ..an_open()
-    };
+    let unnamed = OpenRequest { customer: String::new(), ..an_open() };
     assert_eq!(refused(customer::open(&unnamed)).1, "customer");
-    let nowhere = OpenRequest {
-        account: "a\n".into(),
-        ..an_open()
-    };
+    let nowhere = OpenRequest { account: "a\n".into(), ..an_open() };
     assert_eq!(refused(customer::open(&nowhere)).1, "account");
-    let chatty = OpenRequest {
-        topics: vec!["t".into(); 17],
-        ..an_open()
-    };
+    let chatty = OpenRequest { topics: vec!["t".into(); 17], ..an_open() };
     assert_eq!(refused(customer::open(&chatty)).1, "topics");
     let elsewhere = OpenRequest {
-        attributes: vec![CustomerAttribute {
-            name: "region".into(),
-            value: "fra".into(),
-        }],
+        attributes: vec![CustomerAttribute { name: "region".into(), value: "fra".into() }],
         topics: Vec::new(),
         ..chatty
     };
@@ -105,24 +83,14 @@ fn open_requires_account_and_customer_and_limits_topics() {
 #[test]
 fn a_score_outside_1_to_5_is_refused() {
     for score in [0, 6] {
-        let request = RateRequest {
-            request_id: "r1".into(),
-            score,
-            ..RateRequest::default()
-        };
-        assert_eq!(
-            refused(customer::rate(&request)).0,
-            ErrorReason::ScoreOutOfRange
-        );
+        let request = RateRequest { request_id: "r1".into(), score, ..RateRequest::default() };
+        assert_eq!(refused(customer::rate(&request)).0, ErrorReason::ScoreOutOfRange);
     }
 }
 
 #[test]
 fn malformed_ids_name_the_field() {
-    assert_eq!(
-        refused(conversation("17")),
-        (ErrorReason::FieldInvalid, "conversation_id".into())
-    );
+    assert_eq!(refused(conversation("17")), (ErrorReason::FieldInvalid, "conversation_id".into()));
     let accept = AcceptOfferRequest {
         request_id: "r1".into(),
         offer_id: "c1-2".into(),
@@ -136,11 +104,8 @@ fn malformed_ids_name_the_field() {
 
 #[test]
 fn action_fields_include_the_draft_text() {
-    let reply = ReplyRequest {
-        request_id: "r1".into(),
-        text: "hello".into(),
-        ..ReplyRequest::default()
-    };
+    let reply =
+        ReplyRequest { request_id: "r1".into(), text: "hello".into(), ..ReplyRequest::default() };
     assert_eq!(action_fields(&Request::Reply(reply)).draft, "hello");
 }
 
@@ -154,14 +119,8 @@ fn supervisor_action_requires_supervisor_name() {
         reason: "maintenance".into(),
     };
     assert_eq!(supervisor::pause(&pause), Ok(()));
-    let anonymous = PauseQueueRequest {
-        supervisor: String::new(),
-        ..pause.clone()
-    };
-    assert_eq!(
-        refused(supervisor::pause(&anonymous)),
-        (FieldInvalid, "supervisor".into())
-    );
+    let anonymous = PauseQueueRequest { supervisor: String::new(), ..pause.clone() };
+    assert_eq!(refused(supervisor::pause(&anonymous)), (FieldInvalid, "supervisor".into()));
 }
 
 macro_rules! action {
@@ -187,14 +146,7 @@ fn conversation_actions(reason: &str) -> [NamedResult; 5] {
     let id = || "c1-7".to_owned();
     let to = Some(Target::ToAgent("ana".into()));
     [
-        action!(
-            "end",
-            supervisor::end,
-            reason,
-            EndConversationRequest {
-                conversation_id: id()
-            }
-        ),
+        action!("end", supervisor::end, reason, EndConversationRequest { conversation_id: id() }),
         action!(
             "transfer",
             supervisor::transfer,
@@ -209,27 +161,19 @@ fn conversation_actions(reason: &str) -> [NamedResult; 5] {
             "requeue",
             supervisor::requeue,
             reason,
-            RequeueConversationRequest {
-                conversation_id: id()
-            }
+            RequeueConversationRequest { conversation_id: id() }
         ),
         action!(
             "assign",
             supervisor::assign,
             reason,
-            AssignConversationRequest {
-                conversation_id: id(),
-                agent: "ana".into(),
-                wait: false
-            }
+            AssignConversationRequest { conversation_id: id(), agent: "ana".into(), wait: false }
         ),
         action!(
             "release",
             supervisor::unquarantine,
             reason,
-            UnquarantineConversationRequest {
-                conversation_id: id()
-            }
+            UnquarantineConversationRequest { conversation_id: id() }
         ),
     ]
 }
@@ -245,19 +189,13 @@ fn other_actions(reason: &str) -> [NamedResult; 6] {
             "set not ready",
             supervisor::set_agent_status,
             reason,
-            SetAgentStatusRequest {
-                agent: "ana".into(),
-                status: intent(false)
-            }
+            SetAgentStatusRequest { agent: "ana".into(), status: intent(false) }
         ),
         action!(
             "set ready",
             supervisor::set_agent_status,
             reason,
-            SetAgentStatusRequest {
-                agent: "ana".into(),
-                status: intent(true)
-            }
+            SetAgentStatusRequest { agent: "ana".into(), status: intent(true) }
         ),
         action!(
             "reassign agent",
@@ -270,30 +208,14 @@ fn other_actions(reason: &str) -> [NamedResult; 6] {
                 skills: [("refunds".to_owned(), 5)].into()
             }
         ),
-        action!(
-            "pause",
-            supervisor::pause,
-            reason,
-            PauseQueueRequest {
-                queue: "sales".into()
-            }
-        ),
-        action!(
-            "resume",
-            supervisor::resume,
-            reason,
-            ResumeQueueRequest {
-                queue: "sales".into()
-            }
-        ),
+        action!("pause", supervisor::pause, reason, PauseQueueRequest { queue: "sales".into() }),
+        action!("resume", supervisor::resume, reason, ResumeQueueRequest { queue: "sales".into() }),
         ("skip", supervisor::audit_reason(reason)),
     ]
 }
 
 fn actions_with_reason(reason: &str) -> impl Iterator<Item = NamedResult> {
-    conversation_actions(reason)
-        .into_iter()
-        .chain(other_actions(reason))
+    conversation_actions(reason).into_iter().chain(other_actions(reason))
 }
 
 #[test]
@@ -339,15 +261,9 @@ fn set_status_requires_status_and_transfer_requires_target() {
         status: None,
         reason: "asked for".into(),
     };
-    assert_eq!(
-        refused(supervisor::set_agent_status(&set)),
-        (FieldInvalid, "status".into())
-    );
+    assert_eq!(refused(supervisor::set_agent_status(&set)), (FieldInvalid, "status".into()));
     let not_ready = |reason: &str| SetAgentStatusRequest {
-        status: Some(AgentStatus {
-            ready: false,
-            reason: reason.into(),
-        }),
+        status: Some(AgentStatus { ready: false, reason: reason.into() }),
         ..set.clone()
     };
     assert_eq!(supervisor::set_agent_status(&not_ready("tea")), Ok(()));
@@ -363,21 +279,11 @@ fn set_status_requires_status_and_transfer_requires_target() {
         reason: "speaks Chinese".into(),
         ..Default::default()
     };
-    assert_eq!(
-        refused(supervisor::transfer(&transfer)),
-        (FieldInvalid, "target".into())
-    );
+    assert_eq!(refused(supervisor::transfer(&transfer)), (FieldInvalid, "target".into()));
 }
 
-const BLANK: [&str; 7] = [
-    " ",
-    "\n\t\u{a0}",
-    "\u{200b}\u{200d}",
-    "\u{3164}",
-    "\u{2800}",
-    "\u{fe0f}\u{e0020}",
-    "\0",
-];
+const BLANK: [&str; 7] =
+    [" ", "\n\t\u{a0}", "\u{200b}\u{200d}", "\u{3164}", "\u{2800}", "\u{fe0f}\u{e0020}", "\0"];
 
 #[test]
 fn blank_text_is_refused_in_every_kind_of_message() {
@@ -394,10 +300,7 @@ fn blank_text_is_refused_in_every_kind_of_message() {
         };
     }
     for text in BLANK {
-        let first = OpenRequest {
-            text: text.into(),
-            ..an_open()
-        };
+        let first = OpenRequest { text: text.into(), ..an_open() };
         for outcome in [
             customer::open(&first),
             customer::send(&a_send(text)),

@@ -35,10 +35,7 @@ fn texts(spool_store: &SpoolStore) -> Vec<Vec<String>> {
         None => record.open.clone().unwrap().text,
     };
     let customers = spool_store.by_customer();
-    customers
-        .iter()
-        .map(|record| record.iter().map(text).collect())
-        .collect()
+    customers.iter().map(|record| record.iter().map(text).collect()).collect()
 }
 
 #[tokio::test]
@@ -50,11 +47,7 @@ async fn messages_survive_a_restart_in_order_until_removed() {
         let record = message(conversation, id, &format!("{conversation}{id}"));
         spool_store.insert(record).await.unwrap();
     }
-    assert_eq!(
-        spool_store.pending_count(),
-        3,
-        "a duplicate should be stored once"
-    );
+    assert_eq!(spool_store.pending_count(), 3, "a duplicate should be stored once");
     let reused = spool_store.insert(message("b", "1", "other words")).await;
     assert!(matches!(reused, Err(SpoolError::IdReused)));
     let spool_store = SpoolStore::open(&env, dir).await.unwrap();
@@ -75,19 +68,10 @@ async fn opening_message_precedes_later_messages_and_is_deduplicated() {
         principal: None,
     };
     spool_store.insert(first("hello")).await.unwrap();
-    spool_store
-        .insert(message("ben", "1", "of ben"))
-        .await
-        .unwrap();
-    spool_store
-        .insert(message("ann", "2", "and more"))
-        .await
-        .unwrap();
+    spool_store.insert(message("ben", "1", "of ben")).await.unwrap();
+    spool_store.insert(message("ann", "2", "and more")).await.unwrap();
     spool_store.insert(first("hello")).await.unwrap();
-    assert_eq!(
-        texts(&spool_store),
-        [vec!["hello", "and more"], vec!["of ben"]]
-    );
+    assert_eq!(texts(&spool_store), [vec!["hello", "and more"], vec!["of ben"]]);
     let reused = spool_store.insert(first("other words")).await;
     assert!(matches!(reused, Err(SpoolError::IdReused)));
 }
@@ -107,10 +91,7 @@ async fn message_resent_with_another_device_id_is_deduplicated() {
     }
     assert_eq!(spool_store.pending_count(), 1);
     let writer = spool_store.conversation_customer("c1-7").unwrap();
-    assert_eq!(
-        spool_store.customer_messages((&writer.0, &writer.1)).len(),
-        1
-    );
+    assert_eq!(spool_store.customer_messages((&writer.0, &writer.1)).len(), 1);
     assert_eq!(spool_store.conversation_customer("c1-8"), None);
     assert_eq!(spool_store.conversation_customer("c1-"), None);
     spool_store.remove(1).await.unwrap();
@@ -126,9 +107,7 @@ async fn duplicate_does_not_wait_for_a_write_in_progress() {
     let _written = spool_store.write_lock.lock().await;
     let again = spool_store.insert(message("a", "1", "one"));
     let inserted = tokio::time::timeout(tokio::time::Duration::from_secs(1), again).await;
-    inserted
-        .expect("storing a duplicate should not block")
-        .unwrap();
+    inserted.expect("storing a duplicate should not block").unwrap();
 }
 
 #[tokio::test]
@@ -140,10 +119,7 @@ async fn message_removed_after_listing_is_reported_as_gone() {
     }
     let listed = spool_store.by_customer();
     spool_store.remove(2).await.unwrap();
-    let still: Vec<bool> = listed[0]
-        .iter()
-        .map(|(at, _)| spool_store.contains(*at))
-        .collect();
+    let still: Vec<bool> = listed[0].iter().map(|(at, _)| spool_store.contains(*at)).collect();
     assert_eq!(still, [true, false, true]);
 }
 
@@ -154,10 +130,7 @@ async fn corrupt_message_is_skipped_and_its_file_is_kept() {
     let spool_store = SpoolStore::open(&env, dir).await.unwrap();
     spool_store.insert(message("a", "1", "one")).await.unwrap();
     spool_store.insert(message("a", "2", "two")).await.unwrap();
-    let open = OpenFileOptions {
-        create: CreateMode::Never,
-        queue: DiskQueue::Bulk,
-    };
+    let open = OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk };
     let path = dir.join(SPOOL_DIR).join(file_name(1));
     let file = env.disk.open(&path, open).await.unwrap();
     file.write_at(9, Bytes::from_static(b"!")).await.unwrap();
@@ -190,10 +163,7 @@ async fn full_spool_rejects_new_messages() {
     let fits = BYTES_MAX / (64 * 1024 + 64);
     for number in 0..fits {
         let customer = number.to_string();
-        spool_store
-            .insert(message(&customer, "1", &large))
-            .await
-            .unwrap();
+        spool_store.insert(message(&customer, "1", &large)).await.unwrap();
     }
     let refused = spool_store.insert(message("more", "1", &large)).await;
     assert!(matches!(refused, Err(SpoolError::Full)), "{refused:?}");
@@ -210,11 +180,7 @@ async fn per_customer_limit_leaves_space_for_other_customers() {
     };
     for number in 0..MESSAGES_MAX {
         let inserted = spool_store.insert(make_message("ann", number)).await;
-        assert_eq!(
-            inserted.is_ok(),
-            number < PER_CUSTOMER_MAX,
-            "{number}: {inserted:?}"
-        );
+        assert_eq!(inserted.is_ok(), number < PER_CUSTOMER_MAX, "{number}: {inserted:?}");
     }
     spool_store
         .insert(make_message("ann", 0))

@@ -97,13 +97,7 @@ cell_metrics! {
 }
 
 /// The values of the `state` label for agents.
-const AGENT_STATES: [&str; 5] = [
-    "ready",
-    "not_ready",
-    "suspect",
-    "not_responding",
-    "off_shift",
-];
+const AGENT_STATES: [&str; 5] = ["ready", "not_ready", "suspect", "not_responding", "off_shift"];
 
 /// A snapshot of one cell's contact center metrics.
 pub(super) struct CellMetrics {
@@ -171,9 +165,7 @@ fn queues(cell: &Cell, now: CellTime) -> Vec<QueueMetrics> {
             sites,
         }
     };
-    let queues = state
-        .queue_staffings()
-        .map(|(record, staffing)| read(record, staffing));
+    let queues = state.queue_staffings().map(|(record, staffing)| read(record, staffing));
     queues.collect()
 }
 
@@ -187,20 +179,14 @@ fn service_level<'t>(
 
 fn reservations(cell: &Cell, name: impl Fn(CellId) -> String) -> BTreeMap<String, usize> {
     let reservations = cell.state().cross_cell().reservations.iter();
-    reservations
-        .map(|(of, held)| (name(*of), held.live.len()))
-        .collect()
+    reservations.map(|(of, held)| (name(*of), held.live.len())).collect()
 }
 
 fn agents(cell: &Cell) -> BTreeMap<String, [u64; AGENT_STATES.len()]> {
     let state = cell.state();
     let mut counts: BTreeMap<String, [u64; AGENT_STATES.len()]> = BTreeMap::new();
     // Report zeros for a site with no signed-in agents, because an alert depends on them.
-    for site in state
-        .routing_config()
-        .into_iter()
-        .flat_map(|config| config.sites.keys())
-    {
+    for site in state.routing_config().into_iter().flat_map(|config| config.sites.keys()) {
         counts.insert(site.to_string(), [0; AGENT_STATES.len()]);
     }
     for agent in state.agents() {
@@ -227,14 +213,9 @@ pub(super) fn write(page: &mut MetricsPage, cells: &[CellMetrics]) {
     write_by_site(page, &OFFERED, cells, |totals| totals.entered);
     write_by_site(page, &ANSWERED, cells, |totals| totals.answered);
     write_by_site(page, &ABANDONED, cells, |totals| totals.abandoned);
-    write_by_site(page, &ABANDONED_SHORT, cells, |totals| {
-        totals.abandoned_short
-    });
+    write_by_site(page, &ABANDONED_SHORT, cells, |totals| totals.abandoned_short);
     write_by_site_and_label(page, &MOVED, cells, |totals| {
-        [
-            ("requeued", totals.requeued),
-            ("transferred", totals.transferred),
-        ]
+        [("requeued", totals.requeued), ("transferred", totals.transferred)]
     });
     write_by_site(page, &OFFERS, cells, |totals| totals.offers);
     write_by_site_and_label(page, &OFFERS_MISSED, cells, |totals| {
@@ -262,9 +243,7 @@ pub(super) fn write(page: &mut MetricsPage, cells: &[CellMetrics]) {
     for_each_site(cells, |labels, (_, gauges)| {
         waiting.sample(&labels, gauges.waiting);
     });
-    write_by_queue(page, &OLDEST, cells, |queue| {
-        Some(queue.oldest_ms as f64 / SECOND_MS)
-    });
+    write_by_queue(page, &OLDEST, cells, |queue| Some(queue.oldest_ms as f64 / SECOND_MS));
     write_staffing(page, cells);
     write_summaries(page, &WAIT, cells, SECOND_MS, |totals| {
         (totals.answer_wait_ms, totals.answered)
@@ -275,9 +254,7 @@ pub(super) fn write(page: &mut MetricsPage, cells: &[CellMetrics]) {
     write_summaries(page, &HANDLE, cells, SECOND_MS, |totals| {
         (totals.handle_ms, totals.worked_on())
     });
-    write_summaries(page, &CSAT, cells, 1.0, |totals| {
-        (totals.rating_sum, totals.ratings)
-    });
+    write_summaries(page, &CSAT, cells, 1.0, |totals| (totals.rating_sum, totals.ratings));
     write_cell_metrics(page, cells);
 }
 
@@ -286,14 +263,8 @@ fn write_staffing(page: &mut MetricsPage, cells: &[CellMetrics]) {
     let mut agents = page.metric(&QUEUE_AGENTS);
     for cell in cells {
         for queue in &cell.queues {
-            let QueueStaffing {
-                ready,
-                not_ready,
-                not_responding,
-                unreachable,
-                off_shift,
-                ..
-            } = queue.staffing;
+            let QueueStaffing { ready, not_ready, not_responding, unreachable, off_shift, .. } =
+                queue.staffing;
             let counts = [ready, not_ready, unreachable, not_responding, off_shift];
             for (state, count) in AGENT_STATES.iter().zip(counts) {
                 agents.sample(&[&cell.name, &queue.name, state], count);

@@ -57,10 +57,7 @@ fn control_leader_reports_pending_region_migration() {
         pending_migrations(None).is_empty(),
         "followers may have stale state and must not report it"
     );
-    control
-        .buckets
-        .regions
-        .insert(site("fra"), vec![own; usize::from(BUCKETS)]);
+    control.buckets.regions.insert(site("fra"), vec![own; usize::from(BUCKETS)]);
     assert!(pending_migrations(Some(&control)).is_empty());
 }
 
@@ -85,10 +82,7 @@ fn leader_reports_site_states_and_isolated_node_reports_its_own() {
     let control = cluster.control.state();
     let declared = [shown("fra", "down"), shown("iad", "up"), shown("sha", "up")];
     assert_eq!(states(Some(control), None), declared);
-    assert!(
-        states(None, None).is_empty(),
-        "followers may have stale state and must not report it"
-    );
+    assert!(states(None, None).is_empty(), "followers may have stale state and must not report it");
     let alone = states(Some(control), Some("fra"));
     assert_eq!(alone, [shown("fra", "isolated")]);
 }

@@ -31,11 +31,7 @@ pub fn reference_markdown(table: &[MetricDesc]) -> String {
     let mut text = INTRODUCTION.to_owned();
     text.push_str("| Metric | Type | Labels | Description |\n| --- | --- | --- | --- |\n");
     for series in table {
-        let labels: Vec<String> = series
-            .labels
-            .iter()
-            .map(|label| format!("`{label}`"))
-            .collect();
+        let labels: Vec<String> = series.labels.iter().map(|label| format!("`{label}`")).collect();
         text.push_str(&format!(
             "| `{}` | {} | {} | {} |\n",
             series.name,

@@ -90,24 +90,17 @@ impl StreamStateMachine for AgentSessionState {
             request_id: self.hello_id.clone(),
             device_id: self.login.device_id.clone(),
             session: self.login.session,
-            status: Some(api::AgentStatus {
-                ready: self.login.ready,
-                reason: String::new(),
-            }),
+            status: Some(api::AgentStatus { ready: self.login.ready, reason: String::new() }),
         }))
     }
 
     fn on_command(&mut self, command: SessionCommand) -> Vec<Step> {
         match command {
-            SessionCommand::Perform {
-                request,
-                answer,
-                deadline,
-            } => self.submit(request, answer, deadline),
+            SessionCommand::Perform { request, answer, deadline } => {
+                self.submit(request, answer, deadline)
+            }
             SessionCommand::SendBestEffort(request) => {
-                vec![Step::SendBestEffort(api::AgentSessionRequest {
-                    request: Some(request),
-                })]
+                vec![Step::SendBestEffort(api::AgentSessionRequest { request: Some(request) })]
             }
         }
     }
@@ -118,10 +111,8 @@ impl StreamStateMachine for AgentSessionState {
                 "gap in the stream: received message {} after message {}",
                 message.number, self.last_message_number
             );
-            return self.disconnect(
-                CallError::local(CallErrorKind::OutcomeUnknown, text),
-                Vec::new(),
-            );
+            return self
+                .disconnect(CallError::local(CallErrorKind::OutcomeUnknown, text), Vec::new());
         }
         self.last_message_number = message.number;
         let Some(response) = message.response else {
@@ -133,10 +124,9 @@ impl StreamStateMachine for AgentSessionState {
             Response::Done(done) => self.on_done(done),
             Response::Refused(refused) => self.on_refused(now, refused),
             Response::Conversation(held) => self.on_assigned(held),
-            Response::Item(api::ConversationItem {
-                conversation_id,
-                item: Some(item),
-            }) => self.on_item(conversation_id, item),
+            Response::Item(api::ConversationItem { conversation_id, item: Some(item) }) => {
+                self.on_item(conversation_id, item)
+            }
             Response::Item(_) => Vec::new(),
             Response::Note(note) => self.on_note(note),
             Response::Offer(offer) => self.on_offer(offer),
@@ -152,9 +142,9 @@ impl StreamStateMachine for AgentSessionState {
             Response::Warning(warned) => vec![Step::Emit(AgentSessionEvent::TimerWarning(warned))],
             Response::Agent(agent) => vec![Step::Emit(AgentSessionEvent::Agent(agent))],
             Response::Indicator(marker) => vec![Step::Emit(AgentSessionEvent::Indicator(marker))],
-            Response::Interrupted(it) => vec![Step::Emit(AgentSessionEvent::Interrupted {
-                since_ms: it.since_ms,
-            })],
+            Response::Interrupted(it) => {
+                vec![Step::Emit(AgentSessionEvent::Interrupted { since_ms: it.since_ms })]
+            }
             Response::Ended(ended) => {
                 let context = "the server ended the agent session stream";
                 let error = CallError::from_reason(ended.reason(), ended.retry_after_ms, context);
@@ -183,9 +173,7 @@ impl StreamStateMachine for AgentSessionState {
     fn on_timer(&mut self, now: Instant) -> Vec<Step> {
         let mut steps = Vec::new();
         let stuck = |action: &PendingAction| {
-            action
-                .in_flight_since
-                .is_some_and(|since| now >= since + self.attempt_timeout)
+            action.in_flight_since.is_some_and(|since| now >= since + self.attempt_timeout)
         };
         if self.pending_actions.iter().any(stuck) {
             let error = CallError::local(
@@ -201,10 +189,8 @@ impl StreamStateMachine for AgentSessionState {
         {
             action.not_before = None;
         }
-        let (late, kept): (Vec<PendingAction>, Vec<PendingAction>) = self
-            .pending_actions
-            .drain(..)
-            .partition(|action| action.deadline <= now);
+        let (late, kept): (Vec<PendingAction>, Vec<PendingAction>) =
+            self.pending_actions.drain(..).partition(|action| action.deadline <= now);
         self.pending_actions.extend(kept);
         steps.extend(late.into_iter().map(|action| {
             let error = timeout_error(&action);
@@ -215,15 +201,11 @@ impl StreamStateMachine for AgentSessionState {
 
     fn next_deadline(&self) -> Option<Instant> {
         let deadlines = self.pending_actions.iter().map(|action| action.deadline);
-        let stuck = self.pending_actions.iter().filter_map(|action| {
-            action
-                .in_flight_since
-                .map(|since| since + self.attempt_timeout)
-        });
-        let waiting = self
+        let stuck = self
             .pending_actions
             .iter()
-            .filter(|action| action.in_flight_since.is_none());
+            .filter_map(|action| action.in_flight_since.map(|since| since + self.attempt_timeout));
+        let waiting = self.pending_actions.iter().filter(|action| action.in_flight_since.is_none());
         let due = waiting.filter_map(|action| action.not_before);
         let beat = self.next_heartbeat_at.filter(|_| self.welcomed);
         deadlines.chain(stuck).chain(due).chain(beat).min()
@@ -309,10 +291,7 @@ impl AgentSessionState {
         };
         if self.pending_actions.len() >= PENDING_ACTIONS_MAX {
             let message = format!("too many pending actions ({PENDING_ACTIONS_MAX}); retry later");
-            return vec![fail(
-                action,
-                CallError::local(CallErrorKind::RetryLater, message),
-            )];
+            return vec![fail(action, CallError::local(CallErrorKind::RetryLater, message))];
         }
         self.pending_actions.push_back(action);
         Vec::new()
@@ -361,11 +340,7 @@ impl AgentSessionState {
         }
         self.next_heartbeat_at = Some(now + self.heartbeat);
         let mut steps = vec![Step::Welcomed(welcome.endpoints)];
-        steps.extend(
-            welcome
-                .agent
-                .map(|agent| Step::Emit(AgentSessionEvent::Agent(agent))),
-        );
+        steps.extend(welcome.agent.map(|agent| Step::Emit(AgentSessionEvent::Agent(agent))));
         steps
     }
 
@@ -384,10 +359,7 @@ impl AgentSessionState {
             self.delivered.forget(&conversation_id);
             let reason =
                 "the conversation ended or was reassigned while the stream was down".to_owned();
-            let gone = api::ConversationRemoved {
-                conversation_id,
-                reason,
-            };
+            let gone = api::ConversationRemoved { conversation_id, reason };
             steps.push(Step::Emit(AgentSessionEvent::Removed(gone)));
         }
         let offers = std::mem::take(&mut self.delivered.offers);
@@ -397,11 +369,7 @@ impl AgentSessionState {
                 continue;
             }
             let outcome = api::offer_ended::Outcome::Unspecified.into();
-            let ended = api::OfferEnded {
-                offer_id,
-                conversation_id,
-                outcome,
-            };
+            let ended = api::OfferEnded { offer_id, conversation_id, outcome };
             steps.push(Step::Emit(AgentSessionEvent::OfferEnded(ended)));
         }
         if !silent.is_empty() {
@@ -433,10 +401,7 @@ impl AgentSessionState {
             steps.extend(self.on_item(id.clone(), item));
         }
         for note in held.notes {
-            let note = api::ConversationNote {
-                conversation_id: id.clone(),
-                note: Some(note),
-            };
+            let note = api::ConversationNote { conversation_id: id.clone(), note: Some(note) };
             steps.extend(self.on_note(note));
         }
         steps
@@ -452,17 +417,12 @@ impl AgentSessionState {
                     "gap in the transcript of {conversation_id}: received item {} after item {last}",
                     item.sequence
                 );
-                return self.disconnect(
-                    CallError::local(CallErrorKind::OutcomeUnknown, text),
-                    Vec::new(),
-                );
+                return self
+                    .disconnect(CallError::local(CallErrorKind::OutcomeUnknown, text), Vec::new());
             }
             *last = item.sequence;
         }
-        vec![Step::Emit(AgentSessionEvent::Item {
-            conversation_id,
-            item,
-        })]
+        vec![Step::Emit(AgentSessionEvent::Item { conversation_id, item })]
     }
 
     fn on_note(&mut self, note: api::ConversationNote) -> Vec<Step> {
@@ -481,10 +441,7 @@ impl AgentSessionState {
         }
         let conversation = offer.conversation.as_ref();
         let conversation_id = conversation.map_or(String::new(), |it| it.conversation_id.clone());
-        let known = self
-            .delivered
-            .offers
-            .insert(offer.offer_id.clone(), conversation_id);
+        let known = self.delivered.offers.insert(offer.offer_id.clone(), conversation_id);
         match known {
             Some(_) => Vec::new(),
             None => vec![Step::Emit(AgentSessionEvent::Offer(offer))],
@@ -520,17 +477,11 @@ impl AgentSessionState {
             return Vec::new();
         }
         let action = self.take(&refused.request_id);
-        action
-            .map(|action| fail(action, error))
-            .into_iter()
-            .collect()
+        action.map(|action| fail(action, error)).into_iter().collect()
     }
 
     fn take(&mut self, request_id: &str) -> Option<PendingAction> {
-        let at = self
-            .pending_actions
-            .iter()
-            .position(|action| action.request_id == request_id)?;
+        let at = self.pending_actions.iter().position(|action| action.request_id == request_id)?;
         self.pending_actions.remove(at)
     }
 
@@ -557,15 +508,11 @@ fn cell_of(conversation_id: &str) -> Option<u32> {
 }
 
 fn wrap_request(request: Request) -> api::AgentSessionRequest {
-    api::AgentSessionRequest {
-        request: Some(request),
-    }
+    api::AgentSessionRequest { request: Some(request) }
 }
 
 fn request_id_of(request: &mut Request) -> String {
-    actions::request_id_mut(request)
-        .cloned()
-        .unwrap_or_default()
+    actions::request_id_mut(request).cloned().unwrap_or_default()
 }
 
 fn fail(action: PendingAction, error: CallError) -> Step {

@@ -28,12 +28,8 @@ impl StreamTransport for ConversationStreamState {
         channel: Channel,
         requests: Request<ReceiverStream<api::StreamConversationRequest>>,
     ) -> Opening<api::StreamConversationResponse> {
-        async move {
-            ConversationServiceClient::new(channel)
-                .stream_conversation(requests)
-                .await
-        }
-        .boxed()
+        async move { ConversationServiceClient::new(channel).stream_conversation(requests).await }
+            .boxed()
     }
 
     fn fallback(
@@ -45,10 +41,7 @@ impl StreamTransport for ConversationStreamState {
             let default_policy = core.policy(CallEffect::Changes);
             let (core, policy) = match aside.spool_endpoint {
                 Some(endpoint) => {
-                    let once = CallPolicy {
-                        attempts: 1,
-                        ..default_policy
-                    };
+                    let once = CallPolicy { attempts: 1, ..default_policy };
                     (Arc::new(core.with_preferred_endpoint(endpoint)), once)
                 }
                 None => (core, default_policy),
@@ -58,11 +51,7 @@ impl StreamTransport for ConversationStreamState {
             });
             let answer = sending.await;
             let at = Instant::now();
-            ConversationCommand::FallbackCompleted {
-                request_id,
-                answer,
-                at,
-            }
+            ConversationCommand::FallbackCompleted { request_id, answer, at }
         }
         .boxed()
     }

@@ -117,34 +117,26 @@ impl StreamStateMachine for ConversationStreamState {
     type Fallback = FallbackSend;
 
     fn opening_request(&self) -> api::StreamConversationRequest {
-        wrap_request(stream_conversation_request::Request::Start(
-            api::ConversationStreamStart {
-                conversation_id: self.conversation_id.clone(),
-                cursor: self
-                    .cursor
-                    .saturating_sub(u64::from(mutant!(ResumeOffByOne))),
-                observe: self.observe,
-            },
-        ))
+        wrap_request(stream_conversation_request::Request::Start(api::ConversationStreamStart {
+            conversation_id: self.conversation_id.clone(),
+            cursor: self.cursor.saturating_sub(u64::from(mutant!(ResumeOffByOne))),
+            observe: self.observe,
+        }))
     }
 
     fn on_command(&mut self, command: ConversationCommand) -> Vec<Step> {
         match command {
-            ConversationCommand::Send {
-                request,
-                answer,
-                deadline,
-            } => self.submit(request, answer, deadline),
+            ConversationCommand::Send { request, answer, deadline } => {
+                self.submit(request, answer, deadline)
+            }
             ConversationCommand::SendIndicator(mark) => {
                 vec![Step::SendBestEffort(api::StreamConversationRequest {
                     request: Some(api::stream_conversation_request::Request::Indicator(mark)),
                 })]
             }
-            ConversationCommand::FallbackCompleted {
-                request_id,
-                answer,
-                at,
-            } => self.on_fallback_completed(&request_id, answer, at),
+            ConversationCommand::FallbackCompleted { request_id, answer, at } => {
+                self.on_fallback_completed(&request_id, answer, at)
+            }
         }
     }
 
@@ -161,9 +153,7 @@ impl StreamStateMachine for ConversationStreamState {
             Response::Indicator(marker) => vec![Step::Emit(ConversationEvent::Indicator(marker))],
             Response::Summary(summary) => vec![Step::Emit(ConversationEvent::Summary(summary))],
             Response::Interrupted(interrupted) => {
-                vec![Step::Emit(ConversationEvent::Interrupted {
-                    since_ms: interrupted.since_ms,
-                })]
+                vec![Step::Emit(ConversationEvent::Interrupted { since_ms: interrupted.since_ms })]
             }
             Response::Ended(ended) => {
                 let context = "the server ended the stream";
@@ -188,25 +178,22 @@ impl StreamStateMachine for ConversationStreamState {
 
     fn on_timer(&mut self, now: Instant) -> Vec<Step> {
         let mut steps = Vec::new();
-        if self
-            .in_flight_since
-            .is_some_and(|since| now >= since + self.attempt_timeout)
-        {
+        if self.in_flight_since.is_some_and(|since| now >= since + self.attempt_timeout) {
             let message = "a message was not acknowledged in time";
-            steps.extend(self.disconnect(
-                CallError::local(CallErrorKind::OutcomeUnknown, message),
-                Vec::new(),
-            ));
+            steps.extend(
+                self.disconnect(
+                    CallError::local(CallErrorKind::OutcomeUnknown, message),
+                    Vec::new(),
+                ),
+            );
         }
         steps.extend(self.expire_spooled_retries(now));
         let first_is_late = self.outbox.front().is_some_and(|p| p.is_expired(now));
         if first_is_late {
             self.in_flight_since = None;
         }
-        let (late, kept): (Vec<OutboxEntry>, Vec<OutboxEntry>) = self
-            .outbox
-            .drain(..)
-            .partition(|pending| pending.is_expired(now));
+        let (late, kept): (Vec<OutboxEntry>, Vec<OutboxEntry>) =
+            self.outbox.drain(..).partition(|pending| pending.is_expired(now));
         self.outbox.extend(kept);
         for pending in late {
             let error = timeout_error(&pending);
@@ -219,9 +206,7 @@ impl StreamStateMachine for ConversationStreamState {
     fn next_deadline(&self) -> Option<Instant> {
         let selected = self.outbox.iter().filter(|pending| !pending.spooled);
         let deadlines = selected.map(|pending| pending.deadline);
-        let stuck = self
-            .in_flight_since
-            .map(|since| since + self.attempt_timeout);
+        let stuck = self.in_flight_since.map(|since| since + self.attempt_timeout);
         // Nothing can be written before the welcome message. Including the retry time in that state
         // would make the timer fire continuously, and the stream would never reopen.
         let writable = self.welcomed && self.in_flight_since.is_none();
@@ -275,9 +260,7 @@ impl ConversationStreamState {
         let backoff = Backoff::new(&core.options);
         let spooled = match begin.observe {
             true => Vec::new(),
-            false => core
-                .spooled_messages
-                .for_conversation(&begin.conversation_id),
+            false => core.spooled_messages.for_conversation(&begin.conversation_id),
         };
         let spooled = spooled.into_iter().map(|request| OutboxEntry {
             written: true,
@@ -321,10 +304,7 @@ impl ConversationStreamState {
             spooled.spool_endpoint = None;
             return Vec::new();
         }
-        let pending = OutboxEntry {
-            answer,
-            ..OutboxEntry::new(request, deadline, &self.backoff)
-        };
+        let pending = OutboxEntry { answer, ..OutboxEntry::new(request, deadline, &self.backoff) };
         if self.outbox.len() >= OUTBOX_MAX {
             let message = format!("the outbox is full ({OUTBOX_MAX} messages); retry later");
             return vec![complete(
@@ -350,9 +330,7 @@ impl ConversationStreamState {
         }
         self.was_written = std::mem::replace(&mut front.written, true);
         self.in_flight_since = Some(now);
-        Some(wrap_request(stream_conversation_request::Request::Send(
-            front.request.clone(),
-        )))
+        Some(wrap_request(stream_conversation_request::Request::Send(front.request.clone())))
     }
 
     fn on_welcome(&mut self, welcome: api::ConversationStreamWelcome) -> Vec<Step> {
@@ -360,9 +338,7 @@ impl ConversationStreamState {
         self.in_flight_since = None;
         let mut steps = vec![Step::Welcomed(welcome.endpoints)];
         steps.extend(
-            welcome
-                .conversation
-                .map(|summary| Step::Emit(ConversationEvent::Summary(summary))),
+            welcome.conversation.map(|summary| Step::Emit(ConversationEvent::Summary(summary))),
         );
         steps
     }
@@ -377,10 +353,8 @@ impl ConversationStreamState {
                 "gap in the transcript: received item {} after item {}",
                 item.sequence, self.cursor
             );
-            return self.disconnect(
-                CallError::local(CallErrorKind::OutcomeUnknown, message),
-                Vec::new(),
-            );
+            return self
+                .disconnect(CallError::local(CallErrorKind::OutcomeUnknown, message), Vec::new());
         }
         self.cursor = item.sequence;
         vec![Step::Emit(ConversationEvent::Item(item))]
@@ -428,9 +402,7 @@ impl ConversationStreamState {
         // so this is not a failure.
         let reopens_conversation =
             |pending: &OutboxEntry| pending.spooled && error.is_conversation_ended();
-        let refused = self
-            .take(at)
-            .filter(|pending| !reopens_conversation(pending));
+        let refused = self.take(at).filter(|pending| !reopens_conversation(pending));
         let completed = refused.map(|pending| complete(pending, Err(error)));
         completed.into_iter().collect()
     }
@@ -474,10 +446,7 @@ impl ConversationStreamState {
         let next = self.outbox.get(self.next_fallback_index()?)?;
         let first = self.down_since? + FALLBACK_DELAY;
         let may = !self.welcomed && self.fallback_in_flight.is_none();
-        may.then(|| {
-            next.fallback_retry_at
-                .map_or(first, |again| again.max(first))
-        })
+        may.then(|| next.fallback_retry_at.map_or(first, |again| again.max(first)))
     }
 
     fn start_fallback(&mut self, now: Instant) -> Option<FallbackSend> {
@@ -543,16 +512,11 @@ impl ConversationStreamState {
             return Vec::new();
         }
         let entry = &mut self.outbox[index];
-        self.spooled_messages
-            .insert(&self.conversation_id, &entry.request);
+        self.spooled_messages.insert(&self.conversation_id, &entry.request);
         let site = error.metadata.get("site").cloned().unwrap_or_default();
         let request_id = entry.request.request_id.clone();
         let spooled = Step::Emit(ConversationEvent::Spooled { request_id, site });
-        entry
-            .mark_spooled(error)
-            .into_iter()
-            .chain([spooled])
-            .collect()
+        entry.mark_spooled(error).into_iter().chain([spooled]).collect()
     }
 
     fn disconnect(&mut self, error: CallError, endpoints: Vec<api::Endpoint>) -> Vec<Step> {
@@ -565,9 +529,7 @@ impl ConversationStreamState {
 }
 
 fn wrap_request(request: stream_conversation_request::Request) -> api::StreamConversationRequest {
-    api::StreamConversationRequest {
-        request: Some(request),
-    }
+    api::StreamConversationRequest { request: Some(request) }
 }
 
 fn complete(pending: OutboxEntry, result: Result<api::SendResponse, CallError>) -> Step {

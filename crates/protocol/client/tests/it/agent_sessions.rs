@@ -22,11 +22,7 @@ fn agent_session(fake: &FakeCluster) -> AgentSession {
 }
 
 fn offer(id: &str) -> api::Offer {
-    api::Offer {
-        offer_id: id.into(),
-        owner_epoch: 1,
-        ..Default::default()
-    }
+    api::Offer { offer_id: id.into(), owner_epoch: 1, ..Default::default() }
 }
 
 /// Collects events up to and including the first one that matches `is_last`.
@@ -36,10 +32,7 @@ async fn events_until(
 ) -> Vec<AgentSessionEvent> {
     let mut events = Vec::new();
     loop {
-        let event = agent_session
-            .next()
-            .await
-            .expect("the session is still open");
+        let event = agent_session.next().await.expect("the session is still open");
         let last = is_last(&event);
         events.push(event);
         if last {
@@ -65,20 +58,15 @@ async fn failover_keeps_session_and_device_and_emits_only_changes() {
         )
     );
     assert_eq!(
-        before
-            .iter()
-            .filter(|event| matches!(event, AgentSessionEvent::Offer(_)))
-            .count(),
+        before.iter().filter(|event| matches!(event, AgentSessionEvent::Offer(_))).count(),
         2
     );
 
     fake.shared.lock().unwrap().offers = vec![offer("o2"), offer("o3")];
     fake.set_mode("a:1", NodeMode::Refusing);
     fake.store(CUSTOMER, "2", "are you there?");
-    let after = events_until(&mut session, |event| {
-        matches!(event, AgentSessionEvent::OfferEnded(_))
-    })
-    .await;
+    let after =
+        events_until(&mut session, |event| matches!(event, AgentSessionEvent::OfferEnded(_))).await;
 
     let offers: Vec<&str> = after
         .iter()
@@ -99,11 +87,7 @@ async fn failover_keeps_session_and_device_and_emits_only_changes() {
         })
         .collect();
     assert_eq!(items, [2]);
-    assert!(
-        !after
-            .iter()
-            .any(|event| matches!(event, AgentSessionEvent::Assigned(_)))
-    );
+    assert!(!after.iter().any(|event| matches!(event, AgentSessionEvent::Assigned(_))));
     let hellos = fake.shared.lock().unwrap().hellos.clone();
     assert_eq!(hellos.len(), 2);
     assert_eq!((hellos[0].session, hellos[1].session), (0, 77));
@@ -119,10 +103,8 @@ async fn conversation_missing_from_snapshot_is_unassigned() {
     events_until(&mut session, |event| *event == AgentSessionEvent::Ready).await;
     fake.shared.lock().unwrap().has_assignment = false;
     fake.set_mode("a:1", NodeMode::Refusing);
-    let after = events_until(&mut session, |event| {
-        matches!(event, AgentSessionEvent::Removed(_))
-    })
-    .await;
+    let after =
+        events_until(&mut session, |event| matches!(event, AgentSessionEvent::Removed(_))).await;
     assert!(
         matches!(after.last(), Some(AgentSessionEvent::Removed(gone)) if gone.conversation_id == "c1-1")
     );
@@ -139,9 +121,7 @@ async fn conversation_in_unreported_cell_stays_assigned() {
         (shared.has_assignment, shared.silent_cells) = (false, vec![1]);
     }
     fake.set_mode("a:1", NodeMode::Refusing);
-    let gone = events_until(&mut session, |event| {
-        matches!(event, AgentSessionEvent::Removed(_))
-    });
+    let gone = events_until(&mut session, |event| matches!(event, AgentSessionEvent::Removed(_)));
     let gone = tokio::time::timeout(Duration::from_secs(8), gone).await;
     assert!(gone.is_err(), "{gone:?}");
     assert_eq!(fake.shared.lock().unwrap().hellos.len(), 2);
@@ -173,10 +153,8 @@ async fn unanswered_action_is_retried_with_same_id_at_another_node() {
     let fake = FakeCluster::new(ALL);
     fake.shared.lock().unwrap().swallow_acks = 1;
     let session = agent_session(&fake);
-    let (first, second) = tokio::join!(
-        session.reply("c1-1", 1, "r1"),
-        session.reply("c1-1", 1, "r2"),
-    );
+    let (first, second) =
+        tokio::join!(session.reply("c1-1", 1, "r1"), session.reply("c1-1", 1, "r2"),);
     assert_eq!((first.unwrap().sequence, second.unwrap().sequence), (1, 2));
     let ids = fake.request_ids();
     assert_eq!(ids.len(), 3);

@@ -14,11 +14,7 @@ use crate::fake::{FakeCluster, NodeMode, status, text_of};
 const ALL: &[&str] = &["a:1", "b:1", "c:1"];
 
 fn message(text: &str) -> api::SendRequest {
-    api::SendRequest {
-        conversation_id: "c1-1".into(),
-        text: text.into(),
-        ..Default::default()
-    }
+    api::SendRequest { conversation_id: "c1-1".into(), text: text.into(), ..Default::default() }
 }
 
 #[tokio::test(start_paused = true)]
@@ -46,19 +42,11 @@ async fn unknown_outcome_is_retried_with_same_id_until_budget_ends() {
         fake.shared.lock().unwrap().statuses.push_back(status);
     }
     let started = Instant::now();
-    let error = fake
-        .client(ALL)
-        .customer()
-        .send(message("hi"))
-        .await
-        .unwrap_err();
+    let error = fake.client(ALL).customer().send(message("hi")).await.unwrap_err();
     assert_eq!(error.kind, CallErrorKind::OutcomeUnknown);
     assert_eq!(error.reason, ErrorReason::OutcomeUnknown);
     let elapsed = started.elapsed();
-    assert!(
-        elapsed > Duration::from_secs(10) && elapsed <= Duration::from_secs(15),
-        "{elapsed:?}"
-    );
+    assert!(elapsed > Duration::from_secs(10) && elapsed <= Duration::from_secs(15), "{elapsed:?}");
     let ids = fake.request_ids();
     assert!(ids.len() > 5);
     assert!(ids.iter().all(|id| *id == ids[0]));
@@ -70,19 +58,10 @@ async fn unknown_outcome_survives_later_definite_errors() {
     let fake = FakeCluster::new(ALL);
     {
         let mut shared = fake.shared.lock().unwrap();
-        shared
-            .statuses
-            .push_back(status("OUTCOME_UNKNOWN", None, &[]));
-        shared
-            .statuses
-            .extend((0..100).map(|_| status("QUORUM_LOST", None, &[])));
+        shared.statuses.push_back(status("OUTCOME_UNKNOWN", None, &[]));
+        shared.statuses.extend((0..100).map(|_| status("QUORUM_LOST", None, &[])));
     }
-    let error = fake
-        .client(ALL)
-        .customer()
-        .send(message("hi"))
-        .await
-        .unwrap_err();
+    let error = fake.client(ALL).customer().send(message("hi")).await.unwrap_err();
     assert_eq!(error.kind, CallErrorKind::OutcomeUnknown);
 }
 
@@ -108,11 +87,7 @@ async fn internal_error_after_unknown_attempt_stays_unknown() {
 
 #[tokio::test(start_paused = true)]
 async fn refusal_after_unknown_attempt_without_id_stays_unknown() {
-    let skip = api::SkipEntryRequest {
-        cell: "main".into(),
-        index: 40,
-        ..Default::default()
-    };
+    let skip = api::SkipEntryRequest { cell: "main".into(), index: 40, ..Default::default() };
     for call in 0..3 {
         for unknown_first in [true, false] {
             let fake = FakeCluster::new(ALL);
@@ -129,14 +104,8 @@ async fn refusal_after_unknown_attempt_without_id_stays_unknown() {
             let operator = fake.client(ALL).operator();
             let error = match call {
                 0 => operator.skip_entry(skip.clone()).await.unwrap_err(),
-                1 => operator
-                    .set_log_level(Default::default())
-                    .await
-                    .unwrap_err(),
-                _ => operator
-                    .reload_config(Default::default())
-                    .await
-                    .unwrap_err(),
+                1 => operator.set_log_level(Default::default()).await.unwrap_err(),
+                _ => operator.reload_config(Default::default()).await.unwrap_err(),
             };
             let expected = match unknown_first {
                 true => CallErrorKind::OutcomeUnknown,
@@ -152,12 +121,7 @@ async fn domain_refusal_is_not_retried() {
     let fake = FakeCluster::new(ALL);
     let closed = status("CONVERSATION_CLOSED", None, &[]);
     fake.shared.lock().unwrap().statuses.push_back(closed);
-    let error = fake
-        .client(ALL)
-        .customer()
-        .send(message("hi"))
-        .await
-        .unwrap_err();
+    let error = fake.client(ALL).customer().send(message("hi")).await.unwrap_err();
     assert_eq!(error.reason, ErrorReason::ConversationClosed);
     assert_eq!(error.kind, CallErrorKind::Refused);
     assert_eq!(fake.request_ids().len(), 1);
@@ -169,32 +133,17 @@ async fn retry_hint_is_honored() {
     let limited = status("RATE_LIMITED", Some(Duration::from_secs(3)), &[]);
     fake.shared.lock().unwrap().statuses.push_back(limited);
     let started = Instant::now();
-    fake.client(ALL)
-        .customer()
-        .send(message("hi"))
-        .await
-        .unwrap();
+    fake.client(ALL).customer().send(message("hi")).await.unwrap();
     let elapsed = started.elapsed();
-    assert!(
-        elapsed >= Duration::from_secs(3) && elapsed < Duration::from_secs(4),
-        "{elapsed:?}"
-    );
-    assert_eq!(
-        fake.called_nodes(),
-        ["a:1", "a:1"],
-        "a rate limit applies at every edge"
-    );
+    assert!(elapsed >= Duration::from_secs(3) && elapsed < Duration::from_secs(4), "{elapsed:?}");
+    assert_eq!(fake.called_nodes(), ["a:1", "a:1"], "a rate limit applies at every edge");
 }
 
 #[tokio::test(start_paused = true)]
 async fn spooled_message_is_delivered_elsewhere_or_reported_as_spooled() {
     let fake = FakeCluster::new(ALL);
     let spooled = status("SPOOLED", Some(Duration::from_secs(2)), &[("site", "sha")]);
-    fake.shared
-        .lock()
-        .unwrap()
-        .statuses
-        .push_back(spooled.clone());
+    fake.shared.lock().unwrap().statuses.push_back(spooled.clone());
     let client = fake.client(ALL);
     client.customer().send(message("m1")).await.unwrap();
     assert_eq!(fake.called_nodes(), ["a:1", "b:1"]);
@@ -213,10 +162,7 @@ async fn spooled_message_is_delivered_elsewhere_or_reported_as_spooled() {
     assert_eq!(error.reason, ErrorReason::Spooled);
     assert_eq!(error.metadata["site"], "sha");
     let waited = started.elapsed();
-    assert!(
-        waited <= Duration::from_secs(5),
-        "waits at most one more attempt timeout: {waited:?}"
-    );
+    assert!(waited <= Duration::from_secs(5), "waits at most one more attempt timeout: {waited:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -240,11 +186,7 @@ async fn next_opening_waits_for_spooled_opening() {
 
     fake.shared.lock().unwrap().isolation_error = None;
     let asked = ids.len();
-    client
-        .customer()
-        .open(opening("ben", "of ben"))
-        .await
-        .unwrap();
+    client.customer().open(opening("ben", "of ben")).await.unwrap();
     client.customer().open(opening("ann", "m2")).await.unwrap();
     client.customer().open(opening("ann", "m3")).await.unwrap();
     assert_eq!(fake.request_ids()[asked..], ["of ben", "m1", "m2", "m3"]);
@@ -275,10 +217,7 @@ async fn spooled_opening_stays_first_when_queue_is_paused_or_full() {
     let answers = std::iter::repeat_n(full, 100);
     fake.shared.lock().unwrap().statuses.extend(answers);
     let next = customer.open(opening("m3")).await.unwrap_err();
-    assert_eq!(
-        (next.reason, next.kind),
-        (ErrorReason::QueueFull, CallErrorKind::RetryLater)
-    );
+    assert_eq!((next.reason, next.kind), (ErrorReason::QueueFull, CallErrorKind::RetryLater));
 
     fake.shared.lock().unwrap().statuses.clear();
     let asked = fake.request_ids().len();
@@ -309,10 +248,7 @@ async fn spooled_opening_does_not_extend_next_call_budget() {
     let error = customer.open(opening("m2")).await.unwrap_err();
     assert_eq!(error.reason, ErrorReason::QuorumLost);
     let elapsed = started.elapsed();
-    assert!(
-        elapsed > Duration::from_secs(6),
-        "m1 was delivered: {elapsed:?}"
-    );
+    assert!(elapsed > Duration::from_secs(6), "m1 was delivered: {elapsed:?}");
     assert!(elapsed <= client::CALL_BUDGET_DEFAULT, "{elapsed:?}");
 }
 
@@ -321,11 +257,7 @@ async fn leader_hint_selects_next_endpoint() {
     let fake = FakeCluster::new(ALL);
     let hint = status("NOT_LEADER", None, &[("leader", "c:1")]);
     fake.shared.lock().unwrap().statuses.push_back(hint);
-    fake.client(ALL)
-        .customer()
-        .send(message("hi"))
-        .await
-        .unwrap();
+    fake.client(ALL).customer().send(message("hi")).await.unwrap();
     assert_eq!(fake.called_nodes(), ["a:1", "c:1"]);
 }
 
@@ -348,11 +280,7 @@ async fn black_hole_costs_at_most_one_connect_timeout() {
     let fake = FakeCluster::new(ALL);
     fake.set_mode("a:1", NodeMode::BlackHole);
     let started = Instant::now();
-    fake.client(ALL)
-        .customer()
-        .send(message("1"))
-        .await
-        .unwrap();
+    fake.client(ALL).customer().send(message("1")).await.unwrap();
     assert!(started.elapsed() <= client::CONNECT_TIMEOUT_DEFAULT + Duration::from_millis(60));
 }
 
@@ -488,26 +416,16 @@ async fn single_attempt_client_does_not_hedge() {
 }
 
 fn one_attempt() -> Options {
-    Options {
-        attempts: 1,
-        ..Options::default()
-    }
+    Options { attempts: 1, ..Options::default() }
 }
 
 #[tokio::test(start_paused = true)]
 async fn fails_over_to_discovered_endpoint() {
     let fake = FakeCluster::new(ALL);
-    fake.shared.lock().unwrap().endpoints = vec![api::Endpoint {
-        site: "fra".into(),
-        node: "fra-n1".into(),
-        address: "b:1".into(),
-    }];
+    fake.shared.lock().unwrap().endpoints =
+        vec![api::Endpoint { site: "fra".into(), node: "fra-n1".into(), address: "b:1".into() }];
     let client = fake.client(&["a:1"]);
-    client
-        .customer()
-        .open(api::OpenRequest::default())
-        .await
-        .unwrap();
+    client.customer().open(api::OpenRequest::default()).await.unwrap();
     assert_eq!(client.addresses(), ["a:1", "b:1"]);
     fake.set_mode("a:1", NodeMode::Refusing);
     client.customer().send(message("hi")).await.unwrap();
@@ -517,19 +435,10 @@ async fn fails_over_to_discovered_endpoint() {
 #[tokio::test(start_paused = true)]
 async fn call_fails_as_unreachable_within_budget() {
     let fake = FakeCluster::new(ALL);
-    ALL.iter()
-        .for_each(|address| fake.set_mode(address, NodeMode::Refusing));
-    let options = Options {
-        call_budget: Duration::from_secs(5),
-        ..Options::default()
-    };
+    ALL.iter().for_each(|address| fake.set_mode(address, NodeMode::Refusing));
+    let options = Options { call_budget: Duration::from_secs(5), ..Options::default() };
     let started = Instant::now();
-    let error = fake
-        .client_with(ALL, options)
-        .customer()
-        .send(message("hi"))
-        .await
-        .unwrap_err();
+    let error = fake.client_with(ALL, options).customer().send(message("hi")).await.unwrap_err();
     assert_eq!(error.kind, CallErrorKind::Unreachable, "{error:?}");
     assert_eq!(error.reason_name(), "UNREACHABLE");
     assert!(started.elapsed() <= Duration::from_secs(5));
@@ -539,10 +448,7 @@ async fn call_fails_as_unreachable_within_budget() {
 async fn call_budget_is_capped_at_two_minutes() {
     let fake = FakeCluster::new(&["a:1"]);
     fake.set_mode("a:1", NodeMode::Refusing);
-    let options = Options {
-        call_budget: Duration::from_secs(86_400),
-        ..Options::default()
-    };
+    let options = Options { call_budget: Duration::from_secs(86_400), ..Options::default() };
     let started = Instant::now();
     let client = fake.client_with(&["a:1"], options);
     client.customer().send(message("hi")).await.unwrap_err();
@@ -553,18 +459,9 @@ async fn call_budget_is_capped_at_two_minutes() {
 async fn transcript_reads_all_pages() {
     let fake = FakeCluster::new(ALL);
     for at in 0..10 {
-        fake.store(
-            api::author::Kind::Customer,
-            &format!("id{at}"),
-            &format!("t{at}"),
-        );
+        fake.store(api::author::Kind::Customer, &format!("id{at}"), &format!("t{at}"));
     }
-    let read = fake
-        .client(ALL)
-        .customer()
-        .transcript("c1-1")
-        .await
-        .unwrap();
+    let read = fake.client(ALL).customer().transcript("c1-1").await.unwrap();
     let texts: Vec<String> = read.items.iter().map(text_of).collect();
     assert_eq!(texts, fake.texts());
     assert_eq!(texts.len(), 10);

@@ -2,14 +2,8 @@
 //! repeat items.
 //!
 //! All nodes share one transcript, each request ID is stored once, and the test controls the clock.
-#![allow(
-    clippy::unwrap_used,
-    reason = "a poisoned lock means that the test already failed"
-)]
-#![allow(
-    clippy::disallowed_methods,
-    reason = "the fake stands in for the SDK's environment"
-)]
+#![allow(clippy::unwrap_used, reason = "a poisoned lock means that the test already failed")]
+#![allow(clippy::disallowed_methods, reason = "the fake stands in for the SDK's environment")]
 
 mod agent_session;
 mod cluster;
@@ -129,11 +123,8 @@ pub struct FakeCluster {
 impl FakeCluster {
     /// Creates a cluster with a healthy node at each address.
     pub fn new(addresses: &[&str]) -> Self {
-        let fake = Self {
-            nodes: Arc::default(),
-            shared: Arc::default(),
-            changed: watch::Sender::new(0),
-        };
+        let fake =
+            Self { nodes: Arc::default(), shared: Arc::default(), changed: watch::Sender::new(0) };
         for address in addresses {
             fake.start(address);
         }
@@ -142,10 +133,7 @@ impl FakeCluster {
 
     fn start(&self, address: &str) {
         let (incoming, accepted) = mpsc::channel::<DuplexStream>(64);
-        let service = Service {
-            node: address.to_owned(),
-            fake: self.clone(),
-        };
+        let service = Service { node: address.to_owned(), fake: self.clone() };
         let router = Server::builder()
             .add_service(ConversationServiceServer::new(service.clone()))
             .add_service(AgentServiceServer::new(service.clone()))
@@ -274,11 +262,7 @@ impl FakeCluster {
     /// Returns the text of each transcript item.
     pub fn texts(&self) -> Vec<String> {
         let shared = self.shared.lock().unwrap();
-        shared
-            .items
-            .iter()
-            .map(|item| text_of(&customer_item(item)))
-            .collect()
+        shared.items.iter().map(|item| text_of(&customer_item(item))).collect()
     }
 
     /// Returns the request IDs of mutating calls, in order.
@@ -290,11 +274,7 @@ impl FakeCluster {
     /// Returns the node that received each recorded request, in order.
     pub fn called_nodes(&self) -> Vec<String> {
         let shared = self.shared.lock().unwrap();
-        shared
-            .requests
-            .iter()
-            .map(|(node, _)| node.clone())
-            .collect()
+        shared.requests.iter().map(|(node, _)| node.clone()).collect()
     }
 }
 
@@ -310,10 +290,7 @@ impl Service {
     fn record_call(&self, id: &str) -> Result<(), Status> {
         let mut shared = self.fake.shared.lock().unwrap();
         shared.requests.push((self.node.clone(), id.to_owned()));
-        let never = shared
-            .always_fails
-            .as_ref()
-            .filter(|(never, _)| never == id);
+        let never = shared.always_fails.as_ref().filter(|(never, _)| never == id);
         if let Some((_, status)) = never {
             return Err(status.clone());
         }
@@ -335,10 +312,7 @@ pub fn message(
         sequence,
         content: Some(api::transcript_item::Content::Message(api::Message {
             request_id: id.to_owned(),
-            author: Some(api::Author {
-                kind: author.into(),
-                ..Default::default()
-            }),
+            author: Some(api::Author { kind: author.into(), ..Default::default() }),
             text: text.to_owned(),
             sent_ms: 0,
             attachments: Vec::new(),
@@ -379,10 +353,8 @@ pub fn text_of(item: &api::CustomerTranscriptItem) -> String {
 
 /// Builds a gRPC error status in the API's format.
 pub fn status(reason: &str, retry: Option<Duration>, metadata: &[(&str, &str)]) -> Status {
-    let metadata: std::collections::HashMap<String, String> = metadata
-        .iter()
-        .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
-        .collect();
+    let metadata: std::collections::HashMap<String, String> =
+        metadata.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     let mut details = ErrorDetails::with_error_info(reason, "antiphon", metadata);
     if let Some(delay) = retry {
         details.set_retry_info(Some(delay));

@@ -89,12 +89,7 @@ async fn hung_node_is_hedged_after_500_ms() {
 async fn node_that_dies_after_responding_is_hedged_within_one_second() {
     let fake = FakeCluster::new(ALL);
     let customer = fake.client(ALL).customer();
-    assert_eq!(
-        resumed(&mut customer.stream_conversation("c1-1", 0))
-            .await
-            .0,
-        "a:1"
-    );
+    assert_eq!(resumed(&mut customer.stream_conversation("c1-1", 0)).await.0, "a:1");
     fake.set_mode("a:1", NodeMode::PoweredOff);
     let started = tokio::time::Instant::now();
     let mut conversation = customer.stream_conversation("c1-1", 0);
@@ -136,11 +131,7 @@ async fn leader_change_keeps_stream_on_same_node() {
     seen.extend(items(&mut conversation, 1).await);
     assert_eq!(sequences(&seen), [1, 2], "no gaps or duplicates");
     fake.change_leader();
-    assert_eq!(
-        resumed(&mut conversation).await.0,
-        "a:1",
-        "a second leader change is tolerated"
-    );
+    assert_eq!(resumed(&mut conversation).await.0, "a:1", "a second leader change is tolerated");
     // A third change suggests a bad link between this node and the leader.
     fake.change_leader();
     assert_eq!(resumed(&mut conversation).await, ("b:1".to_owned(), 2));
@@ -261,8 +252,7 @@ async fn retryable_message_survives_reconnect() {
     let second = Duration::from_secs(1);
     timeout(second, &mut sending).await.unwrap_err();
     assert_eq!(fake.request_ids().len(), 1, "refused once");
-    ALL.iter()
-        .for_each(|address| fake.set_mode(address, NodeMode::Refusing));
+    ALL.iter().for_each(|address| fake.set_mode(address, NodeMode::Refusing));
     timeout(3 * second, &mut sending).await.unwrap_err();
     fake.set_mode("b:1", NodeMode::Up);
     let sent = timeout(10 * second, sending).await.expect("it reconnects");
@@ -299,13 +289,7 @@ async fn spooled_message_is_resent_after_reconnect() {
         event = conversation.next().await;
     }
     let (id, site) = (request_id.clone(), "sha".to_owned());
-    assert_eq!(
-        event,
-        Some(ConversationEvent::Spooled {
-            request_id: id,
-            site
-        })
-    );
+    assert_eq!(event, Some(ConversationEvent::Spooled { request_id: id, site }));
     // Much longer than the deadline of a message that is not spooled.
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert!(fake.texts().is_empty());
@@ -343,11 +327,8 @@ async fn message_sent_during_recovery_does_not_overtake_spooled_one() {
     fake.shared.lock().unwrap().isolation_error = Some(spooled);
     let mut conversation = fake.client(ALL).customer().stream_conversation("c1-1", 0);
     conversation.send("m1").await.unwrap_err();
-    let next = api::SendRequest {
-        request_id: "m2".into(),
-        text: "m2".into(),
-        ..Default::default()
-    };
+    let next =
+        api::SendRequest { request_id: "m2".into(), text: "m2".into(), ..Default::default() };
     // End the isolation as soon as the site has spooled the second message too.
     let back = async {
         while !fake.request_ids().iter().any(|id| id == "m2") {
@@ -367,10 +348,7 @@ async fn message_after_spooled_one_goes_to_same_endpoint() {
     let fake = FakeCluster::new(ALL);
     let spooled = status("SPOOLED", None, &[("site", "sha")]);
     fake.shared.lock().unwrap().isolation_error = Some(spooled);
-    let options = Options {
-        attempts: 2,
-        ..Options::default()
-    };
+    let options = Options { attempts: 2, ..Options::default() };
     let client = fake.client_with(ALL, options);
     let conversation = client.customer().stream_conversation("c1-1", 0);
     for text in ["m1", "m2"] {
@@ -381,11 +359,7 @@ async fn message_after_spooled_one_goes_to_same_endpoint() {
         assert_eq!(unsent.error.reason, ErrorReason::Spooled, "{text}");
     }
     let expected_nodes = ["a:1", "b:1", "a:1", "b:1", "b:1"];
-    assert_eq!(
-        fake.called_nodes(),
-        expected_nodes,
-        "m1, m1 resent, then m2 at the same node"
-    );
+    assert_eq!(fake.called_nodes(), expected_nodes, "m1, m1 resent, then m2 at the same node");
 }
 
 #[tokio::test(start_paused = true)]
@@ -411,13 +385,11 @@ async fn spooled_message_stays_first_after_failed_resend() {
     fake.shared.lock().unwrap().isolation_error = Some(spooled);
     let conversation = fake.client(ALL).customer().stream_conversation("c1-1", 0);
     let unsent = conversation.send("m1").await.unwrap_err();
-    ALL.iter()
-        .for_each(|address| fake.set_mode(address, NodeMode::Refusing));
+    ALL.iter().for_each(|address| fake.set_mode(address, NodeMode::Refusing));
     let unsent = conversation.resend(unsent.draft).await.unwrap_err();
     assert_eq!(unsent.error.kind, CallErrorKind::OutcomeUnknown);
     fake.shared.lock().unwrap().isolation_error = None;
-    ALL.iter()
-        .for_each(|address| fake.set_mode(address, NodeMode::Up));
+    ALL.iter().for_each(|address| fake.set_mode(address, NodeMode::Up));
     assert_eq!(conversation.send("m2").await.unwrap().sequence, 2);
     assert_eq!(fake.texts(), ["m1", "m2"]);
 }
@@ -485,8 +457,7 @@ async fn quiet_stats_watch_does_not_fail_over() {
 #[tokio::test(start_paused = true)]
 async fn stream_ends_after_two_minutes_without_any_node() {
     let fake = FakeCluster::new(ALL);
-    ALL.iter()
-        .for_each(|address| fake.set_mode(address, NodeMode::Refusing));
+    ALL.iter().for_each(|address| fake.set_mode(address, NodeMode::Refusing));
     let started = tokio::time::Instant::now();
     let mut conversation = fake.client(ALL).customer().stream_conversation("c1-1", 0);
     let ended = conversation.next().await;

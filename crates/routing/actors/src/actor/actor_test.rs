@@ -67,10 +67,8 @@ async fn serving() -> (CellHandle, (impl Sized, DropGuard)) {
     let group = Arc::new(LocalGroup::new(replica));
     let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE)
         .expect("the sample configuration is valid");
-    let config = VersionedRoutingConfig {
-        version: RoutingConfigVersion(1),
-        config: Arc::new(config),
-    };
+    let config =
+        VersionedRoutingConfig { version: RoutingConfigVersion(1), config: Arc::new(config) };
     let (config_sender, newest) = watch::channel(Some(config));
     let stop = CancellationToken::new().drop_guard();
     let (cell, task) = start_standalone(CellDeps {
@@ -124,40 +122,19 @@ async fn actor_panic_is_isolated_and_counted() {
     let (cell, _running) = serving().await;
     let view = cell.view();
     let (broken, other) = (opened(&cell, "anna").await, opened(&cell, "bert").await);
-    let mut lost = cell
-        .attach(broken, Sequence(0), true, EDGE)
-        .await
-        .expect("attached");
-    let mut kept = cell
-        .attach(other, Sequence(0), true, EDGE)
-        .await
-        .expect("attached");
+    let mut lost = cell.attach(broken, Sequence(0), true, EDGE).await.expect("attached");
+    let mut kept = cell.attach(other, Sequence(0), true, EDGE).await.expect("attached");
 
-    let actor = view
-        .shared
-        .dispatcher
-        .running_actor(broken)
-        .expect("the actor is running");
+    let actor = view.shared.dispatcher.running_actor(broken).expect("the actor is running");
     assert!(actor.mailbox.try_send(ActorMessage::Panic).is_ok());
     while lost.events.recv().await.is_some() {}
 
     assert_eq!(lost.end_reason(), StreamEndReason::Failed);
     assert_eq!(view.actor_failures(), 1);
-    cell.execute(message(other, "unharmed"))
-        .await
-        .expect("the other conversation is unaffected");
+    cell.execute(message(other, "unharmed")).await.expect("the other conversation is unaffected");
     assert!(kept.events.recv().await.is_some());
-    cell.execute(message(broken, "again"))
-        .await
-        .expect("a new actor takes over");
-    let again = cell
-        .attach(broken, Sequence(0), true, EDGE)
-        .await
-        .expect("attached");
-    let texts = again
-        .backlog
-        .iter()
-        .filter(|item| item.message().is_some())
-        .count();
+    cell.execute(message(broken, "again")).await.expect("a new actor takes over");
+    let again = cell.attach(broken, Sequence(0), true, EDGE).await.expect("attached");
+    let texts = again.backlog.iter().filter(|item| item.message().is_some()).count();
     assert_eq!(texts, 1);
 }

@@ -87,25 +87,17 @@ pub(crate) fn activate(core: &Arc<CellCore>, id: ConversationId, term: u64) -> A
         presence: PresenceTracker::default(),
         proposals: FuturesUnordered::new(),
         ended: false,
-        serving: ServingState::Active {
-            term,
-            interrupted_ms: None,
-        },
+        serving: ServingState::Active { term, interrupted_ms: None },
     });
     let (panicked, failed) = (core.clone(), me.clone());
-    let task = supervise(
-        &core.env.edge,
-        "conversation",
-        actor.run(receiver),
-        move || {
-            let dispatcher = &panicked.view.shared.dispatcher;
-            dispatcher.remove_actor(id, &failed);
-            dispatcher.panics.fetch_add(1, Ordering::Relaxed);
-            if failed.customer_attached.load(Ordering::Acquire) {
-                propose_customer_disconnected(&panicked, id, term);
-            }
-        },
-    );
+    let task = supervise(&core.env.edge, "conversation", actor.run(receiver), move || {
+        let dispatcher = &panicked.view.shared.dispatcher;
+        dispatcher.remove_actor(id, &failed);
+        dispatcher.panics.fetch_add(1, Ordering::Relaxed);
+        if failed.customer_attached.load(Ordering::Acquire) {
+            propose_customer_disconnected(&panicked, id, term);
+        }
+    });
     task.detach();
     me
 }
@@ -119,12 +111,7 @@ fn propose_customer_disconnected(core: &Arc<CellCore>, conversation: Conversatio
         attached: false,
         our_fault: true,
     });
-    let proposal = Proposal {
-        term,
-        command,
-        txn: None,
-        trace: None,
-    };
+    let proposal = Proposal { term, command, txn: None, trace: None };
     // If this fails, the next leader's presence sweep corrects the state.
     drop(proposer::submit(core, proposal));
 }
@@ -226,10 +213,7 @@ impl ConversationActor {
     /// resumption.
     fn on_serving_changed(&mut self, now: ServingState) -> bool {
         match now {
-            ServingState::Active {
-                term,
-                interrupted_ms,
-            } if term == self.term => {
+            ServingState::Active { term, interrupted_ms } if term == self.term => {
                 let event = match interrupted_ms {
                     Some(since_ms) => ConversationStreamEvent::Interrupted { since_ms },
                     None => ConversationStreamEvent::Resumed,
@@ -250,24 +234,15 @@ impl ConversationActor {
 
     fn handle_message(&mut self, message: ActorMessage) {
         match message {
-            ActorMessage::Execute {
-                read_sequence: Some(read),
-                answer,
-                ..
-            } if self.may_have_unread(read) => drop(answer.send(Err(CellActionError::Overtaken))),
-            ActorMessage::Execute {
-                command,
-                txn,
-                trace,
-                answer,
-                ..
-            } => self.execute(*command, txn, trace, answer),
-            ActorMessage::Attach {
-                cursor,
-                observe,
-                edge,
-                answer,
-            } => {
+            ActorMessage::Execute { read_sequence: Some(read), answer, .. }
+                if self.may_have_unread(read) =>
+            {
+                drop(answer.send(Err(CellActionError::Overtaken)))
+            }
+            ActorMessage::Execute { command, txn, trace, answer, .. } => {
+                self.execute(*command, txn, trace, answer)
+            }
+            ActorMessage::Attach { cursor, observe, edge, answer } => {
                 let reader = AttachOptions { observe, edge };
                 self.attach(cursor, reader, answer);
             }
@@ -322,12 +297,7 @@ impl ConversationActor {
         trace: Option<Box<TraceContext>>,
         origin: ProposalOrigin,
     ) {
-        let proposal = Proposal {
-            term: self.term,
-            command,
-            txn,
-            trace,
-        };
+        let proposal = Proposal { term: self.term, command, txn, trace };
         let outcome = proposer::submit(&self.core, proposal);
         self.proposals.push(future::join(ready(origin), outcome));
     }
@@ -354,18 +324,13 @@ impl ConversationActor {
     /// an update if they differ.
     fn reconcile_presence(&mut self) {
         let connected = self.streams.customer_streams() > 0;
-        self.self_ref
-            .customer_attached
-            .store(connected, Ordering::Release);
+        self.self_ref.customer_attached.store(connected, Ordering::Release);
         self.presence.observe_connected(connected);
         if !self.presence.should_check() {
             return;
         }
         let id = self.id;
-        let recorded = self
-            .core
-            .view
-            .with(|cell, _| event_targets::recorded_presence(cell, id));
+        let recorded = self.core.view.with(|cell, _| event_targets::recorded_presence(cell, id));
         let Some(recorded) = recorded else {
             return self.presence.skip_check();
         };
@@ -395,40 +360,26 @@ impl ConversationActor {
         new: AttachOptions,
         answer: ReplySender<ConversationSubscription>,
     ) {
-        self.streams
-            .record_activity(self.core.view.shared.mono_ms());
+        self.streams.record_activity(self.core.view.shared.mono_ms());
         if !self.streams.has_capacity() {
-            let _ = answer.send(Err(CellActionError::Exhausted {
-                retry_after_ms: BACKPRESSURE_RETRY_MS,
-            }));
+            let _ = answer
+                .send(Err(CellActionError::Exhausted { retry_after_ms: BACKPRESSURE_RETRY_MS }));
             return;
         }
         let id = self.id;
-        let found = self
-            .core
-            .view
-            .with(|cell, _| cell.conversation(id).cloned());
+        let found = self.core.view.with(|cell, _| cell.conversation(id).cloned());
         let Some(read) = found.map(|found| event_targets::items_after(&found, cursor)) else {
-            let _ = answer.send(Err(
-                Refusal::ConversationNotFound { conversation: id }.into()
-            ));
+            let _ = answer.send(Err(Refusal::ConversationNotFound { conversation: id }.into()));
             return;
         };
         if cursor > read.last {
-            let refusal = Refusal::CursorFromTheFuture {
-                given: cursor,
-                last: read.last,
-            };
+            let refusal = Refusal::CursorFromTheFuture { given: cursor, last: read.last };
             let _ = answer.send(Err(refusal.into()));
             return;
         }
         let key = self.core.view.shared.dispatcher.next_key();
         let reader = self.streams.attach(key, new, read.last);
-        let leave = DetachGuard {
-            actor: self.self_ref.clone(),
-            key,
-            our_fault: false,
-        };
+        let leave = DetachGuard { actor: self.self_ref.clone(), key, our_fault: false };
         let attachment = ConversationSubscription {
             backlog: read.items,
             events: reader.events,
@@ -440,13 +391,8 @@ impl ConversationActor {
             self.streams.detach(key);
             return;
         }
-        if let ServingState::Active {
-            interrupted_ms: Some(since_ms),
-            ..
-        } = self.serving
-        {
-            self.streams
-                .send_to(key, ConversationStreamEvent::Interrupted { since_ms });
+        if let ServingState::Active { interrupted_ms: Some(since_ms), .. } = self.serving {
+            self.streams.send_to(key, ConversationStreamEvent::Interrupted { since_ms });
         }
         if !new.observe {
             self.presence.on_attach();
@@ -454,33 +400,17 @@ impl ConversationActor {
     }
 
     fn relay_indicator(&mut self, from: IndicatorSender, typing: bool, read: Sequence) {
-        self.streams
-            .record_activity(self.core.view.shared.mono_ms());
-        if !self
-            .streams
-            .allow_indicator(&from, self.core.view.shared.mono_ms())
-        {
+        self.streams.record_activity(self.core.view.shared.mono_ms());
+        if !self.streams.allow_indicator(&from, self.core.view.shared.mono_ms()) {
             return;
         }
         self.streams.send_indicator(&from, typing, read);
         if from == IndicatorSender::Customer {
             let id = self.id;
-            let owner = self
-                .core
-                .view
-                .with(|cell, _| event_targets::owner(cell, id));
+            let owner = self.core.view.with(|cell, _| event_targets::owner(cell, id));
             if let Some(agent) = owner {
-                let event = AgentStreamEvent::Indicator {
-                    conversation: id,
-                    from,
-                    typing,
-                    read,
-                };
-                self.core
-                    .view
-                    .shared
-                    .dispatcher
-                    .send_indicator_to_agent(&agent, &event);
+                let event = AgentStreamEvent::Indicator { conversation: id, from, typing, read };
+                self.core.view.shared.dispatcher.send_indicator_to_agent(&agent, &event);
             }
         }
     }
@@ -489,8 +419,7 @@ impl ConversationActor {
         match event {
             Event::CustomerPresence { .. } => self.presence.request_check(),
             Event::Ended { .. } => {
-                self.streams
-                    .on_conversation_ended(self.core.customer_rate_limit().1);
+                self.streams.on_conversation_ended(self.core.customer_rate_limit().1);
                 self.ended = true;
             }
             _ => {}
@@ -519,10 +448,7 @@ impl ConversationActor {
             return;
         };
         let id = self.id;
-        let found = self
-            .core
-            .view
-            .with(|cell, _| cell.conversation(id).cloned());
+        let found = self.core.view.with(|cell, _| cell.conversation(id).cloned());
         let read = found.map(|found| event_targets::items_after(&found, from));
         for item in read.iter().flat_map(|read| &read.items) {
             self.streams.send_item(item);
@@ -548,11 +474,7 @@ impl ConversationActor {
 
     /// Removes the actor from the actor table, then replies to all outstanding requests.
     async fn close(&mut self, receiver: &mut mailbox::Receiver<ActorMessage>) {
-        self.core
-            .view
-            .shared
-            .dispatcher
-            .remove_actor(self.id, &self.self_ref);
+        self.core.view.shared.dispatcher.remove_actor(self.id, &self.self_ref);
         receiver.close();
         let leader = match self.core.view.shared.dispatcher.serving() {
             ServingState::Inactive { leader } => leader,

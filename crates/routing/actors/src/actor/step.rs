@@ -89,16 +89,8 @@ impl Streams {
     ) -> StreamReceiver {
         let (sender, events) = mailbox::bounded("attachment", CONVERSATION_STREAM_CAPACITY);
         let end_reason = Arc::new(OnceLock::new());
-        let sink = EventSink {
-            sender,
-            end_reason: end_reason.clone(),
-        };
-        self.streams.push(AttachedStream {
-            key,
-            observe: new.observe,
-            last,
-            sink,
-        });
+        let sink = EventSink { sender, end_reason: end_reason.clone() };
+        self.streams.push(AttachedStream { key, observe: new.observe, last, sink });
         if !new.observe {
             self.edge = Some(new.edge);
         }
@@ -114,8 +106,7 @@ impl Streams {
 
     /// Removes streams whose reader was dropped without a detach message reaching the actor.
     pub(crate) fn remove_closed(&mut self) {
-        self.streams
-            .retain(|stream| !stream.sink.sender.is_closed());
+        self.streams.retain(|stream| !stream.sink.sender.is_closed());
     }
 
     pub(crate) fn customer_streams(&self) -> usize {
@@ -135,9 +126,7 @@ impl Streams {
                 return true;
             }
             stream.last = item.sequence;
-            stream
-                .sink
-                .send(ConversationStreamEvent::Item(item.clone()))
+            stream.sink.send(ConversationStreamEvent::Item(item.clone()))
         });
         complete
     }
@@ -150,8 +139,7 @@ impl Streams {
 
     /// Sends an event other than a transcript item to every stream.
     pub(crate) fn broadcast(&mut self, event: &ConversationStreamEvent) {
-        self.streams
-            .retain(|stream| stream.sink.send(event.clone()));
+        self.streams.retain(|stream| stream.sink.send(event.clone()));
     }
 
     /// Sends an event other than a transcript item to one stream.
@@ -301,10 +289,7 @@ impl PresenceTracker {
             return None;
         }
         self.in_flight = true;
-        Some(PresenceChange {
-            attached: connected,
-            our_fault: self.our_fault && !connected,
-        })
+        Some(PresenceChange { attached: connected, our_fault: self.our_fault && !connected })
     }
 }
 
@@ -317,20 +302,14 @@ mod tests {
         let mut watch = PresenceTracker::default();
         watch.on_attach();
         watch.on_detach(false);
-        let gone = watch
-            .reconcile(false, true)
-            .expect("the disconnect is proposed");
+        let gone = watch.reconcile(false, true).expect("the disconnect is proposed");
         assert!(!gone.attached);
         watch.on_attach();
-        assert!(
-            !watch.should_check(),
-            "only one proposal is in flight at a time"
-        );
+        assert!(!watch.should_check(), "only one proposal is in flight at a time");
         watch.on_proposal_done(false);
         assert!(watch.should_check());
-        let back = watch
-            .reconcile(true, false)
-            .expect("the state machine still records a disconnect");
+        let back =
+            watch.reconcile(true, false).expect("the state machine still records a disconnect");
         assert!(back.attached);
     }
 

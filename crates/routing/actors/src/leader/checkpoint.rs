@@ -124,11 +124,7 @@ async fn collect(deps: HashFetcher, voters: Vec<u64>, index: LogIndex) -> Collec
     while let Some((voter, seen)) = asked.next().await {
         responses.insert(voter, seen);
         if let Some((log, machine)) = majority(count, &responses) {
-            return CollectOutcome::Agreed(ChainHashes {
-                index,
-                log,
-                machine,
-            });
+            return CollectOutcome::Agreed(ChainHashes { index, log, machine });
         }
     }
     CollectOutcome::NotAgreed(disagreement(index, &responses))
@@ -190,11 +186,7 @@ pub(super) struct Checkpointer {
 
 impl Checkpointer {
     pub(super) fn new() -> Self {
-        Self {
-            collecting: None,
-            proposing: false,
-            not_before: Instant::now(),
-        }
+        Self { collecting: None, proposing: false, not_before: Instant::now() }
     }
 
     /// Starts collecting hashes if a checkpoint is due and none is in progress.
@@ -274,10 +266,7 @@ mod tests {
     use super::*;
 
     fn mark(log: u8, machine: u8) -> ReplicaHashes {
-        ReplicaHashes::Available {
-            log: Digest([log; 16]),
-            machine: Digest([machine; 16]),
-        }
+        ReplicaHashes::Available { log: Digest([log; 16]), machine: Digest([machine; 16]) }
     }
 
     fn responses(seen: &[ReplicaHashes]) -> BTreeMap<u64, ReplicaHashes> {
@@ -289,14 +278,8 @@ mod tests {
         let one = (Digest([1; 16]), Digest([7; 16]));
         let (a, b) = (mark(1, 7), mark(1, 8));
         assert_eq!(majority(3, &responses(&[a, b, a])), Some(one));
-        assert_eq!(
-            majority(3, &responses(&[a, ReplicaHashes::Unknown, a])),
-            Some(one)
-        );
-        assert_eq!(
-            majority(3, &responses(&[a, b, ReplicaHashes::Behind])),
-            None
-        );
+        assert_eq!(majority(3, &responses(&[a, ReplicaHashes::Unknown, a])), Some(one));
+        assert_eq!(majority(3, &responses(&[a, b, ReplicaHashes::Behind])), None);
         assert_eq!(majority(3, &responses(&[a])), None, "one of three");
         let away = [ReplicaHashes::Unknown, ReplicaHashes::Unknown, a];
         assert_eq!(
@@ -315,14 +298,8 @@ mod tests {
             &responses(&[mark(1, 2), ReplicaHashes::Behind, ReplicaHashes::Unknown]),
         );
         let has = "node 1 has log hash 01010101010101010101010101010101 and state hash 0202";
-        assert!(
-            text.contains("log index 40") && text.contains(has),
-            "{text}"
-        );
-        assert!(
-            text.ends_with(", node 2 is behind, node 3 reported no hashes"),
-            "{text}"
-        );
+        assert!(text.contains("log index 40") && text.contains(has), "{text}");
+        assert!(text.ends_with(", node 2 is behind, node 3 reported no hashes"), "{text}");
     }
 
     const QUIET: CheckpointProgress = CheckpointProgress {
@@ -342,30 +319,17 @@ mod tests {
     #[test]
     fn checkpoint_is_due_after_an_active_minute_or_ten_thousand_entries() {
         assert!(is_due(QUIET));
-        let sooner = CheckpointProgress {
-            now: CellTime(4_999 + INTERVAL_MS),
-            ..QUIET
-        };
+        let sooner = CheckpointProgress { now: CellTime(4_999 + INTERVAL_MS), ..QUIET };
         assert!(!is_due(sooner));
-        let busy = CheckpointProgress {
-            applied: LogIndex(10_010),
-            ..sooner
-        };
+        let busy = CheckpointProgress { applied: LogIndex(10_010), ..sooner };
         assert!(is_due(busy));
-        let first = CheckpointProgress {
-            last: None,
-            ..QUIET
-        };
+        let first = CheckpointProgress { last: None, ..QUIET };
         assert!(is_due(first));
     }
 
     #[test]
     fn checkpoint_entry_does_not_trigger_another_checkpoint() {
-        let idle = CheckpointProgress {
-            applied: LogIndex(11),
-            now: CellTime(86_400_000),
-            ..QUIET
-        };
+        let idle = CheckpointProgress { applied: LogIndex(11), now: CellTime(86_400_000), ..QUIET };
         assert!(!is_due(idle));
     }
 }

@@ -33,12 +33,7 @@ mod tests {
     use super::*;
 
     fn status(term: u64, last_log: u64) -> GroupStatus {
-        GroupStatus {
-            term,
-            last_log,
-            leader: Some(7),
-            ..GroupStatus::default()
-        }
+        GroupStatus { term, last_log, leader: Some(7), ..GroupStatus::default() }
     }
 
     #[test]

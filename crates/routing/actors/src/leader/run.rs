@@ -104,9 +104,7 @@ pub(crate) async fn run(deps: LeaderDeps) {
             let dispatcher = &deps.core.view.shared.dispatcher;
             dispatcher.set_serving(ServingState::Inactive { leader: None });
             deps.core.view.shared.alarms.set_leader_term(now.term);
-            LeaderTerm::new(&deps, now.term)
-                .serve(&mut leadership, &contact)
-                .await;
+            LeaderTerm::new(&deps, now.term).serve(&mut leadership, &contact).await;
             if !deps.stop.is_cancelled() && *leadership.borrow() != now {
                 continue;
             }
@@ -114,11 +112,7 @@ pub(crate) async fn run(deps: LeaderDeps) {
         // Only the leader reports a checkpoint alarm. The next leader collects the hashes again.
         deps.core.view.shared.checkpoint_alarm.lock().take();
         let leader = now.leader.filter(|_| !now.is_self);
-        deps.core
-            .view
-            .shared
-            .dispatcher
-            .set_serving(ServingState::Inactive { leader });
+        deps.core.view.shared.dispatcher.set_serving(ServingState::Inactive { leader });
         if deps.stop.is_cancelled() {
             break;
         }
@@ -128,11 +122,7 @@ pub(crate) async fn run(deps: LeaderDeps) {
             changed = leadership.changed() => if changed.is_err() { break },
         }
     }
-    deps.core
-        .view
-        .shared
-        .dispatcher
-        .set_serving(ServingState::Inactive { leader: None });
+    deps.core.view.shared.dispatcher.set_serving(ServingState::Inactive { leader: None });
 }
 
 /// The reason that the leader must commit a barrier entry before serving.
@@ -255,9 +245,7 @@ impl<'a> LeaderTerm<'a> {
         shared.clock.lock().become_leader(now, shared.mono_ms());
         let after_restart_of_all =
             !contact.has_seen_leader(applied) && is_clock_checked(&self.deps.core.env).await;
-        let barrier = Barrier::NewTerm {
-            after_restart_of_all,
-        };
+        let barrier = Barrier::NewTerm { after_restart_of_all };
         if mutant!(ServeBeforeBarrier) {
             self.start_serving();
             return true;
@@ -277,9 +265,7 @@ impl<'a> LeaderTerm<'a> {
     /// the term ended first. Clients could not be served during the outage, so every agent's
     /// heartbeat timeout and every offer's timeout restarts in full.
     async fn resume(&mut self, leadership: &mut watch::Receiver<Leadership>) -> bool {
-        let committed = self
-            .commit_barrier(Barrier::QuorumRestored, leadership)
-            .await;
+        let committed = self.commit_barrier(Barrier::QuorumRestored, leadership).await;
         if committed {
             self.start_serving();
         }
@@ -298,19 +284,14 @@ impl<'a> LeaderTerm<'a> {
         core.view
             .shared
             .dispatcher
-            .set_serving(ServingState::Active {
-                term: self.term,
-                interrupted_ms: None,
-            });
+            .set_serving(ServingState::Active { term: self.term, interrupted_ms: None });
     }
 
     /// Returns true if the quorum is back after its loss ended all streams.
     fn is_quorum_restored(&self) -> bool {
         let core = &self.deps.core;
-        let lapsed = matches!(
-            core.view.shared.dispatcher.serving(),
-            ServingState::QuorumLost { .. }
-        );
+        let lapsed =
+            matches!(core.view.shared.dispatcher.serving(), ServingState::QuorumLost { .. });
         lapsed && core.group.has_quorum()
     }
 
@@ -331,9 +312,7 @@ impl<'a> LeaderTerm<'a> {
         let shared = &core.view.shared;
         let wall_ms = core.env.clock.now_ms();
         match barrier {
-            Barrier::NewTerm {
-                after_restart_of_all,
-            } => {
+            Barrier::NewTerm { after_restart_of_all } => {
                 // The last entry is the latest time at which the previous leader is known to have
                 // been alive.
                 let last = core.view.with(|cell, _| cell.now());
@@ -431,12 +410,8 @@ impl<'a> LeaderTerm<'a> {
         inputs: LeaderInputs,
         config_watch: &watch::Receiver<Option<VersionedRoutingConfig>>,
     ) {
-        let blocked: Vec<LeaderTask> = self
-            .in_flight
-            .iter()
-            .chain(&self.deferred)
-            .copied()
-            .collect();
+        let blocked: Vec<LeaderTask> =
+            self.in_flight.iter().chain(&self.deferred).copied().collect();
         for task in due(inputs, &blocked) {
             if task == LeaderTask::Tick && !self.is_confirmed() {
                 self.deferred.push(task);
@@ -474,17 +449,12 @@ impl<'a> LeaderTerm<'a> {
     fn build_tick(&self, now: CellTime) -> Tick {
         let by = now.plus_ms(TICK_APPLY_MARGIN_MS);
         let core = &self.deps.core;
-        let due = core
-            .view
-            .with(|cell, _| event_targets::agents_with_expiring_offers(cell, by));
-        let (degraded, others): (Vec<_>, Vec<_>) = due
-            .into_iter()
-            .partition(|(_, site)| core.faults.is_degraded(site));
+        let due = core.view.with(|cell, _| event_targets::agents_with_expiring_offers(cell, by));
+        let (degraded, others): (Vec<_>, Vec<_>) =
+            due.into_iter().partition(|(_, site)| core.faults.is_degraded(site));
         let mut excused = self.unreachable_agents(others);
         excused.extend(degraded.into_iter().map(|(agent, _)| agent));
-        Tick {
-            unreachable: excused.into_iter().collect(),
-        }
+        Tick { unreachable: excused.into_iter().collect() }
     }
 
     /// Returns the given agents whose edge this node cannot reach.
@@ -503,8 +473,7 @@ impl<'a> LeaderTerm<'a> {
         let payload = self.deps.core.stamp(command);
         let group = self.deps.core.group.clone();
         let term = self.term;
-        self.proposals
-            .push(async move { (kind, group.propose(term, payload).await) }.boxed());
+        self.proposals.push(async move { (kind, group.propose(term, payload).await) }.boxed());
     }
 
     fn on_proposal_done(&mut self, kind: ProposalKind, outcome: &Outcome) {
@@ -525,18 +494,10 @@ impl<'a> LeaderTerm<'a> {
             ProposalKind::Checkpoint => self.checkpoints.on_proposal_done(outcome.is_err()),
             ProposalKind::CustomerDisconnected(_) | ProposalKind::Lease => {}
         }
-        if let Ok(Committed {
-            reply: Err(refusal),
-            index,
-        }) = outcome
-        {
+        if let Ok(Committed { reply: Err(refusal), index }) = outcome {
             tracing::debug!(index, %refusal, "a leader task was refused");
         }
-        if let Ok(Committed {
-            reply: Ok(CommandResult::Ticked(ticked)),
-            index,
-        }) = outcome
-        {
+        if let Ok(Committed { reply: Ok(CommandResult::Ticked(ticked)), index }) = outcome {
             tracing::trace!(index, fired = ticked.fired, "deadlines fired");
         }
     }
@@ -588,14 +549,10 @@ impl<'a> LeaderTerm<'a> {
         // Streams are marked as interrupted for one more lease, and then ended.
         let limit_ms = u64::try_from(core.group.leader_lease().as_millis()).unwrap_or(u64::MAX);
         let next = match quorum_state(ok, 0, since_ms, limit_ms) {
-            QuorumState::Held => ServingState::Active {
-                term: self.term,
-                interrupted_ms: None,
-            },
-            QuorumState::Interrupted { since_ms } => ServingState::Active {
-                term: self.term,
-                interrupted_ms: Some(since_ms),
-            },
+            QuorumState::Held => ServingState::Active { term: self.term, interrupted_ms: None },
+            QuorumState::Interrupted { since_ms } => {
+                ServingState::Active { term: self.term, interrupted_ms: Some(since_ms) }
+            }
             QuorumState::Lost => ServingState::QuorumLost { term: self.term },
         };
         dispatcher.set_serving(next);
@@ -618,12 +575,7 @@ impl<'a> LeaderTerm<'a> {
             let our_fault = state != LeaseState::Alive && lost.contains(&agent);
             self.propose(
                 ProposalKind::Lease,
-                Command::Lease(Lease {
-                    agent,
-                    session,
-                    state,
-                    our_fault,
-                }),
+                Command::Lease(Lease { agent, session, state, our_fault }),
             );
         }
     }
@@ -644,14 +596,7 @@ impl<'a> LeaderTerm<'a> {
         let batch = self.sweep_queue.len().min(SWEEP_BATCH_SIZE);
         let waiting: Vec<ConversationId> = self.sweep_queue.drain(..batch).collect();
         for conversation in waiting {
-            if !self
-                .deps
-                .core
-                .view
-                .shared
-                .dispatcher
-                .has_customer(conversation)
-            {
+            if !self.deps.core.view.shared.dispatcher.has_customer(conversation) {
                 self.propose(
                     ProposalKind::CustomerDisconnected(conversation),
                     customer_disconnected(conversation),
@@ -672,11 +617,7 @@ async fn term_ended(leadership: &mut watch::Receiver<Leadership>, term: u64) {
 }
 
 fn customer_disconnected(conversation: ConversationId) -> Command {
-    Command::CustomerPresence(CustomerPresence {
-        conversation,
-        attached: false,
-        our_fault: true,
-    })
+    Command::CustomerPresence(CustomerPresence { conversation, attached: false, our_fault: true })
 }
 
 /// Resolves when the applied index has changed, but not before `poll_at`.

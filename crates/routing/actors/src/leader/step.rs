@@ -65,9 +65,7 @@ pub(crate) fn due(inputs: LeaderInputs, in_flight: &[LeaderTask]) -> Vec<LeaderT
     if inputs.latest_config > inputs.active_config {
         tasks.push(LeaderTask::AdoptConfig);
     }
-    let due = inputs
-        .deadline
-        .is_some_and(|deadline| deadline <= inputs.now);
+    let due = inputs.deadline.is_some_and(|deadline| deadline <= inputs.now);
     if due && !mutant!(TickNever) {
         tasks.push(LeaderTask::Tick);
     }
@@ -83,18 +81,13 @@ pub(crate) fn due(inputs: LeaderInputs, in_flight: &[LeaderTask]) -> Vec<LeaderT
 pub(crate) fn common_version(
     versions: impl IntoIterator<Item = Option<MachineVersion>>,
 ) -> MachineVersion {
-    let known = versions
-        .into_iter()
-        .map(|version| version.unwrap_or(NO_VERSION))
-        .min();
+    let known = versions.into_iter().map(|version| version.unwrap_or(NO_VERSION)).min();
     known.unwrap_or(NO_VERSION).min(NEWEST_VERSION)
 }
 
 /// Returns the milliseconds until the earliest deadline, or `None` if there is none.
 pub(crate) fn sleep_ms(inputs: LeaderInputs) -> Option<u64> {
-    inputs
-        .deadline
-        .map(|deadline| deadline.since_ms(inputs.now))
+    inputs.deadline.map(|deadline| deadline.since_ms(inputs.now))
 }
 
 /// Whether a quorum has recently confirmed this node as the Raft leader.
@@ -154,11 +147,7 @@ mod tests {
         };
         assert_eq!(
             due(inputs, &[]),
-            [
-                LeaderTask::MatchMore,
-                LeaderTask::AdoptConfig,
-                LeaderTask::Tick
-            ]
+            [LeaderTask::MatchMore, LeaderTask::AdoptConfig, LeaderTask::Tick]
         );
         assert_eq!(
             due(inputs, &[LeaderTask::AdoptConfig]),
@@ -186,32 +175,19 @@ mod tests {
         assert_eq!(common_version([]), NO_VERSION);
         let newer = Some(MachineVersion(NEWEST_VERSION.0 + 1));
         assert_eq!(common_version([newer, newer]), NEWEST_VERSION);
-        let inputs = LeaderInputs {
-            version: NO_VERSION,
-            ..IDLE
-        };
+        let inputs = LeaderInputs { version: NO_VERSION, ..IDLE };
         assert_eq!(due(inputs, &[]), [LeaderTask::RaiseVersion]);
     }
 
     #[test]
     fn eviction_is_proposed_after_latency_sensitive_tasks() {
-        let inputs = LeaderInputs {
-            eviction_due: true,
-            deadline: Some(CellTime(1_000)),
-            ..IDLE
-        };
-        assert_eq!(
-            due(inputs, &[]),
-            [LeaderTask::Tick, LeaderTask::EvictArchived]
-        );
+        let inputs = LeaderInputs { eviction_due: true, deadline: Some(CellTime(1_000)), ..IDLE };
+        assert_eq!(due(inputs, &[]), [LeaderTask::Tick, LeaderTask::EvictArchived]);
     }
 
     #[test]
     fn buckets_are_proposed_when_due() {
-        let inputs = LeaderInputs {
-            buckets_due: true,
-            ..IDLE
-        };
+        let inputs = LeaderInputs { buckets_due: true, ..IDLE };
         assert_eq!(due(inputs, &[]), [LeaderTask::HoldBuckets]);
     }
 

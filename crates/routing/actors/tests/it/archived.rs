@@ -51,11 +51,7 @@ impl Archive for SlowArchive {
 /// range.
 async fn archived_cell(archive: Arc<SlowArchive>) -> (CellFixture, Vec<ConversationId>) {
     let store: Arc<dyn Archive> = archive;
-    let fixture = CellFixture::with_archives(Archives {
-        store,
-        ..Archives::none()
-    })
-    .await;
+    let fixture = CellFixture::with_archives(Archives { store, ..Archives::none() }).await;
     // These entries create no conversations, so each index gives a nonexistent ID to request.
     for _ in 0..1_000 {
         let done = fixture.cell.execute(Command::MatchMore).await;
@@ -71,10 +67,7 @@ async fn archived_cell(archive: Arc<SlowArchive>) -> (CellFixture, Vec<Conversat
     };
     let archived = fixture.cell.execute(Command::ArchivedUpto(next)).await;
     archived.expect("nothing was sealed");
-    let id = |index| ConversationId {
-        cell: CellId(1),
-        index: LogIndex(index),
-    };
+    let id = |index| ConversationId { cell: CellId(1), index: LogIndex(index) };
     (fixture, (1..last.index.0).map(id).collect())
 }
 
@@ -82,11 +75,8 @@ async fn archived_cell(archive: Arc<SlowArchive>) -> (CellFixture, Vec<Conversat
 async fn concurrent_archive_reads_are_bounded() {
     let archive = Arc::new(SlowArchive::default());
     let (fixture, absent) = archived_cell(archive.clone()).await;
-    let sends = (0..10_000).map(|n| {
-        fixture
-            .cell
-            .execute(fixture.send_command(absent[n % absent.len()], "hello?"))
-    });
+    let sends = (0..10_000)
+        .map(|n| fixture.cell.execute(fixture.send_command(absent[n % absent.len()], "hello?")));
     let mut exhausted = 0;
     for outcome in join_all(sends).await {
         match outcome {
@@ -109,14 +99,9 @@ async fn actions_on_missing_conversation_are_rate_limited() {
     let archive = Arc::new(SlowArchive::default());
     let (fixture, absent) = archived_cell(archive).await;
     for n in 0..17 {
-        let refused = fixture
-            .cell
-            .execute(fixture.send_command(absent[0], "hello?"))
-            .await;
-        let limited = matches!(
-            refused,
-            Err(CellActionError::Refused(Refusal::TooManyRequests { .. }))
-        );
+        let refused = fixture.cell.execute(fixture.send_command(absent[0], "hello?")).await;
+        let limited =
+            matches!(refused, Err(CellActionError::Refused(Refusal::TooManyRequests { .. })));
         assert_eq!(limited, n == 16, "{n}: {refused:?}");
     }
 }
@@ -125,18 +110,12 @@ async fn actions_on_missing_conversation_are_rate_limited() {
 async fn slow_history_lookups_do_not_block_sign_in() {
     let archive = Arc::new(SlowArchive::default());
     let (fixture, absent) = archived_cell(archive.clone()).await;
-    let known = ConversationId {
-        cell: CellId(1),
-        index: LogIndex(absent.len() as u64 + 1),
-    };
+    let known = ConversationId { cell: CellId(1), index: LogIndex(absent.len() as u64 + 1) };
     let agent = fixture.eligible_agent(known);
     let lookups_before = archive.finds.load(Ordering::Acquire);
     // This exceeds the limit on in-flight actions without a conversation.
-    let opens = (0..5_000).map(|n| {
-        fixture
-            .cell
-            .execute(fixture.open_command(&format!("stranger-{n}")))
-    });
+    let opens =
+        (0..5_000).map(|n| fixture.cell.execute(fixture.open_command(&format!("stranger-{n}"))));
     let opens = join_all(opens);
     let logging_in = async {
         let lookups = || archive.finds.load(Ordering::Acquire) - lookups_before;

@@ -30,9 +30,7 @@ async fn unbatched_cell(count: usize) -> (CellFixture, Vec<ConversationId>) {
 
 async fn batching_cell(count: usize) -> (CellFixture, Vec<ConversationId>) {
     let (fixture, opened) = unbatched_cell(count).await;
-    let raised = fixture
-        .cell
-        .execute(Command::RaiseVersion(BATCHING_VERSION));
+    let raised = fixture.cell.execute(Command::RaiseVersion(BATCHING_VERSION));
     raised.await.expect("the version is raised");
     (fixture, opened)
 }
@@ -45,8 +43,7 @@ fn submit(
     text: &str,
 ) -> Vec<CellActionFuture> {
     let ids = conversations.iter().flat_map(|id| vec![*id; each]);
-    ids.map(|id| fixture.cell.submit(fixture.send_command(id, text)))
-        .collect()
+    ids.map(|id| fixture.cell.submit(fixture.send_command(id, text))).collect()
 }
 
 fn sequence(outcome: &Result<CommandResult, CellActionError>) -> u64 {
@@ -113,9 +110,7 @@ async fn batch_is_limited_in_messages_and_bytes() {
 async fn each_message_of_a_batch_gets_its_own_result() {
     let (fixture, opened) = batching_cell(1).await;
     let first = fixture.send_command(opened[0], "first");
-    let Command::Send(mut reused) = first.clone() else {
-        panic!("not a message")
-    };
+    let Command::Send(mut reused) = first.clone() else { panic!("not a message") };
     reused.body = Body::plaintext("different");
     let last = fixture.send_command(opened[0], "last");
     let commands = [first.clone(), first, Command::Send(reused), last];
@@ -123,10 +118,7 @@ async fn each_message_of_a_batch_gets_its_own_result() {
     let outcomes = join_all(commands.map(|command| fixture.cell.submit(command))).await;
     assert_eq!(fixture.group.committed_count(), before + 1);
     assert_eq!(outcomes[0], outcomes[1]);
-    assert!(matches!(
-        outcomes[2],
-        Err(CellActionError::Refused(Refusal::RequestIdReused { .. }))
-    ));
+    assert!(matches!(outcomes[2], Err(CellActionError::Refused(Refusal::RequestIdReused { .. }))));
     assert_eq!(sequence(&outcomes[3]), sequence(&outcomes[0]) + 1);
 }
 
@@ -141,9 +133,7 @@ async fn close_does_not_overtake_waiting_messages() {
         reason: String::new(),
         wrap_up: false,
     }));
-    let after = fixture
-        .cell
-        .submit(fixture.send_command(opened[0], "after"));
+    let after = fixture.cell.submit(fixture.send_command(opened[0], "after"));
     let sequences: Vec<u64> = join_all(before).await.iter().map(sequence).collect();
     assert!(sequences.is_sorted_by(|a, b| a < b));
     close.await.expect("closed");
@@ -199,9 +189,6 @@ async fn full_backlog_refuses_messages_without_storing_them() {
     let _accepted = submit(&fixture, &opened[1..], 16, &text);
     sleep(LINGER).await;
     let refused = fixture.cell.execute(fixture.send_command(opened[0], "hi"));
-    assert!(matches!(
-        refused.await,
-        Err(CellActionError::Exhausted { .. })
-    ));
+    assert!(matches!(refused.await, Err(CellActionError::Exhausted { .. })));
     assert_eq!(fixture.cell.view().backlog(), room);
 }

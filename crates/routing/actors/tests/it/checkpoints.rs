@@ -89,10 +89,7 @@ impl TestLeader {
         let (mut replica, view) = actors::replica(CELL);
         replica.set_log_chain(Arc::new(FakeLogChain));
         let group = Arc::new(LocalGroup::new(replica));
-        let voters = Arc::new(FakeVoters {
-            view: view.clone(),
-            overrides: Mutex::default(),
-        });
+        let voters = Arc::new(FakeVoters { view: view.clone(), overrides: Mutex::default() });
         let (config_sender, newest) = watch::channel(None);
         let stop = CancellationToken::new().drop_guard();
         let deps = CellDeps {
@@ -108,13 +105,7 @@ impl TestLeader {
         let (cell, task) = start_cell(deps, Arc::new(NewestVersionRegistry), voters.clone());
         task.detach();
         group.lead(1);
-        Self {
-            cell,
-            group,
-            voters,
-            _config_sender: config_sender,
-            _stop: stop,
-        }
+        Self { cell, group, voters, _config_sender: config_sender, _stop: stop }
     }
 
     fn last(&self) -> Option<Checkpoint> {
@@ -128,10 +119,7 @@ impl TestLeader {
 }
 
 fn fake_hashes(with: u8) -> ReplicaHashes {
-    ReplicaHashes::Available {
-        log: Digest([with; 16]),
-        machine: Digest([with; 16]),
-    }
+    ReplicaHashes::Available { log: Digest([with; 16]), machine: Digest([with; 16]) }
 }
 
 #[tokio::test(start_paused = true)]
@@ -144,11 +132,7 @@ async fn checkpoint_is_written_after_an_active_minute_but_not_while_idle() {
     assert_eq!(first.hashes.log, Digest(chain_at(first.hashes.index.0)));
     let proposed_before = leader.group.committed_count();
     leader.wait(3_600).await;
-    assert_eq!(
-        leader.group.committed_count(),
-        proposed_before,
-        "an idle cell writes nothing"
-    );
+    assert_eq!(leader.group.committed_count(), proposed_before, "an idle cell writes nothing");
     leader.cell.execute(Command::MatchMore).await.unwrap();
     leader.wait(1).await;
     let second = leader.last().expect("a checkpoint exists");
@@ -161,25 +145,13 @@ async fn checkpoint_tolerates_one_dissenting_voter_but_not_two() {
     leader.voters.overrides.lock().insert(2, fake_hashes(9));
     leader.wait(61).await;
     let first = leader.last().expect("two of three agree");
-    leader
-        .voters
-        .overrides
-        .lock()
-        .insert(3, ReplicaHashes::Unknown);
+    leader.voters.overrides.lock().insert(3, ReplicaHashes::Unknown);
     leader.cell.execute(Command::MatchMore).await.unwrap();
     let before = leader.group.committed_count();
     leader.wait(120).await;
     assert_eq!(leader.last(), Some(first), "one of three is not a majority");
-    assert_eq!(
-        leader.group.committed_count(),
-        before,
-        "nothing was appended"
-    );
-    let alarm = leader
-        .cell
-        .view()
-        .checkpoint_alarm()
-        .expect("an alarm is raised");
+    assert_eq!(leader.group.committed_count(), before, "nothing was appended");
+    let alarm = leader.cell.view().checkpoint_alarm().expect("an alarm is raised");
     assert!(alarm.contains("node 2 has log hash 0909"), "{alarm}");
     assert!(alarm.contains("node 3 reported no hashes"), "{alarm}");
     leader.voters.overrides.lock().clear();
@@ -189,12 +161,7 @@ async fn checkpoint_tolerates_one_dissenting_voter_but_not_two() {
 }
 
 fn entry(command: Command) -> Vec<u8> {
-    codec::cell::encode_entry(&Entry {
-        at: CellTime(1),
-        wall_ms: 1,
-        command,
-        txn: None,
-    })
+    codec::cell::encode_entry(&Entry { at: CellTime(1), wall_ms: 1, command, txn: None })
 }
 
 /// Returns a replica that has applied two entries, its view and its hashes.
@@ -211,11 +178,7 @@ fn replica() -> (CellReplica, ReplicaView, ChainHashes) {
         panic!("the replica should have applied index 2");
     };
     let index = LogIndex(2);
-    let mark = ChainHashes {
-        index,
-        log,
-        machine,
-    };
+    let mark = ChainHashes { index, log, machine };
     (replica, view, mark)
 }
 
@@ -224,11 +187,7 @@ fn apply_checkpoint(replica: &mut CellReplica, mark: ChainHashes) -> Option<Halt
     let at = LogPosition { index: 3, term: 1 };
     let checkpoint = entry(Command::Checkpoint(mark));
     let panic = catch_unwind(AssertUnwindSafe(|| replica.apply(at, &checkpoint))).err()?;
-    Some(
-        *panic
-            .downcast::<HaltRequest>()
-            .expect("the panic payload is a halt reason"),
-    )
+    Some(*panic.downcast::<HaltRequest>().expect("the panic payload is a halt reason"))
 }
 
 #[test]
@@ -253,13 +212,7 @@ fn diverged_replica_halts_with_index_hash_and_remedy() {
         let stop = apply_checkpoint(&mut replica, mark).expect("the replica halts");
         assert_eq!(stop.remedy, HaltRemedy::Replace);
         let reason = stop.reason;
-        for part in [
-            "log index 2",
-            chain,
-            "0505",
-            "antiphon join",
-            "keep its data",
-        ] {
+        for part in ["log index 2", chain, "0505", "antiphon join", "keep its data"] {
             assert!(reason.contains(part), "{part}: {reason}");
         }
     }
@@ -281,9 +234,7 @@ fn hash_that_is_no_longer_kept_is_not_compared() {
 fn restored_replica_verifies_checkpoint_at_snapshot_index() {
     let (mut replica, _view, mark) = replica();
     let mut frozen = replica.freeze();
-    let chunks: Vec<Bytes> = std::iter::from_fn(|| frozen.next_chunk())
-        .map(Bytes::from)
-        .collect();
+    let chunks: Vec<Bytes> = std::iter::from_fn(|| frozen.next_chunk()).map(Bytes::from).collect();
     for machine in [mark.machine, Digest([5; 16])] {
         let (mut restored, _view) = actors::replica(CELL);
         restored.restore(chunks.clone()).unwrap();

@@ -14,13 +14,10 @@ use types::ids::{AgentId, CellTime, ConversationId, NodeId, OfferId, Sequence, S
 const OTHER: NodeId = NodeId(3);
 
 fn open_offer(fixture: &CellFixture, id: ConversationId) -> Option<OfferId> {
-    fixture
-        .cell
-        .view()
-        .with(|cell, _| match &cell.conversation(id)?.phase {
-            Phase::Offered(offered) => Some(offered.to[0].id),
-            _ => None,
-        })
+    fixture.cell.view().with(|cell, _| match &cell.conversation(id)?.phase {
+        Phase::Offered(offered) => Some(offered.to[0].id),
+        _ => None,
+    })
 }
 
 /// Returns the number of missed offers counted against an agent across all channels.
@@ -34,12 +31,7 @@ fn misses(fixture: &CellFixture, agent: &AgentId) -> u32 {
 
 fn lease(fixture: &CellFixture, agent: &AgentId) -> LeaseState {
     let view = fixture.cell.view();
-    view.with(|cell, _| {
-        cell.state()
-            .agent(agent)
-            .expect("the agent is signed in")
-            .lease
-    })
+    view.with(|cell, _| cell.state().agent(agent).expect("the agent is signed in").lease)
 }
 
 /// Creates an offer to an agent whose last heartbeat came through `edge`.
@@ -47,13 +39,8 @@ async fn offered(fixture: &CellFixture, edge: NodeId) -> (AgentId, ConversationI
     let conversation = fixture.open("anna").await;
     let agent = fixture.eligible_agent(conversation);
     let session = fixture.log_in(&agent).await;
-    fixture
-        .cell
-        .heartbeat(&agent, session, edge)
-        .expect("the session is current");
-    fixture
-        .wait_until(|fixture| open_offer(fixture, conversation).is_some())
-        .await;
+    fixture.cell.heartbeat(&agent, session, edge).expect("the session is current");
+    fixture.wait_until(|fixture| open_offer(fixture, conversation).is_some()).await;
     (agent, conversation)
 }
 
@@ -64,35 +51,24 @@ async fn misses_after(fault: impl FnOnce(&FakeFaults, SiteId)) -> u32 {
     let (agent, conversation) = offered(&fixture, EDGE).await;
     let (session, site) = fixture.cell.view().with(|cell, _| {
         let found = cell.state().agent(&agent).expect("the agent exists");
-        (
-            found.session.expect("the agent is signed in"),
-            found.site.clone(),
-        )
+        (found.session.expect("the agent is signed in"), found.site.clone())
     });
     // Send heartbeats late enough that the lease does not revoke the offer before it expires.
     for wait_s in [14, 4] {
         tokio::time::sleep(Duration::from_secs(wait_s)).await;
-        fixture
-            .cell
-            .heartbeat(&agent, session, EDGE)
-            .expect("the session is current");
+        fixture.cell.heartbeat(&agent, session, EDGE).expect("the session is current");
     }
     fault(&fixture.faults, site);
     let first = open_offer(&fixture, conversation);
     assert!(first.is_some());
-    fixture
-        .wait_until(|fixture| open_offer(fixture, conversation) != first)
-        .await;
+    fixture.wait_until(|fixture| open_offer(fixture, conversation) != first).await;
     assert_eq!(lease(&fixture, &agent), LeaseState::Alive);
     misses(&fixture, &agent)
 }
 
 #[tokio::test(start_paused = true)]
 async fn offer_expiring_behind_unreachable_edge_is_not_missed() {
-    assert_eq!(
-        misses_after(|faults, _| faults.disconnect_edge(EDGE)).await,
-        0
-    );
+    assert_eq!(misses_after(|faults, _| faults.disconnect_edge(EDGE)).await, 0);
     assert_eq!(
         misses_after(|faults, _| faults.disconnect_edge(OTHER)).await,
         1,
@@ -131,19 +107,13 @@ async fn owned(fixture: &CellFixture) -> (AgentId, ConversationId) {
     let view = fixture.cell.view();
     let (session, owner_epoch) = view.with(|cell, _| {
         let session = cell.state().agent(&agent).and_then(|found| found.session);
-        let found = cell
-            .conversation(conversation)
-            .expect("the conversation is open");
+        let found = cell.conversation(conversation).expect("the conversation is open");
         (session.expect("the agent is signed in"), found.owner_epoch)
     });
     let offer = open_offer(fixture, conversation).expect("the conversation is offered");
     let accept = Command::Accept(Accept {
         request_id: fixture.next_request_id(),
-        offer: OfferRef {
-            offer,
-            agent: agent.clone(),
-            session,
-        },
+        offer: OfferRef { offer, agent: agent.clone(), session },
         owner_epoch,
     });
     fixture.cell.execute(accept).await.expect("accepted");
@@ -181,18 +151,15 @@ async fn customer_behind_unreachable_edge_gets_longer_grace_period() {
     for (cut, our_fault) in [(EDGE, true), (OTHER, false)] {
         let fixture = CellFixture::new().await;
         let conversation = fixture.open("anna").await;
-        let attached = fixture
-            .cell
-            .attach(conversation, Sequence(0), false, EDGE)
-            .await
-            .expect("attached");
+        let attached =
+            fixture.cell.attach(conversation, Sequence(0), false, EDGE).await.expect("attached");
         fixture.faults.disconnect_edge(cut);
         drop(attached);
         let gone = |fixture: &CellFixture| {
-            fixture.cell.view().with(|cell, _| {
-                cell.conversation(conversation)
-                    .and_then(|found| found.disconnect)
-            })
+            fixture
+                .cell
+                .view()
+                .with(|cell, _| cell.conversation(conversation).and_then(|found| found.disconnect))
         };
         fixture.wait_until(|fixture| gone(fixture).is_some()).await;
         assert_eq!(gone(&fixture).map(|gone| gone.our_fault), Some(our_fault));
@@ -201,10 +168,7 @@ async fn customer_behind_unreachable_edge_gets_longer_grace_period() {
 
 fn is_closed(fixture: &CellFixture, id: ConversationId) -> bool {
     let view = fixture.cell.view();
-    view.with(|cell, _| {
-        cell.conversation(id)
-            .is_none_or(|found| found.phase.is_over())
-    })
+    view.with(|cell, _| cell.conversation(id).is_none_or(|found| found.phase.is_over()))
 }
 
 fn disconnected_since(fixture: &CellFixture, id: ConversationId) -> Option<CellTime> {
@@ -215,14 +179,10 @@ fn disconnected_since(fixture: &CellFixture, id: ConversationId) -> Option<CellT
 /// Removes the quorum for `seconds`, then restores it.
 async fn without_a_quorum(fixture: &CellFixture, seconds: u64) {
     fixture.group.quorum(false);
-    fixture
-        .wait_until(|fixture| !fixture.cell.is_serving())
-        .await;
+    fixture.wait_until(|fixture| !fixture.cell.is_serving()).await;
     tokio::time::sleep(Duration::from_secs(seconds)).await;
     fixture.group.quorum(true);
-    fixture
-        .wait_until(|fixture| fixture.cell.is_serving())
-        .await;
+    fixture.wait_until(|fixture| fixture.cell.is_serving()).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -231,36 +191,18 @@ async fn quorum_outage_does_not_penalize_agents_or_customers() {
     // This customer disconnects first. When the quorum is lost, 100 s of the 120 s grace period
     // have passed.
     let disconnected = fixture.open("bert").await;
-    drop(
-        fixture
-            .cell
-            .attach(disconnected, Sequence(0), false, EDGE)
-            .await,
-    );
-    fixture
-        .wait_until(|fixture| disconnected_since(fixture, disconnected).is_some())
-        .await;
+    drop(fixture.cell.attach(disconnected, Sequence(0), false, EDGE).await);
+    fixture.wait_until(|fixture| disconnected_since(fixture, disconnected).is_some()).await;
     tokio::time::sleep(Duration::from_secs(100)).await;
     let (agent, conversation) = offered(&fixture, EDGE).await;
     let offer = open_offer(&fixture, conversation);
     without_a_quorum(&fixture, 90).await;
     let started = fixture.group.leader_started_entries();
     let lapse_ms = started.last().map(|started| started.without_leader_ms);
-    assert_eq!(
-        started.len(),
-        2,
-        "one barrier for the term and one for the restored quorum"
-    );
-    assert!(
-        lapse_ms.is_some_and(|ms| (90_000..92_000).contains(&ms)),
-        "{lapse_ms:?}"
-    );
+    assert_eq!(started.len(), 2, "one barrier for the term and one for the restored quorum");
+    assert!(lapse_ms.is_some_and(|ms| (90_000..92_000).contains(&ms)), "{lapse_ms:?}");
     for second in 0..14 {
-        assert_eq!(
-            lease(&fixture, &agent),
-            LeaseState::Alive,
-            "second {second}"
-        );
+        assert_eq!(lease(&fixture, &agent), LeaseState::Alive, "second {second}");
         assert_eq!(open_offer(&fixture, conversation), offer, "second {second}");
         assert!(!is_closed(&fixture, disconnected), "second {second}");
         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -274,29 +216,19 @@ async fn quorum_outage_does_not_penalize_agents_or_customers() {
         "silence is measured from when the quorum was restored"
     );
     tokio::time::sleep(Duration::from_secs(94)).await;
-    assert!(
-        !is_closed(&fixture, disconnected),
-        "the grace period restarts in full"
-    );
-    fixture
-        .wait_until(|fixture| is_closed(fixture, disconnected))
-        .await;
+    assert!(!is_closed(&fixture, disconnected), "the grace period restarts in full");
+    fixture.wait_until(|fixture| is_closed(fixture, disconnected)).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn no_timeouts_fire_without_confirmed_quorum() {
     let fixture = CellFixture::new().await;
     let (agent, conversation) = offered(&fixture, EDGE).await;
-    let attached = fixture
-        .cell
-        .attach(conversation, Sequence(0), false, EDGE)
-        .await
-        .expect("attached");
+    let attached =
+        fixture.cell.attach(conversation, Sequence(0), false, EDGE).await.expect("attached");
     tokio::time::sleep(Duration::from_secs(1)).await;
     fixture.group.quorum(false);
-    fixture
-        .wait_until(|fixture| !fixture.cell.is_serving())
-        .await;
+    fixture.wait_until(|fixture| !fixture.cell.is_serving()).await;
     drop(attached);
     let before = fixture.group.proposals_received();
     tokio::time::sleep(Duration::from_secs(120)).await;
@@ -312,11 +244,8 @@ async fn no_timeouts_fire_without_confirmed_quorum() {
 async fn customer_disconnected_during_election_gets_ten_minutes() {
     let fixture = CellFixture::new().await;
     let conversation = fixture.open("anna").await;
-    let attached = fixture
-        .cell
-        .attach(conversation, Sequence(0), false, EDGE)
-        .await
-        .expect("attached");
+    let attached =
+        fixture.cell.attach(conversation, Sequence(0), false, EDGE).await.expect("attached");
     let is_in_state = |fixture: &CellFixture| {
         let view = fixture.cell.view();
         view.with(|cell, _| {
@@ -326,20 +255,13 @@ async fn customer_disconnected_during_election_gets_ten_minutes() {
     };
     fixture.wait_until(is_in_state).await;
     fixture.group.follow(2, None);
-    fixture
-        .wait_until(|fixture| !fixture.cell.is_serving())
-        .await;
+    fixture.wait_until(|fixture| !fixture.cell.is_serving()).await;
     drop(attached);
     tokio::time::sleep(Duration::from_secs(5)).await;
     fixture.group.lead(3);
-    fixture
-        .wait_until(|fixture| fixture.cell.is_serving())
-        .await;
+    fixture.wait_until(|fixture| fixture.cell.is_serving()).await;
     tokio::time::sleep(Duration::from_secs(599)).await;
-    assert!(
-        !is_closed(&fixture, conversation),
-        "ten minutes have not passed"
-    );
+    assert!(!is_closed(&fixture, conversation), "ten minutes have not passed");
     tokio::time::sleep(Duration::from_secs(30)).await;
     assert!(
         is_closed(&fixture, conversation),
@@ -351,11 +273,7 @@ async fn customer_disconnected_during_election_gets_ten_minutes() {
 /// 10 s. If `had_leader` is true, another leader replicates an entry to it first.
 async fn first_entry_after_a_restart(had_leader: bool) -> LeaderStarted {
     let entry = |at: u64, wall_ms| {
-        let first = LeaderStarted {
-            wall_ms,
-            without_leader_ms: 0,
-            after_restart_of_all: false,
-        };
+        let first = LeaderStarted { wall_ms, without_leader_ms: 0, after_restart_of_all: false };
         codec::cell::encode_entry(&Entry {
             at: CellTime(at),
             wall_ms,
@@ -383,20 +301,14 @@ async fn first_entry_after_a_restart(had_leader: bool) -> LeaderStarted {
 
 #[tokio::test(start_paused = true)]
 async fn vote_from_before_restart_is_not_leader_contact() {
-    assert!(
-        first_entry_after_a_restart(false)
-            .await
-            .after_restart_of_all
-    );
+    assert!(first_entry_after_a_restart(false).await.after_restart_of_all);
     assert!(!first_entry_after_a_restart(true).await.after_restart_of_all);
 }
 
 #[tokio::test(start_paused = true)]
 async fn time_without_leader_is_measured_from_last_entry() {
     for (had_leader, expected_ms) in [(false, 10_050), (true, 6_050)] {
-        let without_ms = first_entry_after_a_restart(had_leader)
-            .await
-            .without_leader_ms;
+        let without_ms = first_entry_after_a_restart(had_leader).await.without_leader_ms;
         assert!(
             (expected_ms..expected_ms + 100).contains(&without_ms),
             "{without_ms} ms, leader contact: {had_leader}"

@@ -99,13 +99,7 @@ impl TestLeader {
         let (cell, task) = start_cell(deps, registry.clone(), Arc::new(UnreachableVoters));
         task.detach();
         group.lead(1);
-        let leader = Self {
-            cell,
-            group,
-            registry,
-            _config_sender: config_sender,
-            _stop: stop,
-        };
+        let leader = Self { cell, group, registry, _config_sender: config_sender, _stop: stop };
         leader.wait_until(|leader| leader.cell.is_serving()).await;
         leader
     }
@@ -159,10 +153,7 @@ async fn command_newer_than_active_version_is_refused_and_not_appended() {
     let refused = leader.cell.execute(newer_command()).await;
     assert_eq!(
         refused,
-        Err(CellActionError::TooNew(CommandTooNew {
-            required: FIRST_VERSION,
-            active: NO_VERSION
-        }))
+        Err(CellActionError::TooNew(CommandTooNew { required: FIRST_VERSION, active: NO_VERSION }))
     );
     assert_eq!(leader.group.committed_count(), before);
 }
@@ -170,18 +161,13 @@ async fn command_newer_than_active_version_is_refused_and_not_appended() {
 #[tokio::test(start_paused = true)]
 async fn version_is_raised_when_all_voters_support_it_then_buckets_are_recorded() {
     let leader = TestLeader::new().await;
-    let held = OwnedBuckets {
-        owns_unlisted_regions: true,
-        ..OwnedBuckets::default()
-    };
+    let held = OwnedBuckets { owns_unlisted_regions: true, ..OwnedBuckets::default() };
     *leader.registry.buckets.lock() = Some(held.clone());
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert_eq!(leader.version(), NO_VERSION, "voter 3 is older");
     assert_eq!(leader.buckets(), None);
     leader.registry.set(3, NEWEST_VERSION);
-    leader
-        .wait_until(|leader| leader.buckets() == Some(held.clone()))
-        .await;
+    leader.wait_until(|leader| leader.buckets() == Some(held.clone())).await;
     assert_eq!(leader.version(), NEWEST_VERSION);
     let proposed_before = leader.group.committed_count();
     tokio::time::sleep(Duration::from_secs(10)).await;
@@ -194,12 +180,7 @@ async fn version_is_raised_when_all_voters_support_it_then_buckets_are_recorded(
 }
 
 fn entry(command: Command) -> Vec<u8> {
-    codec::cell::encode_entry(&Entry {
-        at: CellTime(1),
-        wall_ms: 1,
-        command,
-        txn: None,
-    })
+    codec::cell::encode_entry(&Entry { at: CellTime(1), wall_ms: 1, command, txn: None })
 }
 
 fn at(index: u64) -> LogPosition {
@@ -214,9 +195,7 @@ fn unsupported_version() -> MachineVersion {
 fn halt_reason<T>(call: impl FnOnce() -> T) -> String {
     let panic = catch_unwind(AssertUnwindSafe(call)).err();
     let panic = panic.expect("the replica should have halted");
-    let stop = panic
-        .downcast::<HaltRequest>()
-        .expect("the panic payload is a halt reason");
+    let stop = panic.downcast::<HaltRequest>().expect("the panic payload is a halt reason");
     stop.reason
 }
 
@@ -242,25 +221,16 @@ fn replica_halts_on_command_newer_than_active_version() {
     let (mut replica, _view) = older_replica();
     let newer = entry(newer_command());
     let reason = halt_reason(|| replica.apply(at(1), &newer));
-    assert!(
-        reason.contains("requires machine version 1, but version 0 is active"),
-        "{reason}"
-    );
+    assert!(reason.contains("requires machine version 1, but version 0 is active"), "{reason}");
 }
 
 /// Returns the snapshot chunks of a cell in which `version` is active.
 fn snapshot(version: MachineVersion) -> Vec<Bytes> {
     let mut cell = Cell::new(CELL);
-    let raise = Entry {
-        at: CellTime(1),
-        wall_ms: 1,
-        command: Command::RaiseVersion(version),
-        txn: None,
-    };
+    let raise =
+        Entry { at: CellTime(1), wall_ms: 1, command: Command::RaiseVersion(version), txn: None };
     cell.apply(LogIndex(7), &raise);
-    codec::snapshot::CellChunks::new(cell.freeze())
-        .map(Bytes::from)
-        .collect()
+    codec::snapshot::CellChunks::new(cell.freeze()).map(Bytes::from).collect()
 }
 
 fn restored(replica: &mut CellReplica, view: &ReplicaView) -> (u64, MachineVersion) {
@@ -275,11 +245,7 @@ fn newer_snapshot_halts_replica_until_readable_one_is_restored() {
     assert!(taken.is_ok(), "log replication and voting continue");
     let reason = halt_reason(|| replica.flush());
     assert!(has_upgrade_advice(&reason), "{reason}");
-    assert_eq!(
-        *view.applied().borrow(),
-        0,
-        "nothing from the snapshot is served"
-    );
+    assert_eq!(*view.applied().borrow(), 0, "nothing from the snapshot is served");
     assert!(replica.restore(snapshot(NEWEST_VERSION)).is_ok());
     assert_eq!(restored(&mut replica, &view), (7, NEWEST_VERSION));
 }

@@ -17,10 +17,7 @@ fn kind(queue: &str) -> WorkCategory {
 
 fn work(index: u64, queue: &str) -> RoutingCandidate {
     RoutingCandidate {
-        conversation: ConversationId {
-            cell: CellId(1),
-            index: LogIndex(index),
-        },
+        conversation: ConversationId { cell: CellId(1), index: LogIndex(index) },
         kind: kind(queue),
         priority: Priority::Normal,
         cost_budget_ms: u64::MAX,
@@ -31,12 +28,7 @@ fn work(index: u64, queue: &str) -> RoutingCandidate {
 
 fn report(at_ms: u64, idle: &[(&str, u32)]) -> LoadReport {
     let idle = idle.iter().map(|(queue, slots)| (kind(queue), *slots));
-    LoadReport {
-        at_ms,
-        idle: idle.collect(),
-        costs_ms: BTreeMap::new(),
-        queues: BTreeMap::new(),
-    }
+    LoadReport { at_ms, idle: idle.collect(), costs_ms: BTreeMap::new(), queues: BTreeMap::new() }
 }
 
 static NO_BACKOFFS: BTreeMap<(CellId, WorkCategory), RefusalBackoff> = BTreeMap::new();
@@ -62,10 +54,7 @@ fn selection_context<'s>(
 }
 
 fn request_ids(start: &RequestRemoteAgent) -> (u64, u32) {
-    let choice = start
-        .selection
-        .as_ref()
-        .expect("the request records its selection");
+    let choice = start.selection.as_ref().expect("the request records its selection");
     assert_eq!(
         choice.chosen(),
         Some(start.agent_cell),
@@ -75,38 +64,20 @@ fn request_ids(start: &RequestRemoteAgent) -> (u64, u32) {
 }
 
 fn found(mut context: SelectionContext<'_>) -> Vec<(u64, u32)> {
-    idle_agent_requests(&mut context)
-        .iter()
-        .map(request_ids)
-        .collect()
+    idle_agent_requests(&mut context).iter().map(request_ids).collect()
 }
 
 #[test]
 fn queue_head_goes_to_cell_with_most_idle_slots_without_overbooking() {
-    let waiting = [
-        work(1, "sales"),
-        work(2, "sales"),
-        work(3, "sales"),
-        work(4, "sales"),
-    ];
+    let waiting = [work(1, "sales"), work(2, "sales"), work(3, "sales"), work(4, "sales")];
     let reports = BTreeMap::from([
         (CellId(2), report(10_000, &[("sales", 1)])),
         (CellId(3), report(10_000, &[("sales", 3)])),
     ]);
-    let context = |pending| SelectionContext {
-        pending,
-        ..selection_context(&waiting, &reports)
-    };
-    assert_eq!(
-        found(context(BTreeMap::new())),
-        [(1, 3), (2, 3), (3, 2), (4, 3)]
-    );
+    let context = |pending| SelectionContext { pending, ..selection_context(&waiting, &reports) };
+    assert_eq!(found(context(BTreeMap::new())), [(1, 3), (2, 3), (3, 2), (4, 3)]);
     let pending = BTreeMap::from([(CellId(3), 3)]);
-    assert_eq!(
-        found(context(pending)),
-        [(1, 2)],
-        "pending requests count against idle slots"
-    );
+    assert_eq!(found(context(pending)), [(1, 2)], "pending requests count against idle slots");
 }
 
 #[test]
@@ -114,23 +85,17 @@ fn reported_agent_cost_overrides_default_cost() {
     let waiting = [work(1, "sales")];
     let mut expensive = report(10_000, &[("sales", 9)]);
     expensive.costs_ms.insert(kind("sales"), 25_000);
-    let reports = BTreeMap::from([
-        (CellId(2), report(10_000, &[("sales", 1)])),
-        (CellId(3), expensive),
-    ]);
-    let context = SelectionContext {
-        cost_ms: &|_, _| 5_000,
-        ..selection_context(&waiting, &reports)
-    };
+    let reports =
+        BTreeMap::from([(CellId(2), report(10_000, &[("sales", 1)])), (CellId(3), expensive)]);
+    let context =
+        SelectionContext { cost_ms: &|_, _| 5_000, ..selection_context(&waiting, &reports) };
     assert_eq!(found(context), [(1, 2)]);
 }
 
 #[test]
 fn cheapest_cell_within_cost_budget_is_chosen() {
-    let patient = |index, cost_budget_ms| RoutingCandidate {
-        cost_budget_ms,
-        ..work(index, "sales")
-    };
+    let patient =
+        |index, cost_budget_ms| RoutingCandidate { cost_budget_ms, ..work(index, "sales") };
     let waiting = [patient(1, 50_000), patient(2, 50_000), patient(3, 20_000)];
     let reports = BTreeMap::from([
         (CellId(2), report(10_000, &[("sales", 1)])),
@@ -154,28 +119,21 @@ fn line(waited_ms: u64, served_from: Option<u8>) -> LoadReport {
         waited_ms,
     };
     let (mut load_report, queue) = (report(10_000, &[]), kind("sales").queue);
-    load_report
-        .queues
-        .insert((queue, Residency::default()), line);
+    load_report.queues.insert((queue, Residency::default()), line);
     load_report
 }
 
 #[test]
 fn longest_waiting_conversations_are_queued_remotely() {
-    let since = |index, waited_ms| RoutingCandidate {
-        waited_ms,
-        ..work(index, "sales")
-    };
+    let since = |index, waited_ms| RoutingCandidate { waited_ms, ..work(index, "sales") };
     let waiting = [since(1, 90_000), since(2, 80_000), since(3, 30_000)];
     let reports = BTreeMap::from([
         (CellId(2), line(20_000, Some(0))),
         (CellId(3), line(40_000, Some(0))),
         (CellId(4), line(0, None)),
     ]);
-    let mut context = SelectionContext {
-        cost_ms: &|_, _| 4_000,
-        ..selection_context(&waiting, &reports)
-    };
+    let mut context =
+        SelectionContext { cost_ms: &|_, _| 4_000, ..selection_context(&waiting, &reports) };
     assert_eq!(idle_agent_requests(&mut context), []);
     let found = queued_requests(&mut context, &[]);
     let found: Vec<_> = found.iter().map(request_ids).collect();
@@ -235,10 +193,7 @@ fn emergency_is_queued_despite_four_lower_priority_requests() {
         context.queued_remotely = BTreeMap::from([(line, 4)]);
         queued_requests(&mut context, &[]).len()
     };
-    assert_eq!(
-        [Priority::Normal, Priority::Emergency].map(queued_count),
-        [1, 0]
-    );
+    assert_eq!([Priority::Normal, Priority::Emergency].map(queued_count), [1, 0]);
 }
 
 #[test]
@@ -256,10 +211,7 @@ fn stale_reports_other_categories_and_backed_off_cells_are_ignored() {
         (CellId(2), report(1_000, &[("sales", 9), ("billing", 9)])),
         (CellId(3), report(6_000, &[("billing", 1)])),
     ]);
-    let backoff = RefusalBackoff {
-        refusals: 1,
-        until_ms: 7_000,
-    };
+    let backoff = RefusalBackoff { refusals: 1, until_ms: 7_000 };
     let backoffs = BTreeMap::from([((CellId(3), kind("billing")), backoff)]);
     let context = |now_ms| SelectionContext {
         now_ms,

@@ -25,10 +25,7 @@ mod accuracy_test;
 mod last_agent_test;
 mod nodes_test;
 
-const LATENCY: CellLatency = CellLatency {
-    round_trip_ms: 100,
-    commit_ms: 100,
-};
+const LATENCY: CellLatency = CellLatency { round_trip_ms: 100, commit_ms: 100 };
 const HOUR_MS: u64 = 3_600_000;
 
 /// Returns one day at four sites, recorded from the second hour on. All tests share this recording.
@@ -38,12 +35,7 @@ fn shared_recording() -> &'static (SimulationSetup, Recorder) {
 }
 
 fn record() -> (SimulationSetup, Recorder) {
-    let scenario = Scenario {
-        agents: 16,
-        days: 1,
-        seed: 3,
-        local_wait_ms: 0,
-    };
+    let scenario = Scenario { agents: 16, days: 1, seed: 3, local_wait_ms: 0 };
     let setup = scenario.generate(&ArrivalProfile::built_in());
     let recorder = record_workload(&setup, 4);
     (setup, recorder)
@@ -56,13 +48,9 @@ fn record_workload(setup: &SimulationSetup, cells: usize) -> Recorder {
 
 fn record_period(period: Range<u64>, setup: &SimulationSetup, cells: usize) -> Recorder {
     let mut recorder = Recorder::new(period);
-    simulate_observed(
-        &setup.workload,
-        &config(setup, cells),
-        &mut |cell, entry, applied| {
-            recorder.observe(cell, entry, applied);
-        },
-    );
+    simulate_observed(&setup.workload, &config(setup, cells), &mut |cell, entry, applied| {
+        recorder.observe(cell, entry, applied);
+    });
     recorder
 }
 
@@ -80,11 +68,7 @@ fn config(setup: &SimulationSetup, cells: usize) -> SimulationConfig {
 fn overloaded_queue(
     change: impl FnOnce(&mut SimulationSetup, &mut RoutingConfig),
 ) -> SimulationSetup {
-    let line = QueueModel {
-        arrivals_per_hour: 50.0,
-        handle_s: 180.0,
-        agents: 2,
-    };
+    let line = QueueModel { arrivals_per_hour: 50.0, handle_s: 180.0, agents: 2 };
     let mut setup = line.generate(400, Some(600.0), 5);
     let mut config = (*setup.routing_config).clone();
     change(&mut setup, &mut config);
@@ -137,10 +121,7 @@ fn unchanged_config_reproduces_actual_outcomes() {
     assert_eq!(slices.map(|it| it.arrived).sum::<u64>(), report.customers);
     let decisions = recorder.decisions();
     assert!(decisions.choices > 0);
-    assert_eq!(
-        decisions.choices_changed, 0,
-        "each request logs the inputs of its decision"
-    );
+    assert_eq!(decisions.choices_changed, 0, "each request logs the inputs of its decision");
 }
 
 #[test]
@@ -189,12 +170,8 @@ fn priority_from_intake_rule_or_hook_is_reproduced() {
         });
     });
     for setup in [by_service, by_rule] {
-        let report = analyze(
-            &record_workload(&setup, 1),
-            (*setup.routing_config).clone(),
-            LATENCY,
-        )
-        .unwrap();
+        let report =
+            analyze(&record_workload(&setup, 1), (*setup.routing_config).clone(), LATENCY).unwrap();
         assert!(report.actual.overtaken > 20, "{:?}", report.actual);
         assert_eq!(report.baseline, report.actual);
     }
@@ -205,17 +182,12 @@ fn new_priority_rule_uses_recorded_customer_attributes() {
     let level = || AttributeId::new("level").unwrap();
     let gold = || vec!["gold".to_owned()];
     let line = overloaded_queue(|setup, config| {
-        config
-            .attributes
-            .insert(level(), AttributeConfig::Listed(gold()));
+        config.attributes.insert(level(), AttributeConfig::Listed(gold()));
         let queue = setup.workload.contacts[0].queue.clone().unwrap();
         config.queues.get_mut(&queue).unwrap().boost_max_ms = 300_000;
         vary_every_third_contact(setup, |contact| {
             contact.queue = None;
-            contact.attributes = vec![CustomerAttribute {
-                name: level(),
-                value: "gold".into(),
-            }];
+            contact.attributes = vec![CustomerAttribute { name: level(), value: "gold".into() }];
         });
     });
     let mut changed = (*line.routing_config).clone();
@@ -229,10 +201,7 @@ fn new_priority_rule_uses_recorded_customer_attributes() {
         ..IntakeRule::catch_all(line.workload.contacts[0].queue.clone().unwrap())
     });
     let report = analyze(&record_workload(&line, 1), changed, LATENCY).unwrap();
-    assert!(
-        report.changed.overtaken > report.actual.overtaken + 20,
-        "{report:?}"
-    );
+    assert!(report.changed.overtaken > report.actual.overtaken + 20, "{report:?}");
 }
 
 #[test]
@@ -241,17 +210,10 @@ fn new_agent_works_shift_or_is_reported_as_unscheduled() {
     // Move the recording three days later. No shift starts before 1970, so one already running at
     // the epoch would be missed.
     let mut recorder = Recorder::new(73 * HOUR_MS..120 * HOUR_MS);
-    simulate_observed(
-        &setup.workload,
-        &config(&setup, 1),
-        &mut |cell, entry, applied| {
-            let later = Entry {
-                wall_ms: entry.wall_ms + 72 * HOUR_MS,
-                ..entry.clone()
-            };
-            recorder.observe(cell, &later, applied);
-        },
-    );
+    simulate_observed(&setup.workload, &config(&setup, 1), &mut |cell, entry, applied| {
+        let later = Entry { wall_ms: entry.wall_ms + 72 * HOUR_MS, ..entry.clone() };
+        recorder.observe(cell, &later, applied);
+    });
     let with = |shift| {
         let mut changed = (*setup.routing_config).clone();
         let always = HoursConfig {
@@ -266,17 +228,11 @@ fn new_agent_works_shift_or_is_reported_as_unscheduled() {
     };
     let without = with(None);
     assert_eq!(without.agents_without_shift, ["ana"]);
-    assert_eq!(
-        without.changed, without.baseline,
-        "an agent without a shift handles nothing"
-    );
+    assert_eq!(without.changed, without.baseline, "an agent without a shift handles nothing");
     let hired = with(Some(name("always")));
     assert!(hired.agents_without_shift.is_empty());
     assert_eq!(hired.baseline, without.baseline);
-    assert!(
-        hired.changed.abandoned < hired.baseline.abandoned,
-        "{hired:?}"
-    );
+    assert!(hired.changed.abandoned < hired.baseline.abandoned, "{hired:?}");
 }
 
 #[test]
@@ -300,12 +256,8 @@ fn agent_logout_is_reproduced() {
             status: DutyStatus::LogOut,
         });
     });
-    let report = analyze(
-        &record_workload(&late, 1),
-        (*late.routing_config).clone(),
-        LATENCY,
-    )
-    .unwrap();
+    let report =
+        analyze(&record_workload(&late, 1), (*late.routing_config).clone(), LATENCY).unwrap();
     assert!(report.actual.served > 80, "{:?}", report.actual);
     assert_eq!(report.baseline, report.actual);
 }
@@ -330,10 +282,7 @@ fn customers_waiting_at_period_end_compete_with_later_arrivals() {
     assert!((50..200).contains(&report.customers), "{report:?}");
     // Fairness also includes agent load during the warm-up and cool-down.
     let fairness = report.actual.fairness;
-    let baseline = RunSummary {
-        fairness,
-        ..report.baseline
-    };
+    let baseline = RunSummary { fairness, ..report.baseline };
     assert_eq!(baseline, report.actual);
 }
 
@@ -367,12 +316,8 @@ fn queue_pause_is_reproduced() {
         };
         setup.workload.pauses = [(2, true), (3, false)].map(pause).to_vec();
     });
-    let report = analyze(
-        &record_workload(&paused, 1),
-        (*paused.routing_config).clone(),
-        LATENCY,
-    )
-    .unwrap();
+    let report =
+        analyze(&record_workload(&paused, 1), (*paused.routing_config).clone(), LATENCY).unwrap();
     assert!(report.actual.refused > 20, "{:?}", report.actual);
     assert_eq!(report.baseline, report.actual);
 }
@@ -382,50 +327,32 @@ fn agent_reassignment_is_reproduced() {
     let helped = overloaded_queue(|setup, routing_config| {
         let queue = setup.workload.contacts[0].queue.clone().unwrap();
         let config = routing_config.queues.get_mut(&queue).unwrap();
-        config
-            .requires
-            .push(Requirement::Pools([Pool::Frontline].into()));
+        config.requires.push(Requirement::Pools([Pool::Frontline].into()));
         // The second agent works in the back office and helps out for two hours.
         routing_config.agents.values_mut().nth(1).unwrap().pool = Pool::BackOffice;
         let put = |(hour, pool)| Reassignment {
             at_ms: hour * HOUR_MS,
             agent: 1,
-            assignment: AgentAssignment {
-                pool,
-                ..AgentAssignment::default()
-            },
+            assignment: AgentAssignment { pool, ..AgentAssignment::default() },
         };
         setup.workload.reassignments = [(2, Some(Pool::Frontline)), (4, None)].map(put).to_vec();
     });
-    let report = analyze(
-        &record_workload(&helped, 1),
-        (*helped.routing_config).clone(),
-        LATENCY,
-    )
-    .unwrap();
-    assert!(
-        report.actual.fairness > 0.55,
-        "one agent alone would give 0.5: {report:?}"
-    );
+    let report =
+        analyze(&record_workload(&helped, 1), (*helped.routing_config).clone(), LATENCY).unwrap();
+    assert!(report.actual.fairness > 0.55, "one agent alone would give 0.5: {report:?}");
     assert_eq!(report.baseline, report.actual);
 }
 
 /// Builds the scripted actions of one segment of a conversation (a wait, or the time with one
 /// agent) from delays in seconds since its start.
 fn actions<const N: usize>(steps: [(u64, ScriptedActionKind); N]) -> Vec<ScriptedAction> {
-    let actions = steps.map(|(after_s, kind)| ScriptedAction {
-        after_ms: after_s * 1_000,
-        kind,
-    });
+    let actions = steps.map(|(after_s, kind)| ScriptedAction { after_ms: after_s * 1_000, kind });
     actions.to_vec()
 }
 
 /// Returns a script in which the first agent performs these actions.
 fn first_agent_script(steps: Vec<ScriptedAction>) -> ConversationScript {
-    ConversationScript {
-        segments: vec![Vec::new(), steps],
-        ..ConversationScript::default()
-    }
+    ConversationScript { segments: vec![Vec::new(), steps], ..ConversationScript::default() }
 }
 
 /// Returns a script in which the first offer gets the given response.
@@ -450,16 +377,10 @@ fn declines_missed_offers_holds_and_transfers_are_reproduced() {
             (80, ScriptedActionKind::CustomerMessage),
             (150, ScriptedActionKind::AgentClose),
         ])),
+        first_agent_script(actions([(30, ScriptedActionKind::TransferToQueue(second()))])),
         first_agent_script(actions([(
             30,
-            ScriptedActionKind::TransferToQueue(second()),
-        )])),
-        first_agent_script(actions([(
-            30,
-            ScriptedActionKind::TransferToAgent {
-                agent: agent(),
-                wait: true,
-            },
+            ScriptedActionKind::TransferToAgent { agent: agent(), wait: true },
         )])),
         first_agent_script(actions([(30, ScriptedActionKind::Requeue)])),
         ConversationScript::default(),
@@ -476,17 +397,9 @@ fn declines_missed_offers_holds_and_transfers_are_reproduced() {
             });
             setup.workload.scripts = every_third.collect();
         });
-        let report = analyze(
-            &record_workload(&setup, 1),
-            (*setup.routing_config).clone(),
-            LATENCY,
-        )
-        .unwrap();
-        assert!(
-            report.actual.served > 100,
-            "script {nth}: {:?}",
-            report.actual
-        );
+        let report =
+            analyze(&record_workload(&setup, 1), (*setup.routing_config).clone(), LATENCY).unwrap();
+        assert!(report.actual.served > 100, "script {nth}: {:?}", report.actual);
         assert_eq!(report.baseline, report.actual, "script {nth}");
     }
 }
@@ -498,24 +411,13 @@ fn immediate_not_ready_returns_offers_in_replay() {
         customers.for_each(|one| one.accept_ms = 15_000);
         let minutes = (60..480).step_by(5).zip([0, 1].into_iter().cycle());
         let pauses = minutes.flat_map(|(minute, agent)| {
-            [
-                (minute, DutyStatus::NotReadyNow),
-                (minute + 1, DutyStatus::Ready),
-            ]
-            .map(|(minute, status)| DutyChange {
-                at_ms: minute * 60_000,
-                agent,
-                status,
-            })
+            [(minute, DutyStatus::NotReadyNow), (minute + 1, DutyStatus::Ready)]
+                .map(|(minute, status)| DutyChange { at_ms: minute * 60_000, agent, status })
         });
         setup.workload.duty_changes.extend(pauses);
     });
-    let report = analyze(
-        &record_workload(&setup, 1),
-        (*setup.routing_config).clone(),
-        LATENCY,
-    )
-    .unwrap();
+    let report =
+        analyze(&record_workload(&setup, 1), (*setup.routing_config).clone(), LATENCY).unwrap();
     assert!(report.actual.served > 100, "{:?}", report.actual);
     assert_eq!(report.baseline, report.actual);
 }
@@ -527,29 +429,20 @@ fn agent_return_after_missed_offers_is_reproduced() {
             // No agent answers offers for twenty minutes.
             let is_missed = (60..80).contains(&(one.at_ms / 60_000));
             let answers = usize::from(is_missed) * 20;
-            let missed = ScriptedOfferResponse {
-                after_ms: 0,
-                response: OfferResponseKind::NoAnswer,
-            };
+            let missed =
+                ScriptedOfferResponse { after_ms: 0, response: OfferResponseKind::NoAnswer };
             ConversationScript {
                 offer_responses: vec![missed; answers],
                 ..ConversationScript::default()
             }
         });
         setup.workload.scripts = scripts.collect();
-        let back = [0, 1].map(|agent| DutyChange {
-            at_ms: 3 * HOUR_MS,
-            agent,
-            status: DutyStatus::Ready,
-        });
+        let back =
+            [0, 1].map(|agent| DutyChange { at_ms: 3 * HOUR_MS, agent, status: DutyStatus::Ready });
         setup.workload.duty_changes.extend(back);
     });
-    let report = analyze(
-        &record_workload(&setup, 1),
-        (*setup.routing_config).clone(),
-        LATENCY,
-    )
-    .unwrap();
+    let report =
+        analyze(&record_workload(&setup, 1), (*setup.routing_config).clone(), LATENCY).unwrap();
     assert!(report.actual.served > 100, "{:?}", report.actual);
     assert_eq!(report.baseline, report.actual);
 }
@@ -575,12 +468,8 @@ fn default_timers_reclaim_same_conversations_in_replay() {
         });
         setup.workload.scripts = scripts.collect();
     });
-    let report = analyze(
-        &record_workload(&setup, 1),
-        (*setup.routing_config).clone(),
-        LATENCY,
-    )
-    .unwrap();
+    let report =
+        analyze(&record_workload(&setup, 1), (*setup.routing_config).clone(), LATENCY).unwrap();
     assert!(report.actual.abandoned > 20, "{:?}", report.actual);
     assert_eq!(report.baseline, report.actual);
 }
@@ -588,21 +477,13 @@ fn default_timers_reclaim_same_conversations_in_replay() {
 #[test]
 fn fewer_eligible_agents_gives_worse_results() {
     let (setup, recorder) = shared_recording();
-    let report = analyze(
-        recorder,
-        with_fewer_languages(&setup.routing_config),
-        LATENCY,
-    )
-    .unwrap();
+    let report = analyze(recorder, with_fewer_languages(&setup.routing_config), LATENCY).unwrap();
     let (actual, changed) = (&report.actual, &report.changed);
     assert!(
         changed.abandoned > actual.abandoned && changed.mean_wait_ms > actual.mean_wait_ms,
         "{report:?}"
     );
-    assert_eq!(
-        changed.served + changed.abandoned,
-        actual.served + actual.abandoned
-    );
+    assert_eq!(changed.served + changed.abandoned, actual.served + actual.abandoned);
 }
 
 #[test]
@@ -619,12 +500,8 @@ fn refused_customers_are_neither_served_nor_abandoned() {
     queues.next().unwrap().hours = Some("day".parse().unwrap());
     let report = analyze(recorder, closed, LATENCY).unwrap();
     let (actual, changed) = (&report.actual.queues, &report.changed);
-    let mut arrivals = actual.keys().map(|queue| {
-        changed
-            .queues
-            .get(queue)
-            .map_or(0, |reported| reported.arrived)
-    });
+    let mut arrivals =
+        actual.keys().map(|queue| changed.queues.get(queue).map_or(0, |reported| reported.arrived));
     assert_eq!(arrivals.next(), Some(0), "paused");
     let by_day = arrivals.next().unwrap();
     let all_day = actual.values().nth(1).unwrap().arrived;
@@ -656,10 +533,7 @@ fn p80_of_five_waits_is_fourth() {
 fn period_without_customers_is_an_error() {
     let recorder = Recorder::new(0..1);
     let config = routing_config(codec::routing_toml::SAMPLE).unwrap();
-    assert_eq!(
-        analyze(&recorder, config, LATENCY),
-        Err(WhatIfError::NoCustomers)
-    );
+    assert_eq!(analyze(&recorder, config, LATENCY), Err(WhatIfError::NoCustomers));
 }
 
 #[test]
@@ -667,15 +541,9 @@ fn counts_customers_overtaken_by_later_arrivals() {
     let served = |ms| (ms, Some(ms));
     let abandoned = |ms| (ms, None);
     assert_eq!(count_overtaken(&[served(10), served(20), served(30)]), 0);
-    assert_eq!(
-        count_overtaken(&[served(25), served(20), abandoned(15), served(30)]),
-        1
-    );
+    assert_eq!(count_overtaken(&[served(25), served(20), abandoned(15), served(30)]), 1);
     assert_eq!(count_overtaken(&[abandoned(50), served(60)]), 0);
-    assert_eq!(
-        count_overtaken(&[abandoned(50), abandoned(55), served(40)]),
-        2
-    );
+    assert_eq!(count_overtaken(&[abandoned(50), abandoned(55), served(40)]), 2);
 }
 
 #[test]

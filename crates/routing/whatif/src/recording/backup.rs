@@ -35,10 +35,7 @@ impl<'a> BackupRecorder<'a> {
     /// Adds the conversations in the cells' states to an empty recorder. The backup was taken at
     /// `taken_wall_ms`, in Unix milliseconds.
     pub fn new(recorder: Recorder, cells: &'a [Cell], taken_wall_ms: u64) -> Self {
-        let mut this = Self {
-            recorder,
-            cells: BTreeMap::new(),
-        };
+        let mut this = Self { recorder, cells: BTreeMap::new() };
         for state in cells.iter().map(Cell::state) {
             let (meta, config) = (state.meta(), state.routing_config());
             let history = this.recorder.history(meta.cell);
@@ -58,9 +55,7 @@ impl<'a> BackupRecorder<'a> {
 
     /// Adds a conversation, or replaces an earlier copy of it.
     pub fn observe(&mut self, conversation: &Conversation) {
-        let queued_ms = conversation
-            .first_queued_at
-            .since_ms(conversation.created_at);
+        let queued_ms = conversation.first_queued_at.since_ms(conversation.created_at);
         let arrived_ms = conversation.created_wall_ms.saturating_add(queued_ms);
         let is_omitted = conversation.synthetic && !self.recorder.include_synthetic;
         let is_wanted = !is_omitted && self.recorder.recorded_period.contains(&arrived_ms);
@@ -102,23 +97,13 @@ impl<'a> BackupRecorder<'a> {
             let Some((home, _)) = home else { continue };
             let history = self.recorder.history(*home);
             // An agent who has left the configuration cannot sign in, but did serve customers.
-            let any_site = history
-                .contacts
-                .values()
-                .next()
-                .map(|record| &record.inputs.site);
+            let any_site = history.contacts.values().next().map(|record| &record.inputs.site);
             let Some(site) = profile.map(|profile| &profile.site).or(any_site).cloned() else {
                 continue;
             };
-            history
-                .agents
-                .insert(name.clone(), RecordedAgent::signed_out(site));
+            history.agents.insert(name.clone(), RecordedAgent::signed_out(site));
             periods.sort_by_key(|(period, _)| period.start);
-            add_duty(
-                history,
-                &name,
-                periods.into_iter().map(|(period, _)| period),
-            );
+            add_duty(history, &name, periods.into_iter().map(|(period, _)| period));
         }
         self.recorder
     }
@@ -137,11 +122,7 @@ fn add_duty(history: &mut CellHistory, name: &AgentId, periods: impl Iterator<It
     }
     for stretch in stretches {
         history.duty_changes.extend([
-            (
-                stretch.start.saturating_sub(LEAD_MS),
-                name.clone(),
-                DutyStatus::Ready,
-            ),
+            (stretch.start.saturating_sub(LEAD_MS), name.clone(), DutyStatus::Ready),
             (stretch.end + LEAD_MS, name.clone(), DutyStatus::LogOut),
         ]);
     }
@@ -153,11 +134,7 @@ fn contact(state: &State, conversation: &Conversation, arrived_ms: u64) -> Conta
         account: conversation.account.clone(),
         site: conversation.site.clone(),
         language: conversation.language.clone(),
-        topics: conversation
-            .topics
-            .iter()
-            .map(ToString::to_string)
-            .collect(),
+        topics: conversation.topics.iter().map(ToString::to_string).collect(),
         attributes: conversation.attributes.to_vec(),
         requested_queue: None,
         hook_decision: None,
@@ -179,14 +156,10 @@ fn contact(state: &State, conversation: &Conversation, arrived_ms: u64) -> Conta
         record.abandoned_silently =
             conversation.disconnect.is_some() && closed.by != Author::Customer;
     }
-    record.previous_agent = conversation
-        .last_agent
-        .clone()
-        .map(|agent| PreviousAgent { agent, ago_ms: 0 });
+    record.previous_agent =
+        conversation.last_agent.clone().map(|agent| PreviousAgent { agent, ago_ms: 0 });
     record.first_message = conversation.items.iter().find_map(|item| {
-        let message = item
-            .message()
-            .filter(|message| message.author == Author::Customer);
+        let message = item.message().filter(|message| message.author == Author::Customer);
         message.map(|message| message.body.clone())
     });
     record
@@ -197,16 +170,9 @@ fn intake_queue(state: &State, conversation: &Conversation, rows: Vec<u32>) -> O
     let config_version = state.meta().config_version;
     state.queue_for(&Open {
         language: conversation.language.clone(),
-        topics: conversation
-            .topics
-            .iter()
-            .map(ToString::to_string)
-            .collect(),
+        topics: conversation.topics.iter().map(ToString::to_string).collect(),
         attributes: conversation.attributes.to_vec(),
-        intake_matches: Some(Box::new(IntakeMatches {
-            config_version,
-            rows,
-        })),
+        intake_matches: Some(Box::new(IntakeMatches { config_version, rows })),
         ..Open::new(
             RequestId::new("whatif").ok()?,
             conversation.account.clone(),

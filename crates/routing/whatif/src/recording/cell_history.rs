@@ -131,12 +131,7 @@ pub(super) struct RecordedAgent {
 
 impl RecordedAgent {
     pub(super) fn signed_out(site: SiteId) -> Self {
-        Self {
-            site,
-            since_ms: 0,
-            status: DutyStatus::LogOut,
-            has_missed: false,
-        }
+        Self { site, since_ms: 0, status: DutyStatus::LogOut, has_missed: false }
     }
 }
 
@@ -250,11 +245,8 @@ impl CellHistory {
         if let (Command::Open(open), Err(refusal)) = (&entry.command, &applied.reply) {
             self.on_refused(state, open, (refusal, wall_ms));
         }
-        let cause = EventSource {
-            command: &entry.command,
-            index: state.meta().applied,
-            at: state.now(),
-        };
+        let cause =
+            EventSource { command: &entry.command, index: state.meta().applied, at: state.now() };
         let mut worked = None;
         for event in &applied.events {
             self.update_timeline(event, cause);
@@ -263,19 +255,16 @@ impl CellHistory {
                     self.record_duty_change(agent);
                     self.record_reassignment(state, &agent.name);
                 }
-                Event::QueueOverridden {
-                    queue,
-                    queue_override,
-                } if wall_ms < self.recorded_period.end => {
-                    self.pauses
-                        .push((wall_ms, queue.clone(), queue_override.paused));
+                Event::QueueOverridden { queue, queue_override }
+                    if wall_ms < self.recorded_period.end =>
+                {
+                    self.pauses.push((wall_ms, queue.clone(), queue_override.paused));
                 }
                 Event::OfferMade(_) => self.decisions.offers += 1,
                 Event::WorkEnded { conversation, .. } => worked = Some(*conversation),
-                Event::Counted {
-                    delta: CounterDelta::Worked { ms, wrap_up },
-                    ..
-                } => self.record_work(worked.take(), *ms, *wrap_up),
+                Event::Counted { delta: CounterDelta::Worked { ms, wrap_up }, .. } => {
+                    self.record_work(worked.take(), *ms, *wrap_up)
+                }
                 _ => self.on_conversation_event(state, (entry, wall_ms), event),
             }
         }
@@ -296,8 +285,7 @@ impl CellHistory {
             self.record_duty_change(agent);
         }
         let paused = state.queues().filter(|queue| queue.paused_by().is_some());
-        self.pauses
-            .extend(paused.map(|queue| (wall_ms, queue.name.clone(), true)));
+        self.pauses.extend(paused.map(|queue| (wall_ms, queue.name.clone(), true)));
     }
 
     /// Records a new routing configuration, which also resets supervisors' overrides of agents'
@@ -332,9 +320,7 @@ impl CellHistory {
         };
         let has_missed = !agent.backoffs.is_empty();
         let known = self.agents.get_mut(&agent.name);
-        let before = known
-            .as_ref()
-            .map_or(DutyStatus::LogOut, |agent_state| agent_state.status);
+        let before = known.as_ref().map_or(DutyStatus::LogOut, |agent_state| agent_state.status);
         // A pending status change takes effect on its own during the replay.
         let is_same = before == status
             || (before, status) == (DutyStatus::NotReadyAfterWork, DutyStatus::NotReadyNow);
@@ -362,12 +348,8 @@ impl CellHistory {
     /// Records a change to a supervisor's override of an agent's team, pool or skills, if there is
     /// one.
     fn record_reassignment(&mut self, state: &State, name: &AgentId) {
-        let moved = state
-            .agent(name)
-            .and_then(|agent| agent.assignment_override.as_deref());
-        let group = moved
-            .map(|moved| moved.assignment.clone())
-            .unwrap_or_default();
+        let moved = state.agent(name).and_then(|agent| agent.assignment_override.as_deref());
+        let group = moved.map(|moved| moved.assignment.clone()).unwrap_or_default();
         let mut known = self.reassignments.iter().rev();
         let known = known.find(|(_, of, _)| of == name).map(|(.., group)| group);
         let is_same = match known {
@@ -434,12 +416,7 @@ impl CellHistory {
     ) {
         match event {
             Event::Opened { conversation } => self.on_opened(state, conversation, (entry, wall_ms)),
-            Event::QueueEntered {
-                conversation,
-                queue,
-                first: true,
-                ..
-            } => {
+            Event::QueueEntered { conversation, queue, first: true, .. } => {
                 let is_kept = self.recorded_period.contains(&wall_ms);
                 match self.contacts.get_mut(conversation) {
                     Some(record) if is_kept => {
@@ -454,11 +431,7 @@ impl CellHistory {
             Event::DetailsUpdated { conversation } => {
                 self.on_described(state, conversation.id, &entry.command);
             }
-            Event::PhaseChanged {
-                conversation,
-                phase,
-                ..
-            } => {
+            Event::PhaseChanged { conversation, phase, .. } => {
                 self.on_ended(state, *conversation, phase);
                 self.on_phase_change(state, *conversation, (phase, &entry.command));
             }
@@ -482,20 +455,15 @@ impl CellHistory {
         }
         if let Some(agent) = agent {
             let customer_key = (found.account.clone(), found.customer.clone());
-            self.last_agents
-                .insert(customer_key, (agent.clone(), self.wall_ms));
+            self.last_agents.insert(customer_key, (agent.clone(), self.wall_ms));
         }
     }
 
     /// Returns the customer's previous agent. For queues with last-agent routing, this uses the
     /// value that the leader looked up.
     fn previous_agent(&self, state: &State, open: &Open, queue: &QueueId) -> Option<PreviousAgent> {
-        let known = self
-            .last_agents
-            .get(&(open.account.clone(), open.customer.clone()));
-        let rules = state
-            .routing_config()
-            .and_then(|config| config.queues.get(queue));
+        let known = self.last_agents.get(&(open.account.clone(), open.customer.clone()));
+        let rules = state.routing_config().and_then(|config| config.queues.get(queue));
         let agent = match rules.is_some_and(|rules| rules.sticky.is_some()) {
             true => open.last_agent.as_ref()?,
             false => &known?.0,
@@ -543,9 +511,7 @@ impl CellHistory {
         ContactRecord {
             previous_agent: self.previous_agent(state, open, &inputs.queue),
             first_message: open.body.clone(),
-            earlier: self
-                .customer_history
-                .earlier_conversations(open, self.wall_ms),
+            earlier: self.customer_history.earlier_conversations(open, self.wall_ms),
             ..ContactRecord::new(inputs, arrived_ms, state.now())
         }
     }
@@ -556,9 +522,7 @@ impl CellHistory {
         let Some(record) = silent.filter(|record| record.first_message.is_none()) else {
             return;
         };
-        let first = state
-            .conversation(id)
-            .and_then(|found| found.unclassified_first_message());
+        let first = state.conversation(id).and_then(|found| found.unclassified_first_message());
         record.first_message = first.and_then(|item| Some(item.message()?.body.clone()));
     }
 

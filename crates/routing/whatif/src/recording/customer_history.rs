@@ -32,11 +32,7 @@ impl CustomerHistory {
         known.retain(|ended| ended.id != conversation.id);
         let ended = EndedConversation {
             id: conversation.id,
-            topics: conversation
-                .topics
-                .iter()
-                .map(ToString::to_string)
-                .collect(),
+            topics: conversation.topics.iter().map(ToString::to_string).collect(),
             wall_ms: conversation.last_wall_ms(),
         };
         known.insert(0, ended);
@@ -51,13 +47,10 @@ impl CustomerHistory {
         wall_ms: u64,
     ) -> Vec<EarlierConversation> {
         let known = self.0.get(&(open.account.clone(), open.customer.clone()));
-        let earlier = known
-            .into_iter()
-            .flatten()
-            .map(|ended| EarlierConversation {
-                topics: ended.topics.clone(),
-                ended_ago_ms: wall_ms.saturating_sub(ended.wall_ms),
-            });
+        let earlier = known.into_iter().flatten().map(|ended| EarlierConversation {
+            topics: ended.topics.clone(),
+            ended_ago_ms: wall_ms.saturating_sub(ended.wall_ms),
+        });
         earlier.collect()
     }
 }

@@ -140,11 +140,8 @@ impl Recorder {
     /// difference is that other cells have references to the entries that a lagging replica lacks.
     pub(super) fn complete_until_ms(&self, id: CellId, history: &CellHistory) -> u64 {
         let mut others = self.cells.values();
-        let lags = others.any(|other| {
-            other
-                .peer_progress
-                .is_beyond((id, history.applied), history.end_ms)
-        });
+        let lags = others
+            .any(|other| other.peer_progress.is_beyond((id, history.applied), history.end_ms));
         match lags {
             true => history.end_ms.min(history.wall_ms),
             false => history.end_ms,

@@ -40,12 +40,8 @@ impl BehaviorSampler {
         Self {
             random: Random::from_seed(seed),
             patience_ms: (abandoned > 0).then(|| waited / abandoned as f64),
-            work_ms: served()
-                .map(|record| (record.handle_ms, record.wrap_up_ms))
-                .collect(),
-            accept_ms: served()
-                .filter_map(|record| record.timeline.accepted_ms().next())
-                .collect(),
+            work_ms: served().map(|record| (record.handle_ms, record.wrap_up_ms)).collect(),
+            accept_ms: served().filter_map(|record| record.timeline.accepted_ms().next()).collect(),
         }
     }
 
@@ -58,9 +54,8 @@ impl BehaviorSampler {
         let waited_ms = record.waited_ms.unwrap_or(0);
         // Always draw these values, so that later customers' samples do not depend on this
         // customer's outcome.
-        let extra_patience_ms = self
-            .patience_ms
-            .map(|mean| exponential_ms(&self.random, mean) as u64);
+        let extra_patience_ms =
+            self.patience_ms.map(|mean| exponential_ms(&self.random, mean) as u64);
         let extra_patience_ms = extra_patience_ms.unwrap_or(PATIENCE_MS_MAX);
         let work_ms = choose(&self.random, &self.work_ms).unwrap_or(DEFAULT_WORK_MS);
         let accept_ms = choose(&self.random, &self.accept_ms).unwrap_or(DEFAULT_ACCEPT_MS);

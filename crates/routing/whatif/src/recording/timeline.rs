@@ -41,13 +41,7 @@ struct TimelineSegment {
 
 impl TimelineSegment {
     fn new(since: CellTime, agent: Option<AgentId>) -> Self {
-        Self {
-            since,
-            agent,
-            actions: Vec::new(),
-            duration_ms: None,
-            busy_ms: 0,
-        }
+        Self { since, agent, actions: Vec::new(), duration_ms: None, busy_ms: 0 }
     }
 }
 
@@ -111,11 +105,9 @@ impl ConversationTimeline {
 
     pub(super) fn observe(&mut self, event: &Event, source: EventSource<'_>) {
         match event {
-            Event::OfferMade(made) => self.offers.push(RecordedOffer {
-                offer: made.offer,
-                at: source.at,
-                outcome: None,
-            }),
+            Event::OfferMade(made) => {
+                self.offers.push(RecordedOffer { offer: made.offer, at: source.at, outcome: None })
+            }
             Event::OfferEnded { offer, outcome, .. } => {
                 let mut recorded_offer = self.offers.iter_mut().rev();
                 if let Some(recorded_offer) =
@@ -128,11 +120,9 @@ impl ConversationTimeline {
             Event::ItemAdded { item, .. } => self.on_item(&item.kind, source.at),
             // A remote agent resumes the conversation as soon as their cell responds.
             Event::RemoteRequestStarted { .. } => self.record_resume(source.at),
-            Event::PhaseChanged {
-                conversation,
-                phase,
-                ..
-            } => self.on_phase_change(*conversation, phase, source),
+            Event::PhaseChanged { conversation, phase, .. } => {
+                self.on_phase_change(*conversation, phase, source)
+            }
             _ => {}
         }
     }
@@ -246,10 +236,7 @@ impl ConversationTimeline {
 
     /// Returns how long each accepting agent took to accept, in milliseconds.
     pub(super) fn accepted_ms(&self) -> impl DoubleEndedIterator<Item = u64> {
-        let ending = self
-            .offers
-            .iter()
-            .filter_map(|recorded_offer| recorded_offer.outcome);
+        let ending = self.offers.iter().filter_map(|recorded_offer| recorded_offer.outcome);
         ending
             .filter(|(_, outcome)| *outcome == OfferOutcome::Accepted)
             .map(|(ms, _)| ms)
@@ -296,10 +283,7 @@ impl ConversationTimeline {
     pub(super) fn from_transcript(conversation: &Conversation) -> Self {
         let mut timeline = Self::new(conversation.first_queued_at);
         let mut since = conversation.first_queued_at;
-        for item in conversation
-            .items
-            .iter()
-            .filter(|item| item.at >= conversation.first_queued_at)
+        for item in conversation.items.iter().filter(|item| item.at >= conversation.first_queued_at)
         {
             if timeline.state == HandlingState::Assigned {
                 timeline.add_work(item.at.since_ms(since));
@@ -317,37 +301,27 @@ impl ConversationTimeline {
                     self.next_segment(at, None);
                 }
                 let waiting_since = self.segments.last().map_or(at, |wait| wait.since);
-                let offered = conversation
-                    .routing_decisions
-                    .iter()
-                    .rev()
-                    .find(|decision| {
-                        decision.chosen.as_ref() == Some(agent)
-                            && (waiting_since..=at).contains(&decision.at)
-                    });
+                let offered = conversation.routing_decisions.iter().rev().find(|decision| {
+                    decision.chosen.as_ref() == Some(agent)
+                        && (waiting_since..=at).contains(&decision.at)
+                });
                 self.next_segment(at, Some(agent.clone()));
-                self.stored_accepts_ms
-                    .push(offered.map_or(0, |offer| at.since_ms(offer.at)));
+                self.stored_accepts_ms.push(offered.map_or(0, |offer| at.since_ms(offer.at)));
                 (None, HandlingState::Assigned)
             }
-            ItemKind::Held { .. } => (
-                Some(ScriptedActionKind::Hold),
-                HandlingState::OnHold { written: false },
-            ),
+            ItemKind::Held { .. } => {
+                (Some(ScriptedActionKind::Hold), HandlingState::OnHold { written: false })
+            }
             ItemKind::Resumed => {
                 self.record_resume(at);
                 (None, HandlingState::Assigned)
             }
-            ItemKind::TransferredToQueue { queue } => (
-                Some(ScriptedActionKind::TransferToQueue(queue.clone())),
-                HandlingState::Waiting,
-            ),
+            ItemKind::TransferredToQueue { queue } => {
+                (Some(ScriptedActionKind::TransferToQueue(queue.clone())), HandlingState::Waiting)
+            }
             ItemKind::TransferredToAgent { agent } => {
                 let (agent, wait) = (agent.clone(), false);
-                (
-                    Some(ScriptedActionKind::TransferToAgent { agent, wait }),
-                    HandlingState::Waiting,
-                )
+                (Some(ScriptedActionKind::TransferToAgent { agent, wait }), HandlingState::Waiting)
             }
             ItemKind::Requeued {
                 reason: RequeueReason::NoFirstReply | RequeueReason::AgentBusy,
@@ -360,10 +334,7 @@ impl ConversationTimeline {
             ItemKind::Closed { by, .. }
                 if *by == Author::Customer || self.state == HandlingState::Waiting =>
             {
-                (
-                    Some(ScriptedActionKind::CustomerLeave),
-                    HandlingState::Ended,
-                )
+                (Some(ScriptedActionKind::CustomerLeave), HandlingState::Ended)
             }
             ItemKind::Closed { .. } => (Some(ScriptedActionKind::AgentClose), HandlingState::Ended),
             ItemKind::Message(_) | ItemKind::Notice { .. } => return self.on_item(kind, at),
@@ -379,10 +350,7 @@ impl ConversationTimeline {
 
     /// Returns the first agent and the wait for them, in milliseconds.
     pub(super) fn first_answer(&self) -> Option<(&AgentId, u64)> {
-        Some((
-            self.segments.get(1)?.agent.as_ref()?,
-            self.segments.first()?.duration_ms?,
-        ))
+        Some((self.segments.get(1)?.agent.as_ref()?, self.segments.first()?.duration_ms?))
     }
 
     /// Returns the time with agents, without holds, in milliseconds.
@@ -399,19 +367,12 @@ impl ConversationTimeline {
     /// after the arrival. Holds are left out, because an agent may leave during one.
     pub(super) fn assignments(&self) -> impl Iterator<Item = (&AgentId, Range<u64>)> {
         let arrived = self.segments.first().map_or(CellTime(0), |wait| wait.since);
-        let handled = self
-            .segments
-            .iter()
-            .filter_map(|segment| Some((segment.agent.as_ref()?, segment)));
-        handled
-            .zip(self.accepted_ms())
-            .map(move |((agent, segment), accept_ms)| {
-                let joined_ms = segment.since.since_ms(arrived);
-                (
-                    agent,
-                    joined_ms.saturating_sub(accept_ms)..joined_ms + segment.busy_ms,
-                )
-            })
+        let handled =
+            self.segments.iter().filter_map(|segment| Some((segment.agent.as_ref()?, segment)));
+        handled.zip(self.accepted_ms()).map(move |((agent, segment), accept_ms)| {
+            let joined_ms = segment.since.since_ms(arrived);
+            (agent, joined_ms.saturating_sub(accept_ms)..joined_ms + segment.busy_ms)
+        })
     }
 }
 
@@ -430,11 +391,7 @@ fn segment_actions(
         None => {
             let is_over =
                 last.is_some_and(|action| action.kind == ScriptedActionKind::CustomerLeave);
-            (
-                is_over,
-                ScriptedActionKind::CustomerLeave,
-                defaults.patience_ms,
-            )
+            (is_over, ScriptedActionKind::CustomerLeave, defaults.patience_ms)
         }
         Some(_) => {
             let ends = |action: &ScriptedAction| {
@@ -446,11 +403,7 @@ fn segment_actions(
                         | ScriptedActionKind::CustomerMessage
                 )
             };
-            (
-                last.is_some_and(ends),
-                ScriptedActionKind::AgentClose,
-                defaults.work_ms,
-            )
+            (last.is_some_and(ends), ScriptedActionKind::AgentClose, defaults.work_ms)
         }
     };
     if !is_over {
@@ -489,10 +442,7 @@ fn unassign_action(
     requeued: Option<RequeueReason>,
 ) -> Option<ScriptedActionKind> {
     let is_automatic = matches!(command, Command::SetShift(_))
-        || matches!(
-            requeued,
-            Some(RequeueReason::NoFirstReply | RequeueReason::AgentBusy)
-        );
+        || matches!(requeued, Some(RequeueReason::NoFirstReply | RequeueReason::AgentBusy));
     let by_machine = || (!is_automatic).then_some(ScriptedActionKind::Requeue);
     routing_action(command, id).or_else(by_machine)
 }

@@ -31,9 +31,7 @@ pub(crate) fn build_routing_config(
     };
     let agents = workload.agents.iter().zip(&eligibility.agents);
     let agents = agents.map(|(agent, spoken)| {
-        let spoken = spoken
-            .iter()
-            .map(|at| (name(SITES[*at].language), Level(5)));
+        let spoken = spoken.iter().map(|at| (name(SITES[*at].language), Level(5)));
         let profile = AgentProfile {
             display_name: agent.name.to_string(),
             site: agent.site.clone(),
@@ -52,10 +50,7 @@ pub(crate) fn build_routing_config(
     let sites = SITES.iter();
     RoutingConfig {
         tenant: name("default"),
-        sites: sites
-            .clone()
-            .map(|site| (name(site.name), site.site_config()))
-            .collect(),
+        sites: sites.clone().map(|site| (name(site.name), site.site_config())).collect(),
         skills: BTreeMap::new(),
         languages: sites
             .clone()
@@ -70,14 +65,9 @@ pub(crate) fn build_routing_config(
         intents: BTreeMap::new(),
         intake: Vec::new(),
         hours: BTreeMap::new(),
-        queues: sites
-            .map(|site| (name(site.language), queue(site.language)))
-            .collect(),
+        queues: sites.map(|site| (name(site.language), queue(site.language))).collect(),
         agents: agents.collect(),
-        policy: RoutingPolicy {
-            customer_commands_max: 0,
-            ..RoutingPolicy::default()
-        },
+        policy: RoutingPolicy { customer_commands_max: 0, ..RoutingPolicy::default() },
     }
 }
 

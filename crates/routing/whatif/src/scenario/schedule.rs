@@ -39,12 +39,7 @@ pub(super) struct StaffingSchedule<'d> {
 impl<'d> StaffingSchedule<'d> {
     /// Creates a schedule for `agents` agents per site over `total` days.
     pub(super) fn new(days: &'d ArrivalProfile, agents: usize, total: usize) -> Self {
-        let mut schedule = Self {
-            days,
-            agents,
-            total: total as u64,
-            scale: 1.0,
-        };
+        let mut schedule = Self { days, agents, total: total as u64, scale: 1.0 };
         while schedule.fits() {
             schedule.scale *= 2.0;
         }

@@ -55,10 +55,7 @@ pub(super) fn cell_index(cell_id: CellId) -> usize {
 
 /// Returns the first command of a cell's log, which adopts the routing configuration.
 pub(super) fn adopt_config(config: Arc<RoutingConfig>) -> Command {
-    Command::ActivateRoutingConfig(VersionedRoutingConfig {
-        version: CONFIG_VERSION,
-        config,
-    })
+    Command::ActivateRoutingConfig(VersionedRoutingConfig { version: CONFIG_VERSION, config })
 }
 
 impl SimulatedCell {
@@ -69,10 +66,7 @@ impl SimulatedCell {
             violations: 0,
             router: Router::default(),
             errands: OutboxCache::default(),
-            others: (0..cells)
-                .filter(|other| *other != at)
-                .map(cell_id)
-                .collect(),
+            others: (0..cells).filter(|other| *other != at).map(cell_id).collect(),
             last_poll_ms: 0,
             next_poll_ms: None,
             tick_ms: None,
@@ -87,12 +81,7 @@ impl SimulatedCell {
 
     pub(super) fn apply(&mut self, now_ms: u64, command: Command) -> (Entry, Applied) {
         let index = LogIndex(self.cell.applied().0 + 1);
-        let entry = Entry {
-            at: CellTime(now_ms),
-            wall_ms: now_ms,
-            command,
-            txn: None,
-        };
+        let entry = Entry { at: CellTime(now_ms), wall_ms: now_ms, command, txn: None };
         let applied = self.cell.apply(index, &entry);
         if let Some(watch) = &mut self.watch {
             let checked = watch.check(self.cell.state(), &entry, &applied);
@@ -173,10 +162,7 @@ impl SimulatedCell {
 
 /// Returns the command that logs the response to a remote agent request.
 pub(super) fn response_command(offer: OfferId, answer: &ReservationReply) -> Command {
-    Command::RemoteRequestAnswered(RemoteRequestAnswered {
-        offer,
-        reply: answer.clone(),
-    })
+    Command::RemoteRequestAnswered(RemoteRequestAnswered { offer, reply: answer.clone() })
 }
 
 /// Converts the state machine's reply into the outcome of a router action that consists of one log

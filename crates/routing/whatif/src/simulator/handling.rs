@@ -103,14 +103,10 @@ impl<'p> Simulator<'p> {
     }
 
     fn schedule_action(&mut self, customer: usize, after_ms: u64, kind: ScriptedActionKind) {
-        let scheduled = ScheduledAction {
-            customer,
-            segment: self.progress[customer].segment,
-            kind,
-        };
+        let scheduled =
+            ScheduledAction { customer, segment: self.progress[customer].segment, kind };
         let at_ms = self.now_ms + after_ms;
-        self.event_queue
-            .schedule(at_ms, SimulationEvent::ScriptedAction(Box::new(scheduled)));
+        self.event_queue.schedule(at_ms, SimulationEvent::ScriptedAction(Box::new(scheduled)));
     }
 
     /// Handles a customer running out of patience during the first wait.
@@ -121,15 +117,8 @@ impl<'p> Simulator<'p> {
         if self.progress[at].segment > 0 {
             return;
         }
-        if self
-            .script(at)
-            .is_some_and(|script| script.abandons_silently)
-        {
-            let gone = CustomerPresence {
-                conversation,
-                attached: false,
-                our_fault: false,
-            };
+        if self.script(at).is_some_and(|script| script.abandons_silently) {
+            let gone = CustomerPresence { conversation, attached: false, our_fault: false };
             let cell = cells::cell_index(conversation.cell);
             let _ = self.propose(cell, Command::CustomerPresence(gone));
             return;
@@ -174,9 +163,7 @@ impl<'p> Simulator<'p> {
         };
         self.result.outcomes[at] = CustomerOutcome { waited_ms, agent };
         if let Some(quoted_wait_ms) = self.quoted_wait_ms[at] {
-            let kept = self
-                .ewt_accuracy
-                .record(quoted_wait_ms, waited_ms, agent.is_some());
+            let kept = self.ewt_accuracy.record(quoted_wait_ms, waited_ms, agent.is_some());
             let contact = &self.workload.contacts[customer.contact];
             if let (Some(kept), Some(queue)) = (kept, &contact.queue) {
                 self.estimators[contact.cell].calibrate(queue, kept);
@@ -189,20 +176,16 @@ impl<'p> Simulator<'p> {
         let cell = cells::cell_index(made.conversation.cell);
         let state = self.cells[cell].cell.state();
         let found = state.conversation(made.conversation);
-        let (Ok(customer), Some(Phase::Offered(offered))) = (
-            made.customer.as_str().parse::<usize>(),
-            found.map(|found| &found.phase),
-        ) else {
+        let (Ok(customer), Some(Phase::Offered(offered))) =
+            (made.customer.as_str().parse::<usize>(), found.map(|found| &found.phase))
+        else {
             return;
         };
         let Some(offer) = offered.to_agent(&made.agent) else {
             return;
         };
-        let offer = OfferRef {
-            offer: made.offer,
-            agent: made.agent.clone(),
-            session: offer.session,
-        };
+        let offer =
+            OfferRef { offer: made.offer, agent: made.agent.clone(), session: offer.session };
         if let Some(watching) = &mut self.monitor {
             watching.on_offer(&self.cells, made);
         }
@@ -215,10 +198,7 @@ impl<'p> Simulator<'p> {
             response,
         };
         let at_ms = self.now_ms + after_ms;
-        self.event_queue.schedule(
-            at_ms,
-            SimulationEvent::OfferResponse(Box::new(pending_offer)),
-        );
+        self.event_queue.schedule(at_ms, SimulationEvent::OfferResponse(Box::new(pending_offer)));
     }
 
     /// Returns the response to the next offer of this customer's conversation.
@@ -226,9 +206,7 @@ impl<'p> Simulator<'p> {
         let nth = self.progress[customer].offers_made;
         self.progress[customer].offers_made += 1;
         let script = self.script(customer);
-        let known = script
-            .and_then(|script| script.offer_responses.get(nth))
-            .copied();
+        let known = script.and_then(|script| script.offer_responses.get(nth)).copied();
         known.unwrap_or(ScriptedOfferResponse {
             after_ms: self.workload.customers[customer].accept_ms,
             response: OfferResponseKind::Accept,
@@ -352,11 +330,7 @@ impl<'p> Simulator<'p> {
 
     fn put_on_hold(&mut self, at: usize) {
         if let Some((conversation, by)) = self.assignee(at) {
-            let hold = OwnerAction {
-                conversation,
-                request_id: self.next_request_id(),
-                by,
-            };
+            let hold = OwnerAction { conversation, request_id: self.next_request_id(), by };
             let _ = self.propose(cells::cell_index(conversation.cell), Command::Hold(hold));
         }
     }
@@ -380,9 +354,7 @@ impl<'p> Simulator<'p> {
             Some(target) => Command::Transfer(Transfer {
                 conversation,
                 request_id,
-                by: Actor::Supervisor {
-                    supervisor: supervisor_id,
-                },
+                by: Actor::Supervisor { supervisor: supervisor_id },
                 target,
                 note: None,
             }),
@@ -402,11 +374,7 @@ impl<'p> Simulator<'p> {
                 request_id: self.next_request_id(),
                 by,
             });
-            if self.cells[cell]
-                .cell
-                .state()
-                .finishes_detached_wrap_up(&finish)
-            {
+            if self.cells[cell].cell.state().finishes_detached_wrap_up(&finish) {
                 let _ = self.propose(cell, finish);
             }
         }
@@ -420,8 +388,7 @@ impl<'p> Simulator<'p> {
     fn end_work(&mut self, at: usize, conversation: ConversationId, by: Actor) {
         self.close(at, conversation, by);
         let free_ms = self.now_ms + self.workload.customers[at].wrap_up_ms;
-        self.event_queue
-            .schedule(free_ms, SimulationEvent::WrapUpDone(at));
+        self.event_queue.schedule(free_ms, SimulationEvent::WrapUpDone(at));
     }
 
     pub(super) fn on_wrap_up_done(&mut self, at: usize) {
@@ -430,11 +397,7 @@ impl<'p> Simulator<'p> {
         };
         self.stop_busy_time(at);
         self.customer_states[at] = CustomerState::Absent;
-        let finish = OwnerAction {
-            conversation,
-            request_id: self.next_request_id(),
-            by,
-        };
+        let finish = OwnerAction { conversation, request_id: self.next_request_id(), by };
         let cell = cells::cell_index(conversation.cell);
         let _ = self.propose(cell, Command::FinishWrapUp(finish));
     }
@@ -455,9 +418,7 @@ impl<'p> Simulator<'p> {
         if self.workload.scripts.is_empty() {
             return;
         }
-        let state = self.cells[cells::cell_index(conversation.cell)]
-            .cell
-            .state();
+        let state = self.cells[cells::cell_index(conversation.cell)].cell.state();
         let found = state.conversation(conversation);
         let Some(at) = found.and_then(|found| found.customer.as_str().parse::<usize>().ok()) else {
             return;

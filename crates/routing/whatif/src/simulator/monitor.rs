@@ -90,11 +90,7 @@ impl RoutingMonitor {
 
     /// Tracks how long each queue's head has waited while an agent in another cell was idle.
     fn track_remote_idle(&mut self, kind: usize, now_ms: u64) {
-        let idle = self
-            .observations
-            .iter()
-            .filter(|observations| observations[kind].idle)
-            .count();
+        let idle = self.observations.iter().filter(|observations| observations[kind].idle).count();
         for cell in &mut self.observations {
             let observation = &mut cell[kind];
             let idle_elsewhere = idle > usize::from(observation.idle);
@@ -111,9 +107,7 @@ impl RoutingMonitor {
     /// Records an offer and checks whether it overtook the head of the same queue in another cell.
     pub(super) fn on_offer(&mut self, cells: &[SimulatedCell], made: &OfferMade) {
         self.stats.offers += 1;
-        let own = cells[super::cells::cell_index(made.conversation.cell)]
-            .cell
-            .state();
+        let own = cells[super::cells::cell_index(made.conversation.cell)].cell.state();
         let Some(own) = own.conversation(made.conversation) else {
             return;
         };

@@ -129,7 +129,5 @@ pub(super) fn supervisor() -> StaffId {
 }
 
 fn off_duty() -> AgentStatus {
-    AgentStatus::NotReady {
-        reason: "off duty".into(),
-    }
+    AgentStatus::NotReady { reason: "off duty".into() }
 }

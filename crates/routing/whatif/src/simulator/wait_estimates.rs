@@ -29,10 +29,7 @@ impl WaitEstimators {
     pub(super) fn pace(&mut self, state: &State, queue: &QueueId) -> Option<QueueRates> {
         let estimator = self.0.entry(queue.clone()).or_default();
         let now = state.now();
-        if estimator
-            .scanned_at
-            .is_none_or(|at| now.since_ms(at) >= SCAN_CACHE_MS)
-        {
+        if estimator.scanned_at.is_none_or(|at| now.since_ms(at) >= SCAN_CACHE_MS) {
             estimator.scanned_at = Some(now);
             estimator.pace = estimator.recent.rates(state, now, queue);
         }

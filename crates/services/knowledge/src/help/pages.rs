@@ -26,11 +26,7 @@ pub(super) struct Page {
 
 impl Page {
     pub(super) fn new(language: &str, versions: Vec<(String, String)>) -> Self {
-        Self {
-            language: language.to_owned(),
-            texts: texts::of(language),
-            versions,
-        }
+        Self { language: language.to_owned(), texts: texts::of(language), versions }
     }
 
     pub(super) fn home(&self, entries: &[Arc<Entry>]) -> String {
@@ -93,10 +89,7 @@ impl Page {
         let (yes, no) = (vote("yes", texts.yes), vote("no", texts.no));
         let feedback = match has_voted {
             true => format!(r#"<p role="status">{}</p>"#, texts.thanks),
-            false => format!(
-                r#"<form method="post"><p>{}</p>{yes}{no}</form>"#,
-                texts.helpful
-            ),
+            false => format!(r#"<form method="post"><p>{}</p>{yes}{no}</form>"#, texts.helpful),
         };
         let content = format!(
             r#"{trail}<article class="card"><h1>{title}</h1><div class="prose">{body}</div>

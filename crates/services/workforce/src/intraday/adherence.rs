@@ -44,25 +44,17 @@ impl Presence {
         profile: &AgentProfile,
     ) -> Option<Self> {
         let first = history.rows.partition_point(|it| it.agent.as_str() < agent);
-        let own = history.rows[first..]
-            .iter()
-            .take_while(|it| it.agent == agent);
+        let own = history.rows[first..].iter().take_while(|it| it.agent == agent);
         let presence = Self {
             signed_in: own.clone().map(|it| it.wall_ms.clone()).collect(),
-            ready: own
-                .filter(|it| it.is_ready)
-                .map(|it| it.wall_ms.clone())
-                .collect(),
+            ready: own.filter(|it| it.is_ready).map(|it| it.wall_ms.clone()).collect(),
         };
         let is_missing = (history.missing_sites.iter()).any(|site| site == profile.site.as_str());
         (!is_missing).then_some(presence)
     }
 
     fn status_at(&self, wall_ms: u64) -> ObservedStatus {
-        match (
-            self.ready.contains(wall_ms),
-            self.signed_in.contains(wall_ms),
-        ) {
+        match (self.ready.contains(wall_ms), self.signed_in.contains(wall_ms)) {
             (true, _) => ObservedStatus::Ready,
             (_, true) => ObservedStatus::NotReady,
             _ => ObservedStatus::SignedOut,
@@ -77,15 +69,10 @@ impl Presence {
         let duty = Periods::from_iter(work.flat_map(ScheduledShift::duty_periods));
         let (absent, surplus) = (duty.without(&self.ready), self.ready.without(&duty));
         let deviations = Periods::from_iter(absent.iter().chain(surplus.iter())).within(&scheduled);
-        let counted: Periods = deviations
-            .iter()
-            .filter(|it| it.end - it.start > GRACE_MS)
-            .collect();
+        let counted: Periods =
+            deviations.iter().filter(|it| it.end - it.start > GRACE_MS).collect();
         let scheduled_ms = Some(scheduled.total_ms()).filter(|ms| *ms > 0);
-        (
-            scheduled_ms.map(|ms| 1.0 - counted.total_ms() as f64 / ms as f64),
-            counted,
-        )
+        (scheduled_ms.map(|ms| 1.0 - counted.total_ms() as f64 / ms as f64), counted)
     }
 }
 
@@ -126,9 +113,7 @@ async fn live(
     let only = (caller.role() == Role::Agent).then_some(caller.agent.as_str());
     let now_ms = service.now_ms().saturating_sub(LAG_MS);
     let (from_ms, end_ms) = (now_ms.saturating_sub(DAY_MS_MAX), now_ms + 1);
-    let published = service
-        .published(from_ms..now_ms + DAY_MS_MAX, only)
-        .await?;
+    let published = service.published(from_ms..now_ms + DAY_MS_MAX, only).await?;
     let history = service.context.links.history.get()?;
     let history = history.statuses(only, from_ms..end_ms).await?;
     let rows = visible.into_iter().filter_map(|(agent, profile)| {

@@ -121,10 +121,7 @@ impl Workforce {
             {
                 entries.push(ScheduleEntry {
                     agent: Some(setup.describe(agent)),
-                    period: Some(scheduled(
-                        Activity::TimeOff,
-                        it.start_wall_ms..it.end_wall_ms,
-                    )),
+                    period: Some(scheduled(Activity::TimeOff, it.start_wall_ms..it.end_wall_ms)),
                     ..ScheduleEntry::default()
                 });
             }
@@ -153,29 +150,17 @@ impl Workforce {
         let [feed_id, key_id, tag, "ics"] = Vec::from_iter(file.splitn(4, '.'))[..] else {
             return None;
         };
-        let (key, tag) = (
-            self.feed_key(key_id.parse().ok()?)?,
-            URL_SAFE_NO_PAD.decode(tag).ok()?,
-        );
-        hmac::verify(&key, feed_id.as_bytes(), &tag)
-            .ok()
-            .map(|()| feed_id)
+        let (key, tag) = (self.feed_key(key_id.parse().ok()?)?, URL_SAFE_NO_PAD.decode(tag).ok()?);
+        hmac::verify(&key, feed_id.as_bytes(), &tag).ok().map(|()| feed_id)
     }
 
     /// Returns a feed's text, unless it is revoked or its user no longer works as its agent.
     async fn feed_text(&self, feed_id: &str) -> Result<Option<String>, Refusal> {
-        let found = self
-            .context
-            .store
-            .find::<CalendarFeed>(CONTROL_GROUP, feed_id);
+        let found = self.context.store.find::<CalendarFeed>(CONTROL_GROUP, feed_id);
         let Some(feed) = found.await?.map(|it| it.value) else {
             return Ok(None);
         };
-        if self
-            .staff
-            .get(&feed.user)?
-            .is_none_or(|user| user.agent != feed.agent)
-        {
+        if self.staff.get(&feed.user)?.is_none_or(|user| user.agent != feed.agent) {
             return Ok(None);
         }
         let (setup, now_ms) = (self.setup().await?, self.now_ms());
@@ -202,27 +187,18 @@ fn title(activity: Activity) -> &'static str {
 /// Formats entries by RFC 5545. A UID names the activity, the local date and the position on that
 /// date, so a shift that moves within its day remains the same event.
 fn to_icalendar(entries: &[ScheduleEntry], owner: &str, zone: &TimeZone, now_ms: u64) -> String {
-    let utc = |wall_ms| {
-        local_time(wall_ms, &TimeZone::UTC)
-            .strftime("%Y%m%dT%H%M%SZ")
-            .to_string()
-    };
+    let utc = |wall_ms| local_time(wall_ms, &TimeZone::UTC).strftime("%Y%m%dT%H%M%SZ").to_string();
     let clock = |wall_ms| local_time(wall_ms, zone).strftime("%H:%M").to_string();
     let mut calendar = ics::ICalendar::new("2.0", "-//Antiphon//Schedule//EN");
     calendar.push(Property::new("X-WR-CALNAME", "Work schedule"));
     let mut earlier = Vec::new();
     for entry in entries {
         let period = entry.period.unwrap_or_default();
-        let day = (
-            period.activity,
-            local_time(period.start_wall_ms, zone).date(),
-        );
+        let day = (period.activity, local_time(period.start_wall_ms, zone).date());
         let position = earlier.iter().filter(|it| **it == day).count();
         earlier.push(day);
-        let mut event = ics::Event::new(
-            format!("{}-{}-{position}-{owner}", day.1, day.0),
-            utc(now_ms),
-        );
+        let mut event =
+            ics::Event::new(format!("{}-{}-{position}-{owner}", day.1, day.0), utc(now_ms));
         event.push(Property::new("DTSTART", utc(period.start_wall_ms)));
         event.push(Property::new("DTEND", utc(period.end_wall_ms)));
         let summary = match entry.template.as_str() {
@@ -239,10 +215,7 @@ fn to_icalendar(entries: &[ScheduleEntry], owner: &str, zone: &TimeZone, now_ms:
             )
         }));
         if !parts.is_empty() {
-            event.push(Property::new(
-                "DESCRIPTION",
-                ics::escape_text(parts.join("\n")),
-            ));
+            event.push(Property::new("DESCRIPTION", ics::escape_text(parts.join("\n"))));
         }
         calendar.add_event(event);
     }
@@ -278,11 +251,7 @@ async fn get_schedule(
 ) -> Result<v1::GetAgentScheduleResponse, Refusal> {
     let (caller, setup) = (principal(call)?, service.setup().await?);
     let agent = setup.subject(caller, &request.agent)?;
-    let wall_ms = period(
-        "to_wall_ms",
-        request.from_wall_ms..request.to_wall_ms,
-        35 * 24,
-    )?;
+    let wall_ms = period("to_wall_ms", request.from_wall_ms..request.to_wall_ms, 35 * 24)?;
     let profile = setup.profile(agent)?;
     let mut response = v1::GetAgentScheduleResponse {
         entries: service.entries(&setup, agent, wall_ms.clone()).await?,
@@ -290,10 +259,7 @@ async fn get_schedule(
         ..Default::default()
     };
     if agent == caller.agent {
-        let feed = service
-            .context
-            .store
-            .get::<CalendarFeed>(CONTROL_GROUP, &caller.name);
+        let feed = service.context.store.get::<CalendarFeed>(CONTROL_GROUP, &caller.name);
         let feed = feed.await?.filter(|it| it.value.agent == agent);
         let url = feed.and_then(|it| service.feed_url(&it.value.feed_id));
         response.calendar_url = url.unwrap_or_default();
@@ -305,12 +271,10 @@ async fn get_schedule(
             });
             if other != agent && can_swap {
                 let shifts = shifts.iter().filter(|it| it.is_swappable(service.now_ms()));
-                response
-                    .colleague_entries
-                    .extend(shifts.map(|shift| ScheduleEntry {
-                        parts: Vec::new(),
-                        ..shift.entry(&setup, &other)
-                    }));
+                response.colleague_entries.extend(shifts.map(|shift| ScheduleEntry {
+                    parts: Vec::new(),
+                    ..shift.entry(&setup, &other)
+                }));
                 response.colleagues.push(setup.describe(&other));
             }
         }
@@ -325,9 +289,7 @@ async fn set_feed(
 ) -> Result<v1::SetCalendarFeedResponse, Refusal> {
     let (caller, context) = (principal(call)?, &service.context);
     if request.enabled && caller.agent.is_empty() {
-        return Err(super::not_allowed(
-            "only a user who is linked to an agent has a schedule",
-        ));
+        return Err(super::not_allowed("only a user who is linked to an agent has a schedule"));
     }
     let rule = || async {
         let mut writes = Transaction::default();

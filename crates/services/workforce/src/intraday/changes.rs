@@ -25,8 +25,7 @@ impl ScheduledShift {
     /// Returns the overtime. If only a part of the shift is overtime, it is the last part.
     pub(super) fn overtime(&self) -> Range<u64> {
         let length_ms = u64::from(self.overtime_minutes) * MINUTE_MS;
-        self.start_wall_ms
-            .max(self.end_wall_ms.saturating_sub(length_ms))..self.end_wall_ms
+        self.start_wall_ms.max(self.end_wall_ms.saturating_sub(length_ms))..self.end_wall_ms
     }
 
     /// Returns true for regular work that has not started.
@@ -41,16 +40,12 @@ impl ScheduledShift {
             end_wall_ms: it.end_wall_ms.min(part.end),
             ..it.clone()
         });
-        let overtime_ms = part
-            .end
-            .saturating_sub(self.overtime().start.max(part.start));
+        let overtime_ms = part.end.saturating_sub(self.overtime().start.max(part.start));
         Self {
             template: String::new(),
             start_wall_ms: part.start,
             end_wall_ms: part.end,
-            activities: activities
-                .filter(|it| it.start_wall_ms < it.end_wall_ms)
-                .collect(),
+            activities: activities.filter(|it| it.start_wall_ms < it.end_wall_ms).collect(),
             overtime_minutes: (overtime_ms / MINUTE_MS) as u32,
             reserve: self.reserve,
         }
@@ -160,18 +155,12 @@ impl Workforce {
     ) -> Result<[ShiftChange; 2], Refusal> {
         let colleague = request.recipients.first().map_or("", String::as_str);
         let agents = [request.agent.as_str(), colleague];
-        let mut changes = agents.map(|agent| ShiftChange {
-            agent: agent.to_owned(),
-            ..ShiftChange::default()
-        });
+        let mut changes =
+            agents.map(|agent| ShiftChange { agent: agent.to_owned(), ..ShiftChange::default() });
         for (from, to, shift) in [(0, 1, &request.shift), (1, 0, &request.return_shift)] {
             let Some(shift) = shift else { continue };
             let (giver, taker) = (agents[from], agents[to]);
-            if !self
-                .shifts_of(giver, shift.wall_ms())
-                .await?
-                .contains(shift)
-            {
+            if !self.shifts_of(giver, shift.wall_ms()).await?.contains(shift) {
                 let message =
                     format!("the shift of {giver} has changed since the swap was requested");
                 return Err(not_allowed(message));

@@ -80,11 +80,9 @@ fn new_record(
         Kind::Unspecified => return Err(field_invalid("kind", "is required")),
         Kind::TimeOff => (State::Pending, 0..=0, "must be empty"),
         Kind::Swap => (State::Offered, 1..=1, "must name one colleague"),
-        Kind::Overtime => (
-            State::Offered,
-            1..=RECIPIENTS_MAX,
-            "must name 1 to 25 agents, each once",
-        ),
+        Kind::Overtime => {
+            (State::Offered, 1..=RECIPIENTS_MAX, "must name 1 to 25 agents, each once")
+        }
         Kind::CallIn => (State::Applied, 1..=1, "must name one agent"),
     };
     if !count.contains(&recipients.len())
@@ -95,9 +93,7 @@ fn new_record(
     for recipient in recipients {
         validate::name("recipients", recipient)?;
         if kind != Kind::Swap && !setup.supervises(caller, recipient) {
-            return Err(permission_denied(format!(
-                "you do not supervise {recipient}"
-            )));
+            return Err(permission_denied(format!("you do not supervise {recipient}")));
         }
         setup.profile(recipient)?;
     }
@@ -125,10 +121,7 @@ fn new_record(
 
 impl Workforce {
     async fn scan_requests(&self, scan: Scan) -> Result<Vec<RequestRecord>, Refusal> {
-        let scan = Scan {
-            reverse: true,
-            ..scan
-        };
+        let scan = Scan { reverse: true, ..scan };
         let page = self.context.store.scan(CONTROL_GROUP, scan).await?;
         Ok(page.items.into_iter().map(|it| it.value).collect())
     }
@@ -140,15 +133,11 @@ impl Workforce {
     }
 
     async fn swappable_shift(&self, agent: &str, start_ms: u64) -> Result<ScheduledShift, Refusal> {
-        let shifts = self
-            .shifts_of(agent, start_ms..start_ms.saturating_add(1))
-            .await?;
+        let shifts = self.shifts_of(agent, start_ms..start_ms.saturating_add(1)).await?;
         let is_wanted =
             |it: &ScheduledShift| it.start_wall_ms == start_ms && it.is_swappable(self.now_ms());
         shifts.into_iter().find(is_wanted).ok_or_else(|| {
-            not_allowed(format!(
-                "{agent} has no future regular shift that starts at that time"
-            ))
+            not_allowed(format!("{agent} has no future regular shift that starts at that time"))
         })
     }
 
@@ -161,10 +150,7 @@ impl Workforce {
     ) -> Result<(), Refusal> {
         let (agent, colleague) = (&record.agent, &record.recipients[0]);
         if agent == colleague || setup.profile(agent)?.site != setup.profile(colleague)?.site {
-            return Err(field_invalid(
-                "recipients",
-                "must name a colleague at the same site",
-            ));
+            return Err(field_invalid("recipients", "must name a colleague at the same site"));
         }
         let shift = self.swappable_shift(agent, record.start_wall_ms).await?;
         if return_start_ms > 0 {
@@ -179,10 +165,8 @@ impl Workforce {
         let mut own = self.requests_of(&new.agent).await?;
         own.retain(|it| it.agent == new.agent && matches!(it.kind(), Kind::TimeOff | Kind::Swap));
         if own.len() >= OWN_REQUESTS_MAX {
-            let message = format!(
-                "{} has reached the limit of {OWN_REQUESTS_MAX} requests",
-                new.agent
-            );
+            let message =
+                format!("{} has reached the limit of {OWN_REQUESTS_MAX} requests", new.agent);
             return Err(not_allowed(message));
         }
         let overlaps = |it: &RequestRecord| {
@@ -191,9 +175,7 @@ impl Workforce {
                 && it.start_wall_ms.max(new.start_wall_ms) < it.end_wall_ms.min(new.end_wall_ms)
         };
         match own.iter().any(overlaps) {
-            true => Err(not_allowed(
-                "time off was already requested for a part of that period",
-            )),
+            true => Err(not_allowed("time off was already requested for a part of that period")),
             false => Ok(()),
         }
     }
@@ -218,10 +200,8 @@ async fn create(
             }
             Kind::CallIn => {
                 let (agent, wall_ms) = (&record.agent, record.start_wall_ms..record.end_wall_ms);
-                if !is_on_reserve(
-                    setup.profile(agent)?,
-                    &service.shifts_of(agent, wall_ms).await?,
-                ) {
+                if !is_on_reserve(setup.profile(agent)?, &service.shifts_of(agent, wall_ms).await?)
+                {
                     let message =
                         format!("{agent} is not on the reserve list; offer overtime instead");
                     return Err(not_allowed(message));
@@ -250,18 +230,14 @@ async fn answer(
     }
     let rule = || async {
         let (setup, now_ms) = (service.setup().await?, service.now_ms());
-        let read = store
-            .get::<RequestRecord>(CONTROL_GROUP, &request.id)
-            .await?;
+        let read = store.get::<RequestRecord>(CONTROL_GROUP, &request.id).await?;
         let read = read
             .filter(|it| it.value.involves(caller) || it.value.is_supervised_by(&setup, caller));
         let read = read.ok_or_else(|| not_found(RequestRecord::KIND, &request.id))?;
         let (mut record, before) = (read.value.clone(), read.value.state_at(now_ms));
         if !record.actions(&setup, caller, now_ms).contains(&action) {
             let [action, state] = [action.as_str_name(), before.as_str_name()].map(short_name);
-            return Err(not_allowed(format!(
-                "you cannot {action} this request, which is {state}"
-            )));
+            return Err(not_allowed(format!("you cannot {action} this request, which is {state}")));
         }
         record.answer(action, caller);
         let mut writes = Transaction::default();
@@ -311,11 +287,7 @@ async fn list(
         (Reverse((awaits(&view), it.is_open(now_ms), &it.id)), view)
     }));
     let awaiting = sorted.values().filter(|it| awaits(it)).count();
-    let count = if request.awaiting_only {
-        awaiting
-    } else {
-        LISTED_MAX
-    };
+    let count = if request.awaiting_only { awaiting } else { LISTED_MAX };
     Ok(v1::ListShiftRequestsResponse {
         requests: sorted.into_values().take(count.min(LISTED_MAX)).collect(),
         awaiting: awaiting as u32,
@@ -339,20 +311,14 @@ async fn list_candidates(
         }
         checks.push(async move {
             let mut unused = Transaction::default();
-            let obstacle = match service
-                .add_work(setup, agent, wall_ms.clone(), &mut unused)
-                .await
+            let obstacle = match service.add_work(setup, agent, wall_ms.clone(), &mut unused).await
             {
                 Ok(()) => String::new(),
                 Err(refused) if refused.reason() == ErrorReason::NotAllowed => refused.message,
                 Err(refused) => return Err(refused),
             };
             let agent = Some(setup.describe(agent));
-            Ok(v1::CoverCandidate {
-                agent,
-                reserve,
-                obstacle,
-            })
+            Ok(v1::CoverCandidate { agent, reserve, obstacle })
         });
     }
     let checked = futures::stream::iter(checks).buffered(CONCURRENT_CHECKS);

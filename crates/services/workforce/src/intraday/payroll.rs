@@ -58,10 +58,7 @@ impl PayPeriod {
     /// Returns the instant at which the local clock shows `minute` on a day of the period.
     fn at(self, day: i32, minute: u32, zone: &TimeZone) -> u64 {
         let midnight = DateTime::from(self.first.saturating_add(Span::new().days(day)));
-        instant(
-            midnight.saturating_add(SignedDuration::from_mins(minute.into())),
-            zone,
-        )
+        instant(midnight.saturating_add(SignedDuration::from_mins(minute.into())), zone)
     }
 
     /// Returns the nights that overlap the period, given their local start and end in minutes.
@@ -97,22 +94,16 @@ fn to_csv(
     rows: &[v1::PayrollRow],
     has_sample: bool,
 ) -> Result<String, csv::Error> {
-    let last = period
-        .first
-        .saturating_add(Span::new().days(period.days - 1));
+    let last = period.first.saturating_add(Span::new().days(period.days - 1));
     let mut writer = csv::Writer::from_writer(Vec::new());
     writer.write_record(HEADER.split(','))?;
     for row in rows {
         let agent = row.agent.clone().unwrap_or_default();
         let names = [agent.id, agent.display_name, agent.site].map(|it| escape_formula(&it));
         let dates = [period.first, last].map(|it| it.to_string());
-        let figures = [row.scheduled, row.signed_in]
-            .into_iter()
-            .flat_map(|hours| {
-                hours.map_or([None; 3], |it| {
-                    [it.regular, it.overtime, it.night].map(Some)
-                })
-            });
+        let figures = [row.scheduled, row.signed_in].into_iter().flat_map(|hours| {
+            hours.map_or([None; 3], |it| [it.regular, it.overtime, it.night].map(Some))
+        });
         let figures = figures.chain([row.unscheduled_hours]);
         let figures = figures.map(|it| it.map_or_else(String::new, |it| format!("{it:.2}")));
         let fields = names.into_iter().chain(dates).chain(figures);
@@ -139,10 +130,7 @@ async fn export(
     let rows = visible.into_iter().filter_map(|(agent, profile)| {
         let zone = setup.zone(&profile.site);
         let counted = Periods::from(period.at(0, 0, &zone)..period.at(period.days, 0, &zone));
-        let nights = period.nights(
-            (rules.night_start_hour * 60, rules.night_end_hour * 60),
-            &zone,
-        );
+        let nights = period.nights((rules.night_start_hour * 60, rules.night_end_hour * 60), &zone);
         let shifts = published.get(agent).map_or(&[][..], Vec::as_slice);
         let work = shifts.iter().filter(|shift| !shift.reserve);
         let work = Periods::from_iter(work.map(ScheduledShift::wall_ms)).within(&counted);

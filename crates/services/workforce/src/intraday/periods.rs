@@ -44,9 +44,7 @@ impl Periods {
     pub(super) fn within(&self, other: &Self) -> Self {
         let parts = self.iter().flat_map(|own| {
             let first = other.0.partition_point(|it| it.end <= own.start);
-            let overlapping = other.0[first..]
-                .iter()
-                .take_while(move |it| it.start < own.end);
+            let overlapping = other.0[first..].iter().take_while(move |it| it.start < own.end);
             overlapping.map(move |it| it.start.max(own.start)..it.end.min(own.end))
         });
         parts.collect()

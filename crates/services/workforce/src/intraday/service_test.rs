@@ -108,14 +108,11 @@ impl History for Statuses {
         _: Range<u64>,
     ) -> Result<HistoryRows<StatusPeriod>, Refusal> {
         let times = [24, 60, 64, 240, 300, 540].map(|minutes| at(0, 8) + minutes * MINUTE_MS);
-        let rows = times
-            .windows(2)
-            .enumerate()
-            .map(|(index, pair)| StatusPeriod {
-                agent: "ann".to_owned(),
-                wall_ms: pair[0]..pair[1],
-                is_ready: index % 2 == 0,
-            });
+        let rows = times.windows(2).enumerate().map(|(index, pair)| StatusPeriod {
+            agent: "ann".to_owned(),
+            wall_ms: pair[0]..pair[1],
+            is_ready: index % 2 == 0,
+        });
         Ok(HistoryRows {
             rows: rows.collect(),
             missing_sites: self.0.iter().map(ToString::to_string).collect(),
@@ -159,12 +156,7 @@ impl Fixture {
         let (staff, mut registry) = (Arc::new(STAFF), Registry::default());
         let service = Arc::new(Workforce { context, staff });
         super::register(&service, &mut registry);
-        Self {
-            service,
-            clock,
-            methods: registry.methods,
-            _history: history,
-        }
+        Self { service, clock, methods: registry.methods, _history: history }
     }
 
     fn advance_to(&self, wall_ms: u64) {
@@ -182,10 +174,7 @@ impl Fixture {
         let Dispatch::Local(handlers) = &self.methods.get(R::PATH).unwrap().dispatch else {
             panic!("services run on the edge");
         };
-        let call = ForwardCall {
-            principal: Some(Box::new(caller)),
-            ..ForwardCall::new(&request)
-        };
+        let call = ForwardCall { principal: Some(Box::new(caller)), ..ForwardCall::new(&request) };
         decode_response(handlers.call(&call).await)
     }
 
@@ -211,9 +200,7 @@ impl Fixture {
     }
 
     async fn list(&self, user: &str) -> v1::ListShiftRequestsResponse {
-        self.call(user, v1::ListShiftRequestsRequest::default())
-            .await
-            .unwrap()
+        self.call(user, v1::ListShiftRequestsRequest::default()).await.unwrap()
     }
 
     async fn schedule(&self, user: &str, wall_ms: Range<u64>) -> v1::GetAgentScheduleResponse {
@@ -231,16 +218,11 @@ impl Fixture {
         let entries = self.schedule(user, at(day, 0)..at(day, 24)).await.entries;
         let hour = |wall_ms| (wall_ms - at(day, 0)) / HOUR_MS;
         let periods = entries.into_iter().map(|entry| entry.period.unwrap());
-        periods
-            .map(|it| (it.activity(), hour(it.start_wall_ms)..hour(it.end_wall_ms)))
-            .collect()
+        periods.map(|it| (it.activity(), hour(it.start_wall_ms)..hour(it.end_wall_ms))).collect()
     }
 
     async fn set_feed(&self, enabled: bool) -> String {
-        let request = v1::SetCalendarFeedRequest {
-            enabled,
-            ..Default::default()
-        };
+        let request = v1::SetCalendarFeedRequest { enabled, ..Default::default() };
         self.call("ann", request).await.unwrap();
         self.schedule("ann", 0..1).await.calendar_url
     }
@@ -257,9 +239,7 @@ impl Fixture {
 
 async fn download(service: &Arc<Workforce>, url: &str) -> Result<String, u16> {
     let state = Shared((service.clone(), Arc::new(tokio::sync::Semaphore::new(1))));
-    let file = url
-        .strip_prefix("https://fra.example.com/calendar/")
-        .unwrap();
+    let file = url.strip_prefix("https://fra.example.com/calendar/").unwrap();
     let response = super::calendar::download(state, Path(file.to_owned())).await;
     if !response.status().is_success() {
         return Err(response.status().as_u16());
@@ -271,10 +251,7 @@ async fn download(service: &Arc<Workforce>, url: &str) -> Result<String, u16> {
 #[track_caller]
 fn assert_refused<T: std::fmt::Debug>(result: Result<T, Refusal>, reason: ErrorReason, text: &str) {
     let refused = result.unwrap_err();
-    assert!(
-        refused.reason() == reason && refused.message.contains(text),
-        "{refused:?}"
-    );
+    assert!(refused.reason() == reason && refused.message.contains(text), "{refused:?}");
 }
 
 #[tokio::test]
@@ -282,70 +259,37 @@ async fn approved_time_off_is_cut_out_of_the_shift() {
     let fixture = Fixture::start(&[]).await;
     let wanted = request(Kind::TimeOff, &[], at(1, 10)..at(1, 12));
     let id = fixture.create("ann", wanted.clone()).await.unwrap();
-    assert_refused(
-        fixture.create("ann", wanted).await,
-        ErrorReason::NotAllowed,
-        "already",
-    );
+    assert_refused(fixture.create("ann", wanted).await, ErrorReason::NotAllowed, "already");
     assert_refused(
         fixture.answer("ann", &id, Action::Approve).await,
         ErrorReason::NotAllowed,
         "cannot approve",
     );
-    assert_refused(
-        fixture.answer("ben", &id, Action::Cancel).await,
-        ErrorReason::NotFound,
-        "",
-    );
+    assert_refused(fixture.answer("ben", &id, Action::Cancel).await, ErrorReason::NotFound, "");
     assert_eq!(fixture.list("sue").await.awaiting, 1);
-    assert_eq!(
-        fixture.answer("sue", &id, Action::Approve).await,
-        Ok(State::Applied)
-    );
-    let expected = [
-        (Activity::Work, 8..10),
-        (Activity::TimeOff, 10..12),
-        (Activity::Work, 12..16),
-    ];
+    assert_eq!(fixture.answer("sue", &id, Action::Approve).await, Ok(State::Applied));
+    let expected = [(Activity::Work, 8..10), (Activity::TimeOff, 10..12), (Activity::Work, 12..16)];
     assert_eq!(fixture.day("ann", 1).await, expected);
-    assert_eq!(
-        fixture.answer("ann", &id, Action::Cancel).await,
-        Ok(State::Canceled)
-    );
+    assert_eq!(fixture.answer("ann", &id, Action::Cancel).await, Ok(State::Canceled));
     assert_eq!(fixture.day("ann", 1).await.len(), 2);
 }
 
 #[tokio::test]
 async fn a_swap_needs_the_colleague_and_then_a_supervisor() {
     let fixture = Fixture::start(&[]).await;
-    let id = fixture
-        .create("ann", swap("ben", at(1, 8), at(1, 9)))
-        .await
-        .unwrap();
+    let id = fixture.create("ann", swap("ben", at(1, 8), at(1, 9))).await.unwrap();
     assert_refused(
         fixture.answer("sue", &id, Action::Approve).await,
         ErrorReason::NotAllowed,
         "offered",
     );
     assert_eq!(fixture.list("ben").await.awaiting, 1);
-    assert_eq!(
-        fixture.answer("ben", &id, Action::Accept).await,
-        Ok(State::Pending)
-    );
+    assert_eq!(fixture.answer("ben", &id, Action::Accept).await, Ok(State::Pending));
     assert_eq!(fixture.day("ann", 1).await, [(Activity::Work, 8..16)]);
-    assert_eq!(
-        fixture.answer("sue", &id, Action::Approve).await,
-        Ok(State::Applied)
-    );
+    assert_eq!(fixture.answer("sue", &id, Action::Approve).await, Ok(State::Applied));
     assert_eq!(fixture.day("ann", 1).await, [(Activity::Work, 9..17)]);
     assert_eq!(fixture.day("ben", 1).await, [(Activity::Work, 8..16)]);
-    let duties = fixture
-        .service
-        .context
-        .store
-        .local_control()
-        .all::<AgentDuty>()
-        .unwrap();
+    let duties = fixture.service.context.store.local_control().all::<AgentDuty>().unwrap();
     let starts = duties.iter().map(|it| it.value.shifts[1].start_wall_ms);
     assert_eq!(Vec::from_iter(starts), [at(1, 9), at(1, 8)]);
 }
@@ -353,21 +297,10 @@ async fn a_swap_needs_the_colleague_and_then_a_supervisor() {
 #[tokio::test]
 async fn a_swap_is_checked_again_at_approval() {
     let fixture = Fixture::start(&[]).await;
-    let id = fixture
-        .create("ann", swap("ben", at(2, 8), 0))
-        .await
-        .unwrap();
+    let id = fixture.create("ann", swap("ben", at(2, 8), 0)).await.unwrap();
     fixture.answer("ben", &id, Action::Accept).await.unwrap();
-    let late = fixture
-        .create(
-            "sue",
-            request(Kind::Overtime, &["ben"], at(1, 17)..at(1, 22)),
-        )
-        .await;
-    fixture
-        .answer("ben", &late.unwrap(), Action::Accept)
-        .await
-        .unwrap();
+    let late = fixture.create("sue", request(Kind::Overtime, &["ben"], at(1, 17)..at(1, 22))).await;
+    fixture.answer("ben", &late.unwrap(), Action::Accept).await.unwrap();
     assert_refused(
         fixture.answer("sue", &id, Action::Approve).await,
         ErrorReason::NotAllowed,
@@ -375,13 +308,8 @@ async fn a_swap_is_checked_again_at_approval() {
     );
     assert_eq!(fixture.day("ann", 2).await, [(Activity::Work, 8..16)]);
 
-    let off = fixture
-        .create("ann", request(Kind::TimeOff, &[], at(2, 15)..at(2, 16)))
-        .await;
-    fixture
-        .answer("sue", &off.unwrap(), Action::Approve)
-        .await
-        .unwrap();
+    let off = fixture.create("ann", request(Kind::TimeOff, &[], at(2, 15)..at(2, 16))).await;
+    fixture.answer("sue", &off.unwrap(), Action::Approve).await.unwrap();
     assert_refused(
         fixture.answer("sue", &id, Action::Approve).await,
         ErrorReason::NotAllowed,
@@ -436,29 +364,18 @@ async fn an_offer_is_declined_once_everyone_has_declined() {
     let fixture = Fixture::start(&[]).await;
     let offer = request(Kind::Overtime, &["ann", "ben"], at(5, 9)..at(5, 11));
     let id = fixture.create("sue", offer).await.unwrap();
-    assert_eq!(
-        fixture.answer("ann", &id, Action::Decline).await,
-        Ok(State::Offered)
-    );
-    assert_eq!(
-        fixture.answer("ben", &id, Action::Decline).await,
-        Ok(State::Declined)
-    );
+    assert_eq!(fixture.answer("ann", &id, Action::Decline).await, Ok(State::Offered));
+    assert_eq!(fixture.answer("ben", &id, Action::Decline).await, Ok(State::Declined));
 }
 
 #[tokio::test]
 async fn only_reserve_agents_are_called_in() {
     let fixture = Fixture::start(&[]).await;
     let (start_wall_ms, end_wall_ms) = (at(0, 0) - HOUR_MS, at(0, 2));
-    let listed = v1::ListCoverCandidatesRequest {
-        start_wall_ms,
-        end_wall_ms,
-        site: "fra".to_owned(),
-    };
+    let listed =
+        v1::ListCoverCandidatesRequest { start_wall_ms, end_wall_ms, site: "fra".to_owned() };
     let candidates = fixture.call("sue", listed).await.unwrap().candidates;
-    let summary = candidates
-        .iter()
-        .map(|it| (it.reserve, it.obstacle.is_empty()));
+    let summary = candidates.iter().map(|it| (it.reserve, it.obstacle.is_empty()));
     assert_eq!(
         Vec::from_iter(summary),
         [(true, true), (false, true), (false, false), (false, false)]
@@ -474,17 +391,11 @@ async fn only_reserve_agents_are_called_in() {
     let duties = fixture.service.context.store.local_control();
     for duty in duties.all::<AgentDuty>().unwrap() {
         let (duty, last_ms) = (duty.value, at(7, 0) - 1);
-        assert_eq!(
-            duty.start_wall_ms, duty.end_wall_ms,
-            "configured hours stay"
-        );
+        assert_eq!(duty.start_wall_ms, duty.end_wall_ms, "configured hours stay");
         assert!(duty.shifts.len() == 1 && [at(0, 0) - 1, last_ms].contains(&duty.end_wall_ms));
     }
     assert_eq!(fixture.list("rex").await.awaiting, 1);
-    assert_eq!(
-        fixture.answer("rex", &id, Action::Accept).await,
-        Ok(State::Applied)
-    );
+    assert_eq!(fixture.answer("rex", &id, Action::Accept).await, Ok(State::Applied));
     assert_eq!(fixture.list("rex").await.awaiting, 0);
 }
 
@@ -493,29 +404,15 @@ async fn callers_reach_only_their_own_agents() {
     let fixture = Fixture::start(&[]).await;
     let mut off = request(Kind::TimeOff, &[], at(1, 0)..at(2, 0));
     off.agent = "ann".to_owned();
-    assert_refused(
-        fixture.create("ben", off.clone()).await,
-        ErrorReason::PermissionDenied,
-        "",
-    );
+    assert_refused(fixture.create("ben", off.clone()).await, ErrorReason::PermissionDenied, "");
     let overtime = request(Kind::Overtime, &["ben"], at(5, 9)..at(5, 11));
-    assert_refused(
-        fixture.create("ben", overtime).await,
-        ErrorReason::PermissionDenied,
-        "",
-    );
+    assert_refused(fixture.create("ben", overtime).await, ErrorReason::PermissionDenied, "");
     fixture.create("sue", off).await.unwrap();
     assert_eq!(fixture.list("ben").await.requests, []);
     let list = v1::ListShiftRequestsRequest::default();
-    let elsewhere = Principal {
-        sites: vec!["sha".to_owned()],
-        ..STAFF.principal("sue")
-    };
+    let elsewhere = Principal { sites: vec!["sha".to_owned()], ..STAFF.principal("sue") };
     assert_eq!(fixture.call_as(elsewhere, list).await.unwrap().requests, []);
-    let herself = Principal {
-        agent: "ann".to_owned(),
-        ..STAFF.principal("sue")
-    };
+    let herself = Principal { agent: "ann".to_owned(), ..STAFF.principal("sue") };
     let own = fixture.call_as(herself, list).await.unwrap().requests;
     assert_eq!(Vec::from_iter(own[0].actions()), [Action::Cancel]);
 }
@@ -531,11 +428,7 @@ async fn malformed_requests_are_refused() {
         request(Kind::Swap, &[], at(1, 8)..0),
         swap("ann", at(1, 8), 0),
     ] {
-        assert_refused(
-            fixture.create("ann", invalid).await,
-            ErrorReason::FieldInvalid,
-            "",
-        );
+        assert_refused(fixture.create("ann", invalid).await, ErrorReason::FieldInvalid, "");
     }
     assert_refused(
         fixture.create("ann", swap("ben", u64::MAX, 0)).await,
@@ -553,14 +446,8 @@ async fn malformed_requests_are_refused() {
 async fn adherence_forgives_only_short_deviations() {
     let fixture = Fixture::start(&[]).await;
     fixture.advance_to(at(0, 12) + 2_000);
-    let rows = fixture
-        .call("sue", v1::GetAdherenceRequest::default())
-        .await
-        .unwrap()
-        .agents;
-    let [ben, ann] = &rows[..] else {
-        panic!("{rows:?}")
-    };
+    let rows = fixture.call("sue", v1::GetAdherenceRequest::default()).await.unwrap().agents;
+    let [ben, ann] = &rows[..] else { panic!("{rows:?}") };
     assert_eq!(
         (ben.status(), ben.deviating_since_wall_ms, ben.today),
         (v1::ObservedStatus::SignedOut, at(0, 9), Some(0.0))
@@ -570,39 +457,22 @@ async fn adherence_forgives_only_short_deviations() {
         (Activity::Break, v1::ObservedStatus::NotReady, 0)
     );
     assert!((ann.today.unwrap() - 0.9).abs() < 1e-6);
-    let own = fixture
-        .call("ann", v1::GetAdherenceRequest::default())
-        .await;
+    let own = fixture.call("ann", v1::GetAdherenceRequest::default()).await;
     assert_eq!(own.unwrap().agents, rows[1..]);
 
     fixture.advance_to(at(1, 0));
     let schedules = fixture.service.context.links.schedules.get().unwrap();
     let expected = [("ann".to_owned(), 0.95), ("ben".to_owned(), 0.125)];
-    assert_eq!(
-        schedules.adherence(at(0, 0)..at(7, 0)).await.unwrap(),
-        expected
-    );
+    assert_eq!(schedules.adherence(at(0, 0)..at(7, 0)).await.unwrap(), expected);
 }
 
 #[tokio::test]
 async fn payroll_splits_a_night_shift_at_midnight_and_escapes_formulas() {
     let fixture = Fixture::start(&[]).await;
-    let id = fixture
-        .create(
-            "sue",
-            request(Kind::Overtime, &["ann"], at(0, 16)..at(0, 18)),
-        )
-        .await;
-    fixture
-        .answer("ann", &id.unwrap(), Action::Accept)
-        .await
-        .unwrap();
+    let id = fixture.create("sue", request(Kind::Overtime, &["ann"], at(0, 16)..at(0, 18))).await;
+    fixture.answer("ann", &id.unwrap(), Action::Accept).await.unwrap();
     fixture.advance_to(at(7, 0));
-    let csv = fixture
-        .payroll("2027-01-18", "2027-01-21")
-        .await
-        .unwrap()
-        .csv;
+    let csv = fixture.payroll("2027-01-18", "2027-01-21").await.unwrap().csv;
     let expected = [
         "ann,'=Ann;'+1,fra,2027-01-18,2027-01-21,21.00,2.00,0.00,6.60,1.00,0.00,0.00,false",
         "ben,Ben,fra,2027-01-18,2027-01-21,16.00,0.00,2.00,0.00,0.00,0.00,0.00,false",
@@ -616,10 +486,7 @@ async fn payroll_splits_a_night_shift_at_midnight_and_escapes_formulas() {
 async fn a_missing_site_gives_unknown_figures_instead_of_zeros() {
     let fixture = Fixture::start(&["fra"]).await;
     fixture.advance_to(at(0, 12));
-    let live = fixture
-        .call("sue", v1::GetAdherenceRequest::default())
-        .await
-        .unwrap();
+    let live = fixture.call("sue", v1::GetAdherenceRequest::default()).await.unwrap();
     assert_eq!((live.agents[0].today, live.agents[0].status), (None, 0));
     let payroll = fixture.payroll("2027-01-18", "2027-01-18").await.unwrap();
     assert!(
@@ -632,10 +499,7 @@ async fn a_feed_keeps_its_uids_when_a_shift_moves() {
     let fixture = Fixture::start(&[]).await;
     let url = fixture.set_feed(true).await;
     let before = download(&fixture.service, &url).await.unwrap();
-    let id = fixture
-        .create("ann", swap("ben", at(1, 8), at(1, 9)))
-        .await
-        .unwrap();
+    let id = fixture.create("ann", swap("ben", at(1, 8), at(1, 9))).await.unwrap();
     fixture.answer("ben", &id, Action::Accept).await.unwrap();
     fixture.answer("sue", &id, Action::Approve).await.unwrap();
     let after = download(&fixture.service, &url).await.unwrap();
@@ -644,11 +508,7 @@ async fn a_feed_keeps_its_uids_when_a_shift_moves() {
             && after.contains("DTSTART:20270119T080000Z\r\n")
     );
     let uids = |text: &str| {
-        Vec::from_iter(
-            text.lines()
-                .filter(|it| it.starts_with("UID"))
-                .map(str::to_owned),
-        )
+        Vec::from_iter(text.lines().filter(|it| it.starts_with("UID")).map(str::to_owned))
     };
     assert_eq!((uids(&before).len(), uids(&before)), (3, uids(&after)));
 }
@@ -659,16 +519,10 @@ async fn a_feed_stops_when_it_is_replaced_or_revoked_or_its_user_is_disabled() {
     let (service, old) = (&fixture.service, fixture.set_feed(true).await);
     let url = fixture.set_feed(true).await;
     assert_eq!(download(service, &old).await, Err(404));
-    assert_eq!(
-        download(service, &url.replace(".ics", "A.ics")).await,
-        Err(404)
-    );
+    assert_eq!(download(service, &url.replace(".ics", "A.ics")).await, Err(404));
     assert!(download(service, &url).await.is_ok());
     let (context, staff) = (service.context.clone(), Arc::new(FixedStaff(&[])));
-    assert_eq!(
-        download(&Arc::new(Workforce { context, staff }), &url).await,
-        Err(404)
-    );
+    assert_eq!(download(&Arc::new(Workforce { context, staff }), &url).await, Err(404));
     assert_eq!(fixture.set_feed(false).await, "");
     assert_eq!(download(service, &url).await, Err(404));
 }

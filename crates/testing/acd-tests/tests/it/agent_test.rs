@@ -36,13 +36,7 @@ fn second_device_joins_session_and_keeps_status() {
     let session = acd.log_in("ana");
     acd.not_ready("ana");
     let joined = log_in(&mut acd, "phone", None);
-    assert_eq!(
-        joined,
-        Ok(CommandResult::LoggedIn(LoggedIn {
-            session,
-            resumed: true
-        }))
-    );
+    assert_eq!(joined, Ok(CommandResult::LoggedIn(LoggedIn { session, resumed: true })));
     let found = acd.state().agent(&agent("ana")).unwrap();
     assert_eq!(found.devices, [device("desk"), device("phone")]);
     assert!(matches!(found.status, AgentStatus::NotReady { .. }));
@@ -63,22 +57,11 @@ fn login_with_stale_session_is_refused() {
     let none = log_in(&mut acd, "desk", Some(old));
     assert_eq!(
         none,
-        Err(Refusal::StaleSession {
-            agent: agent("ana"),
-            session: old,
-            current: Session(0)
-        })
+        Err(Refusal::StaleSession { agent: agent("ana"), session: old, current: Session(0) })
     );
     let current = acd.log_in("ana");
     let refused = log_in(&mut acd, "desk", Some(old));
-    assert_eq!(
-        refused,
-        Err(Refusal::StaleSession {
-            agent: agent("ana"),
-            session: old,
-            current
-        })
-    );
+    assert_eq!(refused, Err(Refusal::StaleSession { agent: agent("ana"), session: old, current }));
 }
 
 #[test]
@@ -90,18 +73,10 @@ fn logging_out_one_of_three_devices_keeps_session() {
     }
     let id = acd.open_and_accept("zoe");
     let request_id = acd.next_request_id();
-    let leave = LogOut {
-        agent: agent("ana"),
-        request_id,
-        session,
-        device: Some(device("desk")),
-    };
+    let leave = LogOut { agent: agent("ana"), request_id, session, device: Some(device("desk")) };
     acd.submit(Command::LogOut(leave)).unwrap();
     let found = acd.state().agent(&agent("ana")).unwrap();
-    assert_eq!(
-        (found.session, found.status.clone()),
-        (Some(session), AgentStatus::Ready)
-    );
+    assert_eq!((found.session, found.status.clone()), (Some(session), AgentStatus::Ready));
     acd.agent_sends(id, "from my phone");
 }
 
@@ -120,20 +95,10 @@ fn actions_of_stale_session_are_refused() {
     acd.log_in("ana");
     let mut set = acd.status_command("ana", AgentStatus::Ready);
     set.session = Some(old);
-    assert!(matches!(
-        acd.submit(Command::SetStatus(set)),
-        Err(Refusal::StaleSession { .. })
-    ));
+    assert!(matches!(acd.submit(Command::SetStatus(set)), Err(Refusal::StaleSession { .. })));
     let id = acd.open_and_accept("zoe");
-    let stale = Actor::Agent {
-        agent: agent("ana"),
-        session: old,
-        owner_epoch: acd.epoch(id),
-    };
-    assert!(matches!(
-        acd.try_send(id, stale, "hi"),
-        Err(Refusal::StaleSession { .. })
-    ));
+    let stale = Actor::Agent { agent: agent("ana"), session: old, owner_epoch: acd.epoch(id) };
+    assert!(matches!(acd.try_send(id, stale, "hi"), Err(Refusal::StaleSession { .. })));
 }
 
 #[test]
@@ -143,13 +108,7 @@ fn going_not_ready_rescinds_offer_without_a_miss() {
     let id = acd.open("zoe");
     acd.not_ready("ana");
     assert!(acd.offered_to(id).is_none());
-    assert!(
-        acd.state()
-            .agent(&agent("ana"))
-            .unwrap()
-            .backoffs
-            .is_empty()
-    );
+    assert!(acd.state().agent(&agent("ana")).unwrap().backoffs.is_empty());
 }
 
 #[test]
@@ -170,13 +129,7 @@ fn reconnects_add_no_idempotency_records() {
     let session = acd.log_in("ana");
     for _ in 0..200 {
         let resumed = log_in(&mut acd, "desk", Some(session));
-        assert_eq!(
-            resumed,
-            Ok(CommandResult::LoggedIn(LoggedIn {
-                session,
-                resumed: true
-            }))
-        );
+        assert_eq!(resumed, Ok(CommandResult::LoggedIn(LoggedIn { session, resumed: true })));
     }
     let rows = &acd.state().agent(&agent("ana")).unwrap().requests;
     assert_eq!(rows.len(), 1, "only the first login is recorded");
@@ -187,25 +140,17 @@ fn choosing_current_status_cancels_next_status() {
     let mut acd = TestAcd::new();
     acd.log_in("ana");
     let id = acd.open_and_accept("zoe");
-    let lunch = AgentStatus::NotReady {
-        reason: "lunch".into(),
-    };
+    let lunch = AgentStatus::NotReady { reason: "lunch".into() };
     for status in [lunch.clone(), AgentStatus::Ready] {
         let set = acd.status_command("ana", status);
         acd.submit(Command::SetNextStatus(set)).unwrap();
     }
     let found = acd.state().agent(&agent("ana")).unwrap();
-    assert_eq!(
-        (&found.status, &found.next_status),
-        (&AgentStatus::Ready, &None)
-    );
+    assert_eq!((&found.status, &found.next_status), (&AgentStatus::Ready, &None));
     let later = acd.status_command("ana", lunch.clone());
     acd.submit(Command::SetNextStatus(later)).unwrap();
     let found = acd.state().agent(&agent("ana")).unwrap();
-    assert_eq!(
-        (&found.status, &found.next_status),
-        (&AgentStatus::Ready, &Some(lunch))
-    );
+    assert_eq!((&found.status, &found.next_status), (&AgentStatus::Ready, &Some(lunch)));
     assert!(acd.offered_to(id).is_none());
 }
 
@@ -221,12 +166,7 @@ fn later_login_does_not_reset_idle_time() {
     assert_eq!(idle_since(&acd), first);
     acd.wait_ms(60_000);
     let request_id = acd.next_request_id();
-    let leave = LogOut {
-        agent: agent("ana"),
-        request_id,
-        session,
-        device: None,
-    };
+    let leave = LogOut { agent: agent("ana"), request_id, session, device: None };
     acd.submit(Command::LogOut(leave)).unwrap();
     acd.wait_ms(60_000);
     acd.log_in("ana");

@@ -27,22 +27,13 @@ fn ended_conversation_is_sealed_after_ten_minutes_and_removed_once_archived() {
     let mut acd = TestAcd::new();
     let id = closed(&mut acd, "zoe");
     archive(&mut acd);
-    assert!(
-        acd.cell.conversation(id).is_some(),
-        "the conversation is not sealed yet"
-    );
+    assert!(acd.cell.conversation(id).is_some(), "the conversation is not sealed yet");
     acd.wait_ms(IDEMPOTENCY_TTL_MS - 1);
     assert!(!acd.conversation(id).is_sealed());
     acd.wait_ms(1);
-    let sealed = Event::Sealed {
-        conversation: id,
-        index: LogIndex(acd.index),
-    };
+    let sealed = Event::Sealed { conversation: id, index: LogIndex(acd.index) };
     assert!(acd.last_events.contains(&sealed));
-    assert!(
-        acd.cell.conversation(id).is_some(),
-        "the conversation is not archived yet"
-    );
+    assert!(acd.cell.conversation(id).is_some(), "the conversation is not archived yet");
     archive(&mut acd);
     assert!(acd.cell.conversation(id).is_none());
     assert_eq!(acd.state().meta().conversations, 0);
@@ -88,11 +79,7 @@ fn customer_with_open_conversation_is_never_evicted() {
     assert!(acd.conversation(first).is_sealed());
     let again = acd.open("zoe");
     archive(&mut acd);
-    assert_eq!(
-        acd.open("zoe"),
-        again,
-        "a customer has only one open conversation"
-    );
+    assert_eq!(acd.open("zoe"), again, "a customer has only one open conversation");
     assert!(acd.cell.conversation(again).is_some());
 }
 
@@ -102,10 +89,7 @@ fn fill_backlog_to(acd: &mut TestAcd, count: u64) {
         let mut open = acd.open_command(&format!("many-{n}"));
         open.request_id = rid(&format!("many-{n}"));
         let close = Close {
-            conversation: ConversationId {
-                cell: CELL,
-                index: LogIndex(n + 1),
-            },
+            conversation: ConversationId { cell: CELL, index: LogIndex(n + 1) },
             request_id: rid(&format!("end-{n}")),
             by: Actor::Customer,
             reason: String::new(),
@@ -115,12 +99,7 @@ fn fill_backlog_to(acd: &mut TestAcd, count: u64) {
         // minutes.
         for command in [Command::Open(open), Command::Close(close)] {
             acd.index += 1;
-            let entry = Entry {
-                at: CellTime(acd.now_ms),
-                wall_ms: 0,
-                command,
-                txn: None,
-            };
+            let entry = Entry { at: CellTime(acd.now_ms), wall_ms: 0, command, txn: None };
             let done = acd.cell.apply(LogIndex(acd.index), &entry);
             done.reply.unwrap();
         }
@@ -149,12 +128,10 @@ fn large_backlog_seals_early_and_full_backlog_refuses_opens() {
             retry_after_ms: 2_000,
         })
     );
-    acd.close_by(open, Actor::Customer)
-        .expect("a full backlog should never block a close");
+    acd.close_by(open, Actor::Customer).expect("a full backlog should never block a close");
     archive(&mut acd);
     let again = acd.open_command("new");
-    acd.submit(Command::Open(again))
-        .expect("archiving should free up the backlog");
+    acd.submit(Command::Open(again)).expect("archiving should free up the backlog");
 }
 
 #[test]
@@ -208,10 +185,7 @@ fn retry_for_archived_conversation_gets_original_reply_from_archive() {
     for command in [&send, &other] {
         assert_eq!(
             acd.submit(command.clone()),
-            Err(Refusal::JustArchived {
-                conversation: id,
-                retry_after_ms: JUST_ARCHIVED_RETRY_MS,
-            })
+            Err(Refusal::JustArchived { conversation: id, retry_after_ms: JUST_ARCHIVED_RETRY_MS })
         );
     }
     let state = acd.state();
@@ -220,17 +194,9 @@ fn retry_for_archived_conversation_gets_original_reply_from_archive() {
         state.reply_for_archived(&archived, &other),
         Err(Refusal::ConversationClosed { conversation: id })
     );
-    let never = ConversationId {
-        cell: CELL,
-        index: LogIndex(acd.index + 100),
-    };
+    let never = ConversationId { cell: CELL, index: LogIndex(acd.index + 100) };
     let unknown = Command::Send(acd.send_command(never, Actor::Customer, "who?"));
-    assert_eq!(
-        acd.submit(unknown),
-        Err(Refusal::ConversationNotFound {
-            conversation: never
-        })
-    );
+    assert_eq!(acd.submit(unknown), Err(Refusal::ConversationNotFound { conversation: never }));
 }
 
 #[test]
@@ -253,27 +219,16 @@ fn same_day_ranges_merge_and_wrong_count_is_refused() {
     wrong.count = 2;
     assert_eq!(
         acd.submit(Command::ArchivedUpto(wrong)),
-        Err(Refusal::ArchiveMismatch {
-            upto: wrong.upto,
-            count: 1,
-            reported: 2,
-        })
+        Err(Refusal::ArchiveMismatch { upto: wrong.upto, count: 1, reported: 2 })
     );
     let mut next = acd.archived_command();
     next.day += 1;
     next.keep_from_day = next.day;
     acd.submit(Command::ArchivedUpto(next)).unwrap();
     let record = &acd.state().meta().archive;
-    assert_eq!(
-        record.ranges.len(),
-        1,
-        "the previous day's range is dropped"
-    );
+    assert_eq!(record.ranges.len(), 1, "the previous day's range is dropped");
     assert_eq!(record.ranges[0].day, next.day);
-    assert_eq!(
-        acd.submit(Command::ArchivedUpto(next)),
-        Ok(CommandResult::Nothing)
-    );
+    assert_eq!(acd.submit(Command::ArchivedUpto(next)), Ok(CommandResult::Nothing));
 }
 
 #[test]
@@ -323,8 +278,5 @@ fn handle_time_is_split_by_agent_and_wrap_up_goes_to_last() {
     acd.wait_ms(7_000);
     acd.finish_wrap_up(id).unwrap();
     let work = acd.conversation(id).handle_time_by_agent();
-    assert_eq!(
-        work,
-        [(agent("ana"), 105_000), (agent("ben"), 27_000)].into()
-    );
+    assert_eq!(work, [(agent("ana"), 105_000), (agent("ben"), 27_000)].into());
 }

@@ -59,10 +59,7 @@ fn reassignment_applies_immediately_and_ends_at_logout() {
     assert_eq!(acd.offered_to(id), None);
     reassign(&mut acd, "ana", refunds(2)).unwrap();
     assert_eq!(acd.offered_to(id).as_deref(), Some("ana"));
-    assert_eq!(
-        effective_profile(&acd),
-        ("money".into(), Pool::BackOffice, 1)
-    );
+    assert_eq!(effective_profile(&acd), ("money".into(), Pool::BackOffice, 1));
     let log_out = LogOut {
         agent: agent("ana"),
         request_id: acd.next_request_id(),
@@ -72,11 +69,7 @@ fn reassignment_applies_immediately_and_ends_at_logout() {
     acd.submit(Command::LogOut(log_out)).unwrap();
     acd.log_in("ana");
     assert_eq!(effective_profile(&acd), configured_profile());
-    assert_eq!(
-        acd.offered_to(id),
-        None,
-        "ana no longer has the refunds skill"
-    );
+    assert_eq!(acd.offered_to(id), None, "ana no longer has the refunds skill");
 }
 
 #[test]
@@ -117,16 +110,9 @@ fn reassignment_survives_a_config_that_keeps_its_agent_and_skills() {
     acd.activate_config(2, next.clone());
     let second = acd.open_in("zoe", "billing");
     assert!(acd.offered_to(first).is_some() && acd.offered_to(second).is_some());
-    assert_eq!(
-        effective_profile(&acd),
-        ("money".into(), Pool::BackOffice, 1)
-    );
+    assert_eq!(effective_profile(&acd), ("money".into(), Pool::BackOffice, 1));
     next.skills.remove(&skill("refunds"));
-    next.queues
-        .get_mut(&queue("billing"))
-        .unwrap()
-        .requires
-        .clear();
+    next.queues.get_mut(&queue("billing")).unwrap().requires.clear();
     acd.activate_config(3, next);
     assert_eq!(effective_profile(&acd), configured_profile());
 }
@@ -141,33 +127,19 @@ fn agent_cannot_be_reassigned_into_or_out_of_outsourcer_pool() {
     acd.log_in("ana");
     acd.log_in("ben");
     for (name, pool) in [("ana", Pool::Frontline), ("ben", Pool::Outsourcer)] {
-        let assignment = AgentAssignment {
-            pool: Some(pool),
-            ..AgentAssignment::default()
-        };
+        let assignment = AgentAssignment { pool: Some(pool), ..AgentAssignment::default() };
         let refused = reassign(&mut acd, name, assignment);
-        assert!(
-            matches!(refused, Err(Refusal::NotAllowed { .. })),
-            "{name}: {refused:?}"
-        );
+        assert!(matches!(refused, Err(Refusal::NotAllowed { .. })), "{name}: {refused:?}");
     }
-    let night = AgentAssignment {
-        team: "night".into(),
-        ..AgentAssignment::default()
-    };
+    let night = AgentAssignment { team: "night".into(), ..AgentAssignment::default() };
     reassign(&mut acd, "ana", night).unwrap();
-    assert_eq!(
-        effective_profile(&acd),
-        ("night".into(), Pool::Outsourcer, 0)
-    );
+    assert_eq!(effective_profile(&acd), ("night".into(), Pool::Outsourcer, 0));
 }
 
 #[test]
 fn reassignment_refuses_signed_out_agent_and_unknown_skill_or_team() {
     let mut acd = setup();
-    let not_logged_in = Refusal::AgentNotLoggedIn {
-        agent: agent("ben"),
-    };
+    let not_logged_in = Refusal::AgentNotLoggedIn { agent: agent("ben") };
     assert_eq!(reassign(&mut acd, "ben", refunds(2)), Err(not_logged_in));
     let unknown = AgentAssignment {
         skills: [(skill("refnuds"), Level(2))].into(),
@@ -178,10 +150,7 @@ fn reassignment_refuses_signed_out_agent_and_unknown_skill_or_team() {
         refused.to_string(),
         "the routing configuration has no skill \"refnuds\"; did you mean \"refunds\"?"
     );
-    let mistyped = AgentAssignment {
-        team: "mony".into(),
-        ..AgentAssignment::default()
-    };
+    let mistyped = AgentAssignment { team: "mony".into(), ..AgentAssignment::default() };
     let refused = reassign(&mut acd, "ana", mistyped).unwrap_err();
     assert_eq!(
         refused.to_string(),
@@ -194,15 +163,10 @@ fn reassignment_refuses_signed_out_agent_and_unknown_skill_or_team() {
 fn second_reassignment_merges_with_first() {
     let mut acd = setup();
     reassign(&mut acd, "ana", refunds(2)).unwrap();
-    let original_pool = AgentAssignment {
-        pool: Some(Pool::Frontline),
-        ..AgentAssignment::default()
-    };
+    let original_pool =
+        AgentAssignment { pool: Some(Pool::Frontline), ..AgentAssignment::default() };
     reassign(&mut acd, "ana", original_pool).unwrap();
-    assert_eq!(
-        effective_profile(&acd),
-        ("money".into(), Pool::Frontline, 1)
-    );
+    assert_eq!(effective_profile(&acd), ("money".into(), Pool::Frontline, 1));
     reassign(&mut acd, "ana", AgentAssignment::default()).unwrap();
     assert_eq!(effective_profile(&acd), configured_profile());
 }
@@ -215,10 +179,5 @@ fn removed_agent_cannot_be_reassigned() {
     reduced.agents.remove(&agent("ana"));
     acd.activate_config(2, reduced);
     let refused = reassign(&mut acd, "ana", AgentAssignment::default());
-    assert_eq!(
-        refused,
-        Err(Refusal::AgentNotFound {
-            agent: agent("ana")
-        })
-    );
+    assert_eq!(refused, Err(Refusal::AgentNotFound { agent: agent("ana") }));
 }

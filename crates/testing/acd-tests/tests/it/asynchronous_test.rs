@@ -13,10 +13,7 @@ use types::routing_config::{OverflowStep, OverflowTrigger, RoutingConfig};
 const DAY_MS: u64 = 86_400_000;
 
 fn mail(acd: &mut TestAcd, customer: &str) -> Open {
-    Open {
-        asynchronous: true,
-        ..acd.open_command(customer)
-    }
+    Open { asynchronous: true, ..acd.open_command(customer) }
 }
 
 fn sales(config: &mut RoutingConfig) -> &mut types::routing_config::QueueConfig {
@@ -33,10 +30,7 @@ fn outbound(acd: &mut TestAcd, customer: &str, name: &str) -> Open {
 
 #[test]
 fn closed_queue_acknowledges_mail_and_keeps_it_without_timers() {
-    for (text, notice) in [
-        ("Back at {opens}", "Back at 09:00"),
-        ("", "We have received"),
-    ] {
+    for (text, notice) in [("Back at {opens}", "Back at 09:00"), ("", "We have received")] {
         let mut acd = TestAcd::with(|config| sales(config).texts.closed = text.into());
         let mut open = mail(&mut acd, "zoe");
         open.closed = Some(Box::new(OutOfHours {
@@ -98,11 +92,7 @@ fn feed_reports_messages_and_notices_only_of_asynchronous_conversations() {
     let open = mail(&mut acd, "zoe");
     acd.opened(open);
     let feed = acd.state().records().events_after(0).map(|entry| {
-        let is_marked = entry
-            .event
-            .data
-            .iter()
-            .any(|(name, _)| name == "asynchronous");
+        let is_marked = entry.event.data.iter().any(|(name, _)| name == "asynchronous");
         (entry.event.kind.clone(), is_marked)
     });
     let expected = [
@@ -132,10 +122,7 @@ fn outbound_conversation_waits_for_its_agent_without_a_greeting() {
     let id = acd.opened(signed_out).conversation;
     assert!(acd.offered_to(id).is_some());
     let unknown = Command::Open(outbound(&mut acd, "xia", "dan"));
-    assert!(matches!(
-        acd.submit(unknown),
-        Err(Refusal::AgentNotFound { .. })
-    ));
+    assert!(matches!(acd.submit(unknown), Err(Refusal::AgentNotFound { .. })));
 }
 
 #[test]
@@ -145,10 +132,7 @@ fn outbound_conversation_requests_an_agent_of_another_cell() {
     let mut open = outbound(&mut acd, "zoe", "ben");
     open.agent.as_mut().unwrap().cell = Some(CellId(9));
     let id = acd.opened(open).conversation;
-    assert_eq!(
-        acd.state().remote_candidates_by_agent(8),
-        [(id, agent("ben"))]
-    );
+    assert_eq!(acd.state().remote_candidates_by_agent(8), [(id, agent("ben"))]);
 }
 
 #[test]

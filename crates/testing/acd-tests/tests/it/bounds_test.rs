@@ -16,12 +16,7 @@ use types::ids::*;
 /// Applies one entry without checking invariants, which would be too slow for thousands of entries.
 pub(crate) fn apply_unchecked(acd: &mut TestAcd, command: Command) -> Reply {
     acd.index += 1;
-    let entry = Entry {
-        at: CellTime(acd.now_ms),
-        wall_ms: 1,
-        command,
-        txn: None,
-    };
+    let entry = Entry { at: CellTime(acd.now_ms), wall_ms: 1, command, txn: None };
     acd.cell.apply(LogIndex(acd.index), &entry).reply
 }
 
@@ -88,18 +83,11 @@ fn only_message_ids_are_deduplicated_ten_minutes_after_close() {
         (found.requests.len(), customer.unwrap().requests.len())
     };
     acd.wait_ms(IDEMPOTENCY_TTL_MS - 1);
-    assert_eq!(
-        records(&acd),
-        (1, 1),
-        "records are kept for the full ten minutes"
-    );
+    assert_eq!(records(&acd), (1, 1), "records are kept for the full ten minutes");
     acd.wait_ms(1);
     assert_eq!(records(&acd), (0, 0));
     assert_eq!(acd.conversation(id).deadline, None);
-    assert_eq!(
-        acd.submit(Command::Send(message)),
-        Ok(CommandResult::Sent(sent))
-    );
+    assert_eq!(acd.submit(Command::Send(message)), Ok(CommandResult::Sent(sent)));
     assert_eq!(
         acd.opened(open).conversation,
         id,

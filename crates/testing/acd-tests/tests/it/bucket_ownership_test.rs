@@ -69,10 +69,7 @@ fn cell_that_handed_over_region_serves_only_open_conversations() {
     assert!(acd.opened(again).existing);
     assert!(acd.apply(give()).events.is_empty());
     acd.apply(assign_buckets(&["yan"]));
-    assert!(
-        is_wrong_cell(&mut acd, "yan"),
-        "a stale assignment must be ignored"
-    );
+    assert!(is_wrong_cell(&mut acd, "yan"), "a stale assignment must be ignored");
     let shards = 0..acd.state().customer_shard_count();
     let active = shards.flat_map(|part| acd.state().active_customers(part, &site("fra")));
     let active: Vec<String> = active.map(|(_, customer)| customer.to_string()).collect();
@@ -84,18 +81,12 @@ fn migrated_customer_can_open_once_previous_cell_clears_them() {
     let mut acd = TestAcd::new();
     acd.apply(assign_buckets(&[]));
     acd.apply(take_region(&["zoe"], false));
-    assert!(
-        is_wrong_cell(&mut acd, "yan"),
-        "the list of active customers may still be incomplete"
-    );
+    assert!(is_wrong_cell(&mut acd, "yan"), "the list of active customers may still be incomplete");
     acd.apply(take_region(&[], true));
     acd.open("yan");
     assert!(is_wrong_cell(&mut acd, "zoe"));
     let cleared_by_cell = Some(CellId(7));
-    let open = Open {
-        cleared_by_cell,
-        ..acd.open_command("zoe")
-    };
+    let open = Open { cleared_by_cell, ..acd.open_command("zoe") };
     let first = acd.opened(open);
     assert!(!first.existing);
     assert!(
@@ -117,17 +108,9 @@ fn agent_migrates_only_when_logged_out_and_returns_with_newer_placement() {
     let session = acd.log_in("ana");
     give(&mut acd, 0);
     let record = |acd: &TestAcd| acd.state().agent(&agent("ana")).unwrap().clone();
-    assert_eq!(
-        record(&acd).departed_placement,
-        None,
-        "ana is still signed in"
-    );
-    let log_out = LogOut {
-        agent: agent("ana"),
-        request_id: acd.next_request_id(),
-        session,
-        device: None,
-    };
+    assert_eq!(record(&acd).departed_placement, None, "ana is still signed in");
+    let log_out =
+        LogOut { agent: agent("ana"), request_id: acd.next_request_id(), session, device: None };
     acd.submit(Command::LogOut(log_out)).unwrap();
     give(&mut acd, 0);
     assert_eq!(record(&acd).departed_placement, Some(LogIndex(0)));
@@ -161,21 +144,11 @@ fn agents_of_one_contract_migrate_together() {
     let candidates = ["ana", "ben", "cem"].map(|name| (agent(name), LogIndex(0)));
     let movable = |acd: &TestAcd| {
         let movable = acd.state().movable_agents(&candidates).into_iter();
-        movable
-            .map(|(name, _)| name.to_string())
-            .collect::<Vec<_>>()
+        movable.map(|(name, _)| name.to_string()).collect::<Vec<_>>()
     };
-    assert_eq!(
-        movable(&acd),
-        ["cem"],
-        "ana shares a contract with ben, who is signed in"
-    );
-    let log_out = LogOut {
-        agent: agent("ben"),
-        request_id: acd.next_request_id(),
-        session,
-        device: None,
-    };
+    assert_eq!(movable(&acd), ["cem"], "ana shares a contract with ben, who is signed in");
+    let log_out =
+        LogOut { agent: agent("ben"), request_id: acd.next_request_id(), session, device: None };
     acd.submit(Command::LogOut(log_out)).unwrap();
     assert_eq!(movable(&acd), ["ana", "ben", "cem"]);
 }

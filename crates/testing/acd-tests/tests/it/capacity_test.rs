@@ -17,12 +17,7 @@ fn capacity_limits_concurrent_conversations() {
 fn lower_of_channel_and_agent_count_limit_applies() {
     let mut acd = TestAcd::with(|config| {
         config.channels.get_mut(&channel("web")).unwrap().count_max = Some(3);
-        config
-            .agents
-            .get_mut(&agent("ana"))
-            .unwrap()
-            .count_max
-            .insert(channel("web"), 2);
+        config.agents.get_mut(&agent("ana")).unwrap().count_max.insert(channel("web"), 2);
     });
     acd.log_in("ana");
     for n in 0..4 {
@@ -55,17 +50,11 @@ fn an_exclusive_channel_excludes_all_other_work() {
 fn lowered_capacity_takes_effect_as_conversations_end() {
     let mut acd = TestAcd::new();
     acd.log_in("ana");
-    let ids: Vec<_> = (0..4)
-        .map(|n| acd.open_and_accept(&format!("c{n}")))
-        .collect();
+    let ids: Vec<_> = (0..4).map(|n| acd.open_and_accept(&format!("c{n}"))).collect();
     let mut lower = test_config();
     lower.agents.get_mut(&agent("ana")).unwrap().capacity = 50;
     acd.activate_config(2, lower);
-    assert_eq!(
-        acd.used_units("ana"),
-        100,
-        "existing conversations stay with the agent"
-    );
+    assert_eq!(acd.used_units("ana"), 100, "existing conversations stay with the agent");
     let waiting = acd.open("new");
     for id in &ids[..3] {
         assert!(acd.offered_to(waiting).is_none());
@@ -81,11 +70,7 @@ fn load_ratios_are_compared_exactly() {
     assert!(ratio(60, 80) > ratio(60, 100));
     assert!(ratio(1, 3) < ratio(33_334, 100_001));
     assert_eq!(ratio(20, 60), ratio(1, 3));
-    assert_eq!(
-        ratio(0, 0),
-        ratio(5, 5),
-        "zero capacity counts as fully loaded"
-    );
+    assert_eq!(ratio(0, 0), ratio(5, 5), "zero capacity counts as fully loaded");
 }
 
 #[test]
@@ -93,28 +78,18 @@ fn next_status_applies_when_last_conversation_ends() {
     let mut acd = TestAcd::new();
     acd.log_in("ana");
     let id = acd.open_and_accept("a");
-    let set = acd.status_command(
-        "ana",
-        AgentStatus::NotReady {
-            reason: "lunch".into(),
-        },
-    );
+    let set = acd.status_command("ana", AgentStatus::NotReady { reason: "lunch".into() });
     acd.submit(Command::SetNextStatus(set)).unwrap();
     let other = acd.open("b");
     assert!(
         acd.offered_to(other).is_none(),
         "an agent with a pending next status gets no new offers"
     );
-    assert_eq!(
-        acd.state().agent(&agent("ana")).unwrap().status,
-        AgentStatus::Ready
-    );
+    assert_eq!(acd.state().agent(&agent("ana")).unwrap().status, AgentStatus::Ready);
     acd.close_by(id, supervisor()).unwrap();
     acd.finish_wrap_up(id).unwrap();
     assert_eq!(
         acd.state().agent(&agent("ana")).unwrap().status,
-        AgentStatus::NotReady {
-            reason: "lunch".into()
-        }
+        AgentStatus::NotReady { reason: "lunch".into() }
     );
 }

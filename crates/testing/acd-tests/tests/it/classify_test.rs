@@ -16,10 +16,8 @@ fn setup() -> TestAcd {
 fn setup_with(change: impl FnOnce(&mut RoutingConfig)) -> TestAcd {
     TestAcd::with(|config| {
         change(config);
-        let words = IntakeCriteria {
-            keywords: vec!["invoice".into()],
-            ..IntakeCriteria::default()
-        };
+        let words =
+            IntakeCriteria { keywords: vec!["invoice".into()], ..IntakeCriteria::default() };
         config.intake = vec![IntakeRule {
             criteria: Some(Box::new(words)),
             priority: Some(Priority::Emergency),
@@ -44,16 +42,11 @@ fn send_and_classify_with(acd: &mut TestAcd, id: ConversationId, amend: impl FnO
     acd.customer_sends(id, "my invoice is wrong");
     let mut open = acd.open_command("anybody");
     open.body = None;
-    open.intake_matches = Some(Box::new(IntakeMatches {
-        config_version: RoutingConfigVersion(1),
-        rows: vec![0],
-    }));
+    open.intake_matches =
+        Some(Box::new(IntakeMatches { config_version: RoutingConfigVersion(1), rows: vec![0] }));
     amend(&mut open);
     let open = Box::new(open);
-    let classify = Classify {
-        conversation: id,
-        open,
-    };
+    let classify = Classify { conversation: id, open };
     acd.submit(Command::Classify(classify)).unwrap();
 }
 
@@ -72,10 +65,7 @@ fn first_message_selects_queue_and_wait_counts_from_open() {
     send_and_classify(&mut acd, zoe);
     let found = acd.conversation(zoe);
     assert_eq!(found.queue, queue("billing"));
-    assert_eq!(
-        (found.first_queued_at, found.priority),
-        (opened_at, Priority::Emergency)
-    );
+    assert_eq!((found.first_queued_at, found.priority), (opened_at, Priority::Emergency));
     assert_eq!(acd.queued_ids("billing"), [zoe, max]);
     assert!(acd.queued_ids("sales").is_empty());
 }

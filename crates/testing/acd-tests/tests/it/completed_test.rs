@@ -20,9 +20,7 @@ fn facts(acd: &TestAcd, names: &str) -> Vec<String> {
         let value = |name| data.get(name).map_or("-", String::as_str);
         names.split(' ').map(value).collect::<Vec<_>>().join(" ")
     };
-    completed
-        .map(|found| describe(found.event.data.iter().cloned().collect()))
-        .collect()
+    completed.map(|found| describe(found.event.data.iter().cloned().collect())).collect()
 }
 
 #[test]
@@ -71,10 +69,7 @@ fn abandon_after_a_transfer_counts_in_the_last_queue() {
 #[test]
 fn conversation_that_stays_with_the_bot_was_never_queued() {
     let mut acd = cell();
-    let open = Open {
-        bot_first: true,
-        ..acd.open_command("zoe")
-    };
+    let open = Open { bot_first: true, ..acd.open_command("zoe") };
     let id = acd.opened(open).conversation;
     acd.close_by(id, Actor::Customer).unwrap();
     assert_eq!(facts(&acd, "outcome bot queued waitMs"), ["bot true - -"]);

@@ -27,10 +27,7 @@ fn at_contract_limit() -> (TestAcd, [ConversationId; 2], ConversationId) {
     acd.log_in("ben");
     let first = acd.open_and_accept("max");
     let idle = acd.state().idle_slots(&queue("sales"), &channel("web"), 0);
-    assert_eq!(
-        idle, 1,
-        "the idle capacity reported to other cells respects the contract"
-    );
+    assert_eq!(idle, 1, "the idle capacity reported to other cells respects the contract");
     let second = acd.open_and_accept("eve");
     let waiting = acd.open("zoe");
     assert_eq!(acd.offered_to(waiting), None);
@@ -74,19 +71,10 @@ fn contract_limits_conversations_per_hour() {
         None,
         "one finished and one active conversation reach the hourly limit"
     );
-    let refused = acd
-        .state()
-        .units_available_for(&agent("ana"), &queue("sales"), &channel("web"));
-    assert!(matches!(
-        refused,
-        Err(Refusal::ContractFull { limit: 2, .. })
-    ));
+    let refused = acd.state().units_available_for(&agent("ana"), &queue("sales"), &channel("web"));
+    assert!(matches!(refused, Err(Refusal::ContractFull { limit: 2, .. })));
     complete(&mut acd, second);
-    assert_eq!(
-        acd.offered_to(waiting),
-        None,
-        "finished conversations still count"
-    );
+    assert_eq!(acd.offered_to(waiting), None, "finished conversations still count");
     acd.wait_ms(59 * 60_000);
     let late = acd.open("tom");
     assert_eq!(acd.offered_to(late), None, "the hour has not passed yet");
@@ -104,24 +92,14 @@ fn contract_limits_conversations_per_hour() {
 fn in_house_agents_have_no_hourly_usage() {
     let mut acd = TestAcd::with(|config| {
         contract(config);
-        config
-            .sites
-            .get_mut(&site("fra"))
-            .unwrap()
-            .outsourced_per_hour = Some(1);
+        config.sites.get_mut(&site("fra")).unwrap().outsourced_per_hour = Some(1);
     });
     acd.log_in("cem");
     for customer in ["max", "eve", "zoe"] {
         let served = acd.open_and_accept(customer);
         complete(&mut acd, served);
     }
-    assert_eq!(
-        acd.state()
-            .agent(&agent("cem"))
-            .unwrap()
-            .handled_last_hour(),
-        0
-    );
+    assert_eq!(acd.state().agent(&agent("cem")).unwrap().handled_last_hour(), 0);
 }
 
 #[test]
@@ -133,11 +111,7 @@ fn idle_slots_respect_contract_before_first_conversation() {
         let state = acd.state();
         state.idle_slots(&queue("sales"), &channel("web"), 0)
     };
-    assert_eq!(
-        idle(&acd),
-        2,
-        "the contract allows two, although each agent has capacity for four"
-    );
+    assert_eq!(idle(&acd), 2, "the contract allows two, although each agent has capacity for four");
     acd.log_in("cem");
     assert_eq!(idle(&acd), 2 + 4);
 }
@@ -164,11 +138,7 @@ fn capacity_check_reports_full_contract() {
     let (acd, ..) = at_contract_limit();
     let state = acd.state();
     let refused = state.units_available_for(&agent("ana"), &queue("sales"), &channel("web"));
-    let contract = Refusal::ContractFull {
-        agent: agent("ana"),
-        site: site("fra"),
-        limit: 2,
-    };
+    let contract = Refusal::ContractFull { agent: agent("ana"), site: site("fra"), limit: 2 };
     assert_eq!(refused, Err(contract));
 }
 
@@ -183,11 +153,7 @@ fn in_house_agent_serves_while_contract_is_full() {
 fn returning_agents_work_over_contract_limit_is_requeued() {
     let mut acd = TestAcd::with(|config| {
         contract(config);
-        config
-            .queues
-            .get_mut(&queue("sales"))
-            .unwrap()
-            .on_agent_lost = OnAgentLost::Hold;
+        config.queues.get_mut(&queue("sales")).unwrap().on_agent_lost = OnAgentLost::Hold;
     });
     acd.log_in("ana");
     let held = [acd.open_and_accept("max"), acd.open_and_accept("eve")];
@@ -297,11 +263,7 @@ fn reservations_count_toward_contract_until_released() {
     assert!(pair.west.offered_to(own).is_some());
     pair.request_agent(waiting).unwrap();
     pair.exchange();
-    assert_eq!(
-        pair.east.offered_to(waiting),
-        None,
-        "the contract is full again"
-    );
+    assert_eq!(pair.east.offered_to(waiting), None, "the contract is full again");
     assert!(pair.is_quiescent());
 }
 
@@ -327,9 +289,6 @@ fn held_conversation_is_requeued_if_remote_contract_is_full() {
     pair.east.customer_sends(first, "well?");
     pair.exchange();
     assert!(matches!(pair.east.phase(first), Phase::Queued(_)));
-    assert_eq!(
-        pair.west.used_units("ana") + pair.west.used_units("ben"),
-        50
-    );
+    assert_eq!(pair.west.used_units("ana") + pair.west.used_units("ben"), 50);
     assert!(pair.is_quiescent());
 }

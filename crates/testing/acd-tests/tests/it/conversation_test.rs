@@ -20,15 +20,8 @@ fn concurrent_first_messages_create_one_conversation() {
         })
         .collect();
     assert!(!opened[0].existing && opened[1..].iter().all(|found| found.existing));
-    assert!(
-        opened
-            .iter()
-            .all(|found| found.conversation == opened[0].conversation)
-    );
-    assert_eq!(
-        acd.texts(opened[0].conversation),
-        ["m0", "m1", "m2", "m3", "m4"]
-    );
+    assert!(opened.iter().all(|found| found.conversation == opened[0].conversation));
+    assert_eq!(acd.texts(opened[0].conversation), ["m0", "m1", "m2", "m3", "m4"]);
 }
 
 #[test]
@@ -75,56 +68,39 @@ fn conversation_can_open_without_message() {
 fn empty_and_oversized_messages_are_refused() {
     let mut acd = TestAcd::new();
     let id = acd.open("zoe");
-    assert_eq!(
-        acd.try_send(id, Actor::Customer, ""),
-        Err(Refusal::MessageEmpty)
-    );
+    assert_eq!(acd.try_send(id, Actor::Customer, ""), Err(Refusal::MessageEmpty));
     let long = "x".repeat(64 * 1_024 + 1);
     assert_eq!(
         acd.try_send(id, Actor::Customer, &long),
-        Err(Refusal::MessageTooLarge {
-            bytes: 65_537,
-            limit: 65_536
-        })
+        Err(Refusal::MessageTooLarge { bytes: 65_537, limit: 65_536 })
     );
 }
 
 #[test]
 fn unknown_conversation_queue_account_or_agent_is_refused() {
     let mut acd = TestAcd::new();
-    let unknown = ConversationId {
-        cell: CELL,
-        index: LogIndex(999),
-    };
+    let unknown = ConversationId { cell: CELL, index: LogIndex(999) };
     assert_eq!(
         acd.try_send(unknown, Actor::Customer, "hi"),
-        Err(Refusal::ConversationNotFound {
-            conversation: unknown
-        })
+        Err(Refusal::ConversationNotFound { conversation: unknown })
     );
     let mut open = acd.open_command("zoe");
     open.queue = Some(queue("nowhere"));
     assert_eq!(
         acd.submit(Command::Open(open)),
-        Err(Refusal::QueueNotFound {
-            queue: queue("nowhere")
-        })
+        Err(Refusal::QueueNotFound { queue: queue("nowhere") })
     );
     let mut open = acd.open_command("zoe");
     open.account = AccountId::new("fax").unwrap();
     assert_eq!(
         acd.submit(Command::Open(open)),
-        Err(Refusal::AccountNotFound {
-            account: "fax".into()
-        })
+        Err(Refusal::AccountNotFound { account: "fax".into() })
     );
     let id = acd.open("zoe");
     let target = TransferTarget::Agent(AgentTarget::new(agent("nobody"), false));
     assert_eq!(
         acd.transfer(id, supervisor(), target),
-        Err(Refusal::AgentNotFound {
-            agent: agent("nobody")
-        })
+        Err(Refusal::AgentNotFound { agent: agent("nobody") })
     );
 }
 
@@ -137,9 +113,7 @@ fn closed_conversation_refuses_messages_and_next_open_links_to_it() {
     acd.close_by(first, by).unwrap();
     assert_eq!(
         acd.try_send(first, Actor::Customer, "one more"),
-        Err(Refusal::ConversationClosed {
-            conversation: first
-        })
+        Err(Refusal::ConversationClosed { conversation: first })
     );
     let second = acd.open("zoe");
     assert_eq!(acd.conversation(second).previous, Some(first));
@@ -151,30 +125,16 @@ fn bot_replies_are_refused_after_hand_off() {
     let mut open = acd.open_command("zoe");
     open.bot_first = true;
     let id = acd.opened(open).conversation;
-    let bot = Actor::Bot {
-        owner_epoch: acd.epoch(id),
-    };
+    let bot = Actor::Bot { owner_epoch: acd.epoch(id) };
     acd.try_send(id, bot.clone(), "I am a bot").unwrap();
-    let hand_off = HandOff {
-        conversation: id,
-        request_id: rid("h"),
-        owner_epoch: acd.epoch(id),
-    };
+    let hand_off = HandOff { conversation: id, request_id: rid("h"), owner_epoch: acd.epoch(id) };
     acd.submit(Command::HandOff(hand_off)).unwrap();
     assert!(matches!(acd.phase(id), Phase::Queued(_)));
     let late = acd.try_send(id, bot, "too late");
-    assert!(
-        matches!(late, Err(Refusal::StaleOwnerEpoch { .. })),
-        "{late:?}"
-    );
-    let guess = Actor::Bot {
-        owner_epoch: acd.epoch(id),
-    };
+    assert!(matches!(late, Err(Refusal::StaleOwnerEpoch { .. })), "{late:?}");
+    let guess = Actor::Bot { owner_epoch: acd.epoch(id) };
     let late = acd.try_send(id, guess, "too late");
-    assert!(
-        matches!(late, Err(Refusal::StaleOwnerEpoch { .. })),
-        "{late:?}"
-    );
+    assert!(matches!(late, Err(Refusal::StaleOwnerEpoch { .. })), "{late:?}");
     assert_eq!(acd.texts(id), ["hello", "I am a bot"]);
 }
 
@@ -186,15 +146,9 @@ fn bot_answers_a_waiting_customer_only_with_the_new_epoch_and_until_an_agent_acc
     let mut open = acd.open_command("zoe");
     open.bot_first = true;
     let id = acd.opened(open).conversation;
-    let bot = |acd: &TestAcd| Actor::Bot {
-        owner_epoch: acd.epoch(id),
-    };
+    let bot = |acd: &TestAcd| Actor::Bot { owner_epoch: acd.epoch(id) };
     let before_hand_off = bot(&acd);
-    let hand_off = HandOff {
-        conversation: id,
-        request_id: rid("h"),
-        owner_epoch: acd.epoch(id),
-    };
+    let hand_off = HandOff { conversation: id, request_id: rid("h"), owner_epoch: acd.epoch(id) };
     acd.submit(Command::HandOff(hand_off)).unwrap();
     assert!(acd.try_send(id, before_hand_off, "too late").is_err());
     acd.try_send(id, bot(&acd), "while you wait").unwrap();
@@ -211,11 +165,7 @@ fn time_with_bot_does_not_count_as_waiting() {
     open.bot_first = true;
     let id = acd.opened(open).conversation;
     acd.wait_ms(30_000);
-    let hand_off = HandOff {
-        conversation: id,
-        request_id: rid("h"),
-        owner_epoch: acd.epoch(id),
-    };
+    let hand_off = HandOff { conversation: id, request_id: rid("h"), owner_epoch: acd.epoch(id) };
     acd.submit(Command::HandOff(hand_off)).unwrap();
     let found = acd.conversation(id);
     assert_eq!(found.first_queued_at.since_ms(found.created_at), 30_000);
@@ -256,17 +206,13 @@ fn every_ownership_change_raises_owner_epoch() {
     assert_eq!(acd.epoch(id), epochs[1], "a hold does not change the owner");
     acd.resume(id).unwrap();
     let by = acd.owner_actor(id);
-    acd.transfer(id, by, TransferTarget::Queue(queue("billing")))
-        .unwrap();
+    acd.transfer(id, by, TransferTarget::Queue(queue("billing"))).unwrap();
     epochs.push(acd.epoch(id));
     acd.accept(id);
     epochs.push(acd.epoch(id));
     acd.close_by(id, Actor::Customer).unwrap();
     epochs.push(acd.epoch(id));
-    assert!(
-        epochs.windows(2).all(|pair| pair[0] < pair[1]),
-        "{epochs:?}"
-    );
+    assert!(epochs.windows(2).all(|pair| pair[0] < pair[1]), "{epochs:?}");
 }
 
 #[test]
@@ -276,13 +222,7 @@ fn full_queue_refuses_with_text_and_retry_hint() {
     acd.open("a");
     let open = acd.open_command("b");
     let refused = acd.submit(Command::Open(open));
-    let Err(Refusal::QueueFull {
-        limit,
-        text,
-        retry_after_ms,
-        ..
-    }) = refused
-    else {
+    let Err(Refusal::QueueFull { limit, text, retry_after_ms, .. }) = refused else {
         panic!("{refused:?}")
     };
     assert_eq!((limit, text.as_str()), (1, "The line is full"));
@@ -315,10 +255,7 @@ fn unstaffed_queue_opens_conversation_with_notice() {
     assert!(
         matches!(&last.kind, ItemKind::Notice { kind: NoticeKind::NoAgents, text } if **text == *"No agent is here yet")
     );
-    let open = Open {
-        staffed_elsewhere: true,
-        ..acd.open_command("c")
-    };
+    let open = Open { staffed_elsewhere: true, ..acd.open_command("c") };
     assert_eq!(&*acd.opened(open).text, "Welcome");
     acd.log_in("ana");
     let open = acd.open_command("b");
@@ -353,10 +290,7 @@ fn customer_close_before_accept_abandons_and_cancels_offer() {
     let cancelled = acd.last_events.iter().any(|event| {
         matches!(
             event,
-            Event::OfferEnded {
-                outcome: acd::queue_stats::OfferOutcome::Cancelled,
-                ..
-            }
+            Event::OfferEnded { outcome: acd::queue_stats::OfferOutcome::Cancelled, .. }
         )
     });
     assert!(cancelled);
@@ -403,11 +337,7 @@ fn wrap_up_has_five_modes() {
         let mut acd = TestAcd::with(set);
         let id = closing(&mut acd);
         acd.wait_ms(60_000);
-        assert_eq!(
-            matches!(acd.phase(id), Phase::Closed(_)),
-            times_out,
-            "{mode:?}"
-        );
+        assert_eq!(matches!(acd.phase(id), Phase::Closed(_)), times_out, "{mode:?}");
     }
 }
 
@@ -434,14 +364,10 @@ fn held_conversation_of_full_agent_is_requeued_for_that_agent() {
     let other = acd.open_and_accept("yan");
     acd.log_in("ben");
     acd.customer_sends(held, "back again");
-    let reasons = acd.last_items().into_iter().any(|item| {
-        matches!(
-            item.kind,
-            ItemKind::Requeued {
-                reason: RequeueReason::AgentBusy
-            }
-        )
-    });
+    let reasons = acd
+        .last_items()
+        .into_iter()
+        .any(|item| matches!(item.kind, ItemKind::Requeued { reason: RequeueReason::AgentBusy }));
     assert!(reasons);
     assert!(
         acd.offered_to(held).is_none(),
@@ -463,11 +389,7 @@ fn resume_without_capacity_is_refused() {
     acd.open_and_accept("yan");
     assert_eq!(
         acd.resume(held),
-        Err(Refusal::AgentAtCapacity {
-            agent: agent("ana"),
-            free: 0,
-            needed: 25
-        })
+        Err(Refusal::AgentAtCapacity { agent: agent("ana"), free: 0, needed: 25 })
     );
 }
 
@@ -478,30 +400,15 @@ fn remarks_are_numbered_separately_from_transcript() {
     let id = acd.open_and_accept("zoe");
     let before = acd.conversation(id).last_sequence();
     let (request_id, author) = (acd.next_request_id(), acd.owner_actor(id));
-    let note = Note {
-        conversation: id,
-        request_id,
-        author,
-        body: Body::plaintext("angry"),
-    };
+    let note = Note { conversation: id, request_id, author, body: Body::plaintext("angry") };
     acd.submit(Command::Note(note)).unwrap();
     let found = acd.conversation(id);
     assert_eq!(found.last_sequence(), before);
-    assert_eq!(
-        (found.remarks[0].number, found.remarks[0].after),
-        (1, before)
-    );
+    assert_eq!((found.remarks[0].number, found.remarks[0].after), (1, before));
     let request_id = acd.next_request_id();
-    let note = Note {
-        conversation: id,
-        request_id,
-        author: Actor::Customer,
-        body: Body::plaintext("x"),
-    };
-    assert!(matches!(
-        acd.submit(Command::Note(note)),
-        Err(Refusal::NotAllowed { .. })
-    ));
+    let note =
+        Note { conversation: id, request_id, author: Actor::Customer, body: Body::plaintext("x") };
+    assert!(matches!(acd.submit(Command::Note(note)), Err(Refusal::NotAllowed { .. })));
 }
 
 #[test]
@@ -519,10 +426,7 @@ fn rating_is_accepted_once_after_close() {
     };
     assert!(matches!(rate(&mut acd, 5), Err(Refusal::WrongState { .. })));
     acd.close_by(id, supervisor()).unwrap();
-    assert_eq!(
-        rate(&mut acd, 6),
-        Err(Refusal::ScoreOutOfRange { score: 6 })
-    );
+    assert_eq!(rate(&mut acd, 6), Err(Refusal::ScoreOutOfRange { score: 6 }));
     rate(&mut acd, 4).unwrap();
     assert_eq!(acd.conversation(id).rating.as_ref().unwrap().score, 4);
     assert!(matches!(rate(&mut acd, 1), Err(Refusal::NotAllowed { .. })));
@@ -535,10 +439,7 @@ fn a_cursor_ahead_of_the_transcript_is_refused() {
     let found = acd.conversation(id);
     assert_eq!(
         found.check_cursor(Sequence(9)),
-        Err(Refusal::CursorFromTheFuture {
-            given: Sequence(9),
-            last: Sequence(2)
-        })
+        Err(Refusal::CursorFromTheFuture { given: Sequence(9), last: Sequence(2) })
     );
     assert_eq!(found.items_after(Sequence(1), 10).len(), 1);
 }

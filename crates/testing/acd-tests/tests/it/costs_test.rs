@@ -21,10 +21,8 @@ fn with_ana(others: &[&str]) -> CellPair {
         config.agents.get_mut(&agent("ana")).unwrap().tier = 2;
         let sales = config.queues.get_mut(&queue("sales")).unwrap();
         sales.local_wait_ms = 1_000;
-        sales.costs = vec![AgentCost {
-            agents: Expression::compile("tier == 2").unwrap(),
-            ms: 20_000,
-        }];
+        sales.costs =
+            vec![AgentCost { agents: Expression::compile("tier == 2").unwrap(), ms: 20_000 }];
     });
     pair.west.log_in("ana");
     for name in others {
@@ -59,9 +57,7 @@ fn reserve_request(pair: &mut CellPair, max_cost_ms: u64) -> Reserve {
         queued: false,
         selection: Some(Arc::new(query.selection(vec![sample]))),
     };
-    pair.east
-        .submit(Command::RequestRemoteAgent(start))
-        .unwrap();
+    pair.east.submit(Command::RequestRemoteAgent(start)).unwrap();
     match pair.pending_messages().pop() {
         Some(PeerMessage::Outbound(CrossCellMessage::Reserve(reserve_request))) => reserve_request,
         other => panic!("{other:?}"),
@@ -71,10 +67,7 @@ fn reserve_request(pair: &mut CellPair, max_cost_ms: u64) -> Reserve {
 /// Returns a normal priority for waiting in the other cell's queue, with `waited_ms` already
 /// credited.
 fn remote_priority(waited_ms: u64) -> Option<RemoteQueuePriority> {
-    Some(RemoteQueuePriority {
-        priority: Priority::Normal,
-        waited_ms,
-    })
+    Some(RemoteQueuePriority { priority: Priority::Normal, waited_ms })
 }
 
 /// Submits the request to the west cell and returns the reserved agent, if any.
@@ -143,15 +136,10 @@ fn queued_remote_request_gets_agent_whose_reassignment_lowers_cost() {
         agent: agent("ana"),
         request_id: pair.west.next_request_id(),
         supervisor: supervisor_id(),
-        assignment: AgentAssignment {
-            pool: Some(Pool::BackOffice),
-            ..AgentAssignment::default()
-        },
+        assignment: AgentAssignment { pool: Some(Pool::BackOffice), ..AgentAssignment::default() },
         reason: String::new(),
     };
-    pair.west
-        .submit(Command::ReassignAgent(reassign_agent))
-        .unwrap();
+    pair.west.submit(Command::ReassignAgent(reassign_agent)).unwrap();
     assert_eq!(pair.west.used_units("ana"), 25);
 }
 

@@ -21,14 +21,7 @@ fn gauges_track_conversation_phases() {
     let gauges = view.gauges[&site("fra")];
     assert_eq!(
         gauges,
-        Gauges {
-            waiting: 1,
-            offered: 1,
-            active: 1,
-            on_hold: 1,
-            wrap_up: 1,
-            ..Gauges::default()
-        }
+        Gauges { waiting: 1, offered: 1, active: 1, on_hold: 1, wrap_up: 1, ..Gauges::default() }
     );
 }
 
@@ -53,22 +46,9 @@ fn answers_and_abandons_are_counted_against_service_level_threshold() {
     acd.ready("ana");
     acd.accept(slow);
     let totals = acd.state().totals(&queue("sales"));
-    assert_eq!(
-        (totals.entered, totals.answered, totals.answered_in),
-        (4, 2, 1)
-    );
-    assert_eq!(
-        (
-            totals.abandoned,
-            totals.abandoned_in,
-            totals.abandoned_short
-        ),
-        (2, 1, 1)
-    );
-    assert_eq!(
-        (totals.answer_wait_ms, totals.answer_wait_ms_max),
-        (4_000 + 20_999, 20_999)
-    );
+    assert_eq!((totals.entered, totals.answered, totals.answered_in), (4, 2, 1));
+    assert_eq!((totals.abandoned, totals.abandoned_in, totals.abandoned_short), (2, 1, 1));
+    assert_eq!((totals.answer_wait_ms, totals.answer_wait_ms_max), (4_000 + 20_999, 20_999));
     // The default service level (definition 4) is answered in time / (answered + abandoned after
     // the threshold) = 1 / 3.
     assert_eq!(acd.queue_view("sales").service_level_bp, Some(3_333));
@@ -133,10 +113,7 @@ fn first_response_time_counts_from_open() {
     acd.agent_sends(id, "hello");
     acd.agent_sends(id, "again");
     let totals = acd.state().totals(&queue("sales"));
-    assert_eq!(
-        (totals.first_responses, totals.first_response_ms),
-        (1, 7_000)
-    );
+    assert_eq!((totals.first_responses, totals.first_response_ms), (1, 7_000));
 }
 
 #[test]
@@ -153,10 +130,7 @@ fn handle_time_includes_wrap_up_and_excludes_hold() {
     acd.now_ms += 3_000;
     acd.finish_wrap_up(id).unwrap();
     let totals = acd.state().totals(&queue("sales"));
-    assert_eq!(
-        (totals.handled, totals.handle_ms, totals.wrap_up_ms),
-        (1, 18_000, 3_000)
-    );
+    assert_eq!((totals.handled, totals.handle_ms, totals.wrap_up_ms), (1, 18_000, 3_000));
     assert_eq!(acd.conversation(id).handled_ms, 18_000);
 }
 
@@ -165,8 +139,7 @@ fn queue_wait_and_total_age_are_tracked_separately() {
     let mut acd = TestAcd::new();
     let id = acd.open("a");
     acd.now_ms += 30_000;
-    acd.transfer(id, supervisor(), TransferTarget::Queue(queue("billing")))
-        .unwrap();
+    acd.transfer(id, supervisor(), TransferTarget::Queue(queue("billing"))).unwrap();
     acd.now_ms += 5_000;
     acd.log_in("ana");
     acd.accept(id);
@@ -176,11 +149,7 @@ fn queue_wait_and_total_age_are_tracked_separately() {
         "the wait counts from entering this queue"
     );
     let found = acd.conversation(id);
-    assert_eq!(
-        acd.cell.now().since_ms(found.created_at),
-        35_000,
-        "the age counts from creation"
-    );
+    assert_eq!(acd.cell.now().since_ms(found.created_at), 35_000, "the age counts from creation");
 }
 
 #[test]
@@ -200,8 +169,7 @@ fn longest_wait_counts_from_entering_this_queue() {
     acd.now_ms += 60_000;
     let waiting = acd.open_in("b", "billing");
     acd.now_ms += 5_000;
-    acd.transfer(moved, supervisor(), TransferTarget::Queue(queue("billing")))
-        .unwrap();
+    acd.transfer(moved, supervisor(), TransferTarget::Queue(queue("billing"))).unwrap();
     acd.now_ms += 1_000;
     acd.apply(Command::tick());
     assert_eq!(
@@ -248,11 +216,7 @@ fn service_level_threshold_is_inclusive() {
         acd.accept(answered);
         let totals = acd.state().totals(&queue("sales"));
         assert_eq!((totals.answered, totals.abandoned), (1, 1));
-        assert_eq!(
-            (totals.answered_in, totals.abandoned_in),
-            (within, within),
-            "{waited_ms} ms"
-        );
+        assert_eq!((totals.answered_in, totals.abandoned_in), (within, within), "{waited_ms} ms");
     }
 }
 
@@ -309,10 +273,7 @@ fn longest_wait_is_reported_per_site() {
 fn synthetic_conversation_is_routed_but_not_counted() {
     let mut acd = TestAcd::new();
     acd.log_in("ana");
-    let open = Open {
-        synthetic: true,
-        ..acd.open_command("probe")
-    };
+    let open = Open { synthetic: true, ..acd.open_command("probe") };
     let id = acd.opened(open).conversation;
     acd.accept(id);
     assert_eq!(acd.queue_view("sales").gauges[&site("fra")].active, 1);
@@ -349,11 +310,7 @@ fn simulated_agent_has_no_occupancy_history() {
     let days_after_a_minute = |acd: &mut TestAcd| {
         acd.now_ms += 60_000;
         acd.apply(Command::tick());
-        acd.state()
-            .agent(&agent("ana"))
-            .unwrap()
-            .occupancy_days
-            .len()
+        acd.state().agent(&agent("ana")).unwrap().occupancy_days.len()
     };
     assert_eq!(days_after_a_minute(&mut acd), 0);
     acd.log_in("ana");

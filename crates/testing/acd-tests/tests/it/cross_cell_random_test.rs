@@ -68,33 +68,21 @@ impl CrossCellRun {
                 acd.start_leader(u64::from(b));
             }
             23 if b % 4 == 0 => {
-                let question = self
-                    .pair
-                    .reconcile_requests()
-                    .into_iter()
-                    .nth(usize::from(a % 2));
+                let question = self.pair.reconcile_requests().into_iter().nth(usize::from(a % 2));
                 self.in_flight.extend(question);
             }
             23 if b % 16 == 1 => self.pair.west_unreachable_for(u64::from(a) * 500),
             _ => self.cancel_request(a),
         }
         self.pair.check();
-        let requests = self
-            .pair
-            .east
-            .state()
-            .cross_cell()
-            .all_remote_requests(CELL);
-        self.reserved_count += requests
-            .filter(|(_, request)| request.stage == RemoteRequestStage::Reserved)
-            .count();
+        let requests = self.pair.east.state().cross_cell().all_remote_requests(CELL);
+        self.reserved_count +=
+            requests.filter(|(_, request)| request.stage == RemoteRequestStage::Reserved).count();
     }
 
     fn request_agent(&mut self, a: u8) {
         let east = self.pair.east.state();
-        let waiting = east
-            .conversations()
-            .filter(|found| east.may_request_remote_agent(found));
+        let waiting = east.conversations().filter(|found| east.may_request_remote_agent(found));
         let waiting: Vec<ConversationId> = waiting.map(|found| found.id).collect();
         if let Some(id) = waiting.get(usize::from(a) % waiting.len().max(1)) {
             // A conversation that is already queued in the other cell can still request an idle
@@ -199,20 +187,12 @@ impl CrossCellRun {
     }
 
     fn cancel_request(&mut self, a: u8) {
-        let requests = self
-            .pair
-            .east
-            .state()
-            .cross_cell()
-            .all_remote_requests(CELL);
+        let requests = self.pair.east.state().cross_cell().all_remote_requests(CELL);
         let pending = requests
             .filter(|(_, request)| matches!(request.stage, RemoteRequestStage::Pending { .. }));
         let pending: Vec<OfferId> = pending.map(|(offer, _)| offer).collect();
         if let Some(offer) = pending.get(usize::from(a) % pending.len().max(1)) {
-            self.pair
-                .east
-                .submit(Command::CancelRemoteRequest(*offer))
-                .unwrap();
+            self.pair.east.submit(Command::CancelRemoteRequest(*offer)).unwrap();
         }
     }
 
@@ -234,11 +214,7 @@ impl CrossCellRun {
                     let west = self.pair.west.state();
                     pending.iter().all(|pending| {
                         let report = west.presence_report(pending.clone(), west.meta().now);
-                        !self
-                            .pair
-                            .east
-                            .state()
-                            .remote_lease_report_has_effect(&report)
+                        !self.pair.east.state().remote_lease_report_has_effect(&report)
                     })
                 }
                 PeerMessage::Outbound(CrossCellMessage::Reserve(pending)) => {
@@ -255,14 +231,8 @@ impl CrossCellRun {
         let live = live
             .filter(|(_, request)| !matches!(request.stage, RemoteRequestStage::Pending { .. }));
         let live = live.map(|(offer, _)| offer);
-        let reserved = west
-            .cross_cell()
-            .all_reservations(WEST)
-            .map(|(offer, _)| offer);
-        assert!(
-            live.eq(reserved),
-            "the reservations do not match the answered requests"
-        );
+        let reserved = west.cross_cell().all_reservations(WEST).map(|(offer, _)| offer);
+        assert!(live.eq(reserved), "the reservations do not match the answered requests");
         for acd in [east, west] {
             let loaded = Cell::from_records(acd.freeze().records()).unwrap();
             assert!(loaded.state() == acd);
@@ -277,11 +247,7 @@ pub(super) fn run_cases(
     length: std::ops::Range<usize>,
     case: impl Fn(Vec<(u8, u8, u8)>) -> usize,
 ) -> usize {
-    let config = Config {
-        cases,
-        failure_persistence: None,
-        ..Config::default()
-    };
+    let config = Config { cases, failure_persistence: None, ..Config::default() };
     let rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
     let mut runner = TestRunner::new_with_rng(config, rng);
     let steps = proptest::collection::vec(any::<(u8, u8, u8)>(), length);
@@ -303,10 +269,7 @@ fn unreliable_delivery_never_leaks_capacity_or_creates_two_owners() {
         }
         run.converge();
         run.pair.reconcile();
-        assert_eq!(
-            run.pair.repairs, 0,
-            "cells that lost no data should need no reconciliation"
-        );
+        assert_eq!(run.pair.repairs, 0, "cells that lost no data should need no reconciliation");
         run.reserved_count
     });
     assert!(
@@ -322,10 +285,8 @@ fn check_east_abandons_west(pair: &mut CellPair) {
     let east = pair.east.state();
     assert_eq!(east.cross_cell().all_remote_requests(CELL).count(), 0);
     for found in east.conversations() {
-        let has_agent = matches!(
-            found.phase,
-            Phase::Offered(_) | Phase::Active(_) | Phase::WrapUp(_)
-        );
+        let has_agent =
+            matches!(found.phase, Phase::Offered(_) | Phase::Active(_) | Phase::WrapUp(_));
         assert!(
             !has_agent,
             "conversation is {:?}, but its agent's cell was abandoned",

@@ -23,11 +23,7 @@ fn waiting_conversation_is_served_by_remote_agent() {
     let mut pair = with_ana();
     let id = pair.offered("ann");
     assert_eq!(pair.east.offered_to(id).as_deref(), Some("ana"));
-    assert_eq!(
-        pair.west.used_units("ana"),
-        25,
-        "capacity is reserved before the offer is shown"
-    );
+    assert_eq!(pair.west.used_units("ana"), 25, "capacity is reserved before the offer is shown");
     pair.east.accept(id);
     pair.east.agent_sends(id, "good day");
     assert_eq!(pair.east.owner(id).as_deref(), Some("ana"));
@@ -35,11 +31,7 @@ fn waiting_conversation_is_served_by_remote_agent() {
     pair.east.wait_ms(5_000);
     let by = pair.east.owner_actor(id);
     pair.east.close_by(id, by).unwrap();
-    assert_eq!(
-        pair.west.used_units("ana"),
-        25,
-        "capacity stays reserved during wrap-up"
-    );
+    assert_eq!(pair.west.used_units("ana"), 25, "capacity stays reserved during wrap-up");
     pair.east.finish_wrap_up(id).unwrap();
     pair.exchange();
     assert_eq!(pair.west.used_units("ana"), 0);
@@ -47,10 +39,7 @@ fn waiting_conversation_is_served_by_remote_agent() {
     let ana = pair.west.state().agent(&agent("ana")).unwrap();
     assert_eq!((ana.handled, ana.worked_ms), (1, 0));
     let ana_in_east = pair.east.state().agent(&agent("ana")).unwrap();
-    assert_eq!(
-        ana_in_east.worked_ms, 5_000,
-        "the conversation's cell records the handle time"
-    );
+    assert_eq!(ana_in_east.worked_ms, 5_000, "the conversation's cell records the handle time");
 }
 
 #[test]
@@ -124,10 +113,7 @@ fn remote_agent_uses_channel_cost_of_agents_cell() {
     costlier.channels.get_mut(&channel("web")).unwrap().cost = 50;
     pair.west.activate_config(2, costlier);
     pair.active("ann");
-    assert_eq!(
-        (pair.east.used_units("ana"), pair.west.used_units("ana")),
-        (50, 50)
-    );
+    assert_eq!((pair.east.used_units("ana"), pair.west.used_units("ana")), (50, 50));
 }
 
 #[test]
@@ -139,35 +125,20 @@ fn reserve_after_release_takes_no_capacity() {
     let PeerMessage::Outbound(CrossCellMessage::Reserve(request)) = late.clone() else {
         panic!("{late:?}");
     };
-    pair.east
-        .submit(Command::CancelRemoteRequest(request.offer))
-        .unwrap();
+    pair.east.submit(Command::CancelRemoteRequest(request.offer)).unwrap();
     pair.exchange();
     assert!(pair.is_quiescent());
     let reply = pair.west.submit(Command::Reserve(request.clone()));
-    assert_eq!(
-        reply,
-        Ok(CommandResult::Reservation(
-            ReservationReply::AlreadyReleased
-        ))
-    );
+    assert_eq!(reply, Ok(CommandResult::Reservation(ReservationReply::AlreadyReleased)));
     assert_eq!(pair.west.used_units("ana"), 0);
     // A second request advances the release watermark past the first. The late request must still
     // count as released.
     pair.request_agent(id).unwrap();
     pair.exchange();
     let reservations = &pair.west.state().cross_cell().reservations[&CELL];
-    assert_eq!(
-        (reservations.released_below, reservations.released.len()),
-        (2, 0)
-    );
+    assert_eq!((reservations.released_below, reservations.released.len()), (2, 0));
     let reply = pair.west.submit(Command::Reserve(request));
-    assert_eq!(
-        reply,
-        Ok(CommandResult::Reservation(
-            ReservationReply::AlreadyReleased
-        ))
-    );
+    assert_eq!(reply, Ok(CommandResult::Reservation(ReservationReply::AlreadyReleased)));
 }
 
 #[test]
@@ -182,10 +153,7 @@ fn duplicate_request_gets_same_reply() {
     assert_eq!(format!("{first:?}"), format!("{again:?}"));
     pair.deliver(again);
     pair.deliver(first);
-    assert_eq!(
-        pair.west.used_units("ana") + pair.west.used_units("ben"),
-        25
-    );
+    assert_eq!(pair.west.used_units("ana") + pair.west.used_units("ben"), 25);
 }
 
 #[test]
@@ -220,14 +188,7 @@ fn remote_decline_excludes_agent_without_counting_a_miss() {
     pair.exchange();
     assert!(matches!(pair.east.phase(id), Phase::Queued(_)));
     assert!(pair.is_quiescent());
-    assert!(
-        pair.west
-            .state()
-            .agent(&agent("ana"))
-            .unwrap()
-            .backoffs
-            .is_empty()
-    );
+    assert!(pair.west.state().agent(&agent("ana")).unwrap().backoffs.is_empty());
 }
 
 #[test]
@@ -282,10 +243,7 @@ fn remote_agent_lease_changes_reach_conversations_cell() {
         assert_eq!(pair.east.owner(owned).is_some(), owner_stays, "{state:?}");
         pair.exchange();
         pair.exchange();
-        assert_eq!(
-            pair.west.used_units("ana"),
-            if owner_stays { 25 } else { 0 }
-        );
+        assert_eq!(pair.west.used_units("ana"), if owner_stays { 25 } else { 0 });
     }
 }
 
@@ -297,11 +255,7 @@ fn new_login_does_not_release_earlier_reservation() {
     let before = pair.west.session("ana");
     pair.west.log_in("ana");
     assert_ne!(pair.west.session("ana"), before);
-    assert_eq!(
-        pair.west.used_units("ana"),
-        25,
-        "only a release frees the capacity"
-    );
+    assert_eq!(pair.west.used_units("ana"), 25, "only a release frees the capacity");
     pair.exchange();
     assert!(matches!(pair.east.phase(id), Phase::Queued(_)));
     pair.exchange();
@@ -309,11 +263,7 @@ fn new_login_does_not_release_earlier_reservation() {
     assert!(pair.is_quiescent());
     let late = pair.east.try_send(
         id,
-        Actor::Agent {
-            agent: agent("ana"),
-            session: before,
-            owner_epoch: pair.east.epoch(id),
-        },
+        Actor::Agent { agent: agent("ana"), session: before, owner_epoch: pair.east.epoch(id) },
         "late",
     );
     assert!(matches!(late, Err(Refusal::NotOwner { .. })), "{late:?}");
@@ -360,11 +310,7 @@ fn cell_only_reserves_its_own_agents_for_other_cells() {
     request.offer.agent_cell = CellId(9);
     let reply = pair.west.submit(Command::Reserve(request.clone()));
     assert!(matches!(reply, Err(Refusal::OfferNotFound { .. })));
-    request.offer = OfferId {
-        cell: WEST,
-        agent_cell: WEST,
-        n: 1,
-    };
+    request.offer = OfferId { cell: WEST, agent_cell: WEST, n: 1 };
     let reply = pair.west.submit(Command::Reserve(request));
     assert!(matches!(reply, Err(Refusal::OfferNotFound { .. })));
 }
@@ -381,10 +327,7 @@ fn cell_with_older_config_refuses_until_it_catches_up() {
         panic!("expected a pending reserve message");
     };
     let reply = pair.west.submit(Command::Reserve(request));
-    assert!(
-        matches!(reply, Err(Refusal::RoutingConfigBehind { version: 1, .. })),
-        "{reply:?}"
-    );
+    assert!(matches!(reply, Err(Refusal::RoutingConfigBehind { version: 1, .. })), "{reply:?}");
     pair.west.activate_config(2, test_config());
     pair.exchange();
     assert_eq!(pair.east.offered_to(id).as_deref(), Some("ana"));
@@ -405,10 +348,7 @@ fn local_and_remote_offers_with_same_number_are_distinct() {
     pair.east.accept(local);
     assert_eq!(pair.east.owner(local).as_deref(), Some("ben"));
     let ended = pair.east.state().ended_offer(ana.offer).unwrap();
-    assert_eq!(
-        (&ended.agent, ended.outcome),
-        (&agent("ana"), OfferOutcome::Accepted)
-    );
+    assert_eq!((&ended.agent, ended.outcome), (&agent("ana"), OfferOutcome::Accepted));
 }
 
 #[test]
@@ -432,16 +372,10 @@ fn transferred_to_ana(pair: &mut CellPair, wait: bool) -> ConversationId {
     pair.east.log_in("ben");
     let id = pair.east.open_and_accept("ann");
     let by = pair.east.owner_actor(id);
-    pair.east
-        .transfer(id, by, to_remote_agent("ana", wait))
-        .unwrap();
+    pair.east.transfer(id, by, to_remote_agent("ana", wait)).unwrap();
     let waits = pair.east.state().remote_candidates_by_agent(9);
     assert_eq!(waits, [(id, agent("ana"))]);
-    assert_eq!(
-        pair.remote_candidates(),
-        [],
-        "the conversation is exclusive to ana"
-    );
+    assert_eq!(pair.remote_candidates(), [], "the conversation is exclusive to ana");
     pair.request_agent(id).unwrap();
     pair.exchange();
     pair.sync_remote_sessions();
@@ -469,11 +403,7 @@ fn transfer_to_unavailable_remote_agent_requeues_unless_told_to_wait() {
     let mut pair = with_ana();
     pair.west.not_ready("ana");
     let id = transferred_to_ana(&mut pair, true);
-    assert_eq!(
-        pair.east.offered_to(id),
-        None,
-        "the conversation waits for ana only"
-    );
+    assert_eq!(pair.east.offered_to(id), None, "the conversation waits for ana only");
     pair.west.ready("ana");
     pair.request_agent(id).unwrap();
     pair.exchange();
@@ -502,11 +432,7 @@ fn personal_queue_requests_remote_agent_in_order() {
     let waits = |pair: &CellPair| pair.east.state().remote_candidates_by_agent(9);
     assert_eq!(waits(&pair), [(first, agent("ana"))]);
     pair.request_agent(first).unwrap();
-    assert_eq!(
-        waits(&pair),
-        [],
-        "the second conversation must not overtake the first"
-    );
+    assert_eq!(waits(&pair), [], "the second conversation must not overtake the first");
     pair.west.ready("ana");
     pair.exchange();
     assert_eq!(pair.east.offered_to(first).as_deref(), Some("ana"));
@@ -523,15 +449,9 @@ fn cell_validates_transfer_to_its_agent() {
     };
     assert_eq!(may(&pair, "ana", false), Ok(()));
     pair.west.not_ready("ana");
-    assert!(matches!(
-        may(&pair, "ana", false),
-        Err(Refusal::AgentNotReady { .. })
-    ));
+    assert!(matches!(may(&pair, "ana", false), Err(Refusal::AgentNotReady { .. })));
     assert_eq!(may(&pair, "ana", true), Ok(()));
-    assert!(matches!(
-        may(&pair, "ben", true),
-        Err(Refusal::AgentNotLoggedIn { .. })
-    ));
+    assert!(matches!(may(&pair, "ben", true), Err(Refusal::AgentNotLoggedIn { .. })));
 }
 
 #[test]
@@ -555,19 +475,12 @@ fn retried_transfer_is_recognized() {
 fn remote_shift_end_adds_remark_in_conversations_cell() {
     let mut pair = with_ana();
     let id = pair.active("ann");
-    let over = SetShift {
-        agent: agent("ana"),
-        shift: Shift::Over,
-        no_time_queues: Vec::new(),
-    };
+    let over = SetShift { agent: agent("ana"), shift: Shift::Over, no_time_queues: Vec::new() };
     pair.west.submit(Command::SetShift(over)).unwrap();
     pair.exchange();
     assert_eq!(pair.east.owner(id), None);
     let remark = pair.east.conversation(id).remarks.last().unwrap();
-    assert_eq!(
-        &remark.body.bytes[..],
-        b"transferred automatically: the shift of ana has ended"
-    );
+    assert_eq!(&remark.body.bytes[..], b"transferred automatically: the shift of ana has ended");
     pair.exchange();
     assert_eq!(pair.west.used_units("ana"), 0);
 }

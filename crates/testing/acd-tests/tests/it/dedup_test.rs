@@ -26,25 +26,14 @@ fn request_id_reused_with_different_content_is_refused() {
     let id = acd.open("zoe");
     let send = acd.send_command(id, Actor::Customer, "once");
     acd.submit(Command::Send(send.clone())).unwrap();
-    let other = Send {
-        body: Body::plaintext("twice"),
-        ..send.clone()
-    };
+    let other = Send { body: Body::plaintext("twice"), ..send.clone() };
     let refused = acd.submit(Command::Send(other));
-    assert_eq!(
-        refused,
-        Err(Refusal::RequestIdReused {
-            request_id: send.request_id
-        })
-    );
+    assert_eq!(refused, Err(Refusal::RequestIdReused { request_id: send.request_id }));
     let open = acd.open_command("yan");
     acd.opened(open.clone());
     let mut other = open;
     other.display_name = "Another name".into();
-    assert!(matches!(
-        acd.submit(Command::Open(other)),
-        Err(Refusal::RequestIdReused { .. })
-    ));
+    assert!(matches!(acd.submit(Command::Open(other)), Err(Refusal::RequestIdReused { .. })));
 }
 
 #[test]
@@ -53,9 +42,7 @@ fn retried_open_gets_original_reply_even_after_close() {
     let open = acd.open_command("zoe");
     let first = acd.submit(Command::Open(open.clone()));
     assert_eq!(acd.submit(Command::Open(open.clone())), first);
-    let Ok(CommandResult::Opened(opened)) = &first else {
-        panic!("{first:?}")
-    };
+    let Ok(CommandResult::Opened(opened)) = &first else { panic!("{first:?}") };
     acd.close_by(opened.conversation, supervisor()).unwrap();
     assert_eq!(acd.submit(Command::Open(open.clone())), first);
     acd.wait_ms(3_600_000);
@@ -78,10 +65,7 @@ fn retried_open_is_recognized_by_message_id_after_ten_minutes() {
     acd.close_by(first.conversation, supervisor()).unwrap();
     acd.wait_ms(601_000);
     let again = acd.opened(open);
-    assert_eq!(
-        (again.conversation, again.sequence),
-        (first.conversation, first.sequence)
-    );
+    assert_eq!((again.conversation, again.sequence), (first.conversation, first.sequence));
 }
 
 #[test]
@@ -91,11 +75,7 @@ fn request_ids_are_scoped_to_caller() {
     let id = acd.open_and_accept("zoe");
     let mine = acd.send_command(id, Actor::Customer, "mine");
     acd.submit(Command::Send(mine.clone())).unwrap();
-    let theirs = Send {
-        author: acd.owner_actor(id),
-        body: Body::plaintext("theirs"),
-        ..mine
-    };
+    let theirs = Send { author: acd.owner_actor(id), body: Body::plaintext("theirs"), ..mine };
     acd.submit(Command::Send(theirs)).unwrap();
     assert_eq!(acd.texts(id), ["hello", "mine", "theirs"]);
 }
@@ -119,19 +99,10 @@ fn full_idempotency_table_refuses_only_that_caller() {
     // The accept already used the agent's first idempotency record.
     for n in 1..64 {
         acd.now_ms += 1_000;
-        let done = if n % 2 == 1 {
-            acd.hold(id)
-        } else {
-            acd.resume(id)
-        };
+        let done = if n % 2 == 1 { acd.hold(id) } else { acd.resume(id) };
         done.unwrap_or_else(|refusal| panic!("{n}: {refusal}"));
     }
-    assert_eq!(
-        acd.resume(id),
-        Err(Refusal::TooManyRequests {
-            retry_after_ms: 600_000 - 63_000
-        })
-    );
+    assert_eq!(acd.resume(id), Err(Refusal::TooManyRequests { retry_after_ms: 600_000 - 63_000 }));
     let resume = acd.owner_action(id, supervisor());
     acd.submit(Command::Resume(resume)).unwrap();
     acd.agent_sends(id, "messages have no row");
@@ -145,13 +116,7 @@ fn retried_close_gets_original_reply_despite_stale_epoch() {
     acd.log_in("ana");
     let id = acd.open_and_accept("zoe");
     let (request_id, by) = (acd.next_request_id(), acd.owner_actor(id));
-    let close = Close {
-        conversation: id,
-        request_id,
-        by,
-        reason: String::new(),
-        wrap_up: false,
-    };
+    let close = Close { conversation: id, request_id, by, reason: String::new(), wrap_up: false };
     let first = acd.submit(Command::Close(close.clone()));
     assert_eq!(first, Ok(CommandResult::Nothing));
     assert_eq!(acd.submit(Command::Close(close)), first);

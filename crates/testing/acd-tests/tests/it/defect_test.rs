@@ -24,11 +24,7 @@ fn panic_in_decide_quarantines_only_its_conversation() {
     let index = LogIndex(acd.index);
     assert_eq!(
         refused,
-        Err(Refusal::MachineDefect {
-            conversation: Some(faulty),
-            index,
-            retry_after_ms: 30_000
-        })
+        Err(Refusal::MachineDefect { conversation: Some(faulty), index, retry_after_ms: 30_000 })
     );
     assert_eq!(acd.conversation(faulty).quarantined, Some(index));
     assert!(acd.epoch(faulty) > epoch);
@@ -78,16 +74,8 @@ fn panic_without_conversation_fails_only_that_command() {
     let mut open = acd.open_command("a");
     open.display_name = IN_DECIDE.into();
     let refused = acd.submit(Command::Open(open));
-    assert!(matches!(
-        refused,
-        Err(Refusal::MachineDefect {
-            conversation: None,
-            ..
-        })
-    ));
-    assert!(acd.last_events.contains(&Event::Alarm(Alarm::Defect {
-        index: LogIndex(acd.index)
-    })));
+    assert!(matches!(refused, Err(Refusal::MachineDefect { conversation: None, .. })));
+    assert!(acd.last_events.contains(&Event::Alarm(Alarm::Defect { index: LogIndex(acd.index) })));
     acd.open("b");
 }
 
@@ -97,8 +85,7 @@ fn supervisor_can_unquarantine_to_old_position_or_close() {
     let faulty = acd.open("a");
     acd.now_ms += 1_000;
     let younger = acd.open("b");
-    acd.try_send(faulty, Actor::Customer, IN_DECIDE)
-        .unwrap_err();
+    acd.try_send(faulty, Actor::Customer, IN_DECIDE).unwrap_err();
     assert_eq!(acd.queued_ids("sales"), [younger]);
     let request_id = acd.next_request_id();
     let unquarantine = Unquarantine {
@@ -109,8 +96,7 @@ fn supervisor_can_unquarantine_to_old_position_or_close() {
     };
     acd.submit(Command::Unquarantine(unquarantine)).unwrap();
     assert_eq!(acd.queued_ids("sales"), [faulty, younger]);
-    acd.try_send(faulty, Actor::Customer, IN_DECIDE)
-        .unwrap_err();
+    acd.try_send(faulty, Actor::Customer, IN_DECIDE).unwrap_err();
     assert!(acd.close_by(faulty, Actor::Customer).is_err());
     acd.close_by(faulty, supervisor()).unwrap();
     assert!(matches!(acd.phase(faulty), Phase::Closed(_)));
@@ -126,9 +112,7 @@ fn quarantine(acd: &mut TestAcd, id: ConversationId) {
 }
 
 fn next_is_lunch(acd: &mut TestAcd) {
-    let lunch = AgentStatus::NotReady {
-        reason: "lunch".into(),
-    };
+    let lunch = AgentStatus::NotReady { reason: "lunch".into() };
     let set = acd.status_command("ana", lunch);
     acd.submit(Command::SetNextStatus(set)).unwrap();
 }

@@ -15,17 +15,11 @@ fn setup(change: impl FnOnce(&mut RoutingConfig)) -> TestAcd {
 }
 
 fn agent_mut<'p>(config: &'p mut RoutingConfig, name: &str) -> &'p mut AgentProfile {
-    config
-        .agents
-        .get_mut(&agent(name))
-        .expect("the agent should be configured")
+    config.agents.get_mut(&agent(name)).expect("the agent should be configured")
 }
 
 fn sales(config: &mut RoutingConfig) -> &mut QueueConfig {
-    config
-        .queues
-        .get_mut(&queue("sales"))
-        .expect("the sales queue should be configured")
+    config.queues.get_mut(&queue("sales")).expect("the sales queue should be configured")
 }
 
 /// Opens the given number of conversations and returns the agent that each was offered to. No offer
@@ -41,10 +35,7 @@ fn offered_agents(acd: &mut TestAcd, conversations: usize) -> Vec<String> {
 #[test]
 fn round_robin_rotates_starting_with_longest_idle() {
     let mut acd = setup(|config| sales(config).strategy = Strategy::RoundRobin);
-    assert_eq!(
-        offered_agents(&mut acd, 5),
-        ["ana", "ben", "cem", "ana", "ben"]
-    );
+    assert_eq!(offered_agents(&mut acd, 5), ["ana", "ben", "cem", "ana", "ben"]);
 }
 
 #[test]
@@ -53,22 +44,13 @@ fn best_skill_considers_only_required_skills() {
         sales(config).strategy = Strategy::BestSkill;
         sales(config).requires = vec![Requirement::Skill(skill("law"), Level(2))];
         for (name, law) in [("ana", 2), ("ben", 4), ("cem", 3)] {
-            agent_mut(config, name)
-                .skills
-                .insert(skill("law"), Level(law));
+            agent_mut(config, name).skills.insert(skill("law"), Level(law));
         }
-        agent_mut(config, "ana")
-            .skills
-            .insert(skill("tax"), Level(5));
+        agent_mut(config, "ana").skills.insert(skill("tax"), Level(5));
     });
     // Four chats use an agent's full capacity.
     let by = offered_agents(&mut acd, 9);
-    assert_eq!(
-        by,
-        [
-            "ben", "ben", "ben", "ben", "cem", "cem", "cem", "cem", "ana"
-        ]
-    );
+    assert_eq!(by, ["ben", "ben", "ben", "ben", "cem", "cem", "cem", "cem", "ana"]);
 }
 
 #[test]
@@ -127,9 +109,7 @@ fn sites_tiers_pools_and_conditions_restrict_eligibility() {
         Requirement::Condition(Expression::compile("tags has \"refunds\"").unwrap()),
     ] {
         let mut acd = setup(|config| {
-            config
-                .sites
-                .insert(site("sha"), config.sites[&site("fra")].clone());
+            config.sites.insert(site("sha"), config.sites[&site("fra")].clone());
             for name in ["ana", "ben", "cem"] {
                 agent_mut(config, name).tier = 2;
             }
@@ -147,9 +127,7 @@ fn sites_tiers_pools_and_conditions_restrict_eligibility() {
 fn with_overflow() -> TestAcd {
     let law = |level| Requirement::Skill(skill("law"), Level(level));
     TestAcd::with(|config| {
-        agent_mut(config, "ana")
-            .skills
-            .insert(skill("law"), Level(2));
+        agent_mut(config, "ana").skills.insert(skill("law"), Level(2));
         sales(config).requires = vec![law(3)];
         sales(config).overflow = vec![
             OverflowStep {
@@ -174,10 +152,7 @@ fn overflow_adds_agents_stepwise_and_keeps_position_and_age() {
     acd.log_in("ana");
     acd.log_in("ben");
     let first = acd.open("zoe");
-    let (order, aged_from) = (
-        acd.queued_ids("sales"),
-        acd.conversation(first).first_queued_at,
-    );
+    let (order, aged_from) = (acd.queued_ids("sales"), acd.conversation(first).first_queued_at);
     acd.wait_ms(29_999);
     assert_eq!(acd.offered_to(first), None);
     acd.wait_ms(1);
@@ -200,11 +175,7 @@ fn overflow_survives_expired_offer_and_resets_in_new_queue() {
     acd.wait_ms(30_000);
     assert!(acd.offered_to(id).is_some());
     acd.wait_ms(20_000);
-    assert_eq!(
-        acd.conversation(id).overflow_steps,
-        1,
-        "an expired offer does not reset overflow"
-    );
+    assert_eq!(acd.conversation(id).overflow_steps, 1, "an expired offer does not reset overflow");
     let target = acd::command::TransferTarget::Queue(queue("billing"));
     acd.transfer(id, supervisor(), target).unwrap();
     assert_eq!(acd.conversation(id).overflow_steps, 0);

@@ -9,15 +9,11 @@ use types::routing_config::*;
 
 fn explain_wait(acd: &TestAcd, id: ConversationId) -> WaitExplanation<'_> {
     let found = acd.conversation(id);
-    acd.state()
-        .explain_wait(found)
-        .expect("the conversation should be waiting")
+    acd.state().explain_wait(found).expect("the conversation should be waiting")
 }
 
 fn explain_idle<'f>(acd: &'f TestAcd, name: &str) -> IdleExplanation<'f> {
-    acd.state()
-        .explain_idle(&agent(name))
-        .expect("the agent should exist")
+    acd.state().explain_idle(&agent(name)).expect("the agent should exist")
 }
 
 /// Returns each agent in the wait explanation with the exclusion reason and its remaining time in
@@ -29,11 +25,7 @@ fn exclusions(acd: &TestAcd, id: ConversationId) -> Vec<(String, Option<Exclusio
         .iter()
         .map(|candidate| {
             let ends_in = candidate.until.map(|until| until.since_ms(now));
-            (
-                candidate.agent.name.to_string(),
-                candidate.exclusion,
-                ends_in,
-            )
+            (candidate.agent.name.to_string(), candidate.exclusion, ends_in)
         })
         .collect()
 }
@@ -54,20 +46,13 @@ fn wait_is_explained_by_staffing() {
     let id = acd.open_in("zoe", "billing");
     assert_eq!(explain_wait(&acd, id).causes, [WaitCause::NoAgentsLoggedIn]);
     acd.log_in("ana");
-    assert!(
-        acd.state().explain_wait(acd.conversation(id)).is_none(),
-        "offered"
-    );
+    assert!(acd.state().explain_wait(acd.conversation(id)).is_none(), "offered");
     let next = acd.open_in("yan", "billing");
     let explained = explain_wait(&acd, next);
     assert_eq!(explained.causes, [WaitCause::NoAgentsAvailable]);
     let law = Requirement::Skill(skill("law"), Level(2));
     assert_eq!(explained.requires, [law]);
-    let counts = (
-        explained.eligible,
-        explained.logged_in,
-        explained.queue_length,
-    );
+    let counts = (explained.eligible, explained.logged_in, explained.queue_length);
     assert_eq!(counts, (1, 1, 1), "ben and cem lack the skill");
     let full = Some(Exclusion::AtCapacity);
     assert_eq!(exclusions(&acd, next), [("ana".to_owned(), full, None)]);
@@ -75,10 +60,7 @@ fn wait_is_explained_by_staffing() {
     needs_law(&mut without_ana);
     without_ana.agents.remove(&agent("ana"));
     acd.activate_config(2, without_ana);
-    assert_eq!(
-        explain_wait(&acd, next).causes,
-        [WaitCause::NoEligibleAgents]
-    );
+    assert_eq!(explain_wait(&acd, next).causes, [WaitCause::NoEligibleAgents]);
 }
 
 #[test]
@@ -98,11 +80,7 @@ fn excluded_agents_are_listed_with_reason_and_end_time() {
         [
             ("cem".to_owned(), Some(Exclusion::NotReady), None),
             ("ben".to_owned(), Some(Exclusion::BackOff), Some(10_000)),
-            (
-                "ana".to_owned(),
-                Some(Exclusion::RecentlyDeclined),
-                Some(40_000)
-            ),
+            ("ana".to_owned(), Some(Exclusion::RecentlyDeclined), Some(40_000)),
         ]
     );
 }
@@ -118,17 +96,11 @@ fn pause_and_quarantine_are_reported_before_availability() {
     acd.log_in("ana");
     let sales = acd.state().queue(&queue("sales")).unwrap();
     let queue_override = sales.paused_by().unwrap();
-    let both = [
-        WaitCause::PausedBySupervisor(queue_override),
-        WaitCause::PausedByConfig,
-    ];
+    let both = [WaitCause::PausedBySupervisor(queue_override), WaitCause::PausedByConfig];
     assert_eq!(explain_wait(&acd, id).causes, both);
     acd.try_send(id, Actor::Customer, IN_DECIDE).unwrap_err();
     let index = acd.conversation(id).quarantined.unwrap();
-    assert_eq!(
-        explain_wait(&acd, id).causes[0],
-        WaitCause::Quarantined(index)
-    );
+    assert_eq!(explain_wait(&acd, id).causes[0], WaitCause::Quarantined(index));
 }
 
 #[test]
@@ -147,16 +119,10 @@ fn wait_for_one_agent_names_that_agent() {
     acd.log_in("ben");
     let ana = agent("ana");
     let explained = explain_wait(&acd, id);
-    assert_eq!(
-        explained.causes,
-        [WaitCause::PersonalQueue(&ana), WaitCause::NoAgentsAvailable]
-    );
+    assert_eq!(explained.causes, [WaitCause::PersonalQueue(&ana), WaitCause::NoAgentsAvailable]);
     let named: Vec<_> = explained.agents.iter().map(|one| &one.agent.name).collect();
     assert_eq!(named, [&ana], "no other agent is a candidate");
-    assert_eq!(
-        explain_idle(&acd, "ben").work[0].reason,
-        NotOfferedReason::ExclusiveToOthers
-    );
+    assert_eq!(explain_idle(&acd, "ben").work[0].reason, NotOfferedReason::ExclusiveToOthers);
 }
 
 #[test]
@@ -180,13 +146,7 @@ fn idle_explanation_names_missing_requirements() {
     let explained = explain_idle(&acd, "ben");
     assert_eq!(explained.causes, []);
     let reasons: Vec<_> = explained.work.iter().map(|work| work.reason).collect();
-    assert_eq!(
-        reasons,
-        [
-            NotOfferedReason::Lacks(&law),
-            NotOfferedReason::Declined(until)
-        ]
-    );
+    assert_eq!(reasons, [NotOfferedReason::Lacks(&law), NotOfferedReason::Declined(until)]);
     acd.lease("ben", LeaseState::Suspect).unwrap();
     let since = acd.state().agent(&agent("ben")).unwrap().silent_since;
     let unreachable = IdleCause::Unreachable(LeaseState::Suspect, since);
@@ -212,11 +172,7 @@ fn idle_explanation_lists_latest_eight_decisions_newest_first() {
     assert_eq!(Some(mentions[0].0), last);
     assert!(mentions.is_sorted_by_key(|(_, decision)| std::cmp::Reverse(decision.index)));
     let why = (agent("ben"), Exclusion::NotReady);
-    assert!(
-        mentions
-            .iter()
-            .all(|(_, decision)| decision.excluded.contains(&why))
-    );
+    assert!(mentions.iter().all(|(_, decision)| decision.excluded.contains(&why)));
     assert_eq!(explain_idle(&acd, "cem").mentions, []);
 }
 
@@ -235,18 +191,12 @@ fn explanations_are_bounded() {
     let id = acd.open("zoe");
     let explained = explain_wait(&acd, id);
     assert_eq!(explained.agents.len(), AGENTS_EXPLAINED_MAX);
-    assert_eq!(
-        (explained.agents_more, explained.logged_in),
-        (6, many as u32)
-    );
+    assert_eq!((explained.agents_more, explained.logged_in), (6, many as u32));
     for n in 0..QUEUE_EXPLAINED_MAX {
         acd.open(&format!("c{n}"));
     }
     let work = &explain_idle(&acd, "x0").work;
-    assert_eq!(
-        (work.len(), work[0].waiting),
-        (1, QUEUE_EXPLAINED_MAX as u32)
-    );
+    assert_eq!((work.len(), work[0].waiting), (1, QUEUE_EXPLAINED_MAX as u32));
     assert_eq!(work[0].first, id);
 }
 
@@ -265,11 +215,7 @@ fn routing_decision_lists_top_four_candidates_and_appears_in_their_explanations(
     assert_eq!(acd.offered_to(first).as_deref(), Some("ana"));
     let second = acd.open("max");
     let decision = acd.conversation(second).routing_decisions[0].clone();
-    let named: Vec<&str> = decision
-        .considered
-        .iter()
-        .map(|one| one.agent.as_str())
-        .collect();
+    let named: Vec<&str> = decision.considered.iter().map(|one| one.agent.as_str()).collect();
     assert_eq!((decision.candidates, &*named), (5, &names[1..]));
     let ben = &decision.considered[0];
     let idle_since = acd.state().agent(&agent("ben")).unwrap().idle_since;
@@ -285,9 +231,7 @@ fn routing_decision_shows_current_capacity_when_rank_is_unchanged() {
         let mut config = test_config();
         let rules = config.queues.get_mut(&queue("sales")).unwrap();
         rules.strategy = Strategy::LeastLoad;
-        config
-            .agents
-            .insert(agent("ana"), agent_config("ana", capacity));
+        config.agents.insert(agent("ana"), agent_config("ana", capacity));
         config
     };
     let mut acd = TestAcd::with(|config| *config = with_capacity(100));
@@ -300,8 +244,5 @@ fn routing_decision_shows_current_capacity_when_rank_is_unchanged() {
     let next = acd.open("max");
     let decision = &acd.conversation(next).routing_decisions[0];
     let (used, capacity) = (0, 50);
-    assert_eq!(
-        decision.considered[0].metric,
-        RankMetric::Load { used, capacity }
-    );
+    assert_eq!(decision.considered[0].metric, RankMetric::Load { used, capacity });
 }

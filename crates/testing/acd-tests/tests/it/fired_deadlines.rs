@@ -29,40 +29,23 @@ pub(super) const DEADLINE_KINDS: [&str; 13] = [
 
 /// Returns the kinds of deadline that fired in this tick.
 pub(super) fn fired_kinds(before: &State, applied: &Applied) -> Vec<&'static str> {
-    applied
-        .events
-        .iter()
-        .filter_map(|event| kind(before, event))
-        .collect()
+    applied.events.iter().filter_map(|event| kind(before, event)).collect()
 }
 
 fn kind(before: &State, event: &Event) -> Option<&'static str> {
     Some(match event {
-        Event::OfferEnded {
-            outcome: OfferOutcome::Expired,
-            ..
-        } => "offer expiry",
+        Event::OfferEnded { outcome: OfferOutcome::Expired, .. } => "offer expiry",
         Event::Warned { warning, .. } => match warning {
             Warning::FirstReply => "first-reply warning",
             Warning::CustomerSilent => "customer idle warning",
             Warning::OwnerLost => "owner lost",
         },
         Event::ItemAdded { item, .. } => return kind_from_item(&item.kind),
-        Event::Ended {
-            how: Ending::Abandoned { .. },
-            ..
-        } => "abandon timeout",
-        Event::Ended {
-            how: Ending::HoldTimedOut,
-            ..
-        } => "hold timeout",
+        Event::Ended { how: Ending::Abandoned { .. }, .. } => "abandon timeout",
+        Event::Ended { how: Ending::HoldTimedOut, .. } => "hold timeout",
         Event::SkipsExpired { .. } => "end of agent exclusion",
         Event::Sealed { .. } => "conversation sealing",
-        Event::PhaseChanged {
-            conversation,
-            phase,
-            ..
-        } => {
+        Event::PhaseChanged { conversation, phase, .. } => {
             let was = &before.conversation(*conversation)?.phase;
             return kind_from_phase_change(was, phase);
         }
@@ -80,18 +63,10 @@ fn kind(before: &State, event: &Event) -> Option<&'static str> {
 
 fn kind_from_item(kind: &ItemKind) -> Option<&'static str> {
     match kind {
-        ItemKind::Requeued {
-            reason: RequeueReason::NoFirstReply,
-        } => Some("first-reply timeout"),
-        ItemKind::Requeued {
-            reason: RequeueReason::AgentLost,
-        }
-        | ItemKind::Held {
-            reason: HoldReason::AgentLost,
-        } => Some("owner lost"),
-        ItemKind::Held {
-            reason: HoldReason::CustomerSilent,
-        } => Some("customer idle hold"),
+        ItemKind::Requeued { reason: RequeueReason::NoFirstReply } => Some("first-reply timeout"),
+        ItemKind::Requeued { reason: RequeueReason::AgentLost }
+        | ItemKind::Held { reason: HoldReason::AgentLost } => Some("owner lost"),
+        ItemKind::Held { reason: HoldReason::CustomerSilent } => Some("customer idle hold"),
         _ => None,
     }
 }

@@ -29,11 +29,8 @@ fn closed_queue_refuses_new_conversations_with_opening_time() {
     let mut acd = TestAcd::new();
     let open = open_after_hours(&mut acd, "zoe");
     assert_eq!(acd.state().queue_for(&open), Some(queue("sales")));
-    let refused = Refusal::QueueClosed {
-        queue: queue("sales"),
-        opens_wall_ms: 7_000,
-        text: "Closed".into(),
-    };
+    let refused =
+        Refusal::QueueClosed { queue: queue("sales"), opens_wall_ms: 7_000, text: "Closed".into() };
     assert_eq!(acd.submit(Command::Open(open)), Err(refused));
 }
 
@@ -62,10 +59,8 @@ fn opening_hours_of_other_queue_are_ignored() {
 #[test]
 fn keyword_rule_requires_matching_channel_and_config_version() {
     let mut acd = TestAcd::with(|config_version| {
-        let words = IntakeCriteria {
-            keywords: vec!["invoice".into()],
-            ..IntakeCriteria::default()
-        };
+        let words =
+            IntakeCriteria { keywords: vec!["invoice".into()], ..IntakeCriteria::default() };
         config_version.intake = vec![IntakeRule {
             channel: Some(channel("web")),
             criteria: Some(Box::new(words)),
@@ -77,10 +72,7 @@ fn keyword_rule_requires_matching_channel_and_config_version() {
         open.account = account.parse().unwrap();
         open.intake_matches = matched.map(|(config_version, rows)| {
             let config_version = RoutingConfigVersion(config_version);
-            Box::new(IntakeMatches {
-                config_version,
-                rows,
-            })
+            Box::new(IntakeMatches { config_version, rows })
         });
         acd.opened(open).queue.to_string()
     };
@@ -92,11 +84,7 @@ fn keyword_rule_requires_matching_channel_and_config_version() {
         "sales",
         "the match is for another configuration version"
     );
-    assert_eq!(
-        routed_to("app", Some((1, vec![0]))),
-        "sales",
-        "the rule is for another channel"
-    );
+    assert_eq!(routed_to("app", Some((1, vec![0]))), "sales", "the rule is for another channel");
 }
 
 /// Returns a cell that routes gold customers in Frankfurt with at least three orders to `billing`.
@@ -111,10 +99,7 @@ fn with_gold_customer_rule() -> TestAcd {
         config.attributes = declared.into();
         let required = [("level", "gold"), ("orders", "3.."), ("region", "fra")];
         let required = required.map(|(name, value)| (name.to_owned(), vec![value.to_owned()]));
-        let words = IntakeCriteria {
-            attributes: required.into(),
-            ..IntakeCriteria::default()
-        };
+        let words = IntakeCriteria { attributes: required.into(), ..IntakeCriteria::default() };
         config.intake = vec![IntakeRule {
             criteria: Some(Box::new(words)),
             ..IntakeRule::catch_all(queue("billing"))
@@ -123,10 +108,7 @@ fn with_gold_customer_rule() -> TestAcd {
 }
 
 fn attribute(name: &str, value: &str) -> CustomerAttribute {
-    CustomerAttribute {
-        name: AttributeId::new(name).unwrap(),
-        value: value.into(),
-    }
+    CustomerAttribute { name: AttributeId::new(name).unwrap(), value: value.into() }
 }
 
 #[test]
@@ -171,20 +153,15 @@ fn intake_rule_can_combine_conditions() {
 #[test]
 fn customer_attributes_select_queue_and_are_stored() {
     let mut acd = with_gold_customer_rule();
-    for (level, orders, routed_to) in [
-        ("gold", "3", "billing"),
-        ("gold", "2", "sales"),
-        ("silver", "7", "sales"),
-    ] {
+    for (level, orders, routed_to) in
+        [("gold", "3", "billing"), ("gold", "2", "sales"), ("silver", "7", "sales")]
+    {
         let attributes = vec![attribute("level", level), attribute("orders", orders)];
         let mut open = acd.open_command(&format!("{level} {orders}"));
         open.attributes = attributes.clone();
         let opened = acd.opened(open);
         assert_eq!(opened.queue, queue(routed_to), "{level}, {orders}");
-        assert_eq!(
-            *acd.conversation(opened.conversation).attributes,
-            *attributes
-        );
+        assert_eq!(*acd.conversation(opened.conversation).attributes, *attributes);
     }
 }
 
@@ -197,17 +174,12 @@ fn undeclared_attribute_is_dropped_and_noted_in_routing_decision() {
         let id = acd.opened(open.clone()).conversation;
         let found = acd.conversation(id);
         assert_eq!(*found.attributes, [attribute("orders", "7")]);
-        let directive = found
-            .routing_decisions
-            .iter()
-            .find_map(|one| one.directive.as_ref());
+        let directive = found.routing_decisions.iter().find_map(|one| one.directive.as_ref());
         assert_eq!(*directive.unwrap().reason, *format!("{name} = {value}"));
         // A retry is still recognized after a new configuration declares the attribute.
         let mut config = RoutingConfig::clone(acd.state().routing_config().unwrap());
         let any = AttributeConfig::Any(AttributeType::Text);
-        config
-            .attributes
-            .insert(AttributeId::new(name).unwrap(), any);
+        config.attributes.insert(AttributeId::new(name).unwrap(), any);
         config.intake.clear();
         let next = acd.state().meta().config_version.0 + 1;
         acd.activate_config(next, config);
@@ -223,10 +195,7 @@ fn oversized_customer_attribute_is_refused() {
     let mut open = acd.open_command("zoe");
     open.attributes = vec![attribute("level", &"x".repeat(129))];
     let refused = acd.submit(Command::Open(open));
-    assert!(
-        matches!(refused, Err(Refusal::FieldTooLong { .. })),
-        "{refused:?}"
-    );
+    assert!(matches!(refused, Err(Refusal::FieldTooLong { .. })), "{refused:?}");
 }
 
 #[test]
@@ -246,31 +215,19 @@ fn routing_hook_overrides_only_the_fields_it_sets() {
         let found = acd.conversation(id);
         (found.queue.to_string(), found.priority, found.boost_ms)
     };
-    let matched =
-        |name: Option<&str>, priority: Option<Priority>, boost_ms: u64| RoutingHookResult {
-            queue: name.map(queue),
-            priority,
-            boost_ms,
-        };
+    let matched = |name: Option<&str>, priority: Option<Priority>, boost_ms: u64| {
+        RoutingHookResult { queue: name.map(queue), priority, boost_ms }
+    };
     let (normal, urgent) = (Priority::Normal, Priority::Emergency);
     let sales = |priority, boost_ms| ("sales".to_owned(), priority, boost_ms);
     let billing = |priority, boost_ms| ("billing".to_owned(), priority, boost_ms);
-    assert_eq!(
-        route(None, matched(Some("sales"), None, 0)),
-        sales(normal, 0)
-    );
+    assert_eq!(route(None, matched(Some("sales"), None, 0)), sales(normal, 0));
     assert_eq!(
         route(Some("billing"), matched(Some("sales"), Some(urgent), 5_000)),
         sales(urgent, 5_000)
     );
-    assert_eq!(
-        route(None, matched(None, None, 0)),
-        billing(Priority::Background, 10_000)
-    );
-    assert_eq!(
-        route(None, matched(None, Some(urgent), 5_000)),
-        billing(urgent, 15_000)
-    );
+    assert_eq!(route(None, matched(None, None, 0)), billing(Priority::Background, 10_000));
+    assert_eq!(route(None, matched(None, Some(urgent), 5_000)), billing(urgent, 15_000));
     assert_eq!(
         route(None, matched(Some("billing"), None, 5_000)),
         billing(Priority::Background, 15_000),

@@ -45,13 +45,7 @@ fn expiry_after_leader_change_is_not_a_miss() {
     acd.wait_ms(1_000);
     acd.start_leader(0);
     acd.wait_ms(20_000);
-    assert!(
-        acd.state()
-            .agent(&agent("ana"))
-            .unwrap()
-            .backoffs
-            .is_empty()
-    );
+    assert!(acd.state().agent(&agent("ana")).unwrap().backoffs.is_empty());
 }
 
 #[test]
@@ -66,15 +60,10 @@ fn leader_change_reschedules_deadlines_lazily() {
     acd.now_ms = indexed.unwrap().0;
     acd.apply(Command::tick());
     assert!(
-        acd.last_events
-            .iter()
-            .all(|event| matches!(event, Event::DeadlineRescheduled { .. })),
+        acd.last_events.iter().all(|event| matches!(event, Event::DeadlineRescheduled { .. })),
         "the deadline is rescheduled instead of fired"
     );
-    assert_eq!(
-        acd.conversation(id).deadline,
-        Some(CellTime(acd.now_ms - 10_000 + 20_000))
-    );
+    assert_eq!(acd.conversation(id).deadline, Some(CellTime(acd.now_ms - 10_000 + 20_000)));
 }
 
 #[test]
@@ -96,11 +85,7 @@ fn third_consecutive_leader_change_adds_only_leaderless_time() {
             .filter(|event| matches!(event, Event::Alarm(Alarm::LeaderUnstable { .. })))
             .count()
     };
-    assert_eq!(
-        alarms(&third.events),
-        1,
-        "the third change raises the alarm"
-    );
+    assert_eq!(alarms(&third.events), 1, "the third change raises the alarm");
     acd.wait_ms(5_000);
     let fourth = acd.start_leader(300);
     assert_eq!(alarms(&fourth.events), 0, "once");
@@ -110,11 +95,7 @@ fn third_consecutive_leader_change_adds_only_leaderless_time() {
     assert_ne!(acd.offer_ref(id).offer, offer);
     acd.wait_ms(60_000);
     acd.start_leader(0);
-    assert_eq!(
-        acd.state().meta().leader.series,
-        1,
-        "a minute without a change ends the series"
-    );
+    assert_eq!(acd.state().meta().leader.series, 1, "a minute without a change ends the series");
 }
 
 #[test]
@@ -147,11 +128,7 @@ fn leader_change_restarts_abandon_timeout() {
 #[test]
 fn full_restart_adds_elapsed_wall_time_up_to_one_day() {
     let start = |acd: &mut TestAcd, wall_ms| {
-        let started = LeaderStarted {
-            wall_ms,
-            without_leader_ms: 0,
-            after_restart_of_all: true,
-        };
+        let started = LeaderStarted { wall_ms, without_leader_ms: 0, after_restart_of_all: true };
         let before = acd.cell.now();
         acd.apply(Command::LeaderStarted(started));
         acd.cell.now().since_ms(before)
@@ -159,16 +136,9 @@ fn full_restart_adds_elapsed_wall_time_up_to_one_day() {
     let mut acd = TestAcd::new();
     acd.open("zoe");
     let wall_ms = acd.state().meta().wall_ms;
-    assert_eq!(
-        start(&mut acd, wall_ms - 5_000),
-        0,
-        "cell time never decreases"
-    );
+    assert_eq!(start(&mut acd, wall_ms - 5_000), 0, "cell time never decreases");
     assert_eq!(start(&mut acd, wall_ms + 3_600_000), 3_600_000);
-    assert_eq!(
-        start(&mut acd, wall_ms + 3_600_000 + 9 * 86_400_000),
-        86_400_000
-    );
+    assert_eq!(start(&mut acd, wall_ms + 3_600_000 + 9 * 86_400_000), 86_400_000);
 }
 
 #[test]

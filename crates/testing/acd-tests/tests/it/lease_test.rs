@@ -11,13 +11,7 @@ use types::ids::*;
 use types::routing_config::{ChannelConfig, CustomerAttribute, OnAgentLost};
 
 fn with_lost_policy(policy: OnAgentLost) -> TestAcd {
-    TestAcd::with(|config| {
-        config
-            .queues
-            .get_mut(&queue("sales"))
-            .unwrap()
-            .on_agent_lost = policy
-    })
+    TestAcd::with(|config| config.queues.get_mut(&queue("sales")).unwrap().on_agent_lost = policy)
 }
 
 #[test]
@@ -28,11 +22,7 @@ fn suspect_agent_loses_open_offers_and_gets_no_new_ones() {
     acd.lease("ana", LeaseState::Suspect).unwrap();
     assert!(matches!(acd.phase(id), Phase::Queued(_)));
     assert!(
-        acd.state()
-            .agent(&agent("ana"))
-            .unwrap()
-            .backoffs
-            .is_empty(),
+        acd.state().agent(&agent("ana")).unwrap().backoffs.is_empty(),
         "a rescinded offer is not a miss"
     );
     acd.lease("ana", LeaseState::Alive).unwrap();
@@ -64,10 +54,7 @@ fn lost_agents_conversation_is_requeued_with_age_and_notice() {
             .any(|item| matches!(item.kind, acd::transcript::ItemKind::Requeued { .. }))
     );
     assert_eq!(acd.conversation(id).first_queued_at, aged_from);
-    assert!(
-        acd.try_send(id, late, "I am back").is_err(),
-        "the owner epoch fences the lost agent"
-    );
+    assert!(acd.try_send(id, late, "I am back").is_err(), "the owner epoch fences the lost agent");
 }
 
 #[test]
@@ -135,10 +122,8 @@ fn returning_agent_does_not_reclaim_assigned_or_paused_work() {
     acd.assign(id, "ben", false).unwrap();
     // The undeclared attribute adds another routing decision after the assignment.
     let mut open = acd.open_command("zoe");
-    open.attributes = vec![CustomerAttribute {
-        name: "level".parse().unwrap(),
-        value: "gold".into(),
-    }];
+    open.attributes =
+        vec![CustomerAttribute { name: "level".parse().unwrap(), value: "gold".into() }];
     assert!(acd.opened(open).existing);
     acd.lease("ana", LeaseState::Alive).unwrap();
     assert_eq!(acd.offered_to(id).as_deref(), Some("ben"));
@@ -159,10 +144,7 @@ fn hold_policy_keeps_conversation_for_lost_agent() {
     );
     acd.lease("ana", LeaseState::Alive).unwrap();
     assert!(matches!(acd.phase(id), Phase::Active(_)));
-    assert_eq!(
-        (acd.owner(id).as_deref(), acd.used_units("ana")),
-        (Some("ana"), 25)
-    );
+    assert_eq!((acd.owner(id).as_deref(), acd.used_units("ana")), (Some("ana"), 25));
 }
 
 #[test]
@@ -173,43 +155,26 @@ fn notify_policy_warns_once_and_keeps_conversation() {
     acd.agent_sends(id, "hello");
     acd.customer_sends(id, "hi");
     acd.lease("ana", LeaseState::Lost).unwrap();
-    let warned = acd.last_events.iter().any(|event| {
-        matches!(
-            event,
-            Event::Warned {
-                warning: Warning::OwnerLost,
-                ..
-            }
-        )
-    });
+    let warned = acd
+        .last_events
+        .iter()
+        .any(|event| matches!(event, Event::Warned { warning: Warning::OwnerLost, .. }));
     assert!(warned);
     assert!(matches!(acd.phase(id), Phase::Active(_)));
     acd.wait_ms(3_600_000);
     acd.apply(Command::tick());
-    assert!(!acd.last_events.iter().any(|event| matches!(
-        event,
-        Event::Warned {
-            warning: Warning::OwnerLost,
-            ..
-        }
-    )));
+    assert!(
+        !acd.last_events
+            .iter()
+            .any(|event| matches!(event, Event::Warned { warning: Warning::OwnerLost, .. }))
+    );
 }
 
 #[test]
 fn lost_timeout_is_per_queue() {
     let mut acd = TestAcd::with(|config| {
-        config
-            .queues
-            .get_mut(&queue("sales"))
-            .unwrap()
-            .timers
-            .agent_lost_ms = 60_000;
-        config
-            .queues
-            .get_mut(&queue("billing"))
-            .unwrap()
-            .timers
-            .agent_lost_ms = 100_000;
+        config.queues.get_mut(&queue("sales")).unwrap().timers.agent_lost_ms = 60_000;
+        config.queues.get_mut(&queue("billing")).unwrap().timers.agent_lost_ms = 100_000;
     });
     acd.log_in("ana");
     let sales = acd.open_and_accept("a");
@@ -232,12 +197,7 @@ fn lost_timeout_is_per_queue() {
 /// Applies a change to an agent's presence lease that the leader proposes because the agent's edge
 /// is unreachable.
 fn lease_during_outage(acd: &mut TestAcd, name: &str, state: LeaseState) {
-    let lease = Lease {
-        agent: agent(name),
-        session: acd.session(name),
-        state,
-        our_fault: true,
-    };
+    let lease = Lease { agent: agent(name), session: acd.session(name), state, our_fault: true };
     acd.submit(Command::Lease(lease)).unwrap();
 }
 
@@ -329,10 +289,7 @@ fn gone_agent_releases_all_work() {
     assert!(matches!(acd.phase(wrapping), Phase::Closed(_)));
     assert!(matches!(acd.phase(offered), Phase::Queued(_)));
     assert_eq!(
-        (
-            acd.used_units("ana"),
-            acd.state().agent(&agent("ana")).unwrap().session
-        ),
+        (acd.used_units("ana"), acd.state().agent(&agent("ana")).unwrap().session),
         (0, None)
     );
 }
@@ -347,14 +304,8 @@ fn lease_for_other_session_is_ignored() {
         state: LeaseState::Lost,
         our_fault: false,
     };
-    assert_eq!(
-        acd.submit(Command::Lease(lease)),
-        Ok(CommandResult::Nothing)
-    );
-    assert_eq!(
-        acd.state().agent(&agent("ana")).unwrap().lease,
-        LeaseState::Alive
-    );
+    assert_eq!(acd.submit(Command::Lease(lease)), Ok(CommandResult::Nothing));
+    assert_eq!(acd.state().agent(&agent("ana")).unwrap().lease, LeaseState::Alive);
 }
 
 #[test]
@@ -382,10 +333,8 @@ fn lost_agent_keeps_work_of_queue_with_longer_timeout() {
 #[test]
 fn resuming_held_work_respects_exclusive_channels_and_count_limits() {
     type Change = fn(&mut ChannelConfig);
-    let changes: [(Change, &str); 2] = [
-        (|app| app.count_max = Some(1), "app"),
-        (|app| app.exclusive = true, "web"),
-    ];
+    let changes: [(Change, &str); 2] =
+        [(|app| app.count_max = Some(1), "app"), (|app| app.exclusive = true, "web")];
     for (change, account) in changes {
         let config = || {
             let mut config = test_config();
@@ -419,15 +368,8 @@ fn owner_lost_twice_triggers_two_warnings() {
     for _ in 0..2 {
         acd.wait_ms(60_000);
         acd.lease("ana", LeaseState::Lost).unwrap();
-        let warned = |event: &Event| {
-            matches!(
-                event,
-                Event::Warned {
-                    warning: Warning::OwnerLost,
-                    ..
-                }
-            )
-        };
+        let warned =
+            |event: &Event| matches!(event, Event::Warned { warning: Warning::OwnerLost, .. });
         assert!(acd.last_events.iter().any(warned));
         acd.lease("ana", LeaseState::Alive).unwrap();
     }
@@ -479,10 +421,7 @@ fn held_conversation_awaiting_reply_is_requeued_after_lost_timeout() {
 
 #[test]
 fn held_conversation_is_requeued_after_15_seconds_of_site_outage() {
-    for (policy, next) in [
-        (OnAgentLost::Requeue, Some("ben")),
-        (OnAgentLost::Hold, None),
-    ] {
+    for (policy, next) in [(OnAgentLost::Requeue, Some("ben")), (OnAgentLost::Hold, None)] {
         let mut acd = with_lost_policy(policy);
         acd.log_in("ana");
         let held = acd.open_and_accept("zoe");

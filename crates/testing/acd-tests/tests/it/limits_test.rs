@@ -21,23 +21,15 @@ fn cell(change: impl FnOnce(&mut RoutingConfig)) -> TestAcd {
 
 fn set(acd: &mut TestAcd, limits: Limits) {
     let agent = agent("ana");
-    acd.submit(Command::SetLimits(SetLimits { agent, limits }))
-        .unwrap();
+    acd.submit(Command::SetLimits(SetLimits { agent, limits })).unwrap();
 }
 
 fn daily(daily_max: u32, day: u32) -> Limits {
-    Limits {
-        daily_max: Some(daily_max),
-        day,
-        ..Limits::default()
-    }
+    Limits { daily_max: Some(daily_max), day, ..Limits::default() }
 }
 
 fn capped(concurrent_max: u32) -> Limits {
-    Limits {
-        concurrent_max: Some(concurrent_max),
-        ..Limits::default()
-    }
+    Limits { concurrent_max: Some(concurrent_max), ..Limits::default() }
 }
 
 fn finish(acd: &mut TestAcd, id: ConversationId) {
@@ -110,10 +102,7 @@ fn earned_skill_qualifies_and_outlasts_a_configuration_change() {
     });
     let waiting = acd.open("zoe");
     assert_eq!(acd.offered_to(waiting), None);
-    let earned = Limits {
-        skills: [(skill("tax"), Level(3))].into(),
-        ..Limits::default()
-    };
+    let earned = Limits { skills: [(skill("tax"), Level(3))].into(), ..Limits::default() };
     set(&mut acd, earned);
     let offer = acd.offer_ref(waiting);
     let mut config = RoutingConfig::clone(acd.state().routing_config().unwrap());

@@ -10,11 +10,7 @@ fn oldest_conversation_of_class_is_offered_first() {
     let mut acd = TestAcd::new();
     let ids: Vec<_> = (0..4).map(|n| acd.open(&format!("c{n}"))).collect();
     acd.log_in("ana");
-    let offered: Vec<_> = acd
-        .last_offers()
-        .iter()
-        .map(|made| made.conversation)
-        .collect();
+    let offered: Vec<_> = acd.last_offers().iter().map(|made| made.conversation).collect();
     assert_eq!(offered, ids);
 }
 
@@ -45,16 +41,8 @@ fn boost_overtakes_only_within_boost_difference() {
         second.boost_ms = 4_000;
         let second = acd.opened(second).conversation;
         acd.log_in("ana");
-        assert_eq!(
-            acd.offered_to(second).is_some(),
-            swapped,
-            "{apart_ms} ms apart"
-        );
-        assert_eq!(
-            acd.offered_to(first).is_some(),
-            !swapped,
-            "{apart_ms} ms apart"
-        );
+        assert_eq!(acd.offered_to(second).is_some(), swapped, "{apart_ms} ms apart");
+        assert_eq!(acd.offered_to(first).is_some(), !swapped, "{apart_ms} ms apart");
     }
 }
 
@@ -77,11 +65,7 @@ fn with_boosts(rule_ms: u64, account_ms: u64) -> TestAcd {
             ..IntakeRule::catch_all(queue("sales"))
         }];
         for (name, account) in &mut config.channel_accounts {
-            account.boost_ms = if name.as_str() == "app" {
-                account_ms
-            } else {
-                0
-            };
+            account.boost_ms = if name.as_str() == "app" { account_ms } else { 0 };
         }
         config.agents.get_mut(&agent("ana")).unwrap().capacity = 25;
     })
@@ -104,11 +88,7 @@ fn intake_rule_boost_overtakes_by_at_most_its_amount() {
         let boosted = acd.opened(open).conversation;
         acd.log_in("ana");
         let offered = [boosted, older].map(|id| acd.offered_to(id).is_some());
-        assert_eq!(
-            offered,
-            [overtakes, !overtakes],
-            "{rule_ms} ms, {apart_ms} ms apart"
-        );
+        assert_eq!(offered, [overtakes, !overtakes], "{rule_ms} ms, {apart_ms} ms apart");
     }
 }
 
@@ -158,37 +138,25 @@ fn ranking_scenario(strategy: Strategy) -> TestAcd {
     let mut acd = TestAcd::with(|config| {
         config.channels.get_mut(&channel("web")).unwrap().cost = 20;
         let capacities = [("a", 100), ("b", 80), ("c", 100), ("d", 60)];
-        config.agents = capacities
-            .map(|(name, capacity)| (agent(name), agent_config(name, capacity)))
-            .into();
+        config.agents =
+            capacities.map(|(name, capacity)| (agent(name), agent_config(name, capacity))).into();
         let sales = config.queues.get_mut(&queue("sales")).unwrap();
         sales.strategy = strategy;
         sales.timers.wrap_up_ms = 0;
     });
     // At the end of the setup, c has been idle for 7 minutes, a for 5 minutes, and b and d have
     // only just closed a conversation.
-    for (name, busy, idle_ms) in [
-        ("c", 3, 120_000),
-        ("a", 3, 299_000),
-        ("b", 3, 1_000),
-        ("d", 0, 0),
-    ] {
+    for (name, busy, idle_ms) in
+        [("c", 3, 120_000), ("a", 3, 299_000), ("b", 3, 1_000), ("d", 0, 0)]
+    {
         acd.log_in(name);
-        let ids: Vec<_> = (0..=busy)
-            .map(|n| acd.open_and_accept(&format!("{name}{n}")))
-            .collect();
+        let ids: Vec<_> = (0..=busy).map(|n| acd.open_and_accept(&format!("{name}{n}"))).collect();
         for id in &ids {
             acd.agent_sends(*id, "hello");
             acd.customer_sends(*id, "hello");
         }
         acd.close_by(ids[0], supervisor()).unwrap();
-        acd.set_status(
-            name,
-            AgentStatus::NotReady {
-                reason: "set-up".into(),
-            },
-        )
-        .unwrap();
+        acd.set_status(name, AgentStatus::NotReady { reason: "set-up".into() }).unwrap();
         acd.wait_ms(idle_ms);
     }
     acd
@@ -197,21 +165,13 @@ fn ranking_scenario(strategy: Strategy) -> TestAcd {
 #[test]
 fn least_load_offers_in_order_d_c_a_b() {
     let mut acd = ranking_scenario(Strategy::LeastLoad);
-    let used: Vec<u32> = ["a", "b", "c", "d"]
-        .iter()
-        .map(|name| acd.used_units(name))
-        .collect();
+    let used: Vec<u32> = ["a", "b", "c", "d"].iter().map(|name| acd.used_units(name)).collect();
     assert_eq!(used, [60, 60, 60, 0]);
     let ids: Vec<_> = (0..4).map(|n| acd.open(&format!("new{n}"))).collect();
     // Make all agents ready while the queue is paused. Each can take one more conversation.
     let mut paused = (**acd.state().routing_config().unwrap()).clone();
     for (name, most) in [("a", 4), ("b", 4), ("c", 4), ("d", 1)] {
-        paused
-            .agents
-            .get_mut(&agent(name))
-            .unwrap()
-            .count_max
-            .insert(channel("web"), most);
+        paused.agents.get_mut(&agent(name)).unwrap().count_max.insert(channel("web"), most);
     }
     let open = paused.clone();
     paused.queues.get_mut(&queue("sales")).unwrap().paused = true;
@@ -226,10 +186,8 @@ fn least_load_offers_in_order_d_c_a_b() {
 #[test]
 fn least_load_ranks_agents_d_c_a_b() {
     let acd = ranking_scenario(Strategy::LeastLoad);
-    let class = ClassKey {
-        strategy: Strategy::LeastLoad,
-        ..ClassKey::without_rules(&channel("web"))
-    };
+    let class =
+        ClassKey { strategy: Strategy::LeastLoad, ..ClassKey::without_rules(&channel("web")) };
     let mut keys: Vec<_> = ["a", "b", "c", "d"]
         .iter()
         .map(|name| {
@@ -267,11 +225,7 @@ fn longest_idle_picks_agent_whose_last_conversation_ended_first() {
 
 #[test]
 fn busy_agents_rank_after_idle_agents() {
-    let strategies = [
-        Strategy::LongestIdle,
-        Strategy::BestSkill,
-        Strategy::TierOrder,
-    ];
+    let strategies = [Strategy::LongestIdle, Strategy::BestSkill, Strategy::TierOrder];
     for strategy in strategies {
         let mut acd = TestAcd::with(|config| {
             config.queues.get_mut(&queue("sales")).unwrap().strategy = strategy;
@@ -300,10 +254,7 @@ fn status_change_decline_and_expiry_do_not_reset_idle_time() {
     acd.decline(id).unwrap();
     acd.open("yan");
     acd.wait_ms(20_000);
-    assert_eq!(
-        acd.state().agent(&agent("ana")).unwrap().idle_since,
-        idle_since
-    );
+    assert_eq!(acd.state().agent(&agent("ana")).unwrap().idle_since, idle_since);
 }
 
 #[test]
@@ -311,18 +262,8 @@ fn agent_without_skill_gets_no_offer() {
     let mut acd = TestAcd::with(|config| {
         let law = Requirement::Skill(skill("law"), Level(3));
         config.queues.get_mut(&queue("sales")).unwrap().requires = vec![law];
-        config
-            .agents
-            .get_mut(&agent("ana"))
-            .unwrap()
-            .skills
-            .insert(skill("law"), Level(2));
-        config
-            .agents
-            .get_mut(&agent("ben"))
-            .unwrap()
-            .skills
-            .insert(skill("law"), Level(3));
+        config.agents.get_mut(&agent("ana")).unwrap().skills.insert(skill("law"), Level(2));
+        config.agents.get_mut(&agent("ben")).unwrap().skills.insert(skill("law"), Level(3));
     });
     acd.log_in("ana");
     let id = acd.open("zoe");
@@ -367,9 +308,6 @@ fn one_entry_makes_at_most_64_matches_and_reports_more_due() {
 fn queue_positions_count_from_head() {
     let mut acd = TestAcd::new();
     let ids: Vec<_> = (0..3).map(|n| acd.open(&format!("c{n}"))).collect();
-    let positions: Vec<_> = ids
-        .iter()
-        .map(|id| acd.state().position(*id).unwrap())
-        .collect();
+    let positions: Vec<_> = ids.iter().map(|id| acd.state().position(*id).unwrap()).collect();
     assert_eq!(positions, [1, 2, 3]);
 }

@@ -7,9 +7,7 @@ use acd::reply::Reply;
 use acd::testing::*;
 
 fn not_ready_for(reason: &str) -> AgentStatus {
-    AgentStatus::NotReady {
-        reason: reason.into(),
-    }
+    AgentStatus::NotReady { reason: reason.into() }
 }
 
 fn override_status(acd: &mut TestAcd, status: AgentStatus) -> Reply {
@@ -32,11 +30,7 @@ fn choose_next(acd: &mut TestAcd, status: AgentStatus) {
 /// Returns ana's current status, her next status, and whether a supervisor override is active.
 fn status_of_ana(acd: &TestAcd) -> (AgentStatus, Option<AgentStatus>, bool) {
     let found = acd.state().agent(&agent("ana")).unwrap();
-    (
-        found.status.clone(),
-        found.next_status.clone(),
-        found.status_override.is_some(),
-    )
+    (found.status.clone(), found.next_status.clone(), found.status_override.is_some())
 }
 
 /// Returns a cell in which ana has an active conversation and lunch as her next status.
@@ -59,10 +53,7 @@ fn refused() -> Reply {
 fn supervisor_cannot_set_ready_when_next_status_is_not_ready() {
     let (mut acd, id) = before_lunch();
     assert_eq!(override_status(&mut acd, AgentStatus::Ready), refused());
-    assert_eq!(
-        status_of_ana(&acd),
-        (AgentStatus::Ready, Some(not_ready_for("lunch")), false)
-    );
+    assert_eq!(status_of_ana(&acd), (AgentStatus::Ready, Some(not_ready_for("lunch")), false));
     acd.close_by(id, supervisor()).unwrap();
     acd.finish_wrap_up(id).unwrap();
     assert_eq!(
@@ -80,10 +71,7 @@ fn reverted_override_restores_next_status() {
     // Override a second time. The agent's choice must survive that too.
     override_status(&mut acd, not_ready_for("training")).unwrap();
     override_status(&mut acd, AgentStatus::Ready).unwrap();
-    assert_eq!(
-        status_of_ana(&acd),
-        (AgentStatus::Ready, Some(not_ready_for("lunch")), true)
-    );
+    assert_eq!(status_of_ana(&acd), (AgentStatus::Ready, Some(not_ready_for("lunch")), true));
     acd.close_by(id, supervisor()).unwrap();
     acd.finish_wrap_up(id).unwrap();
     assert_eq!(status_of_ana(&acd), (not_ready_for("lunch"), None, false));
@@ -111,8 +99,5 @@ fn latest_agent_choice_during_override_wins() {
     acd.finish_wrap_up(id).unwrap();
     assert_eq!(override_status(&mut acd, AgentStatus::Ready), refused());
     let found = acd.state().agent(&agent("ana")).unwrap();
-    assert_eq!(
-        found.status_override.as_ref().unwrap().chosen,
-        not_ready_for("home")
-    );
+    assert_eq!(found.status_override.as_ref().unwrap().chosen, not_ready_for("home"));
 }

@@ -47,30 +47,14 @@ fn first_of_accept_and_expiry_wins() {
     acd.wait_ms(20_000);
     let late = acd.submit(Command::Accept(accept));
     assert!(
-        matches!(
-            late,
-            Err(Refusal::OfferEnded {
-                outcome: "expired",
-                by: None,
-                late_ms: 0,
-                ..
-            })
-        ),
+        matches!(late, Err(Refusal::OfferEnded { outcome: "expired", by: None, late_ms: 0, .. })),
         "{late:?}"
     );
     acd.wait_ms(10_000);
-    assert_eq!(
-        acd.offered_to(id).as_deref(),
-        Some("ana"),
-        "the backoff has ended"
-    );
+    assert_eq!(acd.offered_to(id).as_deref(), Some("ana"), "the backoff has ended");
     acd.accept(id);
     acd.wait_ms(20_000);
-    assert_eq!(
-        acd.owner(id).as_deref(),
-        Some("ana"),
-        "an accepted offer does not expire"
-    );
+    assert_eq!(acd.owner(id).as_deref(), Some("ana"), "an accepted offer does not expire");
 }
 
 #[test]
@@ -107,21 +91,9 @@ fn second_accept_with_new_request_id_is_refused_as_accepted() {
         first,
         "the retry gets the original reply"
     );
-    let again = Accept {
-        request_id: rid("other"),
-        ..accept
-    };
+    let again = Accept { request_id: rid("other"), ..accept };
     let refused = acd.submit(Command::Accept(again));
-    assert!(
-        matches!(
-            refused,
-            Err(Refusal::OfferEnded {
-                outcome: "accepted",
-                ..
-            })
-        ),
-        "{refused:?}"
-    );
+    assert!(matches!(refused, Err(Refusal::OfferEnded { outcome: "accepted", .. })), "{refused:?}");
 }
 
 #[test]
@@ -136,10 +108,7 @@ fn accepting_foreign_or_unknown_offer_is_refused() {
     let refused = acd.submit(Command::Accept(accept.clone()));
     assert!(matches!(refused, Err(Refusal::OfferNotYours { .. })));
     accept.offer.offer.n = 77;
-    assert!(matches!(
-        acd.submit(Command::Accept(accept)),
-        Err(Refusal::OfferNotFound { .. })
-    ));
+    assert!(matches!(acd.submit(Command::Accept(accept)), Err(Refusal::OfferNotFound { .. })));
 }
 
 #[test]
@@ -149,16 +118,10 @@ fn accept_with_stale_session_or_epoch_is_refused() {
     let id = acd.open("zoe");
     let mut accept = acd.accept_command(id);
     accept.offer.session = Session(1);
-    assert!(matches!(
-        acd.submit(Command::Accept(accept)),
-        Err(Refusal::StaleSession { .. })
-    ));
+    assert!(matches!(acd.submit(Command::Accept(accept)), Err(Refusal::StaleSession { .. })));
     let mut accept = acd.accept_command(id);
     accept.owner_epoch = OwnerEpoch(0);
-    assert!(matches!(
-        acd.submit(Command::Accept(accept)),
-        Err(Refusal::StaleOwnerEpoch { .. })
-    ));
+    assert!(matches!(acd.submit(Command::Accept(accept)), Err(Refusal::StaleOwnerEpoch { .. })));
 }
 
 #[test]
@@ -167,10 +130,7 @@ fn decline_excludes_agent_temporarily() {
     acd.log_in("ana");
     let id = acd.open("zoe");
     acd.decline(id).unwrap();
-    assert!(
-        matches!(acd.phase(id), Phase::Queued(_)),
-        "ana is excluded after declining"
-    );
+    assert!(matches!(acd.phase(id), Phase::Queued(_)), "ana is excluded after declining");
     acd.log_in("ben");
     assert_eq!(acd.offered_to(id).as_deref(), Some("ben"));
     acd.decline(id).unwrap();
@@ -189,20 +149,11 @@ fn two_consecutive_misses_mark_agent_not_responding_until_they_act() {
     assert!(acd.offered_to(id).is_some());
     acd.wait_ms(20_000);
     let backoff = acd.state().agent(&agent("ana")).unwrap().backoffs[0].clone();
-    assert_eq!(
-        (backoff.misses, backoff.backoff_ms, backoff.not_responding),
-        (2, 20_000, true)
-    );
+    assert_eq!((backoff.misses, backoff.backoff_ms, backoff.not_responding), (2, 20_000, true));
     acd.wait_ms(600_000);
-    assert!(
-        acd.offered_to(id).is_none(),
-        "time alone does not clear not responding"
-    );
+    assert!(acd.offered_to(id).is_none(), "time alone does not clear not responding");
     acd.ready("ana");
-    assert!(
-        acd.offered_to(id).is_some(),
-        "an agent action clears not responding"
-    );
+    assert!(acd.offered_to(id).is_some(), "an agent action clears not responding");
 }
 
 #[test]
@@ -216,13 +167,9 @@ fn offer_expiring_while_edge_is_unreachable_is_not_a_miss() {
     let (first, second) = (acd.open("zoe"), acd.open("yan"));
     assert!(acd.offered_to(first).is_some() && acd.offered_to(second).is_some());
     acd.now_ms += 20_000;
-    let due = acd
-        .state()
-        .agents_with_expiring_offers(CellTime(acd.now_ms));
+    let due = acd.state().agents_with_expiring_offers(CellTime(acd.now_ms));
     assert_eq!(due, [agent("ana"), agent("ben")]);
-    acd.apply(Command::Tick(Tick {
-        unreachable: vec![agent("ana")],
-    }));
+    acd.apply(Command::Tick(Tick { unreachable: vec![agent("ana")] }));
     let backoffs = |name: &str| acd.state().agent(&agent(name)).unwrap().backoffs.len();
     assert_eq!(
         (backoffs("ana"), backoffs("ben")),
@@ -234,12 +181,7 @@ fn offer_expiring_while_edge_is_unreachable_is_not_a_miss() {
 #[test]
 fn missed_offer_backoff_doubles_up_to_limit() {
     let mut acd = TestAcd::with(|config| {
-        config
-            .queues
-            .get_mut(&queue("sales"))
-            .unwrap()
-            .timers
-            .max_missed_offers = 99
+        config.queues.get_mut(&queue("sales")).unwrap().timers.max_missed_offers = 99
     });
     acd.log_in("ana");
     acd.open("zoe");
@@ -262,13 +204,7 @@ fn offer_acked_after_quarter_of_timeout_is_not_a_miss() {
     let shown = acd.offer_ref(id);
     acd.submit(Command::AckOffer(shown)).unwrap();
     acd.wait_ms(15_000);
-    assert!(
-        acd.state()
-            .agent(&agent("ana"))
-            .unwrap()
-            .backoffs
-            .is_empty()
-    );
+    assert!(acd.state().agent(&agent("ana")).unwrap().backoffs.is_empty());
 }
 
 #[test]
@@ -280,20 +216,14 @@ fn offer_acked_in_time_and_unanswered_is_a_miss() {
     let shown = acd.offer_ref(id);
     acd.submit(Command::AckOffer(shown)).unwrap();
     acd.wait_ms(15_000);
-    assert_eq!(
-        acd.state().agent(&agent("ana")).unwrap().backoffs[0].misses,
-        1
-    );
+    assert_eq!(acd.state().agent(&agent("ana")).unwrap().backoffs[0].misses, 1);
 }
 
 #[test]
 fn expiry_spike_stops_counting_misses_and_raises_one_alarm() {
     let names: Vec<String> = (0..14).map(|n| format!("a{n:02}")).collect();
     let mut acd = TestAcd::with(|config| {
-        config.agents = names
-            .iter()
-            .map(|name| (agent(name), agent_config(name, 25)))
-            .collect();
+        config.agents = names.iter().map(|name| (agent(name), agent_config(name, 25))).collect();
     });
     for name in &names {
         acd.log_in(name);
@@ -309,22 +239,9 @@ fn expiry_spike_stops_counting_misses_and_raises_one_alarm() {
         .filter(|event| matches!(event, Event::Alarm(Alarm::OfferExpirySpike { .. })))
         .count();
     assert_eq!(alarms, 1);
-    let missed = acd
-        .state()
-        .agents()
-        .filter(|agent| !agent.backoffs.is_empty())
-        .count();
-    assert_eq!(
-        missed, 9,
-        "misses are not counted from the tenth expired offer on"
-    );
-    assert!(
-        acd.state()
-            .queue(&queue("sales"))
-            .unwrap()
-            .spike_since
-            .is_some()
-    );
+    let missed = acd.state().agents().filter(|agent| !agent.backoffs.is_empty()).count();
+    assert_eq!(missed, 9, "misses are not counted from the tenth expired offer on");
+    assert!(acd.state().queue(&queue("sales")).unwrap().spike_since.is_some());
 }
 
 #[test]
@@ -339,14 +256,8 @@ fn routing_decisions_explain_choice_and_exclusions() {
         (decision.index, decision.config_version),
         (LogIndex(acd.index), RoutingConfigVersion(1))
     );
-    assert_eq!(
-        (decision.candidates, decision.chosen.clone()),
-        (1, Some(agent("ana")))
-    );
-    assert_eq!(
-        decision.excluded,
-        [(agent("ben"), acd::routing_decisions::Exclusion::NotReady)]
-    );
+    assert_eq!((decision.candidates, decision.chosen.clone()), (1, Some(agent("ana"))));
+    assert_eq!(decision.excluded, [(agent("ben"), acd::routing_decisions::Exclusion::NotReady)]);
     acd.connect_customer(id);
     for _ in 0..20 {
         acd.decline(id).unwrap();
@@ -427,9 +338,7 @@ fn expiry_spike_starts_above_30_percent() {
             config.agents = [(agent("ana"), ana)].into();
         });
         acd.log_in("ana");
-        let ids: Vec<_> = (0..expiries + accepted)
-            .map(|n| acd.open(&format!("c{n}")))
-            .collect();
+        let ids: Vec<_> = (0..expiries + accepted).map(|n| acd.open(&format!("c{n}"))).collect();
         for id in &ids[expiries..] {
             acd.accept(*id);
         }

@@ -54,9 +54,7 @@ fn overflow_for_one_residency_does_not_affect_others() {
     let mut acd = setup();
     let within = Residency::restricted_to([site("fra")].into());
     let mut config = (**acd.state().routing_config().unwrap()).clone();
-    let web = config
-        .channel_accounts
-        .get_mut(&AccountId::new("web").unwrap());
+    let web = config.channel_accounts.get_mut(&AccountId::new("web").unwrap());
     web.unwrap().residency = within.clone();
     acd.activate_config(2, config);
     acd.log_in("cem");
@@ -72,10 +70,7 @@ fn overflow_for_one_residency_does_not_affect_others() {
     acd.submit(Command::OverflowQueue(overflow)).unwrap();
     assert_eq!(acd.offered_to(restricted).as_deref(), Some("cem"));
     assert_eq!(acd.offered_to(other), None);
-    assert_eq!(
-        acd.state().queue(&queue("sales")).unwrap().overflow_steps,
-        0
-    );
+    assert_eq!(acd.state().queue(&queue("sales")).unwrap().overflow_steps, 0);
 }
 
 #[test]
@@ -96,10 +91,7 @@ fn ending_queue_overflow_affects_only_new_conversations() {
 fn overflow_is_ignored_for_other_config_version_and_reset_by_new_config() {
     let mut acd = setup();
     overflow_queue(&mut acd, 2, 1);
-    assert_eq!(
-        acd.state().queue(&queue("sales")).unwrap().overflow_steps,
-        0
-    );
+    assert_eq!(acd.state().queue(&queue("sales")).unwrap().overflow_steps, 0);
     overflow_queue(&mut acd, 1, 9);
     assert_eq!(
         acd.state().queue(&queue("sales")).unwrap().overflow_steps,
@@ -108,10 +100,7 @@ fn overflow_is_ignored_for_other_config_version_and_reset_by_new_config() {
     );
     let config = (**acd.state().routing_config().unwrap()).clone();
     acd.activate_config(2, config);
-    assert_eq!(
-        acd.state().queue(&queue("sales")).unwrap().overflow_steps,
-        0
-    );
+    assert_eq!(acd.state().queue(&queue("sales")).unwrap().overflow_steps, 0);
 }
 
 #[test]
@@ -129,11 +118,7 @@ fn cell_load_reports_first_staffed_overflow_step() {
     acd.log_in("ana");
     assert_eq!(from(&acd), (Some(0), Some(0)));
     acd.not_ready("ana");
-    assert_eq!(
-        from(&acd),
-        (Some(0), Some(1)),
-        "a not-ready agent is staffed but does not serve"
-    );
+    assert_eq!(from(&acd), (Some(0), Some(1)), "a not-ready agent is staffed but does not serve");
 }
 
 #[test]
@@ -152,10 +137,6 @@ fn queue_staffing_includes_agents_of_last_overflow_step() {
     acd.not_ready("ana");
     acd.not_ready("ben");
     acd.lease("cem", LeaseState::Suspect).unwrap();
-    let none_ready = QueueStaffing {
-        not_ready: 2,
-        unreachable: 1,
-        ..QueueStaffing::default()
-    };
+    let none_ready = QueueStaffing { not_ready: 2, unreachable: 1, ..QueueStaffing::default() };
     assert_eq!(staffing(&acd), none_ready);
 }

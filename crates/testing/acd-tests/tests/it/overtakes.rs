@@ -32,20 +32,13 @@ fn offers(applied: &Applied) -> Vec<MatchedOffer<'_>> {
 
 /// Returns the phase of conversation `id` just before the event at index `at`.
 fn phase_before(before: &State, applied: &Applied, at: usize, id: ConversationId) -> Option<Phase> {
-    let last = applied.events[..at]
-        .iter()
-        .rev()
-        .find_map(|event| match event {
-            Event::PhaseChanged {
-                conversation,
-                phase,
-                ..
-            } if *conversation == id => Some(phase.clone()),
-            Event::Opened { conversation } if conversation.id == id => {
-                Some(conversation.phase.clone())
-            }
-            _ => None,
-        });
+    let last = applied.events[..at].iter().rev().find_map(|event| match event {
+        Event::PhaseChanged { conversation, phase, .. } if *conversation == id => {
+            Some(phase.clone())
+        }
+        Event::Opened { conversation } if conversation.id == id => Some(conversation.phase.clone()),
+        _ => None,
+    });
     last.or_else(|| before.conversation(id).map(|found| found.phase.clone()))
 }
 
@@ -59,9 +52,7 @@ fn work_before(
 ) -> AgentWorkload {
     let agent = &offers[nth].offer.agent;
     let mut work = after.get(agent).cloned().unwrap_or_default();
-    let later = offers[nth..]
-        .iter()
-        .filter(|matched| matched.offer.agent == *agent);
+    let later = offers[nth..].iter().filter(|matched| matched.offer.agent == *agent);
     work.truncate(work.len().saturating_sub(later.count()));
     work
 }
@@ -79,10 +70,7 @@ pub(super) fn check_overtakes(before: &State, after: &State, applied: &Applied) 
             .filter(|matched| matched.offer.agent == *name)
             .filter_map(|matched| after.conversation(matched.offer.conversation))
             .filter_map(|found| {
-                Some((
-                    found.channel.clone(),
-                    found.phase.capacity_users().next()?.1,
-                ))
+                Some((found.channel.clone(), found.phase.capacity_users().next()?.1))
             })
             .collect();
         for row in held.iter() {
@@ -149,12 +137,9 @@ fn check_offer(
 /// or by the one that determines its agent requirements, or if the conversation has not yet been
 /// restored to matching after a pause.
 fn paused(state: &State, conversation: &Conversation) -> bool {
-    [
-        state.meta().config_version,
-        conversation.class_config_version,
-    ]
-    .into_iter()
-    .any(|version| reference::is_paused_by_config(state, version, conversation))
+    [state.meta().config_version, conversation.class_config_version]
+        .into_iter()
+        .any(|version| reference::is_paused_by_config(state, version, conversation))
         || reference::is_paused_by_supervisor(state, conversation)
         || reference::is_suspended(state, conversation)
 }

@@ -92,19 +92,14 @@ impl CellPair {
                 let offer = request.offer;
                 match self.west.submit(Command::Reserve(request)) {
                     Ok(CommandResult::Reservation(reply)) => {
-                        Some(PeerMessage::ReserveReply(RemoteRequestAnswered {
-                            offer,
-                            reply,
-                        }))
+                        Some(PeerMessage::ReserveReply(RemoteRequestAnswered { offer, reply }))
                     }
                     Ok(other) => panic!("{other:?}"),
                     Err(_) => None,
                 }
             }
             PeerMessage::Outbound(CrossCellMessage::Release(payload)) => {
-                self.west
-                    .submit(Command::ReleaseReservation(payload))
-                    .unwrap();
+                self.west.submit(Command::ReleaseReservation(payload)).unwrap();
                 Some(PeerMessage::Released(payload.offer))
             }
             PeerMessage::Outbound(CrossCellMessage::PresenceQuery(cell, request)) => {
@@ -117,29 +112,21 @@ impl CellPair {
             }
             PeerMessage::Outbound(CrossCellMessage::PresenceReport(cell, report)) => {
                 assert_eq!(cell, CELL);
-                self.east
-                    .submit(Command::RemoteAgentPresence(report))
-                    .unwrap();
+                self.east.submit(Command::RemoteAgentPresence(report)).unwrap();
                 None
             }
             PeerMessage::PresenceReply(reported) => {
                 for report in reported {
-                    self.east
-                        .submit(Command::RemoteAgentPresence(report))
-                        .unwrap();
+                    self.east.submit(Command::RemoteAgentPresence(report)).unwrap();
                 }
                 None
             }
             PeerMessage::ReserveReply(payload) => {
-                self.east
-                    .submit(Command::RemoteRequestAnswered(payload))
-                    .unwrap();
+                self.east.submit(Command::RemoteRequestAnswered(payload)).unwrap();
                 None
             }
             PeerMessage::Released(offer) => {
-                self.east
-                    .submit(Command::RemoteRequestReleased(offer))
-                    .unwrap();
+                self.east.submit(Command::RemoteRequestReleased(offer)).unwrap();
                 None
             }
             PeerMessage::Reconcile(request, shared) => {
@@ -227,13 +214,12 @@ impl CellPair {
         conversation: ConversationId,
         queued: bool,
     ) -> Reply {
-        self.east
-            .submit(Command::RequestRemoteAgent(RequestRemoteAgent {
-                conversation,
-                agent_cell: WEST,
-                queued,
-                selection: None,
-            }))
+        self.east.submit(Command::RequestRemoteAgent(RequestRemoteAgent {
+            conversation,
+            agent_cell: WEST,
+            queued,
+            selection: None,
+        }))
     }
 
     /// Opens a conversation in the east cell and gets it offered to an agent in the west cell.
@@ -242,11 +228,7 @@ impl CellPair {
         self.request_agent(id).unwrap();
         self.exchange();
         self.sync_remote_sessions();
-        assert!(
-            self.east.offered_to(id).is_some(),
-            "{:?}",
-            self.east.phase(id)
-        );
+        assert!(self.east.offered_to(id).is_some(), "{:?}", self.east.phase(id));
         id
     }
 
@@ -273,10 +255,8 @@ impl CellPair {
         if self.diverged {
             return;
         }
-        let (requests, reservations) = (
-            self.east.state().cross_cell(),
-            self.west.state().cross_cell(),
-        );
+        let (requests, reservations) =
+            (self.east.state().cross_cell(), self.west.state().cross_cell());
         for (offer, remote_request) in requests.all_remote_requests(CELL) {
             let reservation = reservations.reservation(offer);
             assert!(
@@ -308,11 +288,7 @@ impl CellPair {
     /// reservations.
     pub(super) fn is_quiescent(&self) -> bool {
         let live = |cross_cell: &CrossCellState| {
-            cross_cell
-                .remote_requests
-                .values()
-                .map(|all| all.live.len())
-                .sum()
+            cross_cell.remote_requests.values().map(|all| all.live.len()).sum()
         };
         let live: usize = live(self.east.state().cross_cell());
         let reservations = self.west.state().cross_cell().reservations.get(&CELL);
@@ -323,10 +299,7 @@ impl CellPair {
 
 /// Returns a transfer target for an agent in the west cell.
 pub(super) fn to_remote_agent(name: &str, wait: bool) -> TransferTarget {
-    TransferTarget::Agent(AgentTarget {
-        cell: Some(WEST),
-        ..AgentTarget::new(agent(name), wait)
-    })
+    TransferTarget::Agent(AgentTarget { cell: Some(WEST), ..AgentTarget::new(agent(name), wait) })
 }
 
 /// Returns true if the message is a reply that reserved an agent.

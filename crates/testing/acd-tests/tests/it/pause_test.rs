@@ -31,20 +31,10 @@ fn paused_queue_makes_no_offers_and_resumes_in_order() {
     let view = acd.queue_view("sales");
     let queue_override = view.supervisor_override.unwrap();
     assert!(view.paused && !view.paused_by_config && queue_override.paused);
-    assert_eq!(
-        (queue_override.by, &*queue_override.reason),
-        (supervisor_id(), "maintenance")
-    );
-    assert_eq!(
-        (queue_override.at.0, view.longest_wait_ms),
-        (1_003_000, 63_000)
-    );
+    assert_eq!((queue_override.by, &*queue_override.reason), (supervisor_id(), "maintenance"));
+    assert_eq!((queue_override.at.0, view.longest_wait_ms), (1_003_000, 63_000));
     acd.resume_queue("sales").unwrap();
-    assert_eq!(
-        offered_now(&acd),
-        ids[..2],
-        "ana gets offers up to her capacity"
-    );
+    assert_eq!(offered_now(&acd), ids[..2], "ana gets offers up to her capacity");
     let view = acd.queue_view("sales");
     let queue_override = view.supervisor_override.unwrap();
     assert_eq!((view.paused, &*queue_override.reason), (false, "done"));
@@ -107,23 +97,13 @@ fn supervisor_pause_and_configured_pause_are_independent() {
     acd.activate_config(3, test_config());
     assert_eq!(acd.offered_to(id), None);
     let billing = acd.state().queue(&queue("billing")).unwrap();
-    assert!(
-        billing.paused_by().is_some(),
-        "the pause persists for a queue that was never used"
-    );
+    assert!(billing.paused_by().is_some(), "the pause persists for a queue that was never used");
     let mut paused = test_config();
     paused.queues.get_mut(&queue("sales")).unwrap().paused = true;
     acd.activate_config(4, paused);
     acd.resume_queue("sales").unwrap();
-    assert_eq!(
-        acd.offered_to(id),
-        None,
-        "the configuration still pauses the queue"
-    );
-    let not_paused = Refusal::QueueNotPaused {
-        queue: queue("sales"),
-        by_config: true,
-    };
+    assert_eq!(acd.offered_to(id), None, "the configuration still pauses the queue");
+    let not_paused = Refusal::QueueNotPaused { queue: queue("sales"), by_config: true };
     assert_eq!(acd.resume_queue("sales"), Err(not_paused));
     acd.activate_config(5, test_config());
     assert_eq!(acd.offered_to(id).as_deref(), Some("ana"));
@@ -133,10 +113,7 @@ fn supervisor_pause_and_configured_pause_are_independent() {
 fn second_pause_or_resume_is_refused() {
     let mut acd = TestAcd::new();
     let by_config = false;
-    let not_paused = Refusal::QueueNotPaused {
-        queue: queue("sales"),
-        by_config,
-    };
+    let not_paused = Refusal::QueueNotPaused { queue: queue("sales"), by_config };
     assert_eq!(acd.resume_queue("sales"), Err(not_paused.clone()));
     let pause = acd.queue_action("sales", "maintenance");
     acd.submit(Command::PauseQueue(pause.clone())).unwrap();
@@ -152,13 +129,8 @@ fn second_pause_or_resume_is_refused() {
     acd.submit(Command::PauseQueue(pause.clone())).unwrap();
     let record = acd.state().queue(&queue("sales")).unwrap();
     assert!(record.paused_by().is_none(), "a retry changes nothing");
-    let other = QueueAction {
-        reason: "another".into(),
-        ..pause.clone()
-    };
-    let reused = Refusal::RequestIdReused {
-        request_id: pause.request_id,
-    };
+    let other = QueueAction { reason: "another".into(), ..pause.clone() };
+    let reused = Refusal::RequestIdReused { request_id: pause.request_id };
     assert_eq!(acd.submit(Command::PauseQueue(other)), Err(reused));
     let nowhere = acd.pause("nowhere");
     let queue = queue("nowhere");
@@ -191,11 +163,8 @@ fn paused_work_can_only_be_assigned_with_wait() {
     let id = acd.open("yan");
     acd.pause("sales").unwrap();
     acd.ready("ana");
-    let paused = Refusal::QueuePaused {
-        queue: queue("sales"),
-        text: "Back soon".into(),
-        by_config: false,
-    };
+    let paused =
+        Refusal::QueuePaused { queue: queue("sales"), text: "Back soon".into(), by_config: false };
     assert_eq!(acd.assign(id, "ana", false), Err(paused.clone()));
     let target = TransferTarget::Agent(AgentTarget::new(agent("ana"), false));
     assert_eq!(acd.transfer(id, supervisor(), target), Err(paused));
@@ -221,21 +190,13 @@ fn owned_conversation_can_be_transferred_in_paused_queue() {
     acd.transfer(id, by, target).unwrap();
     assert_eq!(acd.offered_to(id).as_deref(), Some("ben"));
     acd.wait_ms(20_000);
-    assert!(
-        acd.conversation(id).is_waiting(),
-        "the conversation waits after the offer expires"
-    );
+    assert!(acd.conversation(id).is_waiting(), "the conversation waits after the offer expires");
 }
 
 /// Applies one entry without checking invariants, which would be too slow for thousands of entries.
 fn apply_unchecked(acd: &mut TestAcd, command: Command) {
     acd.index += 1;
-    let entry = Entry {
-        at: CellTime(acd.now_ms),
-        wall_ms: 1,
-        command,
-        txn: None,
-    };
+    let entry = Entry { at: CellTime(acd.now_ms), wall_ms: 1, command, txn: None };
     acd.cell.apply(LogIndex(acd.index), &entry).reply.unwrap();
 }
 
@@ -261,21 +222,13 @@ fn long_queue_is_parked_in_batches_and_resumes_in_order() {
         order[100].index,
         "the youngest conversations are parked first"
     );
-    assert_eq!(
-        offered_now(&acd),
-        [],
-        "no offers are made while parking is incomplete"
-    );
+    assert_eq!(offered_now(&acd), [], "no offers are made while parking is incomplete");
     acd.cell = Cell::from_records(acd.cell.freeze().records()).unwrap();
     acd.apply(Command::MatchMore);
     assert!(!acd.cell.more_due());
     check_invariants(acd.state()).unwrap();
     acd.resume_queue("sales").unwrap();
-    assert_eq!(
-        offered_now(&acd),
-        order[..4],
-        "the oldest conversations are offered first"
-    );
+    assert_eq!(offered_now(&acd), order[..4], "the oldest conversations are offered first");
     assert!(acd.cell.more_due());
     acd.pause("sales").unwrap();
     acd.cell = Cell::from_records(acd.cell.freeze().records()).unwrap();
@@ -286,10 +239,7 @@ fn long_queue_is_parked_in_batches_and_resumes_in_order() {
     assert!(!acd.cell.more_due());
     assert_eq!(acd.queued_ids("sales"), order[4..]);
     let held = order[..4].iter().map(|id| acd.phase(*id));
-    assert!(
-        held.into_iter()
-            .all(|phase| matches!(phase, Phase::Offered(_)))
-    );
+    assert!(held.into_iter().all(|phase| matches!(phase, Phase::Offered(_))));
 }
 
 fn remove_billing(acd: &mut TestAcd) {
@@ -308,9 +258,7 @@ fn removed_queue_cannot_be_paused_and_is_listed_until_it_is_empty() {
         let mut views = acd.state().queue_views(acd.state().now());
         views.any(|view| view.queue == queue)
     };
-    let not_found = Err(Refusal::QueueNotFound {
-        queue: queue.clone(),
-    });
+    let not_found = Err(Refusal::QueueNotFound { queue: queue.clone() });
     assert_eq!(acd.pause("billing"), not_found);
     assert_eq!(acd.resume_queue("billing"), not_found);
     assert!(is_listed(&acd));

@@ -68,11 +68,8 @@ struct StepTarget {
 
 fn choose(acd: &TestAcd, step: &Step) -> Option<StepTarget> {
     let ids: Vec<ConversationId> = acd.state().conversations().map(|found| found.id).collect();
-    let live: Vec<ConversationId> = ids
-        .iter()
-        .copied()
-        .filter(|id| !acd.phase(*id).is_over())
-        .collect();
+    let live: Vec<ConversationId> =
+        ids.iter().copied().filter(|id| !acd.phase(*id).is_over()).collect();
     // One step in three picks an owned conversation, so that runs reach holds and their timeouts.
     let owned: Vec<ConversationId> = live
         .iter()
@@ -87,16 +84,9 @@ fn choose(acd: &TestAcd, step: &Step) -> Option<StepTarget> {
         (false, false) => &owned,
     };
     let id = pool.get(usize::from(step.a) % pool.len().max(1)).copied()?;
-    let by = acd
-        .owner(id)
-        .map_or(Actor::Customer, |owner| acd.actor(id, &owner));
+    let by = acd.owner(id).map_or(Actor::Customer, |owner| acd.actor(id, &owner));
     let agent = AGENTS[usize::from(step.a) % AGENTS.len()];
-    Some(StepTarget {
-        id,
-        by,
-        agent,
-        customer: format!("c{}", step.a % 12),
-    })
+    Some(StepTarget { id, by, agent, customer: format!("c{}", step.a % 12) })
 }
 
 /// Turns a random step into a command that fits the current state.
@@ -125,11 +115,7 @@ fn resolve(acd: &mut TestAcd, step: &Step) -> Command {
             Command::Open(open)
         }
         4..=7 => {
-            let author = if step.b.is_multiple_of(2) {
-                Actor::Customer
-            } else {
-                chosen.by
-            };
+            let author = if step.b.is_multiple_of(2) { Actor::Customer } else { chosen.by };
             let faulty = step.b.is_multiple_of(31);
             let text = if faulty { IN_DECIDE } else { "text" };
             Command::Send(acd.send_command(id, author, text))
@@ -161,19 +147,11 @@ fn conversation_command(acd: &mut TestAcd, step: &Step, chosen: StepTarget) -> C
     match step.kind {
         14 => {
             let (attached, our_fault) = (step.b % 4 < 2, step.b % 4 == 2);
-            Command::CustomerPresence(CustomerPresence {
-                conversation: id,
-                attached,
-                our_fault,
-            })
+            Command::CustomerPresence(CustomerPresence { conversation: id, attached, our_fault })
         }
         15 => {
-            let states = [
-                LeaseState::Suspect,
-                LeaseState::Lost,
-                LeaseState::Alive,
-                LeaseState::Gone,
-            ];
+            let states =
+                [LeaseState::Suspect, LeaseState::Lost, LeaseState::Alive, LeaseState::Gone];
             let state = states[usize::from(step.b) % 4];
             Command::Lease(Lease {
                 agent: agent(name),
@@ -204,11 +182,7 @@ fn conversation_command(acd: &mut TestAcd, step: &Step, chosen: StepTarget) -> C
             reason: String::new(),
         }),
         _ => {
-            let by = if step.b.is_multiple_of(3) {
-                Actor::Customer
-            } else {
-                by
-            };
+            let by = if step.b.is_multiple_of(3) { Actor::Customer } else { by };
             let request_id = acd.next_request_id();
             Command::Close(Close {
                 conversation: id,
@@ -229,12 +203,7 @@ fn lose_owner(acd: &TestAcd, step: &Step, chosen: &StepTarget) -> Command {
     };
     let agent = owner.unwrap_or(agent(chosen.agent));
     let session = acd.sessions.get(&agent).copied().unwrap_or_default();
-    Command::Lease(Lease {
-        agent,
-        session,
-        state,
-        our_fault: step.b.is_multiple_of(4),
-    })
+    Command::Lease(Lease { agent, session, state, our_fault: step.b.is_multiple_of(4) })
 }
 
 fn advance_owned(acd: &mut TestAcd, step: &Step, StepTarget { id, by, .. }: StepTarget) -> Command {
@@ -270,10 +239,7 @@ fn offer_response(acd: &mut TestAcd, step: &Step, id: ConversationId) -> Command
         .filter(|found| matches!(found.phase, Phase::Offered(_)))
         .map(|found| found.id)
         .collect();
-    let Some(id) = offered
-        .get(usize::from(step.b) % offered.len().max(1))
-        .copied()
-    else {
+    let Some(id) = offered.get(usize::from(step.b) % offered.len().max(1)).copied() else {
         return Command::Send(acd.send_command(id, Actor::Customer, "still there?"));
     };
     match step.kind {
@@ -299,9 +265,7 @@ fn offer_response(acd: &mut TestAcd, step: &Step, id: ConversationId) -> Command
 fn agent_command(acd: &mut TestAcd, step: &Step, name: &str) -> Command {
     let (session, request_id) = (acd.session(name), acd.next_request_id());
     let status = if step.b.is_multiple_of(3) {
-        AgentStatus::NotReady {
-            reason: "tea".into(),
-        }
+        AgentStatus::NotReady { reason: "tea".into() }
     } else {
         AgentStatus::Ready
     };
@@ -314,12 +278,7 @@ fn agent_command(acd: &mut TestAcd, step: &Step, name: &str) -> Command {
             status,
             reason: "by the roster".into(),
         }),
-        0 => Command::LogOut(LogOut {
-            agent: agent(name),
-            request_id,
-            session,
-            device: None,
-        }),
+        0 => Command::LogOut(LogOut { agent: agent(name), request_id, session, device: None }),
         1 => Command::SetStatus(SetStatus {
             agent: agent(name),
             request_id,
@@ -414,9 +373,7 @@ fn run_with_coverage(
                 [1, 2, 3, 8, 9, 14, ADVANCE_OWNED, ADVANCE_OWNED][usize::from(step.kind - 30)];
             step.kind = if many_configs { 21 } else { usual };
         }
-        let retry = (step.kind == 29)
-            .then(|| pick_original(step.b, &originals))
-            .flatten();
+        let retry = (step.kind == 29).then(|| pick_original(step.b, &originals)).flatten();
         let entry = next.take().unwrap_or_else(|| {
             match awaited_deadline(&acd, &step) {
                 Some(due) => acd.now_ms = acd.now_ms.max(due.0),
@@ -470,12 +427,8 @@ fn steps(count: std::ops::Range<usize>) -> impl proptest::strategy::Strategy<Val
 }
 
 fn runner(cases: u32) -> TestRunner {
-    let config = Config {
-        cases,
-        failure_persistence: None,
-        max_shrink_iters: 2_000,
-        ..Config::default()
-    };
+    let config =
+        Config { cases, failure_persistence: None, max_shrink_iters: 2_000, ..Config::default() };
     TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &[7; 32]))
 }
 
@@ -585,11 +538,7 @@ fn every_queue_drains_when_all_agents_are_ready() {
                 }
             }
             acd.wait_ms(120_000);
-            let left = acd
-                .state()
-                .conversations()
-                .filter(|found| found.is_waiting())
-                .count();
+            let left = acd.state().conversations().filter(|found| found.is_waiting()).count();
             prop_assert_eq!(left, 0, "a queue did not drain");
             Ok(())
         })

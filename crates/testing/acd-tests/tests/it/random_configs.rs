@@ -12,9 +12,7 @@ pub(super) fn random_config(n: u16) -> RoutingConfig {
     config.agents.insert(agent("dea"), agent_config("dea", 50));
     for (at, (_, profile)) in config.agents.iter_mut().enumerate() {
         if at.is_multiple_of(2) {
-            profile
-                .skills
-                .insert(skill("law"), Level(1 + (n % 3) as u8));
+            profile.skills.insert(skill("law"), Level(1 + (n % 3) as u8));
         }
         profile.capacity = match n & 2_052 {
             4 => 50,
@@ -41,11 +39,7 @@ pub(super) fn random_config(n: u16) -> RoutingConfig {
     }
     let sales = config.queues.get_mut(&queue("sales")).unwrap();
     sales.paused = n & 32 != 0;
-    sales.wrap_up = if n & 64 != 0 {
-        WrapUpMode::Mandatory
-    } else {
-        WrapUpMode::Optional
-    };
+    sales.wrap_up = if n & 64 != 0 { WrapUpMode::Mandatory } else { WrapUpMode::Optional };
     sales.simultaneous_offers = if n & 512 != 0 { 3 } else { 1 };
     if n & 128 != 0 {
         config.policy.login_ramp_up_ms = 5_000;
@@ -86,8 +80,5 @@ fn any_agent_after(after_ms: u64) -> OverflowStep {
 /// Returns the routing penalty that other cells incur for using an agent with the skill `law` at
 /// level 2 or higher.
 fn lawyers_cost() -> AgentCost {
-    AgentCost {
-        agents: Expression::compile("skill.law >= 2").unwrap(),
-        ms: 5_000,
-    }
+    AgentCost { agents: Expression::compile("skill.law >= 2").unwrap(), ms: 5_000 }
 }

@@ -34,23 +34,13 @@ fn conversation_is_requeued_after_lost_timeout_when_agents_cell_is_unreachable()
     assert_eq!(pair.east.offered_to(id).as_deref(), Some("cem"));
     pair.east.accept(id);
     let refused = pair.east.try_send(id, late, "where were we?");
-    assert!(
-        matches!(refused, Err(Refusal::StaleOwnerEpoch { .. })),
-        "{refused:?}"
-    );
-    assert_eq!(
-        pair.west.used_units("ana"),
-        25,
-        "ana's cell has not received the release yet"
-    );
+    assert!(matches!(refused, Err(Refusal::StaleOwnerEpoch { .. })), "{refused:?}");
+    assert_eq!(pair.west.used_units("ana"), 25, "ana's cell has not received the release yet");
     pair.exchange();
     assert_eq!(pair.west.used_units("ana"), 0);
     assert!(pair.is_quiescent());
     let ana = pair.west.state().agent(&agent("ana")).unwrap();
-    assert!(
-        ana.backoffs.is_empty(),
-        "no missed offer is counted against ana"
-    );
+    assert!(ana.backoffs.is_empty(), "no missed offer is counted against ana");
 }
 
 #[test]
@@ -59,9 +49,7 @@ fn active_agent_keeps_conversation_while_their_cell_is_unreachable() {
     let refreshed_at = pair.east.state().now();
     let due_commands = |pair: &CellPair| {
         let state = pair.east.state();
-        state
-            .commands_for_unreachable_cell(WEST, refreshed_at, state.now())
-            .len()
+        state.commands_for_unreachable_cell(WEST, refreshed_at, state.now()).len()
     };
     pair.east.wait_ms(59_000);
     pair.east.agent_sends(id, "I am looking for it");
@@ -243,8 +231,5 @@ fn run_with_log_loss(steps: &[(u8, u8, u8)]) -> usize {
 #[test]
 fn cells_reconcile_after_losing_different_log_suffixes() {
     let repairs = run_cases(CASES, 60..160, |steps| run_with_log_loss(&steps));
-    assert!(
-        repairs > CASES as usize,
-        "too few reconciliation entries across all runs: {repairs}"
-    );
+    assert!(repairs > CASES as usize, "too few reconciliation entries across all runs: {repairs}");
 }

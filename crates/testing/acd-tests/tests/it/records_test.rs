@@ -16,10 +16,7 @@ fn key(id: &str) -> Key {
 fn create(key: Key) -> Txn {
     Txn {
         preconditions: vec![Precondition::Absent(key.clone())],
-        puts: vec![Record {
-            conversation: Some("".into()),
-            ..Record::new(key, vec![1])
-        }],
+        puts: vec![Record { conversation: Some("".into()), ..Record::new(key, vec![1]) }],
         quota_bytes: 1 << 20,
         ..Txn::default()
     }
@@ -39,10 +36,7 @@ fn attached_transaction_commits_once_and_names_the_new_conversation() {
     let first = acd.apply_with(open.clone(), Some(create(key("1")))).reply;
     let written = acd.state().records().clone();
     let id = acd.state().conversations().next().unwrap().id.to_string();
-    assert_eq!(
-        written.get(&key("1")).unwrap().conversation.as_deref(),
-        Some(&*id)
-    );
+    assert_eq!(written.get(&key("1")).unwrap().conversation.as_deref(), Some(&*id));
 
     assert_eq!(acd.apply_with(open, Some(create(key("1")))).reply, first);
     assert_eq!(*acd.state().records(), written);
@@ -52,19 +46,13 @@ fn attached_transaction_commits_once_and_names_the_new_conversation() {
 fn command_is_refused_if_its_transaction_cannot_be_applied() {
     let mut acd = TestAcd::new();
     acd.apply(Command::Txn(Arc::new(create(key("1")))));
-    let over_quota = Txn {
-        quota_bytes: 1,
-        ..create(key("2"))
-    };
+    let over_quota = Txn { quota_bytes: 1, ..create(key("2")) };
     for (txn, error) in [
         (create(key("1")), TxnError::PreconditionFailed { index: 0 }),
         (over_quota, TxnError::QuotaExceeded { limit: 1 }),
     ] {
         let open = Command::Open(acd.open_command("zoe"));
-        assert_eq!(
-            acd.apply_with(open, Some(txn)).reply,
-            Err(Refusal::Txn(error))
-        );
+        assert_eq!(acd.apply_with(open, Some(txn)).reply, Err(Refusal::Txn(error)));
         assert_eq!(acd.state().meta().conversations, 0);
     }
 }
@@ -84,10 +72,7 @@ fn feed_reports_a_conversation_without_text_and_survives_a_snapshot() {
     acd.log_in("ana");
     let id = acd.open_and_accept("zoe");
     acd.agent_sends(id, "not reported");
-    acd.apply(Command::Txn(Arc::new(create(Key::new(
-        MESSAGE_EVENTS_KIND,
-        "hooks",
-    )))));
+    acd.apply(Command::Txn(Arc::new(create(Key::new(MESSAGE_EVENTS_KIND, "hooks")))));
     acd.customer_sends(id, "private");
     acd.close_by(id, acd.owner_actor(id)).unwrap();
     let rate = Rate {
@@ -108,10 +93,7 @@ fn feed_reports_a_conversation_without_text_and_survives_a_snapshot() {
         "conversation.rated by customer",
     ];
     assert_eq!(feed(&acd), expected);
-    let all = format!(
-        "{:?}",
-        acd.state().records().events_after(0).collect::<Vec<_>>()
-    );
+    let all = format!("{:?}", acd.state().records().events_after(0).collect::<Vec<_>>());
     assert!(!all.contains("private") && !all.contains("zoe"), "{all}");
     let restored = Cell::from_records(acd.cell.freeze().records()).unwrap();
     assert_eq!(restored.state().records(), acd.state().records());

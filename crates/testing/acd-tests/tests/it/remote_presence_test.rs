@@ -171,24 +171,14 @@ fn per_queue_lost_timeout_applies_to_remote_agent_in_quiet_cell() {
 fn count_owner_lost_warnings(pair: &mut CellPair) -> usize {
     let mut due = pair.pending_messages();
     due.retain(|message| {
-        matches!(
-            message,
-            PeerMessage::Outbound(CrossCellMessage::PresenceReport(..))
-        )
+        matches!(message, PeerMessage::Outbound(CrossCellMessage::PresenceReport(..)))
     });
     let mut reported = 0;
     for absence in due {
         pair.deliver(absence);
         let events = pair.east.last_events.iter();
-        let lost = events.filter(|event| {
-            matches!(
-                event,
-                Event::Warned {
-                    warning: Warning::OwnerLost,
-                    ..
-                }
-            )
-        });
+        let lost = events
+            .filter(|event| matches!(event, Event::Warned { warning: Warning::OwnerLost, .. }));
         reported += lost.count();
     }
     reported

@@ -80,10 +80,7 @@ fn locally_served_conversation_leaves_remote_queue() {
     pair.exchange();
     let before = pair.west.used_units("ana");
     finish(&mut pair, &mut work);
-    assert!(
-        pair.west.used_units("ana") < before,
-        "no request is waiting for ana anymore"
-    );
+    assert!(pair.west.used_units("ana") < before, "no request is waiting for ana anymore");
     assert!(pair.is_quiescent());
 }
 
@@ -129,10 +126,7 @@ fn request_is_not_queued_if_no_agent_can_become_available() {
         assert!(has_pending_request(&pair));
         leave(&mut pair.west);
         pair.exchange();
-        assert!(
-            !has_pending_request(&pair),
-            "the request ends so that other cells can be tried"
-        );
+        assert!(!has_pending_request(&pair), "the request ends so that other cells can be tried");
         open_queued_remotely(&mut pair, "bob");
         assert!(!has_pending_request(&pair));
     }
@@ -140,10 +134,7 @@ fn request_is_not_queued_if_no_agent_can_become_available() {
 
 #[test]
 fn no_reservation_is_made_for_unrefreshed_request() {
-    for (silent_ms, gets) in [
-        (QUEUED_REQUEST_TTL_MS, true),
-        (QUEUED_REQUEST_TTL_MS + 1, false),
-    ] {
+    for (silent_ms, gets) in [(QUEUED_REQUEST_TTL_MS, true), (QUEUED_REQUEST_TTL_MS + 1, false)] {
         let (mut pair, mut work) = with_ana_at_capacity();
         open_queued_remotely(&mut pair, "ann");
         let before = pair.west.used_units("ana");
@@ -187,9 +178,7 @@ fn queued_request_limit_is_per_queue() {
 fn emergency_evicts_last_queued_request_and_is_served_first() {
     let (mut pair, mut work) = with_ana_at_capacity();
     let names = (0..QUEUED_REQUESTS_MAX).map(|n| format!("sales-{n}"));
-    let normal: Vec<_> = names
-        .map(|name| open_queued_remotely(&mut pair, &name))
-        .collect();
+    let normal: Vec<_> = names.map(|name| open_queued_remotely(&mut pair, &name)).collect();
     let mut open = pair.east.open_command("zoe");
     open.hook_result = Some(Box::new(RoutingHookResult {
         queue: None,
@@ -248,15 +237,12 @@ fn request_for_named_remote_agent_joins_their_personal_queue() {
 fn refreshing_queued_request_needs_no_log_entry() {
     let (pair, ..) = both_wait_for_ana(true);
     let west = pair.west.state();
-    let answers = pair
-        .pending_messages()
-        .into_iter()
-        .map(|message| match message {
-            PeerMessage::Outbound(CrossCellMessage::Reserve(request)) => {
-                west.existing_reply(&request, west.meta().now)
-            }
-            other => panic!("{other:?}"),
-        });
+    let answers = pair.pending_messages().into_iter().map(|message| match message {
+        PeerMessage::Outbound(CrossCellMessage::Reserve(request)) => {
+            west.existing_reply(&request, west.meta().now)
+        }
+        other => panic!("{other:?}"),
+    });
     let answers: Vec<_> = answers.collect();
     assert_eq!(answers, [Some(ReservationReply::Queued)]);
 }
@@ -265,11 +251,7 @@ fn refreshing_queued_request_needs_no_log_entry() {
 fn conversation_waits_for_any_agent_once_named_remote_agent_is_lost() {
     let (mut pair, _, [ann, _]) = both_wait_for_ana(true);
     pair.east.log_in("ben");
-    assert_eq!(
-        pair.east.offered_to(ann),
-        None,
-        "the conversation still waits for ana"
-    );
+    assert_eq!(pair.east.offered_to(ann), None, "the conversation still waits for ana");
     pair.west.lease("ana", LeaseState::Lost).unwrap();
     pair.exchange();
     assert_eq!(pair.east.offered_to(ann).as_deref(), Some("ben"));

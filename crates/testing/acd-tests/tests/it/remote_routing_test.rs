@@ -47,14 +47,12 @@ fn exclusive_or_paused_work_is_not_a_remote_candidate() {
         }))
         .unwrap();
     assert_eq!(pair.remote_candidates(), []);
-    let again = pair
-        .east
-        .submit(Command::RequestRemoteAgent(RequestRemoteAgent {
-            conversation: paused,
-            agent_cell: WEST,
-            queued: false,
-            selection: None,
-        }));
+    let again = pair.east.submit(Command::RequestRemoteAgent(RequestRemoteAgent {
+        conversation: paused,
+        agent_cell: WEST,
+        queued: false,
+        selection: None,
+    }));
     assert!(again.is_err());
 }
 
@@ -74,12 +72,7 @@ fn idle_slots_match_spare_agent_capacity() {
     assert_eq!(slots(&pair, "web"), 7);
     pair.west.not_ready("ben");
     assert_eq!(slots(&pair, "web"), 3);
-    assert_eq!(
-        pair.west
-            .state()
-            .idle_slots(&queue("none"), &channel("web"), 0),
-        0
-    );
+    assert_eq!(pair.west.state().idle_slots(&queue("none"), &channel("web"), 0), 0);
 }
 
 #[test]
@@ -116,11 +109,8 @@ fn agent_short_on_shift_time_is_not_reported_for_queue() {
     };
     assert_eq!(reported(&pair), [(7, Some(0)); 2]);
     for (name, left) in [("ben", (3, Some(0))), ("ana", (0, None))] {
-        let set = SetShift {
-            agent: agent(name),
-            shift: Shift::On,
-            no_time_queues: vec![queue("sales")],
-        };
+        let set =
+            SetShift { agent: agent(name), shift: Shift::On, no_time_queues: vec![queue("sales")] };
         pair.west.submit(Command::SetShift(set)).unwrap();
         assert_eq!(reported(&pair), [left, (7, Some(0))]);
     }
@@ -136,9 +126,7 @@ fn request_age_uses_cell_time() {
     let older = |pair: &CellPair, then| {
         let state = pair.east.state();
         let pending = state.redirectable_requests();
-        pending
-            .filter(|(_, since)| *since <= CellTime(then))
-            .count()
+        pending.filter(|(_, since)| *since <= CellTime(then)).count()
     };
     assert_eq!((older(&pair, began - 1), older(&pair, began)), (0, 1));
 }
@@ -173,17 +161,9 @@ fn remote_routing_decision_records_cell_selection_and_alternatives() {
         queued: false,
         selection: Some(selection.clone()),
     };
-    pair.east
-        .submit(Command::RequestRemoteAgent(start))
-        .unwrap();
+    pair.east.submit(Command::RequestRemoteAgent(start)).unwrap();
     pair.exchange();
-    let decision = pair
-        .east
-        .conversation(id)
-        .routing_decisions
-        .last()
-        .unwrap()
-        .clone();
+    let decision = pair.east.conversation(id).routing_decisions.last().unwrap().clone();
     assert_eq!(decision.selection, Some(selection));
     assert_eq!(decision.candidates, 2);
     assert_eq!(decision.excluded, [(agent("cem"), Exclusion::NotReady)]);

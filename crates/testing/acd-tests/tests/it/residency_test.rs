@@ -18,9 +18,7 @@ fn restrict_residency(config: &mut RoutingConfig) {
     for name in ["ben", "cem"] {
         config.agents.get_mut(&agent(name)).unwrap().site = site("iad");
     }
-    let web = config
-        .channel_accounts
-        .get_mut(&AccountId::new("web").unwrap());
+    let web = config.channel_accounts.get_mut(&AccountId::new("web").unwrap());
     web.unwrap().residency = fra_and_muc();
 }
 
@@ -47,22 +45,12 @@ fn agent_outside_residency_is_skipped_with_reason() {
     let waits = acd.state().explain_wait(acd.conversation(id)).unwrap();
     assert_eq!(waits.residency, &fra_and_muc());
     let within = fra_and_muc();
-    let causes = [
-        WaitCause::NoAgentsLoggedIn,
-        WaitCause::RestrictedTo(&within),
-    ];
+    let causes = [WaitCause::NoAgentsLoggedIn, WaitCause::RestrictedTo(&within)];
     assert_eq!((&waits.causes[..], waits.eligible), (&causes[..], 1));
-    let why: Vec<_> = waits
-        .agents
-        .iter()
-        .map(|candidate| candidate.exclusion)
-        .collect();
+    let why: Vec<_> = waits.agents.iter().map(|candidate| candidate.exclusion).collect();
     assert_eq!(why, [Some(Exclusion::Residency)]);
     let idle = acd.state().explain_idle(&agent("ben")).unwrap();
-    assert_eq!(
-        idle.work[0].reason,
-        NotOfferedReason::Excluded(Exclusion::Residency, None)
-    );
+    assert_eq!(idle.work[0].reason, NotOfferedReason::Excluded(Exclusion::Residency, None));
     acd.log_in("ana");
     assert_eq!(acd.offered_to(id).as_deref(), Some("ana"));
     let decision = acd.conversation(id).routing_decisions.last().unwrap();
@@ -79,10 +67,7 @@ fn transfer_to_agent_outside_residency_is_refused() {
     let by = acd.owner_actor(id);
     for wait in [false, true] {
         let to = TransferTarget::Agent(AgentTarget::new(agent("ben"), wait));
-        assert_eq!(
-            acd.transfer(id, by.clone(), to),
-            Err(outside_residency("ben"))
-        );
+        assert_eq!(acd.transfer(id, by.clone(), to), Err(outside_residency("ben")));
     }
     assert_eq!(
         acd.transfer(id, by.clone(), to_remote_agent("cem", true)),
@@ -90,8 +75,7 @@ fn transfer_to_agent_outside_residency_is_refused() {
     );
     // Moving to another queue does not change the residency restriction.
     acd.not_ready("ana");
-    acd.transfer(id, by, TransferTarget::Queue(queue("billing")))
-        .unwrap();
+    acd.transfer(id, by, TransferTarget::Queue(queue("billing"))).unwrap();
     assert_eq!(acd.offered_to(id), None);
     let request_id = acd.next_request_id();
     let assigned = acd.submit(Command::Assign(Assign {
@@ -113,8 +97,7 @@ fn remote_cell_enforces_residency_missing_from_its_own_config() {
     });
     let mut restricted = test_config();
     restrict_residency(&mut restricted);
-    pair.west
-        .activate_config(2, (**pair.west.state().routing_config().unwrap()).clone());
+    pair.west.activate_config(2, (**pair.west.state().routing_config().unwrap()).clone());
     pair.east.activate_config(2, restricted);
     pair.west.log_in("ben");
     let id = pair.east.open("ann");
@@ -162,11 +145,7 @@ fn queued_remote_request_respects_residency() {
     pair.exchange();
     pair.west.log_in("ben");
     pair.exchange();
-    assert_eq!(
-        pair.east.offered_to(first),
-        None,
-        "ben's site is not allowed"
-    );
+    assert_eq!(pair.east.offered_to(first), None, "ben's site is not allowed");
     pair.west.decline(busy).unwrap();
     pair.exchange();
     assert_eq!(pair.east.offered_to(first).as_deref(), Some("ana"));
@@ -187,26 +166,17 @@ fn new_residency_applies_to_waiting_work_and_last_agent_routing() {
     let mut open = acd.open_command("ann");
     open.last_agent = Some(agent("ben"));
     let exclusive = acd.opened(open).conversation;
-    assert_eq!(
-        acd.conversation(exclusive).exclusive_agent(),
-        Some(&agent("ben"))
-    );
+    assert_eq!(acd.conversation(exclusive).exclusive_agent(), Some(&agent("ben")));
     let waits = acd.open("bob");
     let mut restricted = test_config();
     restrict_residency(&mut restricted);
     acd.activate_config(2, restricted);
     acd.ready("ben");
     assert_eq!(acd.conversation(exclusive).exclusive_agent(), None);
-    assert_eq!(
-        [exclusive, waits].map(|id| acd.offered_to(id)),
-        [None, None]
-    );
+    assert_eq!([exclusive, waits].map(|id| acd.offered_to(id)), [None, None]);
     acd.log_in("ana");
     let ana = Some("ana".to_owned());
-    assert_eq!(
-        [exclusive, waits].map(|id| acd.offered_to(id)),
-        [ana.clone(), ana]
-    );
+    assert_eq!([exclusive, waits].map(|id| acd.offered_to(id)), [ana.clone(), ana]);
 }
 
 #[test]
@@ -222,20 +192,13 @@ fn new_residency_requeues_work_of_outside_agents_with_remark() {
     restrict_residency(&mut restricted);
     acd.activate_config(2, restricted);
     let all = [active, held, offered];
-    assert_eq!(
-        acd.queued_ids("sales"),
-        all,
-        "each conversation keeps its queue position"
-    );
+    assert_eq!(acd.queued_ids("sales"), all, "each conversation keeps its queue position");
     assert_eq!(acd.used_units("ben"), 0);
     let remarks = all.map(|id| acd.conversation(id).remarks.len());
     assert_eq!(remarks, [1, 1, 0]);
     acd.log_in("ana");
     let ana = Some("ana".to_owned());
-    assert_eq!(
-        all.map(|id| acd.offered_to(id)),
-        [ana.clone(), ana.clone(), ana]
-    );
+    assert_eq!(all.map(|id| acd.offered_to(id)), [ana.clone(), ana.clone(), ana]);
 }
 
 #[test]
@@ -256,9 +219,7 @@ fn new_residency_requeues_work_of_removed_agent() {
 /// Removes the channel account `web` from the routing configuration.
 fn without_web(acd: &mut TestAcd, version: u64) {
     let mut config = (**acd.state().routing_config().unwrap()).clone();
-    config
-        .channel_accounts
-        .remove(&AccountId::new("web").unwrap());
+    config.channel_accounts.remove(&AccountId::new("web").unwrap());
     acd.activate_config(version, config);
 }
 
@@ -275,10 +236,7 @@ fn open_conversation_keeps_residency_after_account_is_removed() {
     acd.accept(id);
     let by = acd.owner_actor(id);
     let to = TransferTarget::Agent(AgentTarget::new(agent("ben"), false));
-    assert_eq!(
-        acd.transfer(id, by.clone(), to),
-        Err(outside_residency("ben"))
-    );
+    assert_eq!(acd.transfer(id, by.clone(), to), Err(outside_residency("ben")));
     let records = acd.cell.freeze().records().collect::<Vec<_>>();
     assert_eq!(&State::from_records(records).unwrap(), acd.state());
     acd.close_by(id, by).unwrap();
@@ -342,12 +300,8 @@ fn open_many(acd: &mut TestAcd, name: &str) {
         let mut open = acd.open_command(&format!("c{n}"));
         open.queue = Some(queue(name));
         acd.index += 1;
-        let entry = Entry {
-            at: CellTime(acd.now_ms),
-            wall_ms: 0,
-            command: Command::Open(open),
-            txn: None,
-        };
+        let entry =
+            Entry { at: CellTime(acd.now_ms), wall_ms: 0, command: Command::Open(open), txn: None };
         let applied = acd.cell.apply(LogIndex(acd.index), &entry);
         applied.reply.unwrap();
     }
@@ -358,11 +312,7 @@ fn open_many(acd: &mut TestAcd, name: &str) {
 #[test]
 fn simultaneous_offers_respect_new_residency() {
     let offers_to_two = |config: &mut RoutingConfig| {
-        config
-            .queues
-            .get_mut(&queue("sales"))
-            .unwrap()
-            .simultaneous_offers = 2;
+        config.queues.get_mut(&queue("sales")).unwrap().simultaneous_offers = 2;
         let billing = config.queues.get_mut(&queue("billing")).unwrap();
         billing.waiting_max = 5_000;
         billing.requires = vec![Requirement::Skill(skill("refunds"), Level(2))];
@@ -400,9 +350,5 @@ fn new_residency_applies_to_tail_of_long_queue() {
     let mut restricted = test_config();
     restrict_residency(&mut restricted);
     acd.activate_config(2, restricted);
-    assert_eq!(
-        acd.used_units("ben"),
-        0,
-        "ben should have no conversations or offers left"
-    );
+    assert_eq!(acd.used_units("ben"), 0, "ben should have no conversations or offers left");
 }

@@ -43,9 +43,7 @@ impl OriginalRequest {
 
 /// Returns the index of one of the 24 most recent retryable requests, if there are any.
 pub(super) fn pick_original(back: u8, originals: &[Option<OriginalRequest>]) -> Option<usize> {
-    let known: Vec<usize> = (0..originals.len())
-        .filter(|at| originals[*at].is_some())
-        .collect();
+    let known: Vec<usize> = (0..originals.len()).filter(|at| originals[*at].is_some()).collect();
     let back = usize::from(back) % known.len().clamp(1, 24);
     known.len().checked_sub(back + 1).map(|at| known[at])
 }
@@ -78,9 +76,5 @@ pub(super) fn check_retry(original: &OriginalRequest, done: &Applied, state: &St
         .events
         .iter()
         .find(|event| matches!(event, Event::ItemAdded { .. } | Event::Counted { .. }));
-    assert_eq!(
-        changed, None,
-        "a retry of {:?} changed the state",
-        original.command
-    );
+    assert_eq!(changed, None, "a retry of {:?} changed the state", original.command);
 }

@@ -11,11 +11,7 @@ use types::routing_config::{Priority, StickyCondition, StickyRouting};
 fn sticky(only_if: StickyCondition) -> TestAcd {
     TestAcd::with(|config| {
         for queue in config.queues.values_mut() {
-            queue.sticky = Some(StickyRouting {
-                within_ms: 86_400_000,
-                wait_ms: 60_000,
-                only_if,
-            });
+            queue.sticky = Some(StickyRouting { within_ms: 86_400_000, wait_ms: 60_000, only_if });
         }
     })
 }
@@ -46,11 +42,7 @@ fn returning_customer_waits_for_last_agent() {
     acd.log_in("ben");
     let back = open_returning(&mut acd, "zoe", "ana");
     let other = acd.open("max");
-    assert_eq!(
-        acd.offered_to(back),
-        None,
-        "ben is available, but the conversation waits for ana"
-    );
+    assert_eq!(acd.offered_to(back), None, "ben is available, but the conversation waits for ana");
     assert_eq!(acd.offered_to(other).as_deref(), Some("ben"));
     let by = acd.owner_actor(work[0]);
     acd.close_by(work[0], by).unwrap();
@@ -103,11 +95,8 @@ fn last_agent_routing_applies_after_bot_hand_off() {
     open.bot_first = true;
     let id = acd.opened(open).conversation;
     assert_eq!(*acd.phase(id), Phase::Bot);
-    let hand_off = HandOff {
-        conversation: id,
-        request_id: acd.next_request_id(),
-        owner_epoch: OwnerEpoch(1),
-    };
+    let hand_off =
+        HandOff { conversation: id, request_id: acd.next_request_id(), owner_epoch: OwnerEpoch(1) };
     acd.submit(Command::HandOff(hand_off)).unwrap();
     assert_eq!(
         acd.offered_to(id).as_deref(),
@@ -165,11 +154,7 @@ fn new_agent_ramps_up_to_load_of_others() {
     assert_eq!(count_assigned(&acd, "ben", &waiting), 2);
     acd.accept(waiting[1]);
     acd.wait_ms(20_000);
-    assert_eq!(
-        count_assigned(&acd, "ben", &waiting),
-        4,
-        "ben has reached ana's load"
-    );
+    assert_eq!(count_assigned(&acd, "ben", &waiting), 4, "ben has reached ana's load");
     assert_eq!(acd.state().agent(&agent("ben")).unwrap().ramp, None);
 }
 

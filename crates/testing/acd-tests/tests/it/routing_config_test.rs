@@ -15,10 +15,7 @@ fn open_is_refused_without_routing_config() {
     acd.cell = acd::Cell::new(CELL);
     let open = acd.open_command("zoe");
     let refused = acd.submit(Command::Open(open));
-    assert!(matches!(
-        refused,
-        Err(Refusal::RoutingConfigBehind { version: 0, .. })
-    ));
+    assert!(matches!(refused, Err(Refusal::RoutingConfigBehind { version: 0, .. })));
 }
 
 #[test]
@@ -26,15 +23,8 @@ fn config_version_only_increases() {
     let mut acd = TestAcd::new();
     let mut other = test_config();
     other.agents.clear();
-    assert_eq!(
-        acd.activate_config(1, other).reply,
-        Ok(CommandResult::Nothing)
-    );
-    assert_eq!(
-        acd.state().agents().count(),
-        3,
-        "an old version changes nothing"
-    );
+    assert_eq!(acd.activate_config(1, other).reply, Ok(CommandResult::Nothing));
+    assert_eq!(acd.state().agents().count(), 3, "an old version changes nothing");
 }
 
 #[test]
@@ -49,9 +39,7 @@ fn removed_queue_serves_waiting_work_and_refuses_new_work() {
     open.queue = Some(queue("billing"));
     assert_eq!(
         acd.submit(Command::Open(open)),
-        Err(Refusal::QueueNotFound {
-            queue: queue("billing")
-        })
+        Err(Refusal::QueueNotFound { queue: queue("billing") })
     );
     acd.log_in("ana");
     acd.accept(waiting);
@@ -72,13 +60,8 @@ fn removed_agent_keeps_active_work_and_gets_no_more() {
     acd.close_by(active, supervisor()).unwrap();
     acd.finish_wrap_up(active).unwrap();
     let (request_id, session) = (acd.next_request_id(), acd.session("ana"));
-    acd.submit(Command::LogOut(LogOut {
-        agent: agent("ana"),
-        request_id,
-        session,
-        device: None,
-    }))
-    .unwrap();
+    acd.submit(Command::LogOut(LogOut { agent: agent("ana"), request_id, session, device: None }))
+        .unwrap();
     acd.activate_config(3, reduced);
     assert!(
         acd.state().agent(&agent("ana")).is_none(),
@@ -93,24 +76,15 @@ fn routing_classes_update_1024_per_entry_and_keep_order() {
     for n in 0..1_500 {
         let open = acd.open_command(&format!("c{n}"));
         acd.index += 1;
-        let entry = Entry {
-            at: CellTime(acd.now_ms),
-            wall_ms: 0,
-            command: Command::Open(open),
-            txn: None,
-        };
+        let entry =
+            Entry { at: CellTime(acd.now_ms), wall_ms: 0, command: Command::Open(open), txn: None };
         acd.cell.apply(LogIndex(acd.index), &entry).reply.unwrap();
     }
     let before = acd.queued_ids("sales");
     let mut other = test_config();
     let law = Requirement::Skill(skill("law"), Level(1));
     other.queues.get_mut(&queue("sales")).unwrap().requires = vec![law];
-    other
-        .agents
-        .get_mut(&agent("ben"))
-        .unwrap()
-        .skills
-        .insert(skill("law"), Level(1));
+    other.agents.get_mut(&agent("ben")).unwrap().skills.insert(skill("law"), Level(1));
     acd.activate_config(2, other);
     assert!(acd.cell.more_due());
     let moved = |acd: &TestAcd| {
@@ -139,11 +113,7 @@ fn configured_pause_stops_offers_and_resumes_in_order() {
     acd.log_in("ana");
     assert!(ids.iter().all(|id| acd.offered_to(*id).is_none()));
     acd.activate_config(3, test_config());
-    let offered: Vec<_> = acd
-        .last_offers()
-        .iter()
-        .map(|made| made.conversation)
-        .collect();
+    let offered: Vec<_> = acd.last_offers().iter().map(|made| made.conversation).collect();
     assert_eq!(offered, ids);
 }
 
@@ -152,12 +122,7 @@ fn timers_use_config_active_when_queue_was_entered() {
     let mut acd = TestAcd::new();
     let id = acd.open("zoe");
     let mut quick = test_config();
-    quick
-        .queues
-        .get_mut(&queue("sales"))
-        .unwrap()
-        .timers
-        .offer_ms = 1_000;
+    quick.queues.get_mut(&queue("sales")).unwrap().timers.offer_ms = 1_000;
     acd.activate_config(2, quick);
     acd.log_in("ana");
     assert!(matches!(acd.phase(id), Phase::Offered(offer) if offer.period_ms == 20_000));
@@ -170,22 +135,14 @@ fn at_most_16_configs_are_kept_and_older_pins_move_to_oldest() {
     let mut acd = TestAcd::new();
     for version in 1..40 {
         let mut config = test_config();
-        config
-            .queues
-            .get_mut(&queue("sales"))
-            .unwrap()
-            .timers
-            .offer_ms = version * 1_000;
+        config.queues.get_mut(&queue("sales")).unwrap().timers.offer_ms = version * 1_000;
         acd.activate_config(version + 1, config);
         acd.open(&format!("c{version}"));
     }
     let state = acd.state();
     assert_eq!(acd.retained_configs().len(), 16);
     let oldest = acd.retained_configs()[0];
-    let first = state
-        .conversations()
-        .min_by_key(|found| found.pinned)
-        .unwrap();
+    let first = state.conversations().min_by_key(|found| found.pinned).unwrap();
     assert_eq!(first.pinned, oldest);
 }
 
@@ -197,11 +154,7 @@ fn queue_without_eligible_agents_raises_alarm() {
         vec![Requirement::Skill(skill("x"), Level(1))];
     let applied = acd.activate_config(2, config);
     assert!(
-        applied
-            .events
-            .contains(&Event::Alarm(Alarm::NoEligibleAgents {
-                queue: queue("billing")
-            }))
+        applied.events.contains(&Event::Alarm(Alarm::NoEligibleAgents { queue: queue("billing") }))
     );
 }
 
@@ -234,11 +187,7 @@ fn retired_queues_are_not_rescanned_after_class_update() {
     assert_eq!(older(&acd), 0);
     acd.log_in("ana");
     acd.decline(ids[0]).unwrap();
-    assert_eq!(
-        older(&acd),
-        0,
-        "a requeued conversation uses the active configuration"
-    );
+    assert_eq!(older(&acd), 0, "a requeued conversation uses the active configuration");
 }
 
 #[test]
@@ -262,11 +211,7 @@ fn repinned_conversation_gets_deadlines_of_new_config() {
     let mut acd = TestAcd::new();
     let with_gone_ms = |ms: u64| {
         let mut config = test_config();
-        config
-            .channels
-            .get_mut(&channel("web"))
-            .unwrap()
-            .abandon_timeout_ms = ms;
+        config.channels.get_mut(&channel("web")).unwrap().abandon_timeout_ms = ms;
         config
     };
     acd.activate_config(2, with_gone_ms(300_000));
@@ -284,11 +229,7 @@ fn repinned_conversation_gets_deadlines_of_new_config() {
 #[test]
 fn many_config_changes_keep_queue_order() {
     let mut acd = TestAcd::with(|routing_config| {
-        routing_config
-            .queues
-            .get_mut(&queue("sales"))
-            .unwrap()
-            .waiting_max = 5_000;
+        routing_config.queues.get_mut(&queue("sales")).unwrap().waiting_max = 5_000;
     });
     let ids: Vec<_> = (0..40).map(|n| acd.open(&format!("c{n}"))).collect();
     for version in 2..30 {
@@ -313,19 +254,14 @@ fn conversations_of_dropped_configs_are_repinned_1024_per_entry() {
     for n in 0..1_500 {
         let open = acd.open_command(&format!("c{n}"));
         acd.index += 1;
-        let entry = Entry {
-            at: CellTime(acd.now_ms),
-            wall_ms: 0,
-            command: Command::Open(open),
-            txn: None,
-        };
+        let entry =
+            Entry { at: CellTime(acd.now_ms), wall_ms: 0, command: Command::Open(open), txn: None };
         let applied = acd.cell.apply(LogIndex(acd.index), &entry);
         applied.reply.unwrap();
     }
     let named = |acd: &TestAcd, version: u64| {
         let all = acd.state().conversations();
-        all.filter(|found| found.pinned == RoutingConfigVersion(version))
-            .count()
+        all.filter(|found| found.pinned == RoutingConfigVersion(version)).count()
     };
     for version in 2..17 {
         acd.activate_config(version, test_config());
@@ -337,36 +273,23 @@ fn conversations_of_dropped_configs_are_repinned_1024_per_entry() {
     assert!(acd.cell.more_due());
     acd.apply(Command::MatchMore);
     assert_eq!((named(&acd, 1), named(&acd, 2)), (0, 1_501));
-    assert_eq!(
-        (acd.retained_configs().len(), acd.cell.more_due()),
-        (16, false)
-    );
+    assert_eq!((acd.retained_configs().len(), acd.cell.more_due()), (16, false));
 }
 
 #[test]
 fn restored_queue_applies_new_rules_to_waiting_work() {
     let mut acd = TestAcd::with(|config| {
-        config
-            .queues
-            .get_mut(&queue("billing"))
-            .unwrap()
-            .waiting_max = 5_000;
+        config.queues.get_mut(&queue("billing")).unwrap().waiting_max = 5_000;
     });
-    let ids: Vec<_> = (0..2)
-        .map(|n| acd.open_in(&format!("c{n}"), "billing"))
-        .collect();
+    let ids: Vec<_> = (0..2).map(|n| acd.open_in(&format!("c{n}"), "billing")).collect();
     // Open more than one entry can update, so that some conversations still use the configuration
     // without their queue.
     for n in 2..RECLASS_MAX + 10 {
         let mut open = acd.open_command(&format!("c{n}"));
         open.queue = Some(queue("billing"));
         acd.index += 1;
-        let entry = Entry {
-            at: CellTime(acd.now_ms),
-            wall_ms: 0,
-            command: Command::Open(open),
-            txn: None,
-        };
+        let entry =
+            Entry { at: CellTime(acd.now_ms), wall_ms: 0, command: Command::Open(open), txn: None };
         let applied = acd.cell.apply(LogIndex(acd.index), &entry);
         applied.reply.unwrap();
     }

@@ -7,11 +7,7 @@ use acd::testing::*;
 use acd::transcript::Author;
 
 fn set_shift(acd: &mut TestAcd, name: &str, shift: Shift) {
-    let set = SetShift {
-        agent: agent(name),
-        shift,
-        no_time_queues: Vec::new(),
-    };
+    let set = SetShift { agent: agent(name), shift, no_time_queues: Vec::new() };
     acd.submit(Command::SetShift(set)).unwrap();
 }
 
@@ -64,10 +60,7 @@ fn shift_end_requeues_work_with_remark_and_age() {
     assert_eq!(found.first_queued_at, aged_from);
     let remark = found.remarks.last().unwrap();
     assert_eq!(remark.author, Author::System);
-    assert_eq!(
-        &remark.body.bytes[..],
-        b"transferred automatically: the shift of ana has ended"
-    );
+    assert_eq!(&remark.body.bytes[..], b"transferred automatically: the shift of ana has ended");
 }
 
 #[test]
@@ -102,12 +95,7 @@ fn transfer_to_personal_queue_of_off_shift_agent_is_refused() {
     let by = acd.owner_actor(owned);
     let to = TransferTarget::Agent(AgentTarget::new(agent("ben"), true));
     let refused = acd.transfer(owned, by, to);
-    assert_eq!(
-        refused,
-        Err(Refusal::AgentNotReady {
-            agent: agent("ben")
-        })
-    );
+    assert_eq!(refused, Err(Refusal::AgentNotReady { agent: agent("ben") }));
     assert_eq!(acd.owner(owned).as_deref(), Some("ana"));
 }
 

@@ -31,10 +31,7 @@ fn offered_agents(acd: &TestAcd, id: ConversationId) -> Vec<String> {
 fn accept_by(acd: &mut TestAcd, id: ConversationId, name: &str) -> Accept {
     let all = acd.offer_refs(id);
     let offer = all.into_iter().find(|offer| offer.agent == agent(name));
-    Accept {
-        offer: offer.expect("asked"),
-        ..acd.accept_command(id)
-    }
+    Accept { offer: offer.expect("asked"), ..acd.accept_command(id) }
 }
 
 #[test]
@@ -45,17 +42,10 @@ fn first_accept_wins_and_frees_others_without_a_miss() {
         acd.now_ms += 1;
     }
     let id = acd.open("zoe");
-    assert_eq!(
-        offered_agents(&acd, id),
-        ["ana", "ben"],
-        "the longest-idle agents come first"
-    );
+    assert_eq!(offered_agents(&acd, id), ["ana", "ben"], "the longest-idle agents come first");
     let used = |acd: &TestAcd| ["ana", "ben", "cem"].map(|name| acd.used_units(name));
     assert_eq!(used(&acd), [25, 25, 0]);
-    let (late, first) = (
-        accept_by(&mut acd, id, "ana"),
-        accept_by(&mut acd, id, "ben"),
-    );
+    let (late, first) = (accept_by(&mut acd, id, "ana"), accept_by(&mut acd, id, "ben"));
     acd.submit(Command::Accept(first)).unwrap();
     assert_eq!(acd.owner(id).as_deref(), Some("ben"));
     assert_eq!(used(&acd), [0, 25, 0]);
@@ -71,11 +61,7 @@ fn first_accept_wins_and_frees_others_without_a_miss() {
         })
     );
     let next = acd.open("yan");
-    assert_eq!(
-        offered_agents(&acd, next),
-        ["ana", "cem"],
-        "ana is not backing off"
-    );
+    assert_eq!(offered_agents(&acd, next), ["ana", "cem"], "ana is not backing off");
 }
 
 #[test]
@@ -91,11 +77,7 @@ fn decline_or_not_ready_leaves_other_offers_open() {
     acd.not_ready("ben");
     assert_eq!(offered_agents(&acd, id), ["cem"]);
     acd.decline(id).unwrap();
-    assert_eq!(
-        acd.queued_ids("sales"),
-        [id],
-        "the conversation returns to its queue"
-    );
+    assert_eq!(acd.queued_ids("sales"), [id], "the conversation returns to its queue");
     assert_eq!(acd.used_units("ana"), 0);
 }
 
@@ -131,11 +113,7 @@ fn extra_offers_do_not_take_agents_from_other_waiting_work() {
     }
     let action = acd.queue_action("sales", "");
     acd.submit(Command::ResumeQueue(action)).unwrap();
-    assert_eq!(
-        offered_agents(&acd, ann),
-        ["ana", "ben"],
-        "one agent is left for bob"
-    );
+    assert_eq!(offered_agents(&acd, ann), ["ana", "ben"], "one agent is left for bob");
     assert_eq!(offered_agents(&acd, bob), ["cem"]);
 }
 
@@ -150,9 +128,7 @@ fn removing_agents_from_config_rescinds_all_their_offers() {
         let id = acd.open("zoe");
         assert_eq!(offered_agents(&acd, id).len(), 3);
         let mut smaller = test_config();
-        smaller
-            .agents
-            .retain(|name, _| kept.iter().any(|kept| agent(kept) == *name));
+        smaller.agents.retain(|name, _| kept.iter().any(|kept| agent(kept) == *name));
         acd.activate_config(2, smaller);
         assert_eq!(offered_agents(&acd, id), kept);
         assert_eq!(acd.used_units("ana") + acd.used_units("ben"), 0);

@@ -44,19 +44,14 @@ fn snapshot_records_have_stable_order_and_restore_same_state() {
 fn snapshot_without_metadata_or_config_is_rejected() {
     let acd = TestAcd::new();
     let records: Vec<SnapshotRecord> = acd.cell.freeze().records().collect();
-    assert_eq!(
-        Cell::from_records(records[1..].to_vec()),
-        Err(LoadError::NoMeta)
-    );
+    assert_eq!(Cell::from_records(records[1..].to_vec()), Err(LoadError::NoMeta));
     let without = records
         .iter()
         .filter(|record| !matches!(record, SnapshotRecord::RoutingConfig(_)))
         .cloned();
     assert_eq!(
         Cell::from_records(without),
-        Err(LoadError::RoutingConfigMissing {
-            version: RoutingConfigVersion(1)
-        })
+        Err(LoadError::RoutingConfigMissing { version: RoutingConfigVersion(1) })
     );
     let twice = [records[0].clone(), records[0].clone()];
     assert_eq!(Cell::from_records(twice), Err(LoadError::SecondMeta));
@@ -71,8 +66,7 @@ fn restored_replica_quarantines_in_same_order_as_original() {
         );
         config.queues.get_mut(&queue("billing")).unwrap().requires = vec![law];
         let ana = config.agents.get_mut(&agent("ana")).unwrap();
-        ana.skills
-            .insert(skill("law"), types::routing_config::Level(1));
+        ana.skills.insert(skill("law"), types::routing_config::Level(1));
     });
     // The original creates the routing class of billing first, whereas a restored replica creates
     // that of sales first.

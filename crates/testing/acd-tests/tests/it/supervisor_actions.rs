@@ -58,13 +58,7 @@ pub(super) fn random_queue_command(acd: &mut TestAcd, (a, b): (u8, u8)) -> Comma
         });
     }
     let pauses = b.is_multiple_of(4);
-    let name = paused
-        .filter(|_| !pauses)
-        .unwrap_or(names[usize::from(a) % 2]);
+    let name = paused.filter(|_| !pauses).unwrap_or(names[usize::from(a) % 2]);
     let action = acd.queue_action(name, "maintenance");
-    if pauses {
-        Command::PauseQueue(action)
-    } else {
-        Command::ResumeQueue(action)
-    }
+    if pauses { Command::PauseQueue(action) } else { Command::ResumeQueue(action) }
 }

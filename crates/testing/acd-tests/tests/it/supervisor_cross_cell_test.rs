@@ -31,11 +31,8 @@ enum RequestProgress {
     Offered,
 }
 
-const ALL: [RequestProgress; 3] = [
-    RequestProgress::Requested,
-    RequestProgress::Reserved,
-    RequestProgress::Offered,
-];
+const ALL: [RequestProgress; 3] =
+    [RequestProgress::Requested, RequestProgress::Reserved, RequestProgress::Offered];
 
 /// Returns a conversation of the east cell whose request for ana has reached the given stage, and
 /// the message that is still in flight.
@@ -78,11 +75,7 @@ fn assigned_agent_has_only_offer_at_every_request_stage() {
         let (mut pair, id, late) = with_request_at(progress);
         pair.east.assign(id, "ben", false).unwrap();
         converge(&mut pair, late);
-        assert_eq!(
-            pair.east.offered_to(id).as_deref(),
-            Some("ben"),
-            "{progress:?}"
-        );
+        assert_eq!(pair.east.offered_to(id).as_deref(), Some("ben"), "{progress:?}");
         let used = (pair.west.used_units("ana"), pair.east.used_units("ben"));
         assert_eq!(used, (0, 25), "{progress:?}");
         assert!(pair.is_quiescent(), "{progress:?}");
@@ -99,11 +92,7 @@ fn supervisor_can_assign_another_agent_of_requested_cell() {
         pair.east.submit(Command::Assign(action)).unwrap();
         pair.request_agent(id).unwrap();
         converge(&mut pair, late);
-        assert_eq!(
-            pair.east.offered_to(id).as_deref(),
-            Some("cem"),
-            "{progress:?}"
-        );
+        assert_eq!(pair.east.offered_to(id).as_deref(), Some("cem"), "{progress:?}");
         let used = (pair.west.used_units("ana"), pair.west.used_units("cem"));
         assert_eq!(used, (0, 25), "{progress:?}");
         assert!(pair.is_quiescent(), "{progress:?}");
@@ -129,10 +118,7 @@ fn reassigned_agent_keeps_offer_from_other_cell() {
         agent: agent("ana"),
         request_id: pair.west.next_request_id(),
         supervisor: supervisor_id(),
-        assignment: AgentAssignment {
-            pool: Some(Pool::BackOffice),
-            ..AgentAssignment::default()
-        },
+        assignment: AgentAssignment { pool: Some(Pool::BackOffice), ..AgentAssignment::default() },
         reason: String::new(),
     };
     pair.west.submit(Command::ReassignAgent(reassign)).unwrap();

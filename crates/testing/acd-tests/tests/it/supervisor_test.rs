@@ -72,35 +72,23 @@ fn requeue_keeps_queue_position_and_excludes_agent() {
     let found = acd.conversation(id);
     assert_eq!(found.first_queued_at, aged_from);
     assert_eq!(found.owner_epoch, OwnerEpoch(epoch.0 + 1));
-    let recorded = ItemKind::Requeued {
-        reason: RequeueReason::BySupervisor,
-    };
+    let recorded = ItemKind::Requeued { reason: RequeueReason::BySupervisor };
     assert_eq!(
         found.items.last().unwrap().kind,
         recorded,
         "the transcript shows the requeue to the customer"
     );
     let reason = "the customer complains";
-    assert_eq!(
-        remarks(&acd, id),
-        [(Author::Supervisor(supervisor_id()), reason.to_owned())]
-    );
+    assert_eq!(remarks(&acd, id), [(Author::Supervisor(supervisor_id()), reason.to_owned())]);
     let decision = last_decision(&acd, id);
-    assert_eq!(
-        (decision.method, decision.chosen),
-        (RoutingMethod::Requeued, None)
-    );
+    assert_eq!((decision.method, decision.chosen), (RoutingMethod::Requeued, None));
     assert_eq!(decision.directive, supervisor_directive(reason));
     acd.accept(younger);
     let late = acd.try_send(id, acd.actor(id, "ana"), "still me");
     assert!(matches!(late, Err(Refusal::NotOwner { .. })), "{late:?}");
     acd.close_by(younger, supervisor()).unwrap();
     acd.finish_wrap_up(younger).unwrap();
-    assert_eq!(
-        acd.offered_to(id),
-        None,
-        "ana is excluded as if she had declined"
-    );
+    assert_eq!(acd.offered_to(id), None, "ana is excluded as if she had declined");
     acd.wait_ms(60_000);
     assert_eq!(acd.offered_to(id).as_deref(), Some("ana"));
 }
@@ -116,16 +104,11 @@ fn late_accept_after_requeue_is_refused_as_rescinded() {
     assert_eq!(acd.offered_to(id).as_deref(), Some("ben"));
     assert!(matches!(
         acd.submit(Command::Accept(accept)),
-        Err(Refusal::OfferEnded {
-            outcome: "rescinded",
-            ..
-        })
+        Err(Refusal::OfferEnded { outcome: "rescinded", .. })
     ));
     let decisions = &acd.conversation(id).routing_decisions;
-    let outcomes: Vec<_> = decisions
-        .iter()
-        .map(|decision| (decision.method, decision.outcome))
-        .collect();
+    let outcomes: Vec<_> =
+        decisions.iter().map(|decision| (decision.method, decision.outcome)).collect();
     let by_strategy = RoutingMethod::ByStrategy(Strategy::LongestIdle);
     assert_eq!(
         outcomes,
@@ -184,21 +167,10 @@ fn assignment_to_unavailable_or_unskilled_agent_is_refused() {
     assert_eq!(refused, Err(Refusal::AgentNotLoggedIn { agent: ana() }));
     acd.log_in("ben");
     let (ben, free, needed) = (agent("ben"), 10, 25);
-    let full = Refusal::AgentAtCapacity {
-        agent: ben.clone(),
-        free,
-        needed,
-    };
+    let full = Refusal::AgentAtCapacity { agent: ben.clone(), free, needed };
     assert_eq!(acd.assign(id, "ben", false), Err(full.clone()));
-    assert_eq!(
-        acd.assign(id, "ben", true),
-        Err(full),
-        "ben can never have enough capacity"
-    );
-    let unskilled = Refusal::AgentNotSkilled {
-        agent: ben,
-        queue: queue("billing"),
-    };
+    assert_eq!(acd.assign(id, "ben", true), Err(full), "ben can never have enough capacity");
+    let unskilled = Refusal::AgentNotSkilled { agent: ben, queue: queue("billing") };
     assert_eq!(acd.assign(billing, "ben", true), Err(unskilled));
     let before = acd.conversation(id).clone();
     let request_id = acd.next_request_id();
@@ -207,9 +179,7 @@ fn assignment_to_unavailable_or_unskilled_agent_is_refused() {
         request_id,
         device: device("desk"),
         session: None,
-        status: AgentStatus::NotReady {
-            reason: "lunch".into(),
-        },
+        status: AgentStatus::NotReady { reason: "lunch".into() },
         site: site("fra"),
         placement: LogIndex(0),
     };
@@ -263,16 +233,8 @@ fn requeue_makes_exclusive_work_available_to_all_agents() {
 }
 
 /// The conversation stages covered by the table in `supervisor_actions`.
-const STAGES: [&str; 8] = [
-    "bot",
-    "queued",
-    "offered",
-    "active",
-    "on hold",
-    "wrap-up",
-    "closed",
-    "quarantined",
-];
+const STAGES: [&str; 8] =
+    ["bot", "queued", "offered", "active", "on hold", "wrap-up", "closed", "quarantined"];
 
 fn at_stage(name: &str) -> (TestAcd, ConversationId) {
     let mut acd = TestAcd::new();
@@ -355,11 +317,7 @@ fn unquarantine(acd: &mut TestAcd, id: ConversationId) -> Reply {
 /// order of `STAGES`.
 fn supervisor_actions() -> [(&'static str, SupervisorAction, &'static str); 7] {
     [
-        (
-            "requeue",
-            |acd, id| acd.requeue(id),
-            "state state done done done over over defect",
-        ),
+        ("requeue", |acd, id| acd.requeue(id), "state state done done done over over defect"),
         (
             "assign",
             |acd, id| acd.assign(id, "ben", false),
@@ -370,26 +328,14 @@ fn supervisor_actions() -> [(&'static str, SupervisorAction, &'static str); 7] {
             |acd, id| acd.assign(id, "ben", true),
             "state done done state state over over defect",
         ),
-        (
-            "to ben",
-            to_ben,
-            "state done done done done over over defect",
-        ),
-        (
-            "to billing",
-            to_billing,
-            "state done done done done over over defect",
-        ),
+        ("to ben", to_ben, "state done done done done over over defect"),
+        ("to billing", to_billing, "state done done done done over over defect"),
         (
             "end",
             |acd, id| acd.close_by(id, supervisor()),
             "done done done done done over over done",
         ),
-        (
-            "release",
-            unquarantine,
-            "state state state state state over over done",
-        ),
+        ("release", unquarantine, "state state state state state over over done"),
     ]
 }
 
@@ -401,29 +347,18 @@ fn every_action_at_every_stage_leaves_one_owner_or_queue() {
             acd.now_ms += 7_000;
             let (aged_from, epoch) = (acd.conversation(id).first_queued_at, acd.epoch(id));
             let reply = perform(&mut acd, id);
-            assert_eq!(
-                outcome_label(&reply),
-                expected,
-                "{action}, {name}: {reply:?}"
-            );
+            assert_eq!(outcome_label(&reply), expected, "{action}, {name}: {reply:?}");
             if reply.is_err() {
                 continue;
             }
             let phase = acd.phase(id);
             assert_eq!(holder_count(&acd, id), 1, "{action}, {name}: {phase:?}");
-            assert_eq!(
-                acd.conversation(id).first_queued_at,
-                aged_from,
-                "{action}, {name}"
-            );
+            assert_eq!(acd.conversation(id).first_queued_at, aged_from, "{action}, {name}");
             let raised = action == "release" || acd.epoch(id) > epoch;
             assert!(raised, "{action}, {name}: the owner epoch did not increase");
             let mut decisions = acd.conversation(id).routing_decisions.iter();
             let recorded = decisions.any(|decision| decision.directive.is_some());
-            assert!(
-                recorded,
-                "{action}, {name}: no routing decision names the supervisor"
-            );
+            assert!(recorded, "{action}, {name}: no routing decision names the supervisor");
         }
     }
 }
@@ -436,17 +371,9 @@ fn supervisor_actions_are_idempotent_and_reject_reused_ids() {
     let requeue = requeue_command(&mut acd, id);
     acd.submit(Command::Requeue(requeue.clone())).unwrap();
     let after = acd.conversation(id).clone();
-    assert_eq!(
-        acd.submit(Command::Requeue(requeue.clone())),
-        Ok(CommandResult::Nothing)
-    );
-    let reused = Err(Refusal::RequestIdReused {
-        request_id: requeue.request_id.clone(),
-    });
-    let other = Requeue {
-        reason: "another one".into(),
-        ..requeue
-    };
+    assert_eq!(acd.submit(Command::Requeue(requeue.clone())), Ok(CommandResult::Nothing));
+    let reused = Err(Refusal::RequestIdReused { request_id: requeue.request_id.clone() });
+    let other = Requeue { reason: "another one".into(), ..requeue };
     assert_eq!(acd.submit(Command::Requeue(other)), reused);
     assert_eq!(*acd.conversation(id), after);
 
@@ -454,17 +381,9 @@ fn supervisor_actions_are_idempotent_and_reject_reused_ids() {
     acd.submit(Command::Assign(assign.clone())).unwrap();
     acd.accept(id);
     let after = acd.conversation(id).clone();
-    assert_eq!(
-        acd.submit(Command::Assign(assign.clone())),
-        Ok(CommandResult::Nothing)
-    );
-    let reused = Err(Refusal::RequestIdReused {
-        request_id: assign.request_id.clone(),
-    });
-    let other = Assign {
-        to: AgentTarget::new(agent("ana"), true),
-        ..assign
-    };
+    assert_eq!(acd.submit(Command::Assign(assign.clone())), Ok(CommandResult::Nothing));
+    let reused = Err(Refusal::RequestIdReused { request_id: assign.request_id.clone() });
+    let other = Assign { to: AgentTarget::new(agent("ana"), true), ..assign };
     assert_eq!(acd.submit(Command::Assign(other)), reused);
     assert_eq!(*acd.conversation(id), after);
 }
@@ -493,10 +412,7 @@ fn reason_is_limited_to_1_kib_and_full_conversation_does_not_block_action() {
     let mut acd = TestAcd::new();
     acd.log_in("ana");
     let id = acd.open_and_accept("zoe");
-    let long = Err(Refusal::FieldTooLong {
-        field: "reason",
-        limit: 1_024,
-    });
+    let long = Err(Refusal::FieldTooLong { field: "reason", limit: 1_024 });
     let mut requeue = requeue_command(&mut acd, id);
     requeue.reason = "x".repeat(1_025);
     assert_eq!(acd.submit(Command::Requeue(requeue)), long);
@@ -517,10 +433,7 @@ fn reason_is_limited_to_1_kib_and_full_conversation_does_not_block_action() {
     acd.requeue(id).unwrap();
     assert_eq!(acd.conversation(id).remarks.len(), notes);
     let decision = last_decision(&acd, id);
-    assert_eq!(
-        decision.directive,
-        supervisor_directive("the customer complains")
-    );
+    assert_eq!(decision.directive, supervisor_directive("the customer complains"));
 }
 
 fn override_status(acd: &mut TestAcd, name: &str, status: AgentStatus, reason: &str) -> Reply {
@@ -536,9 +449,7 @@ fn override_status(acd: &mut TestAcd, name: &str, status: AgentStatus, reason: &
 }
 
 fn tea() -> AgentStatus {
-    AgentStatus::NotReady {
-        reason: "tea".into(),
-    }
+    AgentStatus::NotReady { reason: "tea".into() }
 }
 
 #[test]
@@ -576,16 +487,10 @@ fn supervisor_cannot_override_agents_not_ready_with_ready() {
     assert_eq!(ready, refused);
     override_status(&mut acd, "ana", tea(), "for the roster").unwrap();
     let ready = override_status(&mut acd, "ana", AgentStatus::Ready, "we need her");
-    assert_eq!(
-        ready, refused,
-        "ana's own choice still applies beneath the override"
-    );
+    assert_eq!(ready, refused, "ana's own choice still applies beneath the override");
     acd.ready("ana");
     let record = acd.state().agent(&agent("ana")).unwrap();
-    assert_eq!(
-        (&record.status, &record.status_override),
-        (&AgentStatus::Ready, &None)
-    );
+    assert_eq!((&record.status, &record.status_override), (&AgentStatus::Ready, &None));
 }
 
 #[test]

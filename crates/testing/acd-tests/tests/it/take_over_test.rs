@@ -17,11 +17,7 @@ fn only_ana_is_skilled(config: &mut RoutingConfig) {
 }
 
 fn ben_in(cell: Option<CellId>) -> AgentTarget {
-    AgentTarget {
-        cell,
-        take_over: true,
-        ..AgentTarget::new(agent("ben"), false)
-    }
+    AgentTarget { cell, take_over: true, ..AgentTarget::new(agent("ben"), false) }
 }
 
 /// Activates the same routing configuration again, which rechecks every open offer.

@@ -99,11 +99,9 @@ fn a_conversation_on_hold_for_a_day_is_closed() {
 
 #[test]
 fn disconnected_customer_abandons_after_channel_timeout() {
-    for (account, our_fault, after_ms) in [
-        ("web", false, 120_000),
-        ("app", false, 600_000),
-        ("web", true, 600_000),
-    ] {
+    for (account, our_fault, after_ms) in
+        [("web", false, 120_000), ("app", false, 600_000), ("web", true, 600_000)]
+    {
         let mut acd = TestAcd::new();
         let id = acd.open_on("zoe", account);
         acd.disconnect_customer(id, our_fault);
@@ -122,11 +120,7 @@ fn customer_who_reconnects_in_time_does_not_abandon() {
     let id = acd.open("zoe");
     acd.disconnect_customer(id, false);
     acd.wait_ms(119_000);
-    let back = CustomerPresence {
-        conversation: id,
-        attached: true,
-        our_fault: false,
-    };
+    let back = CustomerPresence { conversation: id, attached: true, our_fault: false };
     acd.submit(Command::CustomerPresence(back)).unwrap();
     acd.wait_ms(600_000);
     assert!(matches!(acd.phase(id), Phase::Queued(_)));
@@ -176,21 +170,14 @@ fn tick_fires_at_most_256_deadlines_in_order_and_reports_more_due() {
     let ids: Vec<_> = (0..300).map(|n| acd.open(&format!("c{n}"))).collect();
     for id in &ids {
         acd.index += 1;
-        let presence = CustomerPresence {
-            conversation: *id,
-            attached: false,
-            our_fault: false,
-        };
+        let presence = CustomerPresence { conversation: *id, attached: false, our_fault: false };
         let entry = Entry {
             at: types::ids::CellTime(acd.now_ms),
             wall_ms: 0,
             command: Command::CustomerPresence(presence),
             txn: None,
         };
-        acd.cell
-            .apply(types::ids::LogIndex(acd.index), &entry)
-            .reply
-            .unwrap();
+        acd.cell.apply(types::ids::LogIndex(acd.index), &entry).reply.unwrap();
     }
     acd.now_ms += 120_000;
     let Ok(CommandResult::Ticked(ticked)) = acd.submit(Command::tick()) else {
@@ -266,10 +253,7 @@ fn never_connected_customer_abandons_ten_minutes_after_last_action() {
     acd.wait_ms(300_000);
     assert!(matches!(acd.phase(writes), Phase::Closed(_)));
     acd.wait_ms(86_400_000);
-    assert!(
-        acd.conversation(attaches).is_waiting(),
-        "a connected customer waits indefinitely"
-    );
+    assert!(acd.conversation(attaches).is_waiting(), "a connected customer waits indefinitely");
     acd.disconnect_customer(attaches, false);
     assert!(!acd.conversation(attaches).is_customer_connected());
     acd.wait_ms(120_000);
@@ -299,11 +283,7 @@ fn hold_and_resume(acd: &mut TestAcd, id: ConversationId, cause: HoldReason) {
 
 #[test]
 fn first_reply_is_still_due_after_hold() {
-    let causes = [
-        HoldReason::ByAgent,
-        HoldReason::AgentLost,
-        HoldReason::CustomerSilent,
-    ];
+    let causes = [HoldReason::ByAgent, HoldReason::AgentLost, HoldReason::CustomerSilent];
     for cause in causes {
         for replied in [false, true] {
             let mut acd = TestAcd::with(|config| {

@@ -21,8 +21,7 @@ fn transfer_to_queue_keeps_full_age() {
     acd.not_ready("ana");
     let younger = acd.open_in("yan", "billing");
     let by = acd.owner_actor(id);
-    acd.transfer(id, by, TransferTarget::Queue(queue("billing")))
-        .unwrap();
+    acd.transfer(id, by, TransferTarget::Queue(queue("billing"))).unwrap();
     assert_eq!(
         acd.queued_ids("billing"),
         [id, younger],
@@ -30,10 +29,7 @@ fn transfer_to_queue_keeps_full_age() {
     );
     let found = acd.conversation(id);
     assert_eq!(found.first_queued_at, aged_from);
-    assert_eq!(
-        found.entered_at.0, acd.now_ms,
-        "the wait in the new queue starts now"
-    );
+    assert_eq!(found.entered_at.0, acd.now_ms, "the wait in the new queue starts now");
     assert_eq!(acd.used_units("ana"), 0);
 }
 
@@ -61,39 +57,20 @@ fn transfer_to_unavailable_agent_is_refused_and_changes_nothing() {
     let by = acd.owner_actor(id);
     let before = acd.conversation(id).clone();
     let refused = acd.transfer(id, by.clone(), to_agent("ben", false));
-    assert_eq!(
-        refused,
-        Err(Refusal::AgentNotLoggedIn {
-            agent: agent("ben")
-        })
-    );
+    assert_eq!(refused, Err(Refusal::AgentNotLoggedIn { agent: agent("ben") }));
     acd.log_in("ben");
     let refused = acd.transfer(id, by.clone(), to_agent("ben", false));
     assert_eq!(
         refused,
-        Err(Refusal::AgentAtCapacity {
-            agent: agent("ben"),
-            free: 10,
-            needed: 25
-        })
+        Err(Refusal::AgentAtCapacity { agent: agent("ben"), free: 10, needed: 25 })
     );
     acd.log_in("cem");
     acd.not_ready("cem");
     let refused = acd.transfer(id, by.clone(), to_agent("cem", false));
-    assert_eq!(
-        refused,
-        Err(Refusal::AgentNotReady {
-            agent: agent("cem")
-        })
-    );
+    assert_eq!(refused, Err(Refusal::AgentNotReady { agent: agent("cem") }));
     acd.lease("cem", LeaseState::Suspect).unwrap();
     let refused = acd.transfer(id, by, to_agent("cem", false));
-    assert_eq!(
-        refused,
-        Err(Refusal::AgentUnreachable {
-            agent: agent("cem")
-        })
-    );
+    assert_eq!(refused, Err(Refusal::AgentUnreachable { agent: agent("cem") }));
     assert_eq!(*acd.conversation(id), before);
 }
 
@@ -102,12 +79,7 @@ fn a_transfer_to_an_agent_without_the_skill_is_refused() {
     let mut acd = TestAcd::with(|config| {
         let law = Requirement::Skill(skill("law"), Level(1));
         config.queues.get_mut(&queue("sales")).unwrap().requires = vec![law];
-        config
-            .agents
-            .get_mut(&agent("ana"))
-            .unwrap()
-            .skills
-            .insert(skill("law"), Level(1));
+        config.agents.get_mut(&agent("ana")).unwrap().skills.insert(skill("law"), Level(1));
     });
     acd.log_in("ana");
     let id = acd.open_and_accept("zoe");
@@ -116,10 +88,7 @@ fn a_transfer_to_an_agent_without_the_skill_is_refused() {
     let refused = acd.transfer(id, by, to_agent("ben", true));
     assert_eq!(
         refused,
-        Err(Refusal::AgentNotSkilled {
-            agent: agent("ben"),
-            queue: queue("sales")
-        })
+        Err(Refusal::AgentNotSkilled { agent: agent("ben"), queue: queue("sales") })
     );
 }
 
@@ -140,10 +109,7 @@ fn transfer_with_wait_uses_personal_queue() {
         matches!(acd.phase(id), Phase::Queued(waiting) if waiting.exclusivity == Exclusivity::PersonalQueue)
     );
     acd.wait_ms(100_000);
-    assert!(
-        acd.offered_to(id).is_none(),
-        "ana is available, but the conversation waits for ben"
-    );
+    assert!(acd.offered_to(id).is_none(), "ana is available, but the conversation waits for ben");
     acd.close_by(busy, supervisor()).unwrap();
     acd.finish_wrap_up(busy).unwrap();
     assert_eq!(acd.offered_to(id).as_deref(), Some("ben"));
@@ -181,8 +147,7 @@ fn a_transfer_into_a_paused_queue_is_refused_and_the_owner_stays() {
 fn supervisor_can_transfer_waiting_work_but_customer_cannot() {
     let mut acd = TestAcd::new();
     let id = acd.open("zoe");
-    acd.transfer(id, supervisor(), TransferTarget::Queue(queue("billing")))
-        .unwrap();
+    acd.transfer(id, supervisor(), TransferTarget::Queue(queue("billing"))).unwrap();
     assert_eq!(acd.queued_ids("billing"), [id]);
     assert!(acd.queued_ids("sales").is_empty());
     let refused = acd.transfer(id, Actor::Customer, TransferTarget::Queue(queue("sales")));
@@ -211,17 +176,14 @@ fn transfer_to_same_queue_clears_exclusions() {
     acd.log_in("ana");
     let id = acd.open("zoe");
     acd.decline(id).unwrap();
-    acd.transfer(id, supervisor(), TransferTarget::Queue(queue("sales")))
-        .unwrap();
+    acd.transfer(id, supervisor(), TransferTarget::Queue(queue("sales"))).unwrap();
     assert_eq!(acd.offered_to(id).as_deref(), Some("ana"));
 }
 
 #[test]
 fn waiting_for_agent_with_too_little_capacity_is_refused() {
-    let changes: [fn(&mut AgentProfile); 2] = [
-        |ben| ben.capacity = 10,
-        |ben| ben.count_max = [(channel("web"), 0)].into(),
-    ];
+    let changes: [fn(&mut AgentProfile); 2] =
+        [|ben| ben.capacity = 10, |ben| ben.count_max = [(channel("web"), 0)].into()];
     for change in changes {
         let mut acd = TestAcd::with(|config| change(config.agents.get_mut(&agent("ben")).unwrap()));
         acd.log_in("ana");
@@ -238,11 +200,7 @@ fn waiting_for_agent_with_too_little_capacity_is_refused() {
 #[test]
 fn capped_boost_is_restored_in_next_queue() {
     let mut acd = TestAcd::with(|config| {
-        config
-            .queues
-            .get_mut(&queue("billing"))
-            .unwrap()
-            .boost_max_ms = 1_000;
+        config.queues.get_mut(&queue("billing")).unwrap().boost_max_ms = 1_000;
     });
     let mut open = acd.open_command("zoe");
     open.boost_ms = 50_000;
@@ -257,10 +215,8 @@ fn capped_boost_is_restored_in_next_queue() {
 #[test]
 fn rule_and_account_boosts_survive_transfer_and_config_change() {
     let boosting = |config: &mut RoutingConfig| {
-        config.intake = vec![IntakeRule {
-            boost_ms: 40_000,
-            ..IntakeRule::catch_all(queue("sales"))
-        }];
+        config.intake =
+            vec![IntakeRule { boost_ms: 40_000, ..IntakeRule::catch_all(queue("sales")) }];
         for account in config.channel_accounts.values_mut() {
             account.boost_ms = 5_000;
         }
@@ -294,17 +250,10 @@ fn hand_off_takes_priority_and_boost_from_active_config() {
     sales.boost_max_ms = 2_000;
     acd.activate_config(2, later);
     let (request_id, owner_epoch) = (acd.next_request_id(), acd.epoch(id));
-    let hand_off = HandOff {
-        conversation: id,
-        request_id,
-        owner_epoch,
-    };
+    let hand_off = HandOff { conversation: id, request_id, owner_epoch };
     acd.submit(Command::HandOff(hand_off)).unwrap();
     let found = acd.conversation(id);
-    assert_eq!(
-        (found.priority, found.boost_ms),
-        (Priority::Emergency, 2_000)
-    );
+    assert_eq!((found.priority, found.boost_ms), (Priority::Emergency, 2_000));
 }
 
 #[test]
@@ -317,9 +266,7 @@ fn transfer_with_wait_accepts_suspect_or_lost_agent() {
         acd.lease("ben", lease).unwrap();
         let by = acd.owner_actor(id);
         let refused = acd.transfer(id, by.clone(), to_agent("ben", false));
-        let unreachable = Refusal::AgentUnreachable {
-            agent: agent("ben"),
-        };
+        let unreachable = Refusal::AgentUnreachable { agent: agent("ben") };
         assert_eq!(refused, Err(unreachable));
         acd.transfer(id, by, to_agent("ben", true)).unwrap();
         assert!(
@@ -336,9 +283,7 @@ fn personal_queue_counts_toward_queue_limit() {
         config.queues.get_mut(&queue("sales")).unwrap().waiting_max = 2;
     });
     acd.log_in("ana");
-    let ids: Vec<_> = ["zoe", "yan", "xia"]
-        .map(|name| acd.open_and_accept(name))
-        .into();
+    let ids: Vec<_> = ["zoe", "yan", "xia"].map(|name| acd.open_and_accept(name)).into();
     acd.log_in("ben");
     acd.not_ready("ben");
     for id in &ids[..2] {
@@ -347,10 +292,7 @@ fn personal_queue_counts_toward_queue_limit() {
     }
     let by = acd.owner_actor(ids[2]);
     let refused = acd.transfer(ids[2], by, to_agent("ben", true));
-    assert!(
-        matches!(refused, Err(Refusal::QueueFull { limit: 2, .. })),
-        "{refused:?}"
-    );
+    assert!(matches!(refused, Err(Refusal::QueueFull { limit: 2, .. })), "{refused:?}");
     assert_eq!(acd.owner(ids[2]).as_deref(), Some("ana"));
     acd.transfer(ids[0], supervisor(), to_agent("ben", true))
         .expect("a conversation that is already waiting should not count again");
@@ -366,8 +308,7 @@ fn reported_wait_is_that_of_last_queue() {
     assert_eq!(acd.conversation(id).last_queue_wait().1, Some(2_000));
     acd.not_ready("ana");
     let by = acd.owner_actor(id);
-    acd.transfer(id, by, TransferTarget::Queue(queue("billing")))
-        .unwrap();
+    acd.transfer(id, by, TransferTarget::Queue(queue("billing"))).unwrap();
     assert_eq!(acd.conversation(id).last_queue_wait().1, None);
     acd.wait_ms(60_000);
     acd.log_in("ben");

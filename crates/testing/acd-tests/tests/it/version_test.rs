@@ -20,12 +20,7 @@ fn a_version_is_raised_once_and_never_lowered() {
     let mut acd = TestAcd::new();
     assert_eq!(acd.cell.version(), FIRST_VERSION);
     let raised = acd.apply(Command::RaiseVersion(MachineVersion(2)));
-    assert_eq!(
-        raised.events,
-        [Event::VersionRaised {
-            version: MachineVersion(2)
-        }]
-    );
+    assert_eq!(raised.events, [Event::VersionRaised { version: MachineVersion(2) }]);
     for repeated in [2, 1] {
         let again = acd.apply(Command::RaiseVersion(MachineVersion(repeated)));
         assert!(again.events.is_empty());
@@ -39,10 +34,7 @@ fn command_is_too_new_until_its_version_is_active() {
     acd.cell.inject_state(InjectedState::OlderVersion);
     assert_eq!(
         acd.cell.check_version(&newer_command()),
-        Err(CommandTooNew {
-            required: FIRST_VERSION,
-            active: NO_VERSION
-        })
+        Err(CommandTooNew { required: FIRST_VERSION, active: NO_VERSION })
     );
     let raise = Command::RaiseVersion(NEWEST_VERSION);
     assert_eq!(acd.cell.check_version(&raise), Ok(()));
@@ -55,10 +47,7 @@ fn version_raise_is_always_proposable_but_readable_only_by_new_version() {
     let raise = Command::RaiseVersion(MachineVersion(7));
     assert_eq!(raise.required_version(), NO_VERSION);
     assert_eq!(raise.readable_since(), MachineVersion(7));
-    assert_eq!(
-        newer_command().readable_since(),
-        newer_command().required_version()
-    );
+    assert_eq!(newer_command().readable_since(), newer_command().required_version());
 }
 
 #[test]

@@ -50,11 +50,7 @@ fn impose(acd: &mut TestAcd, bar: Bar) {
     let mut config = test_config();
     skilled(&mut config);
     let shift = |shift, no_time_queues| {
-        Command::SetShift(SetShift {
-            agent: agent("ana"),
-            shift,
-            no_time_queues,
-        })
+        Command::SetShift(SetShift { agent: agent("ana"), shift, no_time_queues })
     };
     match bar {
         Bar::NotReady => acd.not_ready("ana"),
@@ -170,12 +166,7 @@ fn personal_queue_is_released_when_agent_cannot_take_it_later() {
 
 #[test]
 fn open_offer_is_rescinded_when_local_or_remote_agent_becomes_ineligible() {
-    for bar in [
-        Bar::NotReady,
-        Bar::Removed,
-        Bar::SkillRemoved,
-        Bar::Reassigned,
-    ] {
+    for bar in [Bar::NotReady, Bar::Removed, Bar::SkillRemoved, Bar::Reassigned] {
         let mut acd = TestAcd::with(skilled);
         acd.log_in("ana");
         let id = acd.open("zoe");
@@ -225,11 +216,9 @@ fn removed_agent_reconnects_only_on_a_signed_in_device() {
     let (mut acd, _) = ana_has_conversation();
     impose(&mut acd, Bar::Removed);
     let current = Some(acd.session("ana"));
-    for (name, session, allowed) in [
-        ("phone", None, false),
-        ("phone", current, false),
-        ("desk", current, true),
-    ] {
+    for (name, session, allowed) in
+        [("phone", None, false), ("phone", current, false), ("desk", current, true)]
+    {
         let log_in = LogIn {
             agent: agent("ana"),
             request_id: acd.next_request_id(),
@@ -239,11 +228,7 @@ fn removed_agent_reconnects_only_on_a_signed_in_device() {
             site: site("fra"),
             placement: LogIndex(0),
         };
-        assert_eq!(
-            acd.submit(Command::LogIn(log_in)).is_ok(),
-            allowed,
-            "{name}"
-        );
+        assert_eq!(acd.submit(Command::LogIn(log_in)).is_ok(), allowed, "{name}");
     }
 }
 

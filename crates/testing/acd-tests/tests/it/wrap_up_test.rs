@@ -33,13 +33,7 @@ enum Exit {
 fn exits() -> impl Iterator<Item = (Exit, bool)> {
     use Exit::*;
     let closes = [AgentCloses, CustomerCloses, SupervisorCloses];
-    let moves = [
-        ToQueue,
-        ToAgent,
-        ToPersonalQueue,
-        SupervisorTransfers,
-        SupervisorRequeues,
-    ];
+    let moves = [ToQueue, ToAgent, ToPersonalQueue, SupervisorTransfers, SupervisorRequeues];
     let all = closes.into_iter().chain(moves);
     let both = all.flat_map(|exit| [(exit, false), (exit, true)]);
     both.chain([(HoldExpires, true)])
@@ -116,11 +110,7 @@ fn mandatory_wrap_up_follows_every_exit_of_remote_agent() {
         leave(&mut pair.east, id, exit);
         pair.exchange();
         pair.reconcile();
-        assert_eq!(
-            (pair.west.used_units("ana"), pair.repairs),
-            (25, 0),
-            "{case:?}"
-        );
+        assert_eq!((pair.west.used_units("ana"), pair.repairs), (25, 0), "{case:?}");
         finish(&mut pair.east, id).unwrap();
         pair.exchange();
         let west = &pair.west;
@@ -152,10 +142,7 @@ fn wrap_up_without_exit_runs_its_full_time_after_transfer() {
     });
     leave(&mut acd, id, Exit::ToAgent);
     acd.wait_ms(59_999);
-    assert!(matches!(
-        finish(&mut acd, id),
-        Err(Refusal::WrapUpNotOver { .. })
-    ));
+    assert!(matches!(finish(&mut acd, id), Err(Refusal::WrapUpNotOver { .. })));
     acd.wait_ms(1);
     assert_eq!(acd.used_units("ana"), 0);
 }
@@ -167,8 +154,7 @@ fn wrap_up_after_transfer_outlives_the_archived_conversation() {
     leave(&mut acd, id, Exit::ToQueue);
     acd.close_by(id, Actor::Customer).unwrap();
     acd.wait_ms(3_600_000);
-    acd.submit(Command::ArchivedUpto(acd.archived_command()))
-        .unwrap();
+    acd.submit(Command::ArchivedUpto(acd.archived_command())).unwrap();
     assert!(acd.state().conversation(id).is_none());
     let command = Command::FinishWrapUp(acd.owner_action(id, by));
     for _attempt in 0..2 {
@@ -213,10 +199,7 @@ fn remote_agent_keeps_their_session_after_transfer() {
     leave(&mut pair.east, id, Exit::ToQueue);
     pair.exchange();
     let late = pair.east.try_send(id, author.clone(), "late");
-    assert!(
-        matches!(late, Err(Refusal::StaleOwnerEpoch { .. })),
-        "{late:?}"
-    );
+    assert!(matches!(late, Err(Refusal::StaleOwnerEpoch { .. })), "{late:?}");
     let note = Command::Note(Note {
         conversation: id,
         request_id: pair.east.next_request_id(),

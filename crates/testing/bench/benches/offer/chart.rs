@@ -36,11 +36,7 @@ impl OfferTiming {
     ) -> Option<Self> {
         durations.sort_unstable();
         let median = durations.get(durations.len() / 2)?;
-        Some(Self {
-            agents,
-            waiting,
-            us: median.as_secs_f64() * 1e6 / batch as f64,
-        })
+        Some(Self { agents, waiting, us: median.as_secs_f64() * 1e6 / batch as f64 })
     }
 }
 
@@ -120,10 +116,7 @@ impl ChartPanel<'_> {
         let (from, to) = (self.left + MARGIN, self.left + SIZE.0 - MARGIN);
         let goal = self.y(goal_us);
         let mut elements = vec![
-            text(
-                (from, 24.0),
-                &format!("time per offer in us, {}", self.title),
-            ),
+            text((from, 24.0), &format!("time per offer in us, {}", self.title)),
             format!(
                 "<line x1=\"{from:.1}\" x2=\"{to:.1}\" y1=\"{goal:.1}\" y2=\"{goal:.1}\" stroke=\"#d1242f\" stroke-dasharray=\"4,4\"/>"
             ),
@@ -133,9 +126,7 @@ impl ChartPanel<'_> {
         let steps = (0..=most).step_by((most / 5).max(1));
         elements.extend(steps.map(|us| text((from - 30.0, self.y(us as f64)), &us.to_string())));
         for ((of, points), color) in self.lines.iter().zip(COLORS.iter().cycle()) {
-            let positions = points
-                .iter()
-                .map(|(count, us)| (self.x(*count), self.y(*us)));
+            let positions = points.iter().map(|(count, us)| (self.x(*count), self.y(*us)));
             let positions: Vec<(f64, f64)> = positions.collect();
             let path = positions.iter().map(|(x, y)| format!("{x:.1},{y:.1}"));
             let path = path.collect::<Vec<_>>().join(" ");

@@ -53,11 +53,7 @@ impl BenchCell {
     }
 
     fn with_config(agents: u32, waiting: u64, change: impl FnOnce(&mut RoutingConfig)) -> Self {
-        let model = QueueModel {
-            arrivals_per_hour: 1.0,
-            handle_s: 1.0,
-            agents,
-        };
+        let model = QueueModel { arrivals_per_hour: 1.0, handle_s: 1.0, agents };
         let setup = model.generate(0, None, 1);
         let mut config = RoutingConfig::clone(&setup.routing_config);
         change(&mut config);
@@ -98,12 +94,7 @@ impl BenchCell {
     fn entry(&self, after: usize, command: Command) -> (LogIndex, Entry) {
         let index = LogIndex(self.cell.applied().0 + 1 + after as u64);
         let at = CellTime(self.at_ms);
-        let entry = Entry {
-            at,
-            wall_ms: self.at_ms,
-            command,
-            txn: None,
-        };
+        let entry = Entry { at, wall_ms: self.at_ms, command, txn: None };
         (index, entry)
     }
 
@@ -121,16 +112,10 @@ impl BenchCell {
         });
         let made = made.expect("each entry makes an offer");
         let found = self.cell.state().agent(&made.agent);
-        let session = found
-            .and_then(|agent| agent.session)
-            .expect("the agent is logged in");
+        let session = found.and_then(|agent| agent.session).expect("the agent is logged in");
         let accept = Accept {
             request_id: self.next_request_id(),
-            offer: OfferRef {
-                offer: made.offer,
-                agent: made.agent.clone(),
-                session,
-            },
+            offer: OfferRef { offer: made.offer, agent: made.agent.clone(), session },
             owner_epoch: made.owner_epoch,
         };
         let CommandResult::Owned(owned) = self.apply_command(Command::Accept(accept)) else {
@@ -138,11 +123,8 @@ impl BenchCell {
         };
         let leaves = self.status_change(&made.agent, off_duty());
         self.apply_command(Command::SetNextStatus(leaves));
-        let by = Actor::Agent {
-            agent: made.agent.clone(),
-            session,
-            owner_epoch: owned.owner_epoch,
-        };
+        let by =
+            Actor::Agent { agent: made.agent.clone(), session, owner_epoch: owned.owner_epoch };
         self.apply_command(Command::Close(Close {
             conversation: owned.conversation,
             request_id: self.next_request_id(),
@@ -192,11 +174,7 @@ impl BenchCell {
     /// conversations, so that the queue length stays constant.
     fn ready_entries(&mut self) -> Vec<(LogIndex, Entry)> {
         self.at_ms += 60_000;
-        while self
-            .cell
-            .next_deadline()
-            .is_some_and(|due| due.0 <= self.at_ms)
-        {
+        while self.cell.next_deadline().is_some_and(|due| due.0 <= self.at_ms) {
             self.apply_command(Command::tick());
         }
         self.archive();
@@ -230,9 +208,7 @@ impl BenchCell {
 }
 
 fn off_duty() -> AgentStatus {
-    AgentStatus::NotReady {
-        reason: "off duty".into(),
-    }
+    AgentStatus::NotReady { reason: "off duty".into() }
 }
 
 #[allow(
@@ -291,11 +267,7 @@ fn bench_offers(criterion: &mut Criterion) {
 
 /// Spreads the agents over three tiers, where a higher tier costs more for another cell to use.
 fn assign_cost_tiers(config: &mut RoutingConfig) {
-    for (tier, agent) in [1, 2, 3]
-        .into_iter()
-        .cycle()
-        .zip(config.agents.values_mut())
-    {
+    for (tier, agent) in [1, 2, 3].into_iter().cycle().zip(config.agents.values_mut()) {
         agent.tier = tier;
     }
     let cost = |tier: u8| AgentCost {
@@ -313,21 +285,11 @@ impl BenchCell {
         let contact = &self.workload.contacts[0];
         let requesting_cell = CellId(2);
         Reserve {
-            offer: OfferId {
-                cell: requesting_cell,
-                agent_cell: CellId(1),
-                n,
-            },
+            offer: OfferId { cell: requesting_cell, agent_cell: CellId(1), n },
             released_below: 1,
             criteria: RemoteAgentCriteria {
-                conversation: ConversationId {
-                    cell: requesting_cell,
-                    index: LogIndex(n),
-                },
-                queue: contact
-                    .queue
-                    .clone()
-                    .expect("the contact specifies a queue"),
+                conversation: ConversationId { cell: requesting_cell, index: LogIndex(n) },
+                queue: contact.queue.clone().expect("the contact specifies a queue"),
                 channel: ChannelId::new("web").expect("the name is valid"),
                 config_version: RoutingConfigVersion(1),
                 overflow_steps: 0,

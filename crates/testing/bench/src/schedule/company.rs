@@ -76,11 +76,7 @@ pub fn week(agents: usize, sites: &[usize]) -> anyhow::Result<Week> {
                 let share = f64::from(HOURLY[local.hour() as usize]) * f64::from(day) / 10_000.0;
                 f64::from(is_open && is_in_week) * share * peak * agents as f64
             });
-            streams.push(Stream {
-                site,
-                queue,
-                per_hour: per_hour.collect(),
-            });
+            streams.push(Stream { site, queue, per_hour: per_hour.collect() });
         }
     }
     let languages = SITES.iter().map(|site| site.2).chain([ENGLISH]);
@@ -89,9 +85,7 @@ pub fn week(agents: usize, sites: &[usize]) -> anyhow::Result<Week> {
         let per_hour = (0..8 * 48).map(|at| streams.clone().map(|s| s.per_hour[at]).sum());
         QueueDemand {
             name: language.to_owned(),
-            agents: per_hour
-                .map(|rate| TARGET.required_agents(rate, HANDLE_S))
-                .collect(),
+            agents: per_hour.map(|rate| TARGET.required_agents(rate, HANDLE_S)).collect(),
         }
     });
     let staff = (0..agents).filter(|number| sites.contains(&(number % SITES.len())));
@@ -117,10 +111,6 @@ fn agent(number: usize, zones: &[TimeZone]) -> Agent {
         min_weekly_minutes: hours.0 * 60,
         max_weekly_minutes: hours.1 * 60,
         templates: templates.iter().map(|&name| name.to_owned()).collect(),
-        ..Agent::new(
-            &format!("agent-{number}"),
-            SITES[site].0,
-            zones[site].clone(),
-        )
+        ..Agent::new(&format!("agent-{number}"), SITES[site].0, zones[site].clone())
     }
 }

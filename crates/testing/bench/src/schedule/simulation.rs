@@ -23,10 +23,7 @@ const PATIENCE_MS: u64 = 3_600_000;
 const ACCEPT_MS: u64 = 2_000;
 /// The coefficient of variation of the handle time.
 const HANDLE_SPREAD: f64 = 0.8;
-const LATENCY: CellLatency = CellLatency {
-    round_trip_ms: 150,
-    commit_ms: 150,
-};
+const LATENCY: CellLatency = CellLatency { round_trip_ms: 150, commit_ms: 150 };
 
 /// The share of a queue's customers who were answered in time, for each 24 hours from its opening.
 #[derive(Debug, Serialize)]
@@ -99,15 +96,10 @@ fn workload(week: &Week, shifts: &[Shift], seed: u64) -> anyhow::Result<Workload
         };
         for period in shift.duty_periods() {
             let is_last = period.end == shift.end_wall_ms;
-            let after = if is_last {
-                DutyStatus::LogOut
-            } else {
-                DutyStatus::NotReadyAfterWork
-            };
-            workload.duty_changes.extend([
-                change(period.start, DutyStatus::Ready),
-                change(period.end, after),
-            ]);
+            let after = if is_last { DutyStatus::LogOut } else { DutyStatus::NotReadyAfterWork };
+            workload
+                .duty_changes
+                .extend([change(period.start, DutyStatus::Ready), change(period.end, after)]);
         }
     }
     workload.customers.sort_by_key(|customer| customer.at_ms);
@@ -123,10 +115,7 @@ fn add_customers(
     random: &Random,
 ) {
     let handle_ms = HANDLE_S * 1_000.0 - ACCEPT_MS as f64;
-    for (interval, per_hour) in (0_u64..)
-        .zip(&stream.per_hour)
-        .filter(|(_, rate)| **rate > 0.0)
-    {
+    for (interval, per_hour) in (0_u64..).zip(&stream.per_hour).filter(|(_, rate)| **rate > 0.0) {
         let gap_ms = || exponential_ms(random, 3_600_000.0 / per_hour) as u64;
         let mut offset_ms = gap_ms();
         while offset_ms < INTERVAL_MS {
@@ -165,17 +154,10 @@ fn routing_toml(problem: &Problem) -> Result<String, std::fmt::Error> {
             "[queue.{language}]\nlanguages = {{ {language} = 3 }}\n[queue.{language}.timers]"
         )?;
         writeln!(text, "first_reply_warn = '6d'\nfirst_reply_reclaim = '7d'")?;
-        writeln!(
-            text,
-            "customer_idle_warning = '6d'\ncustomer_idle_hold = '7d'"
-        )?;
+        writeln!(text, "customer_idle_warning = '6d'\ncustomer_idle_hold = '7d'")?;
     }
     for agent in &problem.agents {
-        let (name, site, local) = (
-            &agent.name,
-            &agent.site,
-            &problem.queues[agent.queues[0]].name,
-        );
+        let (name, site, local) = (&agent.name, &agent.site, &problem.queues[agent.queues[0]].name);
         writeln!(text, "[agent.{name}]\nname = '{name}'\nsite = '{site}'")?;
         writeln!(text, "languages = {{ {local} = 5, {ENGLISH} = 5 }}")?;
     }

@@ -31,11 +31,7 @@ pub async fn run(soak: Arc<Soak>, channel: AuthChannel, index: usize, capacity: 
     loop {
         // Each conversation can queue an acknowledgment, an accept, a reply and a wrap-up.
         let (requests, queue) = mpsc::channel(4 * capacity + 16);
-        let mut session = SoakAgent {
-            soak: &soak,
-            requests,
-            slots: BTreeMap::new(),
-        };
+        let mut session = SoakAgent { soak: &soak, requests, slots: BTreeMap::new() };
         let permit = soak.connecting.acquire().await;
         let signed_in = timeout(CALL_TIMEOUT, session.sign_in(&mut stub, index, queue)).await;
         drop(permit);
@@ -79,10 +75,7 @@ impl SoakAgent<'_> {
         index: usize,
         queue: mpsc::Receiver<api::AgentSessionRequest>,
     ) -> Result<(Responses, u64), Failure> {
-        let status = Some(api::AgentStatus {
-            ready: true,
-            ..Default::default()
-        });
+        let status = Some(api::AgentStatus { ready: true, ..Default::default() });
         self.send(Request::Hello(api::LogInRequest {
             agent: routing_config::agent_id(index),
             request_id: self.soak.request_id(),

@@ -143,21 +143,14 @@ async fn attach(
     cursor: u64,
 ) -> Result<AttachedStream, Failure> {
     let (requests, queue) = mpsc::channel(REQUEST_CHANNEL_CAPACITY);
-    let start = api::ConversationStreamStart {
-        conversation_id,
-        cursor,
-        ..Default::default()
-    };
+    let start = api::ConversationStreamStart { conversation_id, cursor, ..Default::default() };
     let request = Some(stream_conversation_request::Request::Start(start));
     let start = api::StreamConversationRequest { request };
     requests.try_send(start).ok();
     let response = stub.stream_conversation(ReceiverStream::new(queue)).await?;
     let mut responses = response.into_inner();
     match responses.message().await?.and_then(|first| first.response) {
-        Some(Response::Welcome(_)) => Ok(AttachedStream {
-            requests,
-            responses,
-        }),
+        Some(Response::Welcome(_)) => Ok(AttachedStream { requests, responses }),
         Some(Response::Ended(ended)) => Err(Failure::ended(Some(&ended))),
         _ => Err(Failure::ended(None)),
     }
@@ -172,10 +165,8 @@ async fn read(
     progress: &mut Progress,
 ) -> Result<(), Failure> {
     let (stay, mut leave) = oneshot::channel();
-    soak.state().slots[slot].stream = Some(CustomerStream {
-        requests: stream.requests.clone(),
-        _stay: stay,
-    });
+    soak.state().slots[slot].stream =
+        Some(CustomerStream { requests: stream.requests.clone(), _stay: stay });
     loop {
         let next = tokio::select! {
             biased;

@@ -37,10 +37,7 @@ pub async fn enable_bots(cluster: &LocalCluster) -> anyhow::Result<()> {
     for site in 0..SITES.len() {
         let request = bots::v1::SetBotRequest {
             account: routing_config::account(site, true),
-            bot: Some(bots::v1::Bot {
-                enabled: true,
-                ..Default::default()
-            }),
+            bot: Some(bots::v1::Bot { enabled: true, ..Default::default() }),
             ..Default::default()
         };
         client.call(request).await.context("enabling a bot")?;
@@ -87,10 +84,7 @@ async fn write_tickets(soak: &Soak, client: Client) {
 }
 
 async fn write_ticket(soak: &Soak, client: &Client, number: usize) -> Result<(), CallError> {
-    let comment = |text: &str| NewComment {
-        text: text.to_owned(),
-        ..Default::default()
-    };
+    let comment = |text: &str| NewComment { text: text.to_owned(), ..Default::default() };
     let create = CreateTicketRequest {
         account: routing_config::account(number, false),
         customer: format!("requester-{number}"),

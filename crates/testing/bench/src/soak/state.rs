@@ -106,11 +106,7 @@ impl From<tonic::Status> for Failure {
 
 impl From<Elapsed> for Failure {
     fn from(elapsed: Elapsed) -> Self {
-        Self {
-            reason: "TIMED_OUT",
-            message: elapsed.to_string(),
-            is_retryable: true,
-        }
+        Self { reason: "TIMED_OUT", message: elapsed.to_string(), is_retryable: true }
     }
 }
 
@@ -163,10 +159,7 @@ impl Soak {
             overall: LatencyHistogram::default(),
             this_minute: LatencyHistogram::default(),
         };
-        Self {
-            state: Mutex::new(state),
-            connecting: Semaphore::new(CONNECTING_MAX),
-        }
+        Self { state: Mutex::new(state), connecting: Semaphore::new(CONNECTING_MAX) }
     }
 
     /// Locks the state.
@@ -183,9 +176,7 @@ impl Soak {
 
     /// Counts a failure, and prints it if it is the first of its kind.
     pub fn count_failure(&self, action: &str, failure: impl Into<Failure>) {
-        let Failure {
-            reason, message, ..
-        } = failure.into();
+        let Failure { reason, message, .. } = failure.into();
         let mut state = self.state();
         let count = state.errors.entry(format!("{action}: {reason}"));
         let count = count.or_default();
@@ -364,11 +355,7 @@ impl SoakState {
 
 /// Builds the request that sends a message on a customer's stream.
 pub fn customer_message(request_id: String, text: String) -> api::StreamConversationRequest {
-    let send = api::SendRequest {
-        request_id,
-        text,
-        ..Default::default()
-    };
+    let send = api::SendRequest { request_id, text, ..Default::default() };
     let request = Some(stream_conversation_request::Request::Send(send));
     api::StreamConversationRequest { request }
 }

@@ -46,10 +46,7 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
     };
     call(&admin, create("first")).await.unwrap();
     observed.expect_refusal(R::AlreadyExists, call(&admin, create("second")).await);
-    let revoke = RevokeApiKeyRequest {
-        request_id: "third".to_owned(),
-        name: "unknown".to_owned(),
-    };
+    let revoke = RevokeApiKeyRequest { request_id: "third".to_owned(), name: "unknown".to_owned() };
     observed.expect_refusal(R::NotFound, call(&admin, revoke).await);
     dev.shutdown().await;
     observed

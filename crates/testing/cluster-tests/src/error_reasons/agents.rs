@@ -27,10 +27,8 @@ type Answer<T> = Result<Response<T>, Status>;
 pub(super) async fn trigger_reasons() -> ObservedReasons {
     let (env, dev) = formed(62).await;
     let client = client_of(&env, &dev.api_addresses());
-    let (mut node, mut observed) = (
-        Stubs::at(&env, &dev.nodes()[1]).await,
-        ObservedReasons::default(),
-    );
+    let (mut node, mut observed) =
+        (Stubs::at(&env, &dev.nodes()[1]).await, ObservedReasons::default());
     let (id, mut ben) = ineligible_agents(&client, &mut node, &mut observed).await;
     let mut ana = seat(&client, "ana", true).await;
     let epoch = offer_refusals(&mut node, &mut observed, (&mut ana, &ben), &id).await;
@@ -62,11 +60,7 @@ async fn seat(client: &Client, agent: &'static str, ready: bool) -> SignedInAgen
         match event(&mut agent_session).await {
             AgentSessionEvent::Resumed { session: now, .. } => session = now,
             AgentSessionEvent::Ready => {
-                return SignedInAgent {
-                    agent_session,
-                    agent,
-                    session,
-                };
+                return SignedInAgent { agent_session, agent, session };
             }
             _ => {}
         }
@@ -75,9 +69,7 @@ async fn seat(client: &Client, agent: &'static str, ready: bool) -> SignedInAgen
 
 async fn event(session: &mut AgentSession) -> AgentSessionEvent {
     let event = timeout(WAIT, session.next()).await;
-    event
-        .expect("an event arrives in time")
-        .expect("the session stays open")
+    event.expect("an event arrives in time").expect("the session stays open")
 }
 
 async fn offer(seat: &mut SignedInAgent) -> Offer {
@@ -90,10 +82,7 @@ async fn offer(seat: &mut SignedInAgent) -> Offer {
 
 async fn ready(seat: &SignedInAgent, ready: bool) {
     let reason = String::new();
-    seat.agent_session
-        .set_status(AgentStatus { ready, reason })
-        .await
-        .unwrap();
+    seat.agent_session.set_status(AgentStatus { ready, reason }).await.unwrap();
 }
 
 async fn log_in(node: &mut Stubs, agent: &str) -> Answer<LogInResponse> {
@@ -101,10 +90,7 @@ async fn log_in(node: &mut Stubs, agent: &str) -> Answer<LogInResponse> {
         agent: agent.to_owned(),
         request_id: node.id(),
         device_id: "phone".to_owned(),
-        status: Some(AgentStatus {
-            ready: true,
-            reason: String::new(),
-        }),
+        status: Some(AgentStatus { ready: true, reason: String::new() }),
         ..LogInRequest::default()
     };
     node.agents.log_in(request).await
@@ -189,10 +175,7 @@ async fn offer_refusals(
     assert_eq!(again, taken, "a retry returns the original response");
     let twice = accept(node, ana, &offer);
     let metadata = observed.expect_refusal(R::OfferEnded, accepted(node, twice).await);
-    assert_eq!(
-        (&*metadata["outcome"], &*metadata["by"]),
-        ("accepted", "ana")
-    );
+    assert_eq!((&*metadata["outcome"], &*metadata["by"]), ("accepted", "ana"));
     taken.owner_epoch
 }
 
@@ -235,11 +218,8 @@ async fn expired_offer(node: &mut Stubs, observed: &mut ObservedReasons, ana: &m
     let metadata = observed.expect_refusal(R::OfferEnded, accepted(node, late).await);
     assert_eq!(metadata["outcome"], "expired");
     assert_ne!(metadata["lateMs"], "0");
-    let close = CloseRequest {
-        conversation_id: id,
-        request_id: node.id(),
-        ..CloseRequest::default()
-    };
+    let close =
+        CloseRequest { conversation_id: id, request_id: node.id(), ..CloseRequest::default() };
     node.customers.close(close).await.unwrap();
 }
 

@@ -30,10 +30,7 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
     // Disable the customer rate limit.
     let routing_config =
         ROUTING_CONFIG.replace("customer_commands_max = 40", "customer_commands_max = 0");
-    let options = DevOptions {
-        routing_config: Some(routing_config),
-        ..slow_heartbeat_options()
-    };
+    let options = DevOptions { routing_config: Some(routing_config), ..slow_heartbeat_options() };
     let dev = formed_with(&env, options).await;
     let mut observed = ObservedReasons::default();
     let mut node = Stubs::at(&env, &dev.nodes()[0]).await;
@@ -54,10 +51,7 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
     observed.expect_refusal(R::ArchiveUnreachable, read(&mut node, &id).await);
 
     fill_archive_backlog(&mut node, &mut observed).await;
-    let request = OpenRequest {
-        request_id: node.id(),
-        ..opening("eve")
-    };
+    let request = OpenRequest { request_id: node.id(), ..opening("eve") };
     let metadata =
         observed.expect_refusal(R::ArchiveBacklogFull, node.customers.open(request).await);
     assert_ne!(metadata["waiting"], "0");
@@ -87,10 +81,8 @@ async fn read(
     node: &mut Stubs,
     id: &str,
 ) -> Result<tonic::Response<proto_api::v1::GetTranscriptResponse>, tonic::Status> {
-    let request = GetTranscriptRequest {
-        conversation_id: id.to_owned(),
-        ..GetTranscriptRequest::default()
-    };
+    let request =
+        GetTranscriptRequest { conversation_id: id.to_owned(), ..GetTranscriptRequest::default() };
     node.customers.get_transcript(request).await
 }
 

@@ -18,10 +18,7 @@ use crate::stubs::{Stubs, opening};
 
 pub(super) async fn trigger_reasons() -> ObservedReasons {
     let env = memory::env(65);
-    let options = DevOptions {
-        port: 0,
-        ..DevOptions::default()
-    };
+    let options = DevOptions { port: 0, ..DevOptions::default() };
     let config = config(&options, 0);
     let sample = InitOptions {
         routing_config: Some(codec::routing_toml::SAMPLE.to_owned()),
@@ -31,10 +28,7 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
     let node = run(config, env.clone()).await.unwrap();
     let mut observed = ObservedReasons::default();
     let mut stubs = Stubs::at(&env, &node).await;
-    let request = OpenRequest {
-        request_id: stubs.id(),
-        ..opening("ann")
-    };
+    let request = OpenRequest { request_id: stubs.id(), ..opening("ann") };
     observed.expect_refusal(R::ClusterForming, stubs.customers.open(request).await);
 
     let peer = node.addresses().peer.to_string();
@@ -52,31 +46,16 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
         machine_version: types::version::NEWEST_VERSION.0,
         ..JoinRequest::default()
     };
-    let other = JoinRequest {
-        cluster_id: "another".to_owned(),
-        ..joining.clone()
-    };
+    let other = JoinRequest { cluster_id: "another".to_owned(), ..joining.clone() };
     observed.expect_refusal(R::WrongCluster, nodes.join(other).await);
-    let forged = JoinRequest {
-        token: "forged".to_owned(),
-        ..joining.clone()
-    };
+    let forged = JoinRequest { token: "forged".to_owned(), ..joining.clone() };
     observed.expect_refusal(R::JoinTokenInvalid, nodes.join(forged).await);
-    let named = JoinRequest {
-        node: node.identity().node_name.clone(),
-        ..joining.clone()
-    };
+    let named = JoinRequest { node: node.identity().node_name.clone(), ..joining.clone() };
     let metadata = observed.expect_refusal(R::NodeNameTaken, nodes.join(named).await);
     assert_eq!((&*metadata["name"], &*metadata["node"]), ("sha-n1", "1"));
-    let slow = JoinRequest {
-        profile: "global".to_owned(),
-        ..joining.clone()
-    };
+    let slow = JoinRequest { profile: "global".to_owned(), ..joining.clone() };
     let metadata = observed.expect_refusal(R::ProfileMismatch, nodes.join(slow).await);
-    assert_eq!(
-        (&*metadata["cluster"], &*metadata["node"]),
-        ("lan", "global")
-    );
+    assert_eq!((&*metadata["cluster"], &*metadata["node"]), ("lan", "global"));
     nodes.join(joining).await.unwrap();
     node.kill().await;
     observed

@@ -15,10 +15,8 @@ const BURST_MESSAGES: usize = 64;
 
 pub(super) async fn trigger_reasons() -> ObservedReasons {
     let (env, dev) = formed(61).await;
-    let (mut node, mut observed) = (
-        Stubs::at(&env, &dev.nodes()[0]).await,
-        ObservedReasons::default(),
-    );
+    let (mut node, mut observed) =
+        (Stubs::at(&env, &dev.nodes()[0]).await, ObservedReasons::default());
     message_refusals(&mut node, &mut observed).await;
     name_refusals(&mut node, &mut observed).await;
     id_refusals(&mut node, &mut observed).await;
@@ -65,10 +63,7 @@ async fn message_refusals(node: &mut Stubs, observed: &mut ObservedReasons) {
     send(node, &id, &long[1..]).await.unwrap();
     let frame = "x".repeat(requests::limits::RECEIVE_BYTES_MAX);
     let metadata = observed.expect_refusal(R::MessageTooLarge, send(node, &id, &frame).await);
-    assert_eq!(
-        metadata["limitBytes"], "1048576",
-        "the message is rejected before decoding"
-    );
+    assert_eq!(metadata["limitBytes"], "1048576", "the message is rejected before decoding");
     let raw = RawClient(node.channel.clone());
     let path = "/antiphon.api.v1.ConversationService/Send";
     // An invalid field number and wire type.
@@ -87,15 +82,9 @@ async fn name_refusals(node: &mut Stubs, observed: &mut ObservedReasons) {
     };
     let request = to("nowhere", node.id());
     observed.expect_refusal(R::QueueNotFound, node.customers.open(request).await);
-    let request = OpenRequest {
-        account: "nowhere".to_owned(),
-        ..to("", node.id())
-    };
+    let request = OpenRequest { account: "nowhere".to_owned(), ..to("", node.id()) };
     observed.expect_refusal(R::AccountNotFound, node.customers.open(request).await);
-    let unnamed = OpenRequest {
-        customer: String::new(),
-        ..to("", node.id())
-    };
+    let unnamed = OpenRequest { customer: String::new(), ..to("", node.id()) };
     let metadata = observed.expect_refusal(R::FieldInvalid, node.customers.open(unnamed).await);
     assert_eq!(metadata["field"], "customer");
     node.open_in_queue("first", "narrow").await;
@@ -115,10 +104,7 @@ async fn id_refusals(node: &mut Stubs, observed: &mut ObservedReasons) {
     let sent = node.customers.send(first.clone()).await.unwrap();
     let again = node.customers.send(first.clone()).await.unwrap();
     assert_eq!(again.into_inner().sequence, sent.into_inner().sequence);
-    let other = SendRequest {
-        text: "zwei".to_owned(),
-        ..first
-    };
+    let other = SendRequest { text: "zwei".to_owned(), ..first };
     observed.expect_refusal(R::RequestIdReused, node.customers.send(other).await);
     // An unknown conversation in an existing cell, in a nonexistent cell, and in the control group.
     for unknown in ["c1-999999999", "c77-5", "c0-5"] {

@@ -22,10 +22,8 @@ pub(super) async fn trigger_reasons() -> ObservedReasons {
         text: "\u{2620} decide".to_owned(),
         ..SendRequest::default()
     };
-    let metadata = observed.expect_refusal(
-        R::StateMachineFault,
-        node.customers.send(triggers_defect).await,
-    );
+    let metadata =
+        observed.expect_refusal(R::StateMachineFault, node.customers.send(triggers_defect).await);
     assert_eq!(metadata["conversation"], id);
 
     inject(&dev, InjectedState::NoBuckets);
@@ -47,9 +45,6 @@ fn inject(dev: &DevCluster, injected: InjectedState) {
 }
 
 async fn open(node: &mut Stubs) -> Result<Response<OpenResponse>, Status> {
-    let request = OpenRequest {
-        request_id: node.id(),
-        ..opening("bob")
-    };
+    let request = OpenRequest { request_id: node.id(), ..opening("bob") };
     node.customers.open(request).await
 }

@@ -54,13 +54,7 @@ async fn lone_survivor(seed: u64, after_leader: usize) -> LoneSurvivor {
     for other in [(at + 1) % 3, (at + 2) % 3] {
         dev.nodes()[other].kill().await;
     }
-    LoneSurvivor {
-        dev,
-        at,
-        node,
-        id,
-        spooling_id,
-    }
+    LoneSurvivor { dev, at, node, id, spooling_id }
 }
 
 impl LoneSurvivor {

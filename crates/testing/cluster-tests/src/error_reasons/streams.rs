@@ -35,10 +35,7 @@ async fn first(
     channel: &AuthChannel,
     first: stream_conversation_request::Request,
 ) -> Result<Option<stream_conversation_response::Response>, Status> {
-    ConversationStream::open(channel.clone(), first)
-        .await?
-        .next()
-        .await
+    ConversationStream::open(channel.clone(), first).await?.next().await
 }
 
 fn begin(id: &str, cursor: u64) -> stream_conversation_request::Request {
@@ -74,9 +71,7 @@ async fn message_refusals(node: &Stubs, observed: &mut ObservedReasons, id: &str
     let up = stream.up.clone();
     let push = async |request| {
         let request = Some(request);
-        up.send(StreamConversationRequest { request })
-            .await
-            .unwrap();
+        up.send(StreamConversationRequest { request }).await.unwrap();
     };
     push(send(id, "")).await;
     push(send(id, "heard")).await;
@@ -108,17 +103,10 @@ async fn stream_limit(node: &Stubs, observed: &mut ObservedReasons, id: &str) {
     for _ in 0..STREAMS_MAX {
         let stream = ConversationStream::begin(node.channel.clone(), id, 0).await;
         let mut stream = stream.unwrap();
-        stream
-            .next()
-            .await
-            .unwrap()
-            .expect("the welcome message arrives");
+        stream.next().await.unwrap().expect("the welcome message arrives");
         held.push(stream);
     }
-    observed.expect_refusal(
-        R::ResourceExhausted,
-        first(&node.channel, begin(id, 0)).await,
-    );
+    observed.expect_refusal(R::ResourceExhausted, first(&node.channel, begin(id, 0)).await);
 }
 
 /// Drains the leader. Its open streams end with a reason, and new streams are refused.
@@ -128,19 +116,11 @@ async fn drain(env: &Env, dev: &DevCluster, observed: &mut ObservedReasons, id: 
     let node = Stubs::at(env, draining).await;
     let stream = ConversationStream::begin(node.channel.clone(), id, 0).await;
     let mut stream = stream.unwrap();
-    stream
-        .next()
-        .await
-        .unwrap()
-        .expect("the welcome message arrives");
+    stream.next().await.unwrap().expect("the welcome message arrives");
     let (_, refused) = tokio::join!(draining.shutdown(), first(&node.channel, begin(id, 0)));
     observed.expect_refusal(R::NodeDraining, refused);
     loop {
-        let response = stream
-            .next()
-            .await
-            .unwrap()
-            .expect("the stream ends with a reason");
+        let response = stream.next().await.unwrap().expect("the stream ends with a reason");
         if let stream_conversation_response::Response::Ended(ended) = response {
             observed.expect_stream_end(R::NodeDraining, &ended);
             assert!(ended.cursor > 0 && !ended.endpoints.is_empty(), "{ended:?}");

@@ -13,10 +13,8 @@ use crate::stubs::{Stubs, opening};
 
 pub(super) async fn trigger_reasons() -> ObservedReasons {
     let (env, dev) = formed(63).await;
-    let (mut node, mut observed) = (
-        Stubs::at(&env, &dev.nodes()[0]).await,
-        ObservedReasons::default(),
-    );
+    let (mut node, mut observed) =
+        (Stubs::at(&env, &dev.nodes()[0]).await, ObservedReasons::default());
     queues(&mut node, &mut observed).await;
     version_refusals(&mut node, &mut observed).await;
     nodes(&mut node, &mut observed, &dev).await;
@@ -38,48 +36,29 @@ async fn queues(node: &mut Stubs, observed: &mut ObservedReasons) {
         reason: "on again".to_owned(),
     };
     let request = resume(node.id());
-    let metadata = observed.expect_refusal(
-        R::QueueNotPaused,
-        node.supervisor.resume_queue(request).await,
-    );
+    let metadata =
+        observed.expect_refusal(R::QueueNotPaused, node.supervisor.resume_queue(request).await);
     assert_eq!(metadata["byRoutingConfig"], "false");
     let request = pause(node.id(), "mia");
     node.supervisor.pause_queue(request).await.unwrap();
     let request = pause(node.id(), "lin");
     let metadata =
         observed.expect_refusal(R::QueuePaused, node.supervisor.pause_queue(request).await);
-    assert_eq!(
-        (&*metadata["by"], &*metadata["why"]),
-        ("system:recovery", "maintenance")
-    );
-    let request = OpenRequest {
-        request_id: node.id(),
-        ..opening("ann")
-    };
+    assert_eq!((&*metadata["by"], &*metadata["why"]), ("system:recovery", "maintenance"));
+    let request = OpenRequest { request_id: node.id(), ..opening("ann") };
     observed.expect_refusal(R::QueuePaused, node.customers.open(request).await);
     let request = resume(node.id());
     node.supervisor.resume_queue(request).await.unwrap();
     node.open_conversation("ann").await;
-    let request = OpenRequest {
-        request_id: node.id(),
-        queue: "relic".to_owned(),
-        ..opening("bea")
-    };
+    let request =
+        OpenRequest { request_id: node.id(), queue: "relic".to_owned(), ..opening("bea") };
     let metadata = observed.expect_refusal(R::QueueClosed, node.customers.open(request).await);
-    assert_eq!(
-        (&*metadata["opensWallMs"], &*metadata["customerText"]),
-        ("0", "We open again: -")
-    );
+    assert_eq!((&*metadata["opensWallMs"], &*metadata["customerText"]), ("0", "We open again: -"));
 }
 
 async fn version_refusals(node: &mut Stubs, observed: &mut ObservedReasons) {
     let request = GetRoutingConfigRequest::default();
-    let active = node
-        .cluster
-        .get_routing_config(request)
-        .await
-        .unwrap()
-        .into_inner();
+    let active = node.cluster.get_routing_config(request).await.unwrap().into_inner();
     let apply = ApplyRoutingConfigRequest {
         request_id: node.id(),
         toml: active.toml,
@@ -91,22 +70,14 @@ async fn version_refusals(node: &mut Stubs, observed: &mut ObservedReasons) {
         node.cluster.apply_routing_config(apply).await,
     );
     assert_eq!(metadata["version"], active.version.to_string());
-    let apply = ApplyLayoutRequest {
-        request_id: node.id(),
-        version: 3,
-        requested_by: "op".to_owned(),
-    };
+    let apply =
+        ApplyLayoutRequest { request_id: node.id(), version: 3, requested_by: "op".to_owned() };
     let applied = node.cluster.apply_layout(apply).await;
-    assert_eq!(
-        observed.expect_refusal(R::LayoutVersionStale, applied)["version"],
-        "0"
-    );
+    assert_eq!(observed.expect_refusal(R::LayoutVersionStale, applied)["version"], "0");
 }
 
 async fn nodes(node: &mut Stubs, observed: &mut ObservedReasons, dev: &DevCluster) {
-    let of = |node: &str| GetLogLevelRequest {
-        node: node.to_owned(),
-    };
+    let of = |node: &str| GetLogLevelRequest { node: node.to_owned() };
     let answer = node.cluster.get_log_level(of("nowhere")).await;
     let metadata = observed.expect_refusal(R::NodeNotFound, answer);
     assert_eq!(metadata["node"], "nowhere");
@@ -130,8 +101,5 @@ async fn nodes(node: &mut Stubs, observed: &mut ObservedReasons, dev: &DevCluste
     };
     let answer = node.cluster.start_drill(withdraw).await;
     let metadata = observed.expect_refusal(R::ClusterDegraded, answer);
-    assert!(
-        metadata["problem"].contains("is unreachable"),
-        "{metadata:?}"
-    );
+    assert!(metadata["problem"].contains("is unreachable"), "{metadata:?}");
 }

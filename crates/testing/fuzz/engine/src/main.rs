@@ -30,9 +30,7 @@ fn argument(name: &str) -> Option<String> {
 fn begin() {
     let name = argument("--target=").unwrap_or_default();
     let Some(target) = fuzz::target(&name) else {
-        fuzz::TARGETS
-            .iter()
-            .for_each(|target| println!("{}", target.name));
+        fuzz::TARGETS.iter().for_each(|target| println!("{}", target.name));
         exit(i32::from(!name.is_empty()));
     };
     let into = argument("--into=");
@@ -58,10 +56,7 @@ fn fill(target: &Target, folder: &Path) -> std::io::Result<()> {
     let corpus = std::fs::read(corpus.join(format!("{}.pack", target.name))).unwrap_or_default();
     let seeds = (target.seeds)().into_iter();
     std::fs::create_dir_all(folder)?;
-    for (number, input) in seeds
-        .chain(pack::unpack(&corpus).unwrap_or_default())
-        .enumerate()
-    {
+    for (number, input) in seeds.chain(pack::unpack(&corpus).unwrap_or_default()).enumerate() {
         std::fs::write(folder.join(format!("kept-{number}")), input)?;
     }
     Ok(())

@@ -59,11 +59,7 @@ pub enum Completeness {
 /// Checks every conversation, agent session and queue pause in a history.
 pub fn check_history(calls: &[Call], completeness: Completeness) -> HistoryReport {
     let (agents, violations) = supervisor_view::check(calls);
-    let mut report = HistoryReport {
-        agents,
-        violations,
-        ..HistoryReport::default()
-    };
+    let mut report = HistoryReport { agents, violations, ..HistoryReport::default() };
     let sequences = match SequenceIndex::build(calls) {
         Ok(sequences) => sequences,
         Err(violation) => {
@@ -142,11 +138,7 @@ where
         ),
         Verdict::NotLinearizable => {
             let needed = minimize_violation(object, &timed, STATES_MAX, weaken);
-            let detail = format!(
-                "{} of {} calls cannot be linearized",
-                needed.len(),
-                calls.len()
-            );
+            let detail = format!("{} of {} calls cannot be linearized", needed.len(), calls.len());
             let mut violation = ViolationReport::new("linearizability", subject, detail);
             let shown = needed.iter().take(SHOWN_MAX);
             violation.context = shown.map(|at| format_call(calls[*at].0)).collect();
@@ -172,9 +164,7 @@ fn concurrent_calls(calls: &[(&Call, TimedOp<ConversationOp>)]) -> usize {
 /// Formats a call as one line of a violation report.
 pub(super) fn format_call(call: &Call) -> String {
     let at = |ns: u64| format!("{:.3}", ns as f64 / 1e9);
-    let returned = call
-        .return_ns
-        .map_or_else(|| "never".to_owned(), |ns| format!("{} s", at(ns)));
+    let returned = call.return_ns.map_or_else(|| "never".to_owned(), |ns| format!("{} s", at(ns)));
     format!(
         "{:>10} s to {returned}: {} {} {} {:?} {}",
         at(call.call_ns),
@@ -189,10 +179,8 @@ pub(super) fn format_call(call: &Call) -> String {
 /// Strips the response from a call, to test whether a violation depends on it. A send may then take
 /// effect at any later time, and any other call is dropped.
 fn weaken(call: &TimedOp<ConversationOp>) -> Option<TimedOp<ConversationOp>> {
-    matches!(call.op, ConversationOp::Store { .. }).then(|| TimedOp {
-        returned: None,
-        ..call.clone()
-    })
+    matches!(call.op, ConversationOp::Store { .. })
+        .then(|| TimedOp { returned: None, ..call.clone() })
 }
 
 /// An operation on a conversation, including its response.
@@ -200,19 +188,10 @@ fn weaken(call: &TimedOp<ConversationOp>) -> Option<TimedOp<ConversationOp>> {
 enum ConversationOp {
     /// A message was stored at `sequence` as message number `rank`, counting from 0. If an agent
     /// sent it, `epoch` is the owner epoch (the conversation's fencing token) that they used.
-    Store {
-        rank: usize,
-        sequence: u64,
-        epoch: Option<u64>,
-    },
+    Store { rank: usize, sequence: u64, epoch: Option<u64> },
     /// A read returned `stored` messages and items up to `last`, optionally with the ended flag and
     /// the owner epoch (the conversation's fencing token).
-    Read {
-        stored: usize,
-        last: u64,
-        ended: Option<bool>,
-        epoch: Option<u64>,
-    },
+    Read { stored: usize, last: u64, ended: Option<bool>, epoch: Option<u64> },
     /// An agent accepted the conversation, which started this owner epoch (a fencing token that
     /// increases whenever the conversation changes hands).
     Accept { epoch: u64 },
@@ -261,30 +240,18 @@ impl SequentialModel for ConversationModel {
     type State = ConversationModelState;
 
     fn initial_state(&self) -> ConversationModelState {
-        ConversationModelState {
-            stored: 0,
-            last: 0,
-            epoch: 0,
-            end: EndState::Open,
-        }
+        ConversationModelState { stored: 0, last: 0, epoch: 0, end: EndState::Open }
     }
 
     fn step(&self, state: &Self::State, op: &ConversationOp) -> Option<Self::State> {
         let open = state.end == EndState::Open;
         let is_current = |epoch: u64| epoch >= state.epoch;
-        let at_epoch = |epoch| Self::State {
-            epoch,
-            ..state.clone()
-        };
+        let at_epoch = |epoch| Self::State { epoch, ..state.clone() };
         match *op {
             // A retry with the same request ID gets the original response, whatever has happened
             // since.
             ConversationOp::Store { rank, .. } if rank < state.stored => Some(state.clone()),
-            ConversationOp::Store {
-                rank,
-                sequence,
-                epoch,
-            } => {
+            ConversationOp::Store { rank, sequence, epoch } => {
                 let fits = open && rank == state.stored && sequence > state.last;
                 (fits && epoch.is_none_or(is_current)).then(|| Self::State {
                     stored: rank + 1,
@@ -293,12 +260,7 @@ impl SequentialModel for ConversationModel {
                     end: EndState::Open,
                 })
             }
-            ConversationOp::Read {
-                stored,
-                last,
-                ended,
-                epoch,
-            } => {
+            ConversationOp::Read { stored, last, ended, epoch } => {
                 let end = end_as_read(state, last, ended)?;
                 (stored == state.stored && epoch.is_none_or(is_current)).then(|| Self::State {
                     stored,
@@ -380,9 +342,7 @@ impl<'h> SequenceIndex<'h> {
     fn build(calls: &'h [Call]) -> Result<Self, ViolationReport> {
         let mut sequences = Self::default();
         for call in calls.iter().filter(|call| call.outcome == Outcome::Ok) {
-            let at = call.value["sequence"]
-                .as_u64()
-                .filter(|sequence| *sequence > 0);
+            let at = call.value["sequence"].as_u64().filter(|sequence| *sequence > 0);
             if let (Some(id), Some(sequence)) = (message_id(call), at) {
                 sequences.insert(&call.conversation, sequence, id)?;
             }
@@ -408,11 +368,7 @@ impl<'h> SequenceIndex<'h> {
             let detail = format!(
                 "message {id} appears at sequence {sequence} and also at sequence {at} of conversation {other}"
             );
-            return Err(ViolationReport::new(
-                idempotent_requests::RULE,
-                subject(),
-                detail,
-            ));
+            return Err(ViolationReport::new(idempotent_requests::RULE, subject(), detail));
         }
         let there = self.by_sequence.entry(conversation).or_default();
         let first = there.entry(sequence).or_insert(id);
@@ -420,11 +376,7 @@ impl<'h> SequenceIndex<'h> {
             let detail = format!(
                 "message {id} appears at sequence {sequence}, where message {first} was seen earlier"
             );
-            return Err(ViolationReport::new(
-                same_transcripts::RULE,
-                subject(),
-                detail,
-            ));
+            return Err(ViolationReport::new(same_transcripts::RULE, subject(), detail));
         }
         Ok(())
     }
@@ -449,11 +401,7 @@ impl<'h> SequenceIndex<'h> {
                 Outcome::Ok | Outcome::Refused => call.return_ns,
             };
             let called = call.call_ns;
-            let timed = TimedOp {
-                op,
-                called,
-                returned,
-            };
+            let timed = TimedOp { op, called, returned };
             Ok(Some((conversation, timed)))
         };
         let reason = call.value["reason"].as_str();
@@ -477,21 +425,11 @@ impl<'h> SequenceIndex<'h> {
             (Some((conversation, sequence)), _) => {
                 let (rank, sequence) = (self.rank(conversation, *sequence), *sequence);
                 let epoch = call.args["epoch"].as_u64();
-                return timed(
-                    *conversation,
-                    ConversationOp::Store {
-                        rank,
-                        sequence,
-                        epoch,
-                    },
-                );
+                return timed(*conversation, ConversationOp::Store { rank, sequence, epoch });
             }
             (None, _) => {}
         }
-        match self
-            .to_non_message_op(call)
-            .filter(|_| !call.conversation.is_empty())
-        {
+        match self.to_non_message_op(call).filter(|_| !call.conversation.is_empty()) {
             Some(op) => timed(&call.conversation, op),
             None => Ok(None),
         }
@@ -516,17 +454,15 @@ impl<'h> SequenceIndex<'h> {
                     epoch: call.value["epoch"].as_u64(),
                 })
             }
-            ("accept", Outcome::Ok) => Some(ConversationOp::Accept {
-                epoch: call.value["epoch"].as_u64()?,
-            }),
-            ("hold" | "resume", Outcome::Ok) => Some(ConversationOp::AgentAction {
-                epoch: epoch?,
-                transfers: false,
-            }),
-            ("transfer", Outcome::Ok) => Some(ConversationOp::AgentAction {
-                epoch: epoch?,
-                transfers: true,
-            }),
+            ("accept", Outcome::Ok) => {
+                Some(ConversationOp::Accept { epoch: call.value["epoch"].as_u64()? })
+            }
+            ("hold" | "resume", Outcome::Ok) => {
+                Some(ConversationOp::AgentAction { epoch: epoch?, transfers: false })
+            }
+            ("transfer", Outcome::Ok) => {
+                Some(ConversationOp::AgentAction { epoch: epoch?, transfers: true })
+            }
             ("close" | "end", Outcome::Ok) => Some(ConversationOp::End { epoch }),
             _ => None,
         }
@@ -538,14 +474,9 @@ impl<'h> SequenceIndex<'h> {
         id: &str,
         calls: &[(&Call, TimedOp<ConversationOp>)],
     ) -> Option<ViolationReport> {
-        let sent: BTreeSet<&str> = calls
-            .iter()
-            .filter_map(|(call, _)| message_id(call))
-            .collect();
+        let sent: BTreeSet<&str> = calls.iter().filter_map(|(call, _)| message_id(call)).collect();
         let there = self.by_sequence.get(id)?;
-        let (sequence, message) = there
-            .iter()
-            .find(|(_, message)| !sent.contains(**message))?;
+        let (sequence, message) = there.iter().find(|(_, message)| !sent.contains(**message))?;
         let detail =
             format!("message {message} appears at sequence {sequence}, but no client sent it");
         let mut violation = ViolationReport::new(

@@ -16,9 +16,7 @@ struct HistoryBuilder {
 impl HistoryBuilder {
     fn call(mut self, op: &str, args: &str, (from, to): (u64, Option<u64>), end: &str) -> Self {
         self.count += 1;
-        let returned = to.map_or(String::new(), |to| {
-            format!("\"return_ns\":{},", to * 1_000_000)
-        });
+        let returned = to.map_or(String::new(), |to| format!("\"return_ns\":{},", to * 1_000_000));
         writeln!(
             self.lines,
             "{{\"id\":{},\"client\":\"c{}\",\"op\":\"{op}\",\"conversation\":\"{}\",\"args\":{args},\"call_ns\":{},{returned}{end}}}",
@@ -126,18 +124,15 @@ fn accepts_linearizable_history() {
 
 #[test]
 fn detects_lost_update() {
-    let builder = HistoryBuilder::default()
-        .send("a", (0, 10), 2)
-        .send("b", (11, 20), 4)
-        .read((21, 30), 4, &[(2, "a")]);
+    let builder = HistoryBuilder::default().send("a", (0, 10), 2).send("b", (11, 20), 4).read(
+        (21, 30),
+        4,
+        &[(2, "a")],
+    );
     let report = builder.report();
     assert_eq!(builder.violated_rule(), ORDER);
     let shown = &report.violations[0].context;
-    assert_eq!(
-        shown.len(),
-        2,
-        "expected the send and the read that misses it: {shown:?}"
-    );
+    assert_eq!(shown.len(), 2, "expected the send and the read that misses it: {shown:?}");
 }
 
 #[test]
@@ -157,20 +152,22 @@ fn detects_stale_read() {
 
 #[test]
 fn detects_duplicate_after_unknown_outcome() {
-    let builder = HistoryBuilder::default()
-        .send("x", (0, 1), 2)
-        .send_unknown("a", 2)
-        .read((11, 12), 4, &[(2, "x"), (3, "a"), (4, "a")]);
+    let builder = HistoryBuilder::default().send("x", (0, 1), 2).send_unknown("a", 2).read(
+        (11, 12),
+        4,
+        &[(2, "x"), (3, "a"), (4, "a")],
+    );
     let report = builder.report();
     assert_eq!(report.violations[0].rule, "requests are idempotent");
 }
 
 #[test]
 fn detects_order_that_contradicts_acknowledgments() {
-    let builder = HistoryBuilder::default()
-        .send("a", (0, 10), 7)
-        .send("b", (11, 20), 4)
-        .read((0, 40), 7, &[(4, "b"), (7, "a")]);
+    let builder = HistoryBuilder::default().send("a", (0, 10), 7).send("b", (11, 20), 4).read(
+        (0, 40),
+        7,
+        &[(4, "b"), (7, "a")],
+    );
     assert_eq!(builder.violated_rule(), ORDER);
     let by_reads = HistoryBuilder::default()
         .send("a", (0, 10), 2)
@@ -200,14 +197,13 @@ fn unknown_outcome_may_take_effect_late_or_never() {
 
 #[test]
 fn retry_keeps_sequence_number_even_after_close() {
-    let again = HistoryBuilder::default()
-        .send("a", (0, 10), 2)
-        .action("close", (11, 20), 3)
-        .send("a", (21, 30), 2);
+    let again = HistoryBuilder::default().send("a", (0, 10), 2).action("close", (11, 20), 3).send(
+        "a",
+        (21, 30),
+        2,
+    );
     again.assert_valid();
-    let another = HistoryBuilder::default()
-        .send("a", (0, 10), 2)
-        .send("a", (21, 30), 3);
+    let another = HistoryBuilder::default().send("a", (0, 10), 2).send("a", (21, 30), 3);
     let report = another.report();
     assert_eq!(report.violations[0].rule, "requests are idempotent");
 }
@@ -253,10 +249,8 @@ fn detects_action_in_stale_epoch() {
         .accept((21, 30), 4)
         .action("hold", (31, 40), 2);
     assert_eq!(late.violated_rule(), ORDER);
-    let twice = HistoryBuilder::default()
-        .send("a", (0, 10), 2)
-        .accept((11, 20), 2)
-        .accept((21, 30), 2);
+    let twice =
+        HistoryBuilder::default().send("a", (0, 10), 2).accept((11, 20), 2).accept((21, 30), 2);
     assert_eq!(twice.violated_rule(), ORDER);
     let transferred = HistoryBuilder::default()
         .send("a", (0, 10), 2)
@@ -283,13 +277,8 @@ fn detects_refused_or_unsent_message_in_read() {
         .read((30, 31), 3, &[(2, "a"), (3, "b")]);
     assert_eq!(refused.violated_rule(), "a refusal is final");
     let phantom =
-        HistoryBuilder::default()
-            .send("a", (0, 10), 2)
-            .read((30, 31), 3, &[(2, "a"), (3, "b")]);
-    assert_eq!(
-        phantom.violated_rule(),
-        "every message was sent by a client"
-    );
+        HistoryBuilder::default().send("a", (0, 10), 2).read((30, 31), 3, &[(2, "a"), (3, "b")]);
+    assert_eq!(phantom.violated_rule(), "every message was sent by a client");
     let history = History::read(phantom.lines.as_bytes()).unwrap();
     let cut = check_history(history.calls(), Completeness::Truncated);
     assert_eq!(cut.violations, []);
@@ -303,9 +292,7 @@ fn message_refused_by_closed_conversation_may_only_open_the_next() {
         let sent = HistoryBuilder::default().send("a", (0, 10), 2);
         sent.refused("send", args, (11, 20), "CONVERSATION_CLOSED")
     };
-    let next = refused()
-        .in_conversation("d")
-        .read((30, 31), 1, &[(1, "b")]);
+    let next = refused().in_conversation("d").read((30, 31), 1, &[(1, "b")]);
     assert_eq!(next.report().violations, []);
     let itself = refused().read((30, 31), 3, &[(2, "a"), (3, "b")]);
     assert_eq!(itself.violated_rule(), "a refusal is final");
@@ -324,10 +311,7 @@ fn message_refused_by_unavailable_queue_may_open_conversation_later() {
     };
     begun("QUEUE_PAUSED").assert_valid();
     begun("QUEUE_CLOSED").assert_valid();
-    assert_eq!(
-        begun("ACCOUNT_NOT_FOUND").violated_rule(),
-        "a refusal is final"
-    );
+    assert_eq!(begun("ACCOUNT_NOT_FOUND").violated_rule(), "a refusal is final");
 }
 
 #[test]
@@ -359,10 +343,8 @@ fn supervisor_list_reflects_acknowledged_calls() {
         .list((41, 42), &shown(true, 3))
         .list((43, 44), "")
         .assert_valid();
-    let omits_open_conversation = HistoryBuilder::default()
-        .send("a", (0, 10), 2)
-        .list((11, 12), "")
-        .send("b", (13, 20), 3);
+    let omits_open_conversation =
+        HistoryBuilder::default().send("a", (0, 10), 2).list((11, 12), "").send("b", (13, 20), 3);
     assert_eq!(omits_open_conversation.violated_rule(), ORDER);
     let earlier_epoch = HistoryBuilder::default()
         .send("a", (0, 10), 2)
@@ -378,9 +360,7 @@ fn supervisor_list_reflects_acknowledged_calls() {
 
 #[test]
 fn list_missing_a_whole_cell_is_ignored_for_that_cell() {
-    let builder = HistoryBuilder::default()
-        .in_conversation("d-7")
-        .send("a", (0, 10), 2);
+    let builder = HistoryBuilder::default().in_conversation("d-7").send("a", (0, 10), 2);
     let builder = builder.list((11, 12), "").send("b", (13, 20), 3);
     assert_eq!(builder.report().violations, []);
 }
@@ -412,14 +392,8 @@ fn history_round_trips_and_concurrent_calls_are_counted() {
     let history = History::read(builder.lines.as_bytes()).unwrap();
     let mut written = Vec::new();
     history.write(&mut written).unwrap();
-    assert_eq!(
-        History::read(&written[..]).unwrap().calls(),
-        history.calls()
-    );
+    assert_eq!(History::read(&written[..]).unwrap().calls(), history.calls());
     let report = builder.report();
-    assert_eq!(
-        report.calls, 3,
-        "message c was never observed, so it is omitted"
-    );
+    assert_eq!(report.calls, 3, "message c was never observed, so it is omitted");
     assert_eq!(report.concurrent_calls, 1);
 }

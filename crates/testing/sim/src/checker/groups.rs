@@ -157,10 +157,7 @@ impl GroupTracker {
         };
         let state = cell.state();
         self.states.record(applied, state.meta().chain.0);
-        let last = self
-            .stats_history
-            .last()
-            .filter(|last| stats_match(state, last));
+        let last = self.stats_history.last().filter(|last| stats_match(state, last));
         let stats = last.cloned();
         let stats = stats.unwrap_or_else(|| Arc::new(stats_of(state)));
         self.stats_history.expected(cell.applied().0, stats)
@@ -172,13 +169,7 @@ fn queues_of(state: &State) -> impl Iterator<Item = (&str, QueueCounts)> {
     state.queues().map(move |queue| {
         let gauges = state.gauges(&queue.name).map(|(_, gauges)| gauges);
         let all = gauges.fold(Gauges::default(), |sum, site| sum.plus(site));
-        let numbers = [
-            all.waiting,
-            all.offered,
-            all.active,
-            all.on_hold,
-            all.wrap_up,
-        ];
+        let numbers = [all.waiting, all.offered, all.active, all.on_hold, all.wrap_up];
         (queue.name.as_str(), numbers)
     })
 }
@@ -196,10 +187,7 @@ fn agents_of(state: &State) -> impl Iterator<Item = (&str, AgentUnits)> {
 fn stats_of(state: &State) -> CellStats {
     let queues = queues_of(state).map(|(name, numbers)| (name.to_owned(), numbers));
     let agents = agents_of(state).map(|(name, units)| (name.to_owned(), units));
-    CellStats {
-        queues: queues.collect(),
-        agents: agents.collect(),
-    }
+    CellStats { queues: queues.collect(), agents: agents.collect() }
 }
 
 /// Returns true if `stats` matches `state`, without allocating. Relies on both being sorted by
@@ -207,12 +195,8 @@ fn stats_of(state: &State) -> CellStats {
 fn stats_match(state: &State, stats: &CellStats) -> bool {
     let queues = stats.queues.iter();
     let agents = stats.agents.iter();
-    queues
-        .map(|(name, numbers)| (name.as_str(), *numbers))
-        .eq(queues_of(state))
-        && agents
-            .map(|(name, units)| (name.as_str(), *units))
-            .eq(agents_of(state))
+    queues.map(|(name, numbers)| (name.as_str(), *numbers)).eq(queues_of(state))
+        && agents.map(|(name, units)| (name.as_str(), *units)).eq(agents_of(state))
 }
 
 /// Returns the IDs of the messages that `events` added.
@@ -254,9 +238,7 @@ fn state_machine_violation(subject: String, failure: RuleViolation) -> Violation
 
 impl GroupChecker {
     fn group_mut(&mut self, group: u32) -> &mut GroupTracker {
-        self.groups
-            .entry(group)
-            .or_insert_with(|| GroupTracker::new(group))
+        self.groups.entry(group).or_insert_with(|| GroupTracker::new(group))
     }
 
     /// Records that a process claims to lead `group` in `term`.
@@ -283,10 +265,7 @@ impl GroupChecker {
         group: u32,
         (term, last_index): (u64, u64),
     ) -> Result<(), ViolationReport> {
-        let complete = self
-            .group_mut(group)
-            .last_applied
-            .check_elected(node, term, last_index);
+        let complete = self.group_mut(group).last_applied.check_elected(node, term, last_index);
         complete.map_err(violation_of(|| format!("group {group} in term {term}")))
     }
 
@@ -347,25 +326,18 @@ impl GroupChecker {
         fits.map_err(violation_of(subject))?;
         let (mut sound, mut stored) = (Ok(()), Vec::new());
         let taken =
-            tracker
-                .verifier
-                .replay_with_observer(record, expected, &mut |_, _, applied| {
-                    sound = no_panics::check(&applied.events);
-                    stored.extend(messages(&applied.events));
-                    tracker.open_requests.record_events(&applied.events);
-                    cross_cell.record_events(&applied.events);
-                });
-        let shown = tracker
-            .record_state()
-            .and_then(|()| tracker.check_remote_requests());
+            tracker.verifier.replay_with_observer(record, expected, &mut |_, _, applied| {
+                sound = no_panics::check(&applied.events);
+                stored.extend(messages(&applied.events));
+                tracker.open_requests.record_events(&applied.events);
+                cross_cell.record_events(&applied.events);
+            });
+        let shown = tracker.record_state().and_then(|()| tracker.check_remote_requests());
         self.batches += u64::from(stored.len() > 1);
         self.messages.extend(stored);
         self.cross_cell = cross_cell;
         match taken {
-            Ok(()) => sound
-                .and(shown)
-                .map(|()| true)
-                .map_err(violation_of(subject)),
+            Ok(()) => sound.and(shown).map(|()| true).map_err(violation_of(subject)),
             Err(failure) => Err(state_machine_violation(subject(), failure)),
         }
     }
@@ -402,10 +374,7 @@ impl GroupChecker {
         group: u32,
         (cell, index): (&Cell, u64),
     ) -> Result<bool, ViolationReport> {
-        let tracker = self
-            .groups
-            .get(&group)
-            .filter(|tracker| tracker.next == index + 1);
+        let tracker = self.groups.get(&group).filter(|tracker| tracker.next == index + 1);
         let Some(ours) = tracker.and_then(|tracker| tracker.verifier.state()) else {
             return Ok(false);
         };
@@ -486,9 +455,7 @@ impl GroupChecker {
     pub fn applied_indexes(&self) -> AppliedIndexes {
         let cells = self.cells();
         let cells = cells.filter(|(group, _)| self.running_cells.0.contains(group));
-        cells
-            .map(|(group, cell)| (group, cell.applied().0))
-            .collect()
+        cells.map(|(group, cell)| (group, cell.applied().0)).collect()
     }
 
     /// Returns the number of running cells according to the control group's log.
@@ -543,8 +510,7 @@ impl GroupChecker {
                 if self.pending_merged.len() == PENDING_MERGED_MAX {
                     self.pending_merged.pop_front();
                 }
-                self.pending_merged
-                    .push_back(MergedStats { from, sum, stats });
+                self.pending_merged.push_back(MergedStats { from, sum, stats });
                 Ok(())
             }
         }
@@ -585,16 +551,12 @@ impl GroupChecker {
         }
         self.check_merged_stats()?;
         let cells = self.cells();
-        let applied: AppliedIndexes = cells
-            .map(|(group, cell)| (group, cell.applied().0))
-            .collect();
+        let applied: AppliedIndexes =
+            cells.map(|(group, cell)| (group, cell.applied().0)).collect();
         if applied == self.swept {
             return Ok(());
         }
-        let cells = self
-            .groups
-            .values()
-            .filter_map(|tracker| tracker.verifier.state());
+        let cells = self.groups.values().filter_map(|tracker| tracker.verifier.state());
         let states: Vec<&State> = cells.map(Cell::state).collect();
         single_cell::check(states.iter().copied())
             .and_then(|()| self.missing_reservations.check(&states))
@@ -617,9 +579,7 @@ impl GroupChecker {
 
     /// Returns every observed cell with the state that the checker computed by replaying its log.
     pub fn cells(&self) -> impl Iterator<Item = (u32, &Cell)> {
-        self.groups
-            .iter()
-            .filter_map(|(group, tracker)| Some((*group, tracker.verifier.state()?)))
+        self.groups.iter().filter_map(|(group, tracker)| Some((*group, tracker.verifier.state()?)))
     }
 
     /// Returns the total number of entries applied across all Raft groups.
@@ -629,10 +589,7 @@ impl GroupChecker {
 
     /// Returns the total number of terms that had a leader, across all Raft groups.
     pub fn elections(&self) -> u64 {
-        self.groups
-            .values()
-            .map(|tracker| tracker.leaders.terms())
-            .sum()
+        self.groups.values().map(|tracker| tracker.leaders.terms()).sum()
     }
 }
 

@@ -46,8 +46,7 @@ impl ConversationRecord {
         if self.events.len() == EVENTS_MAX {
             self.events.pop_front();
         }
-        self.events
-            .push_back(format!("{:>10.3} s {}", now_us as f64 / 1e6, what()));
+        self.events.push_back(format!("{:>10.3} s {}", now_us as f64 / 1e6, what()));
     }
 
     fn violation(&self, subject: &str, (rule, seen): CheckFailure) -> ViolationReport {
@@ -77,9 +76,7 @@ impl GuaranteeChecker {
             }
             self.recent.push_back(conversation.to_owned());
         }
-        self.conversations
-            .entry(conversation.to_owned())
-            .or_default()
+        self.conversations.entry(conversation.to_owned()).or_default()
     }
 
     /// Picks one of the most recently discovered conversations, using the random value `draw`.
@@ -109,9 +106,7 @@ impl GuaranteeChecker {
         let latest = (cell.to_owned(), conversation.to_owned());
         self.latest.extend([latest]);
         let record = self.record_mut(conversation);
-        record.record_event(now_us, || {
-            format!("{id} acknowledged at sequence {sequence}")
-        });
+        record.record_event(now_us, || format!("{id} acknowledged at sequence {sequence}"));
         let entry = record.facts.acknowledged.entry(id.to_owned());
         entry.or_insert(now_us);
         record.observe(conversation, sequence, id)
@@ -145,8 +140,7 @@ impl GuaranteeChecker {
         conversation: &str,
         (sequence, id): (u64, &str),
     ) -> Result<(), ViolationReport> {
-        self.record_mut(conversation)
-            .observe(conversation, sequence, id)
+        self.record_mut(conversation).observe(conversation, sequence, id)
     }
 
     /// Records a full transcript read, given its start and return times, its last sequence number
@@ -164,10 +158,7 @@ impl GuaranteeChecker {
     ) -> Result<(), ViolationReport> {
         let record = self.record_mut(conversation);
         record.record_event(now_us, || {
-            format!(
-                "read up to sequence {last}, started at {:.3} s",
-                called_us as f64 / 1e6
-            )
+            format!("read up to sequence {last}, started at {:.3} s", called_us as f64 / 1e6)
         });
         for (sequence, id) in messages {
             record.observe(conversation, *sequence, id)?;
@@ -197,10 +188,7 @@ impl GuaranteeChecker {
 
     /// Returns the number of acknowledged messages.
     pub fn messages(&self) -> usize {
-        self.conversations
-            .values()
-            .map(|record| record.facts.acknowledged.len())
-            .sum()
+        self.conversations.values().map(|record| record.facts.acknowledged.len()).sum()
     }
 }
 
@@ -209,10 +197,7 @@ mod tests {
     use super::*;
 
     fn seen(messages: &[(u64, &str)]) -> Vec<ObservedMessage> {
-        messages
-            .iter()
-            .map(|(sequence, id)| (*sequence, (*id).to_owned()))
-            .collect()
+        messages.iter().map(|(sequence, id)| (*sequence, (*id).to_owned())).collect()
     }
 
     #[test]
@@ -222,9 +207,7 @@ mod tests {
         guarantees.acknowledged(1, "c1-1", (2, "a")).unwrap();
         guarantees.acknowledged(2, "c1-2", (2, "b")).unwrap();
         guarantees.acknowledged(3, "c2-1", (2, "c")).unwrap();
-        guarantees
-            .read((4, 5), "c1-1", 2, &seen(&[(2, "a")]))
-            .unwrap();
+        guarantees.read((4, 5), "c1-1", 2, &seen(&[(2, "a")])).unwrap();
         let latest = [0, 1, 2].map(|nth| guarantees.latest(nth).unwrap());
         assert_eq!(latest, ["c1-2", "c2-1", "c1-2"]);
     }
@@ -240,12 +223,7 @@ mod tests {
         );
         let found = guarantees.read((11, 20), "c", 1, &[]).unwrap_err();
         assert_eq!(found.rule, "acknowledged messages are never lost");
-        assert!(
-            found
-                .context
-                .iter()
-                .any(|line| line.contains("a acknowledged at sequence 2"))
-        );
+        assert!(found.context.iter().any(|line| line.contains("a acknowledged at sequence 2")));
     }
 
     #[test]
@@ -263,10 +241,7 @@ mod tests {
     fn detects_refused_message_in_either_order() {
         let mut guarantees = GuaranteeChecker::default();
         guarantees.refused(1, "c", "a", "CLOSED").unwrap();
-        assert_eq!(
-            guarantees.streamed("c", (2, "a")).unwrap_err().rule,
-            "a refusal is final"
-        );
+        assert_eq!(guarantees.streamed("c", (2, "a")).unwrap_err().rule, "a refusal is final");
         guarantees.streamed("c", (3, "b")).unwrap();
         assert_eq!(
             guarantees.refused(4, "c", "b", "CLOSED").unwrap_err().rule,
@@ -283,9 +258,7 @@ mod tests {
             Ok(()),
             "the reads are concurrent"
         );
-        let found = guarantees
-            .read((4, 5), "c", 4, &seen(&[(2, "a")]))
-            .unwrap_err();
+        let found = guarantees.read((4, 5), "c", 4, &seen(&[(2, "a")])).unwrap_err();
         assert_eq!(found.rule, "reads are monotonic");
     }
 }

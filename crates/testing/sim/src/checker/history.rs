@@ -112,10 +112,7 @@ impl History {
                 continue;
             }
             let call = serde_json::from_str(&line).map_err(|error| {
-                io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    format!("line {number}: {error}"),
-                )
+                io::Error::new(io::ErrorKind::InvalidData, format!("line {number}: {error}"))
             })?;
             calls.push(call);
         }

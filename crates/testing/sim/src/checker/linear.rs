@@ -60,10 +60,7 @@ struct LinearizedSet {
 
 impl LinearizedSet {
     fn empty(calls: usize) -> Self {
-        Self {
-            all_before: 0,
-            words: vec![0; calls.div_ceil(64)].into(),
-        }
+        Self { all_before: 0, words: vec![0; calls.div_ceil(64)].into() }
     }
 
     fn contains(&self, index: usize) -> bool {
@@ -102,9 +99,8 @@ pub fn linearize<O: SequentialModel>(
             return Verdict::Linearizable;
         };
         // Push in reverse so that the earliest call is tried first.
-        let candidates: Vec<usize> = open
-            .take_while(|index| calls[*index].called <= ends)
-            .collect();
+        let candidates: Vec<usize> =
+            open.take_while(|index| calls[*index].called <= ends).collect();
         for index in candidates.into_iter().rev() {
             let Some(next) = model.step(&state, &calls[index].op) else {
                 continue;

@@ -33,19 +33,11 @@ impl SequentialModel for Register {
 }
 
 fn call(op: RegisterOp, called: u64, returned: u64) -> TimedOp<RegisterOp> {
-    TimedOp {
-        op,
-        called,
-        returned: Some(returned),
-    }
+    TimedOp { op, called, returned: Some(returned) }
 }
 
 fn unknown(op: RegisterOp, called: u64) -> TimedOp<RegisterOp> {
-    TimedOp {
-        op,
-        called,
-        returned: None,
-    }
+    TimedOp { op, called, returned: None }
 }
 
 fn verdict(calls: &[TimedOp<RegisterOp>]) -> Verdict {
@@ -71,11 +63,7 @@ fn sequential_calls_keep_real_time_order() {
 #[test]
 fn reads_see_concurrent_writes_in_any_order_without_reverting() {
     use RegisterOp::{Read, Write};
-    let writes = [
-        call(Write(1), 0, 20),
-        call(Write(2), 0, 20),
-        call(Write(3), 0, 20),
-    ];
+    let writes = [call(Write(1), 0, 20), call(Write(2), 0, 20), call(Write(3), 0, 20)];
     let reads = |values: [u64; 3]| -> Vec<TimedOp<RegisterOp>> {
         let times = [(1, 2), (4, 5), (7, 8)];
         let reads = values.into_iter().zip(times);
@@ -104,12 +92,8 @@ fn unknown_outcome_takes_effect_at_most_once_after_invocation() {
         call(Read(1), 70, 71),
     ];
     assert_eq!(verdict(&late), Verdict::Linearizable);
-    let twice = [
-        unknown(Write(1), 0),
-        call(Read(1), 1, 2),
-        call(Write(2), 3, 4),
-        call(Read(1), 5, 6),
-    ];
+    let twice =
+        [unknown(Write(1), 0), call(Read(1), 1, 2), call(Write(2), 3, 4), call(Read(1), 5, 6)];
     assert_eq!(verdict(&twice), Verdict::NotLinearizable);
     let early = [call(Read(1), 1, 2), unknown(Write(1), 3)];
     assert_eq!(verdict(&early), Verdict::NotLinearizable);
@@ -123,10 +107,7 @@ fn search_is_inconclusive_at_state_limit() {
     assert_eq!(linearize(&Register, &calls, 1_000), Verdict::Inconclusive);
     // Each nonempty subset of the 12 writes with a choice of last write, plus the empty set: 12 *
     // 2^11 + 1 states.
-    assert_eq!(
-        linearize(&Register, &calls, 24_577),
-        Verdict::NotLinearizable
-    );
+    assert_eq!(linearize(&Register, &calls, 24_577), Verdict::NotLinearizable);
     assert_eq!(linearize(&Register, &calls, 24_576), Verdict::Inconclusive);
 }
 
@@ -176,11 +157,8 @@ fn search_agrees_with_brute_force() {
             .collect();
         let is_linearizable = brute_force(&calls, &mut Vec::new(), 0);
         counts[usize::from(is_linearizable)] += 1;
-        let expected = if is_linearizable {
-            Verdict::Linearizable
-        } else {
-            Verdict::NotLinearizable
-        };
+        let expected =
+            if is_linearizable { Verdict::Linearizable } else { Verdict::NotLinearizable };
         assert_eq!(verdict(&calls), expected, "{calls:?}");
     }
     assert!(counts.iter().all(|count| *count > 300), "{counts:?}");
@@ -199,10 +177,7 @@ fn minimization_keeps_only_necessary_calls() {
         call(Read(77), 12, 13),
     ];
     let weaken = |call: &TimedOp<RegisterOp>| match call.op {
-        RegisterOp::Write(_) => Some(TimedOp {
-            returned: None,
-            ..call.clone()
-        }),
+        RegisterOp::Write(_) => Some(TimedOp { returned: None, ..call.clone() }),
         RegisterOp::Read(_) => None,
     };
     let needed = minimize_violation(&Register, &calls, STATES_MAX, weaken);

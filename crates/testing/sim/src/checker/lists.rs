@@ -47,25 +47,14 @@ impl<'h> ListIndex<'h> {
         let mut found = Self::default();
         let lists = calls.iter().filter(|call| call.op == "list");
         for call in lists.filter(|call| call.outcome == Outcome::Ok) {
-            for (id, shown) in call.value["conversations"]
-                .as_object()
-                .into_iter()
-                .flatten()
-            {
+            for (id, shown) in call.value["conversations"].as_object().into_iter().flatten() {
                 let shown = Listing::Listed {
                     ended: shown["ended"] == true,
                     epoch: shown["epoch"].as_u64(),
                 };
-                found
-                    .by_conversation
-                    .entry(id)
-                    .or_default()
-                    .push((call, shown));
+                found.by_conversation.entry(id).or_default().push((call, shown));
             }
-            found.lists.push(ListCall {
-                call,
-                is_complete: call.value["whole"] == true,
-            });
+            found.lists.push(ListCall { call, is_complete: call.value["whole"] == true });
         }
         found.lists.sort_by_key(|list| list.call.call_ns);
         found
@@ -78,19 +67,13 @@ impl<'h> ListIndex<'h> {
         conversation: &str,
         calls: &[&Call],
     ) -> Vec<(&'h Call, Listing)> {
-        let mut observed = self
-            .by_conversation
-            .get(conversation)
-            .cloned()
-            .unwrap_or_default();
+        let mut observed = self.by_conversation.get(conversation).cloned().unwrap_or_default();
         let return_time = |call: &&Call| call.return_ns.unwrap_or(call.call_ns);
         let mut ends: Vec<u64> = calls.iter().map(return_time).collect();
         ends.sort_unstable();
         let next = ends.iter().skip(1).copied().chain([u64::MAX]);
         for (from, to) in ends.iter().zip(next) {
-            let first = self
-                .lists
-                .partition_point(|list| list.call.call_ns <= *from);
+            let first = self.lists.partition_point(|list| list.call.call_ns <= *from);
             let after = self.lists[first..].iter();
             let mut after = after.take_while(|list| list.call.call_ns <= to);
             if let Some(list) = after.find(|list| list.omits(conversation)) {

@@ -120,25 +120,18 @@ impl NodeObserver {
     /// checks run only when a replica's progress has changed.
     pub async fn poll(&mut self, inspector: &NodeInspector) {
         self.polls += 1;
-        let log = self
-            .checker
-            .replicas(|registry| registry.check_log_health(self.node));
+        let log = self.checker.replicas(|registry| registry.check_log_health(self.node));
         self.check(log);
         for observed in inspector.observe() {
-            let (group, progress) = (
-                observed.group,
-                ReplicaProgress::new(&observed, inspector.node_id()),
-            );
+            let (group, progress) =
+                (observed.group, ReplicaProgress::new(&observed, inspector.node_id()));
             if self.has_changed(group, progress)
                 && let Some(status) = inspector.status(group)
             {
-                self.report_changes(inspector, group, (&status, progress))
-                    .await;
+                self.report_changes(inspector, group, (&status, progress)).await;
             }
             let now_ms = self.checker.now_us() / 1_000;
-            let clock = self
-                .checker
-                .groups(|groups| groups.check_clock(group, now_ms));
+            let clock = self.checker.groups(|groups| groups.check_clock(group, now_ms));
             self.checker.check(clock);
             if observed.status.is_halted {
                 self.check_halt(inspector, group);
@@ -170,8 +163,7 @@ impl NodeObserver {
     ) {
         let node = self.node;
         if let Some(term) = progress.elected {
-            self.elected(inspector, group, (term, status.last_log))
-                .await;
+            self.elected(inspector, group, (term, status.last_log)).await;
         }
         if let Some(term) = progress.leads {
             self.check_single_leader(group, term);
@@ -180,15 +172,12 @@ impl NodeObserver {
         let is_written = inspector.is_written(group, status.applied);
         let written = if is_written { status.applied } else { 0 };
         let holds = (written, status.last_log);
-        let held = self
-            .checker
-            .groups(|groups| groups.check_durability(node, group, holds));
+        let held = self.checker.groups(|groups| groups.check_durability(node, group, holds));
         self.checker.check(held);
         self.report_entries(inspector, group, status.applied).await;
         if let Some((index, chain)) = progress.state {
-            let same = self
-                .checker
-                .groups(|groups| groups.check_state_hash(node, group, index, chain));
+            let same =
+                self.checker.groups(|groups| groups.check_state_hash(node, group, index, chain));
             self.checker.check(same);
         }
         // During joint consensus, the voter list combines the old and new sets. Check evictions
@@ -217,13 +206,8 @@ impl NodeObserver {
 
     /// Checks that this process is the only leader in `term`.
     fn check_single_leader(&self, group: u32, term: u64) {
-        let incarnation = Incarnation {
-            node: self.node,
-            number: self.incarnation,
-        };
-        let alone = self
-            .checker
-            .groups(|groups| groups.record_leader(incarnation, group, term));
+        let incarnation = Incarnation { node: self.node, number: self.incarnation };
+        let alone = self.checker.groups(|groups| groups.record_leader(incarnation, group, term));
         self.checker.check(alone);
     }
 
@@ -251,10 +235,7 @@ impl NodeObserver {
         let next = self.next.entry(group).or_default();
         while *next <= applied {
             // A failed log cannot be read. The node handles that failure itself.
-            let Ok(found) = inspector
-                .entries(group, *next, applied + 1, READ_BYTES)
-                .await
-            else {
+            let Ok(found) = inspector.entries(group, *next, applied + 1, READ_BYTES).await else {
                 return;
             };
             let Some((first, _)) = found.first() else {
@@ -333,24 +314,20 @@ impl NodeObserver {
             generation,
             applied: status.applied,
             last_log: status.last_log,
-            disk_full: self
-                .checker
-                .replicas(|registry| registry.is_disk_full(self.node)),
+            disk_full: self.checker.replicas(|registry| registry.is_disk_full(self.node)),
             unattended,
         };
         if let Err((id, (rule, detail))) = disconnects.check(&detail) {
             let subject = format!("conversation {id}");
-            self.checker
-                .report(ViolationReport::new(rule, subject, detail));
+            self.checker.report(ViolationReport::new(rule, subject, detail));
         }
     }
 
     /// Checks that conversations removed from the cell's memory since the last poll are archived on
     /// a quorum.
     fn evicted(&mut self, inspector: &NodeInspector, group: u32, voters: usize) {
-        let last = inspector.with_cell(CellId(group), |cell, _| {
-            cell.state().meta().archive.ranges.last().cloned()
-        });
+        let last = inspector
+            .with_cell(CellId(group), |cell, _| cell.state().meta().archive.ranges.last().cloned());
         let Some(range) = last.flatten() else {
             return;
         };
@@ -359,13 +336,10 @@ impl NodeObserver {
             return;
         }
         let upto = range.upto.0;
-        let holders = self
-            .checker
-            .replicas(|registry| registry.archived(group, upto));
+        let holders = self.checker.replicas(|registry| registry.archived(group, upto));
         if let Err((rule, detail)) = archive_quorum::check(upto, voters, holders) {
             let subject = format!("group {group}");
-            self.checker
-                .report(ViolationReport::new(rule, subject, detail));
+            self.checker.report(ViolationReport::new(rule, subject, detail));
         }
     }
 
@@ -376,8 +350,7 @@ impl NodeObserver {
         let halted = halt.as_ref().map(|halt| (halt.index, &*halt.reason));
         if let Err((rule, detail)) = no_halts::check(halted) {
             let subject = format!("node {} of group {group}", self.node);
-            self.checker
-                .report(ViolationReport::new(rule, subject, detail));
+            self.checker.report(ViolationReport::new(rule, subject, detail));
         }
     }
 }

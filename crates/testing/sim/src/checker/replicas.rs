@@ -53,12 +53,7 @@ impl ReplicaRegistry {
         self.ids.record_start(node, id)?;
         self.synced_at_exit.retain(|(of, _), _| *of != id);
         let (inspector, disk) = (inspector.clone(), disk.clone());
-        let replica = RunningNode {
-            id,
-            inspector,
-            disk,
-            segment_bytes,
-        };
+        let replica = RunningNode { id, inspector, disk, segment_bytes };
         self.running.insert(node, replica);
         Ok(())
     }
@@ -78,8 +73,7 @@ impl ReplicaRegistry {
             let last = replica.inspector.last_log(group);
             let on_disk = |index: &u64| replica.is_durable(group, *index, None);
             let synced = (0..=last).rev().find(on_disk);
-            self.synced_at_exit
-                .insert((replica.id, group), synced.unwrap_or(0));
+            self.synced_at_exit.insert((replica.id, group), synced.unwrap_or(0));
         }
     }
 
@@ -88,22 +82,17 @@ impl ReplicaRegistry {
     pub fn holders(&self, leader: usize, group: u32, index: u64, voters: &[u64]) -> Vec<u64> {
         let leading = self.running.get(&leader);
         let chain =
-            leading.and_then(
-                |leading| match leading.inspector.log_entry_state(group, index) {
-                    EntryStorage::Stored { chain, .. } => Some(chain.0),
-                    EntryStorage::Missing | EntryStorage::Purged => None,
-                },
-            );
+            leading.and_then(|leading| match leading.inspector.log_entry_state(group, index) {
+                EntryStorage::Stored { chain, .. } => Some(chain.0),
+                EntryStorage::Missing | EntryStorage::Purged => None,
+            });
         let has = |id: &u64| {
             let running = self.running.values().find(|replica| replica.id == *id);
             match running {
                 Some(replica) => replica.is_durable(group, index, chain),
                 // A stopped voter counts if it had synced this index, because committed entries are
                 // never truncated.
-                None => self
-                    .synced_at_exit
-                    .get(&(*id, group))
-                    .is_some_and(|at| index <= *at),
+                None => self.synced_at_exit.get(&(*id, group)).is_some_and(|at| index <= *at),
             }
         };
         voters.iter().copied().filter(has).collect()
@@ -116,9 +105,7 @@ impl ReplicaRegistry {
             replica.record_archived(&mut self.archived);
         }
         let known = self.archived.iter();
-        known
-            .filter(|((_, of), at)| *of == cell && **at >= upto)
-            .count()
+        known.filter(|((_, of), at)| *of == cell && **at >= upto).count()
     }
 
     /// Checks that every Raft group's log on `node` is compacted. Only meaningful while no faults
@@ -209,12 +196,7 @@ impl RunningNode {
         match self.inspector.log_entry_state(group, index) {
             EntryStorage::Missing => false,
             EntryStorage::Purged => true,
-            EntryStorage::Stored {
-                file,
-                offset,
-                bytes,
-                chain,
-            } => {
+            EntryStorage::Stored { file, offset, bytes, chain } => {
                 let found = self.disk.synced(&file, offset, bytes);
                 let has_chain = |found: Vec<u8>| found.windows(16).any(|part| part == chain.0);
                 expected.is_none_or(|expected| expected == chain.0) && found.is_some_and(has_chain)

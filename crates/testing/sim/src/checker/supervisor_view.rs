@@ -30,9 +30,7 @@ pub fn check(calls: &[Call]) -> (usize, Vec<ViolationReport>) {
         check_linearizable(&SessionModel, &format!("agent {name}"), calls, weaken)
     });
     let queues = queues(calls);
-    let pauses = queues
-        .iter()
-        .filter_map(|(name, queue)| queue.find_stale_list(name));
+    let pauses = queues.iter().filter_map(|(name, queue)| queue.find_stale_list(name));
     (count, orders.chain(pauses).collect())
 }
 
@@ -76,10 +74,7 @@ impl SequentialModel for SessionModel {
         // An action carries session 0 until the agent's client learns its session number.
         let current_session = |session: u64| match *state {
             SessionModelState::LoggedOut => None,
-            SessionModelState::LoggedIn {
-                session: had,
-                ready,
-            } => match had {
+            SessionModelState::LoggedIn { session: had, ready } => match had {
                 Some(had) => (session == 0 || session == had).then_some((had, ready)),
                 None => Some((session, ready)),
             },
@@ -92,10 +87,7 @@ impl SequentialModel for SessionModel {
             // A second device joins the existing session without changing the agent's status.
             (SessionOp::LogIn { session, .. }, SessionModelState::LoggedIn { .. }) => {
                 let (session, ready) = current_session(session.unwrap_or(0))?;
-                Some(SessionModelState::LoggedIn {
-                    session: known(session),
-                    ready,
-                })
+                Some(SessionModelState::LoggedIn { session: known(session), ready })
             }
             (SessionOp::LogOut { session }, _) => {
                 current_session(session).map(|_| SessionModelState::LoggedOut)
@@ -109,12 +101,11 @@ impl SequentialModel for SessionModel {
             (SessionOp::Expire, _) => Some(SessionModelState::LoggedOut),
             (SessionOp::Listed { session: 0, .. }, SessionModelState::LoggedOut) => Some(*state),
             (SessionOp::Listed { session: 0, .. }, SessionModelState::LoggedIn { .. }) => None,
-            (SessionOp::Listed { session, ready }, _) => current_session(session)
-                .filter(|(_, had)| *had == ready)
-                .map(|(session, ready)| SessionModelState::LoggedIn {
-                    session: known(session),
-                    ready,
-                }),
+            (SessionOp::Listed { session, ready }, _) => {
+                current_session(session).filter(|(_, had)| *had == ready).map(|(session, ready)| {
+                    SessionModelState::LoggedIn { session: known(session), ready }
+                })
+            }
         }
     }
 }
@@ -122,10 +113,8 @@ impl SequentialModel for SessionModel {
 /// Strips the response from a call, to test whether a violation depends on it. An action may then
 /// take effect at any later time, and a list is dropped.
 fn weaken(call: &TimedOp<SessionOp>) -> Option<TimedOp<SessionOp>> {
-    (!matches!(call.op, SessionOp::Listed { .. })).then(|| TimedOp {
-        returned: None,
-        ..call.clone()
-    })
+    (!matches!(call.op, SessionOp::Listed { .. }))
+        .then(|| TimedOp { returned: None, ..call.clone() })
 }
 
 /// Groups the history by agent: each agent's own calls and the lists that include the agent.
@@ -133,11 +122,7 @@ fn agents(calls: &[Call]) -> BTreeMap<&str, Vec<(&Call, TimedOp<SessionOp>)>> {
     let mut agents = BTreeMap::<&str, Vec<(&Call, TimedOp<SessionOp>)>>::new();
     for call in calls.iter().filter(|call| call.outcome != Outcome::Refused) {
         if let Some(listed) = op(call) {
-            let timed = TimedOp {
-                op: listed,
-                called: call.call_ns,
-                returned: call.return_ns,
-            };
+            let timed = TimedOp { op: listed, called: call.call_ns, returned: call.return_ns };
             agents.entry(&call.client).or_default().push((call, timed));
         }
     }
@@ -147,11 +132,7 @@ fn agents(calls: &[Call]) -> BTreeMap<&str, Vec<(&Call, TimedOp<SessionOp>)>> {
         let next: Vec<u64> = next.chain([u64::MAX]).collect();
         let expirations = own.iter().zip(next).filter_map(|((call, _), next)| {
             let called = call.call_ns.saturating_add(SESSION_EXPIRY_NS);
-            let expiry = TimedOp {
-                op: SessionOp::Expire,
-                called,
-                returned: None,
-            };
+            let expiry = TimedOp { op: SessionOp::Expire, called, returned: None };
             (called < next).then_some((*call, expiry))
         });
         let expirations: Vec<_> = expirations.collect();
@@ -164,11 +145,7 @@ fn agents(calls: &[Call]) -> BTreeMap<&str, Vec<(&Call, TimedOp<SessionOp>)>> {
                 session: shown["session"].as_u64().unwrap_or(0),
                 ready: shown["ready"] == true,
             };
-            let timed = TimedOp {
-                op: listed,
-                called: call.call_ns,
-                returned: call.return_ns,
-            };
+            let timed = TimedOp { op: listed, called: call.call_ns, returned: call.return_ns };
             agents.entry(name).or_default().push((call, timed));
         }
     }
@@ -180,10 +157,7 @@ fn op(call: &Call) -> Option<SessionOp> {
     let session = call.args["session"].as_u64().unwrap_or(0);
     let ready = call.args["ready"] == true;
     match &*call.op {
-        "login" => Some(SessionOp::LogIn {
-            session: call.value["session"].as_u64(),
-            ready,
-        }),
+        "login" => Some(SessionOp::LogIn { session: call.value["session"].as_u64(), ready }),
         "logout" => Some(SessionOp::LogOut { session }),
         "capacity" => Some(SessionOp::SetStatus { session, ready }),
         _ => None,

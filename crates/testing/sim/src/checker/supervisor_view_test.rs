@@ -56,10 +56,7 @@ impl SessionHistoryBuilder {
     }
 
     fn assert_valid(&self) {
-        assert_eq!(
-            check_history(self.0.calls(), Completeness::Complete).violations,
-            []
-        );
+        assert_eq!(check_history(self.0.calls(), Completeness::Complete).violations, []);
     }
 
     /// Asserts that the history has a violation. Returns the invariant's name and the number of
@@ -106,39 +103,32 @@ fn agent_is_listed_as_logged_in_until_logout() {
         .log_in((23, 24), 9)
         .listed((25, 26), 9, true);
     builder.assert_valid();
-    assert_eq!(
-        check_history(builder.0.calls(), Completeness::Complete).agents,
-        1
-    );
+    assert_eq!(check_history(builder.0.calls(), Completeness::Complete).agents, 1);
 }
 
 #[test]
 fn detects_lost_login() {
-    let not_shown = SessionHistoryBuilder::default()
-        .log_in((0, 1), 7)
-        .listed((2, 3), 0, true);
+    let not_shown = SessionHistoryBuilder::default().log_in((0, 1), 7).listed((2, 3), 0, true);
     assert_eq!(not_shown.violated_rule(), (ORDER, 2));
-    let new_session = SessionHistoryBuilder::default()
-        .log_in((0, 1), 7)
-        .log_in((2, 3), 9);
+    let new_session = SessionHistoryBuilder::default().log_in((0, 1), 7).log_in((2, 3), 9);
     assert_eq!(new_session.violated_rule(), (ORDER, 2));
-    let another = SessionHistoryBuilder::default()
-        .log_in((0, 1), 7)
-        .listed((2, 3), 9, true);
+    let another = SessionHistoryBuilder::default().log_in((0, 1), 7).listed((2, 3), 9, true);
     assert_eq!(another.violated_rule(), (ORDER, 1));
 }
 
 #[test]
 fn detects_session_that_outlives_logout() {
-    let shown = SessionHistoryBuilder::default()
-        .log_in((0, 1), 7)
-        .log_out((2, 3), 7)
-        .listed((4, 5), 7, true);
+    let shown = SessionHistoryBuilder::default().log_in((0, 1), 7).log_out((2, 3), 7).listed(
+        (4, 5),
+        7,
+        true,
+    );
     assert_eq!(shown.violated_rule().0, ORDER);
-    let actions = SessionHistoryBuilder::default()
-        .log_in((0, 1), 7)
-        .log_out((2, 3), 7)
-        .set_status((4, 5), 7, false);
+    let actions = SessionHistoryBuilder::default().log_in((0, 1), 7).log_out((2, 3), 7).set_status(
+        (4, 5),
+        7,
+        false,
+    );
     assert_eq!(actions.violated_rule().0, ORDER);
     let never_logged_in = SessionHistoryBuilder::default().listed((4, 5), 7, true);
     assert_eq!(never_logged_in.violated_rule(), (ORDER, 1));
@@ -158,21 +148,13 @@ fn second_login_keeps_agent_status() {
 fn login_with_unknown_outcome_may_or_may_not_take_effect() {
     let lost =
         || SessionHistoryBuilder::default().call_unknown("login", json!({ "ready": true }), 0);
-    lost()
-        .listed((1, 2), 0, true)
-        .listed((3, 4), 7, true)
-        .assert_valid();
-    lost()
-        .listed((1, 2), 0, true)
-        .log_in((3, 4), 9)
-        .assert_valid();
+    lost().listed((1, 2), 0, true).listed((3, 4), 7, true).assert_valid();
+    lost().listed((1, 2), 0, true).log_in((3, 4), 9).assert_valid();
     let two = lost().listed((1, 2), 7, true).listed((3, 4), 9, true);
     assert_eq!(two.violated_rule().0, ORDER);
     let left = SessionHistoryBuilder::default().log_in((0, 1), 7);
     let left = left.call_unknown("logout", json!({ "session": 7 }), 2);
-    left.listed((3, 4), 7, true)
-        .listed((5, 6), 0, true)
-        .assert_valid();
+    left.listed((3, 4), 7, true).listed((5, 6), 0, true).assert_valid();
 }
 
 #[test]
@@ -197,9 +179,7 @@ fn queue_list_reflects_last_acknowledged_pause_or_resume() {
         .pause("resume queue", (13, 20))
         .queue((21, 22), false)
         .assert_valid();
-    let forgotten = SessionHistoryBuilder::default()
-        .pause("pause", (2, 10))
-        .queue((11, 12), false);
+    let forgotten = SessionHistoryBuilder::default().pause("pause", (2, 10)).queue((11, 12), false);
     let rule = "queue lists reflect acknowledged pauses";
     assert_eq!(forgotten.violated_rule(), (rule, 2));
     let still_paused = SessionHistoryBuilder::default()
@@ -207,12 +187,7 @@ fn queue_list_reflects_last_acknowledged_pause_or_resume() {
         .pause("resume queue", (13, 20))
         .queue((21, 22), true);
     assert_eq!(still_paused.violated_rule(), (rule, 2));
-    assert_eq!(
-        SessionHistoryBuilder::default()
-            .queue((0, 1), true)
-            .violated_rule(),
-        (rule, 1)
-    );
+    assert_eq!(SessionHistoryBuilder::default().queue((0, 1), true).violated_rule(), (rule, 1));
     SessionHistoryBuilder::default()
         .call_unknown("pause", json!({ "queue": "desk" }), 0)
         .queue((1, 2), true)

@@ -91,11 +91,7 @@ pub(super) fn flip_bit(cluster: &Cluster, index: usize, draw: u64) -> bool {
     let last = content.iter().rposition(|byte| *byte != 0);
     let len = last.map_or(1, |last| last as u64 + 1);
     // Sometimes target the last records, where corruption is easy to mistake for a torn write.
-    let back = if draw.is_multiple_of(3) {
-        len.min(TAIL_BYTES)
-    } else {
-        len
-    };
+    let back = if draw.is_multiple_of(3) { len.min(TAIL_BYTES) } else { len };
     disk.corrupt(path, len - 1 - (draw / 7) % back, &[1 << (draw % 8)]);
     true
 }

@@ -23,22 +23,12 @@ pub(super) fn change_links(world: &World, cluster: &Cluster, fault: &Fault, begi
         }
         world.net().link(from, to, |link| match fault.kind {
             FaultKind::Isolate | FaultKind::SiteCut | FaultKind::Cut | FaultKind::OneWay => {
-                link.cuts = if begin {
-                    link.cuts + 1
-                } else {
-                    link.cuts.saturating_sub(1)
-                }
+                link.cuts = if begin { link.cuts + 1 } else { link.cuts.saturating_sub(1) }
             }
-            FaultKind::Slow => change(
-                &mut link.extra_delay_us,
-                50_000 + fault.draw % 300_000,
-                begin,
-            ),
-            _ => change(
-                &mut link.loss,
-                MILLION / 100 + fault.draw % (MILLION / 10),
-                begin,
-            ),
+            FaultKind::Slow => {
+                change(&mut link.extra_delay_us, 50_000 + fault.draw % 300_000, begin)
+            }
+            _ => change(&mut link.loss, MILLION / 100 + fault.draw % (MILLION / 10), begin),
         });
     }
 }
@@ -64,9 +54,7 @@ fn affected_links(world: &World, cluster: &Cluster, fault: &Fault) -> Vec<(HostI
     let (host, other) = (nodes[fault.node].host, nodes[fault.peer].host);
     let site = nodes[fault.node].site;
     let is_cut_off = |at: HostId| match fault.kind {
-        FaultKind::SiteCut => nodes
-            .iter()
-            .any(|node| (node.host, node.site) == (at, site)),
+        FaultKind::SiteCut => nodes.iter().any(|node| (node.host, node.site) == (at, site)),
         _ => at == host,
     };
     let is_even = fault.draw.is_multiple_of(2);
@@ -87,8 +75,8 @@ fn affected_links(world: &World, cluster: &Cluster, fault: &Fault) -> Vec<(HostI
         FaultKind::OneWay if is_even => outside().map(|at| (at, host)).collect(),
         FaultKind::Stall if is_even => outside().map(|at| (host, at)).collect(),
         FaultKind::OneWay | FaultKind::Stall | FaultKind::PartialAppend => vec![(host, other)],
-        _ => inside
-            .flat_map(|ours| outside().flat_map(move |at| [(ours, at), (at, ours)]))
-            .collect(),
+        _ => {
+            inside.flat_map(|ours| outside().flat_map(move |at| [(ours, at), (at, ours)])).collect()
+        }
     }
 }

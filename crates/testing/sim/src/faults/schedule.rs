@@ -183,10 +183,7 @@ impl FromStr for FaultKind {
         let found = KINDS.iter().find(|(_, known)| *known == name);
         found.map(|(kind, _)| *kind).ok_or_else(|| {
             let known: Vec<&str> = KINDS.iter().map(|(_, name)| *name).collect();
-            format!(
-                "unknown fault {name}; expected one of: {}",
-                known.join(", ")
-            )
+            format!("unknown fault {name}; expected one of: {}", known.join(", "))
         })
     }
 }
@@ -222,11 +219,7 @@ impl fmt::Display for Fault {
             self.at_ms,
             self.duration_ms,
             self.kind,
-            if self.at_leader {
-                "the leader, or else "
-            } else {
-                ""
-            },
+            if self.at_leader { "the leader, or else " } else { "" },
             self.node,
             self.peer,
             self.draw
@@ -286,11 +279,7 @@ mod tests {
 
     #[test]
     fn most_freezes_last_just_long_enough_for_failover() {
-        let params = RunParams::draw(&RunOptions {
-            seed: 3,
-            hours: 10.0,
-            sites: None,
-        });
+        let params = RunParams::draw(&RunOptions { seed: 3, hours: 10.0, sites: None });
         let frozen = schedule(&params, &[FaultKind::Freeze]);
         let brief = |fault: &&Fault| (FREEZE_MS.0..FREEZE_MS.1).contains(&fault.duration_ms);
         let brief = frozen.iter().filter(brief).count();
@@ -301,27 +290,15 @@ mod tests {
 
     #[test]
     fn few_faults_are_long_and_blackouts_never_are() {
-        let params = RunParams::draw(&RunOptions {
-            seed: 3,
-            hours: 10.0,
-            sites: None,
-        });
+        let params = RunParams::draw(&RunOptions { seed: 3, hours: 10.0, sites: None });
         let is_long = |fault: &Fault| (LONG_MS.0..LONG_MS.1).contains(&fault.duration_ms);
         let cuts = schedule(&params, &[FaultKind::Cut]);
         let long = cuts.iter().filter(|fault| is_long(fault)).count();
         assert!((1..=cuts.len() / 8).contains(&long), "{long}");
         let brief = |fault: &Fault| is_long(fault) || fault.duration_ms < DURATION_MS.1;
         assert!(cuts.iter().all(brief));
-        assert!(
-            !schedule(&params, &[FaultKind::Blackout])
-                .iter()
-                .any(is_long)
-        );
+        assert!(!schedule(&params, &[FaultKind::Blackout]).iter().any(is_long));
         let is_full = |fault: &Fault| (FULL_MS.0..FULL_MS.1).contains(&fault.duration_ms);
-        assert!(
-            schedule(&params, &[FaultKind::DiskFull])
-                .iter()
-                .all(is_full)
-        );
+        assert!(schedule(&params, &[FaultKind::DiskFull]).iter().all(is_full));
     }
 }

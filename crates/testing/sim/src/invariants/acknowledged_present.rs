@@ -19,10 +19,7 @@ pub fn check(
     messages: &[ObservedMessage],
 ) -> CheckResult {
     let read: BTreeSet<&str> = messages.iter().map(|(_, id)| id.as_str()).collect();
-    let before = facts
-        .acknowledged
-        .iter()
-        .filter(|(_, at)| **at <= called_us);
+    let before = facts.acknowledged.iter().filter(|(_, at)| **at <= called_us);
     for (id, at) in before {
         if !read.contains(id.as_str()) {
             let detail = format!(
@@ -44,11 +41,7 @@ mod tests {
     fn detects_lost_acknowledged_message() {
         let mut facts = ConversationFacts::default();
         facts.acknowledged.insert("a".to_owned(), 10);
-        assert_eq!(
-            check(&facts, 5, &[]),
-            Ok(()),
-            "the read started before the acknowledgment"
-        );
+        assert_eq!(check(&facts, 5, &[]), Ok(()), "the read started before the acknowledgment");
         assert_eq!(check(&facts, 11, &[(2, "a".to_owned())]), Ok(()));
         let (rule, _) = check(&facts, 11, &[]).unwrap_err();
         assert_eq!(rule, RULE);

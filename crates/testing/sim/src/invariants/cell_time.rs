@@ -117,12 +117,7 @@ mod tests {
     use super::*;
 
     fn sample(index: u64, starts: u64, cell_ms: u64) -> ClockSample {
-        ClockSample {
-            index,
-            starts,
-            cell_ms,
-            moved_ms: 0,
-        }
+        ClockSample { index, starts, cell_ms, moved_ms: 0 }
     }
 
     #[test]
@@ -131,11 +126,7 @@ mod tests {
         assert_eq!(clock.check(sample(0, 0, 0), 0), Ok(()));
         assert_eq!(clock.check(sample(1, 1, 1_000), 5_000), Ok(()));
         assert_eq!(clock.check(sample(2, 1, 11_000), 15_000), Ok(()));
-        assert_eq!(
-            clock.check(sample(3, 2, 11_000), 500_000),
-            Ok(()),
-            "an outage"
-        );
+        assert_eq!(clock.check(sample(3, 2, 11_000), 500_000), Ok(()), "an outage");
         assert_eq!(clock.check(sample(4, 2, 21_000), 510_000), Ok(()));
     }
 
@@ -146,9 +137,7 @@ mod tests {
             assert_eq!(clock.check(sample(1, 1, 1_000), 0), Ok(()));
             let most = 11_000 + AHEAD_MS;
             assert_eq!(clock.check(sample(2, starts, most), 10_000), Ok(()));
-            let (rule, detail) = clock
-                .check(sample(3, starts, most + 1), 10_000)
-                .unwrap_err();
+            let (rule, detail) = clock.check(sample(3, starts, most + 1), 10_000).unwrap_err();
             assert_eq!(rule, RULE);
             assert!(detail.contains("entry 3"), "{detail}");
         }
@@ -158,16 +147,9 @@ mod tests {
     fn ignores_adjustment_after_full_restart() {
         let mut clock = CellTimeChecker::default();
         assert_eq!(clock.check(sample(1, 1, 1_000), 0), Ok(()));
-        let moved = ClockSample {
-            moved_ms: 400_000,
-            ..sample(2, 2, 402_000)
-        };
+        let moved = ClockSample { moved_ms: 400_000, ..sample(2, 2, 402_000) };
         assert_eq!(clock.check(moved, 1_000), Ok(()));
-        let further = ClockSample {
-            index: 3,
-            cell_ms: moved.cell_ms + AHEAD_MS + 1,
-            ..moved
-        };
+        let further = ClockSample { index: 3, cell_ms: moved.cell_ms + AHEAD_MS + 1, ..moved };
         assert_eq!(clock.check(further, 1_000).unwrap_err().0, RULE);
     }
 
@@ -188,22 +170,12 @@ mod tests {
     fn detects_stalled_clock_under_one_leader() {
         let mut clock = CellTimeChecker::default();
         assert_eq!(clock.check(sample(1, 1, 1_000), 0), Ok(()));
-        assert_eq!(
-            clock.check(sample(1, 1, 1_000), 400_000),
-            Ok(()),
-            "no new entry"
-        );
+        assert_eq!(clock.check(sample(1, 1, 1_000), 400_000), Ok(()), "no new entry");
         let late_ms = 400_001 + BEHIND_MS;
-        assert_eq!(
-            clock.check(sample(2, 1, 401_000), late_ms),
-            Ok(()),
-            "backlog"
-        );
+        assert_eq!(clock.check(sample(2, 1, 401_000), late_ms), Ok(()), "backlog");
         let half = clock.check(sample(3, 1, 401_000), late_ms + BACKLOG_MS / 2);
         assert_eq!(half, Ok(()));
-        let (rule, _) = clock
-            .check(sample(4, 1, 401_000), late_ms + BACKLOG_MS + 1)
-            .unwrap_err();
+        let (rule, _) = clock.check(sample(4, 1, 401_000), late_ms + BACKLOG_MS + 1).unwrap_err();
         assert_eq!(rule, RULE);
     }
 }

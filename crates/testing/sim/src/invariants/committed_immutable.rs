@@ -70,11 +70,7 @@ impl AppliedEntries {
 mod tests {
     use super::*;
 
-    const FIRST: EntryFingerprint = EntryFingerprint {
-        term: 1,
-        leader: 1,
-        content: [1; 16],
-    };
+    const FIRST: EntryFingerprint = EntryFingerprint { term: 1, leader: 1, content: [1; 16] };
 
     #[test]
     fn accepts_same_entry_on_every_node() {
@@ -91,10 +87,7 @@ mod tests {
         let others = [
             EntryFingerprint { term: 2, ..FIRST },
             EntryFingerprint { leader: 2, ..FIRST },
-            EntryFingerprint {
-                content: [2; 16],
-                ..FIRST
-            },
+            EntryFingerprint { content: [2; 16], ..FIRST },
         ];
         for other in others {
             let (rule, _) = applied.record(1, 3, other).unwrap_err();

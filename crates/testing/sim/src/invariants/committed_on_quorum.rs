@@ -61,10 +61,7 @@ impl CommitTracker {
 /// # Errors
 /// Fails if the holders are not a majority of `voters`.
 pub fn check(index: u64, voters: &[u64], holders: &[u64]) -> CheckResult {
-    let held = voters
-        .iter()
-        .filter(|voter| holders.contains(voter))
-        .count();
+    let held = voters.iter().filter(|voter| holders.contains(voter)).count();
     if 2 * held > voters.len() {
         return Ok(());
     }
@@ -79,12 +76,7 @@ mod tests {
     use super::*;
 
     fn report(term: u64, voters: &[u64], (last_log, committed): (u64, u64)) -> LeaderReport {
-        LeaderReport {
-            term,
-            voters: voters.to_vec(),
-            last_log,
-            committed,
-        }
+        LeaderReport { term, voters: voters.to_vec(), last_log, committed }
     }
 
     #[test]
@@ -98,17 +90,9 @@ mod tests {
         );
         assert_eq!(group.observe(&report(1, &[1, 2, 3], (7, 6))), Some(6));
         assert_eq!(group.observe(&report(1, &[1, 2, 3], (7, 6))), None, "again");
-        assert_eq!(
-            group.observe(&report(1, &[1, 2], (8, 8))),
-            None,
-            "the voter set changed"
-        );
+        assert_eq!(group.observe(&report(1, &[1, 2], (8, 8))), None, "the voter set changed");
         assert_eq!(group.observe(&report(1, &[1, 2], (9, 9))), Some(9));
-        assert_eq!(
-            group.observe(&report(2, &[1, 2], (9, 9))),
-            None,
-            "the leader changed"
-        );
+        assert_eq!(group.observe(&report(2, &[1, 2], (9, 9))), None, "the leader changed");
     }
 
     #[test]

@@ -80,17 +80,9 @@ mod tests {
         all.opened_with("c1-5", vec![gold.clone()]);
         let at = ("c1-5", "ada");
         assert_eq!(all.check(at, std::slice::from_ref(&gold)), Ok(()));
-        assert_eq!(
-            all.check(at, &[]).unwrap_err().0,
-            RULE,
-            "an initial attribute is missing"
-        );
+        assert_eq!(all.check(at, &[]).unwrap_err().0, RULE, "an initial attribute is missing");
         let more = [gold, seven.clone()];
-        assert_eq!(
-            all.check(at, &more).unwrap_err().0,
-            RULE,
-            "the attribute was never sent"
-        );
+        assert_eq!(all.check(at, &more).unwrap_err().0, RULE, "the attribute was never sent");
         all.record_sent("ada", &vec![seven]);
         assert_eq!(all.check(at, &more), Ok(()), "the attribute was sent later");
     }

@@ -55,10 +55,7 @@ impl DisconnectTracker {
     /// Fails with a conversation whose customer's disconnect has gone unrecorded for too long.
     pub fn check(&mut self, sample: &PresenceSample) -> Result<(), (ConversationId, CheckFailure)> {
         if self.generation != Some(sample.generation) {
-            *self = Self {
-                generation: Some(sample.generation),
-                ..Self::default()
-            };
+            *self = Self { generation: Some(sample.generation), ..Self::default() };
         }
         if sample.disk_full {
             self.unattended.clear();
@@ -122,11 +119,7 @@ mod tests {
     fn allows_reconnects_and_stream_resets() {
         let mut tracker = past_grace_period();
         for index in 100_u64..200 {
-            let left: &[&str] = if index.is_multiple_of(8) {
-                &[]
-            } else {
-                &["c1-5"]
-            };
+            let left: &[&str] = if index.is_multiple_of(8) { &[] } else { &["c1-5"] };
             assert_eq!(tracker.check(&sample(1, index, left)), Ok(()));
         }
         for index in 200..220 {
@@ -138,10 +131,7 @@ mod tests {
     fn full_disk_restarts_the_deadline() {
         let mut tracker = past_grace_period();
         let left = sample(1, 100, &["c1-5"]);
-        let full = PresenceSample {
-            disk_full: true,
-            ..left.clone()
-        };
+        let full = PresenceSample { disk_full: true, ..left.clone() };
         for _ in 0..100 {
             assert_eq!(tracker.check(&full), Ok(()));
         }
@@ -154,10 +144,7 @@ mod tests {
     #[test]
     fn ignores_leader_with_unapplied_entries() {
         let mut tracker = past_grace_period();
-        let waiting = PresenceSample {
-            last_log: 101,
-            ..sample(1, 100, &["c1-5"])
-        };
+        let waiting = PresenceSample { last_log: 101, ..sample(1, 100, &["c1-5"]) };
         for _ in 0..100 {
             assert_eq!(tracker.check(&waiting), Ok(()));
         }

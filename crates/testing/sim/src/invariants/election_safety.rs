@@ -66,10 +66,7 @@ mod tests {
         let mut leaders = LeadersByTerm::default();
         assert_eq!(leaders.record(FIRST, 5), Ok(()));
         assert_eq!(leaders.record(FIRST, 5), Ok(()));
-        assert_eq!(
-            leaders.record(Incarnation { node: 1, number: 4 }, 6),
-            Ok(())
-        );
+        assert_eq!(leaders.record(Incarnation { node: 1, number: 4 }, 6), Ok(()));
         assert_eq!(leaders.terms(), 2);
     }
 
@@ -78,15 +75,8 @@ mod tests {
         for (node, incarnation) in [(1, 4), (0, 4)] {
             let mut leaders = LeadersByTerm::default();
             assert_eq!(leaders.record(FIRST, 5), Ok(()));
-            let (rule, _) = leaders
-                .record(
-                    Incarnation {
-                        node,
-                        number: incarnation,
-                    },
-                    5,
-                )
-                .unwrap_err();
+            let (rule, _) =
+                leaders.record(Incarnation { node, number: incarnation }, 5).unwrap_err();
             assert_eq!(rule, RULE);
         }
     }

@@ -15,10 +15,7 @@ pub const RULE: &str = "only disk failures are fatal to a node";
 pub fn check(disk_has_failed: bool, error: impl fmt::Display) -> CheckResult {
     match disk_has_failed {
         true => Ok(()),
-        false => Err((
-            RULE,
-            format!("the disk is healthy, but the node failed with: {error}"),
-        )),
+        false => Err((RULE, format!("the disk is healthy, but the node failed with: {error}"))),
     }
 }
 

@@ -125,24 +125,14 @@ mod tests {
 
     #[test]
     fn detects_uncompacted_group_log() {
-        let bounds = LogBounds {
-            keep_entries: 20,
-            snapshot_log_bytes: 0,
-            snapshot_bytes: 10_000,
-        };
-        let usage = |trailing, since_bytes| LogUsage {
-            trailing,
-            since_bytes,
-        };
+        let bounds = LogBounds { keep_entries: 20, snapshot_log_bytes: 0, snapshot_bytes: 10_000 };
+        let usage = |trailing, since_bytes| LogUsage { trailing, since_bytes };
         assert_eq!(check_group(bounds, usage(20, 100_000)), Ok(()));
         assert_eq!(check_group(bounds, usage(21, 0)).unwrap_err().0, RULE);
         assert_eq!(check_group(bounds, usage(0, 200_000)).unwrap_err().0, RULE);
     }
 
-    const LIMITS: FileLimits = FileLimits {
-        segment_bytes: 100,
-        groups: 2,
-    };
+    const LIMITS: FileLimits = FileLimits { segment_bytes: 100, groups: 2 };
 
     #[test]
     fn accepts_log_and_snapshots_within_bounds() {
@@ -157,10 +147,8 @@ mod tests {
 
     #[test]
     fn detects_oversized_log() {
-        let files = [
-            ("log/0000000001.wal", 4_000 + OVERSIZE_BYTES),
-            ("log/0000000002.wal.new", 1_001),
-        ];
+        let files =
+            [("log/0000000001.wal", 4_000 + OVERSIZE_BYTES), ("log/0000000002.wal.new", 1_001)];
         let files = files.map(|(path, bytes)| (Path::new(path), bytes));
         assert_eq!(check(LIMITS, files).unwrap_err().0, RULE);
     }

@@ -31,12 +31,7 @@ pub(super) fn log_in(agent: &str) -> Command {
 
 /// Applies `command` as the cell's next entry. Panics if it is refused.
 pub(super) fn apply(cell: &mut Cell, command: Command) -> CommandResult {
-    let entry = Entry {
-        at: CellTime(0),
-        wall_ms: 0,
-        command,
-        txn: None,
-    };
+    let entry = Entry { at: CellTime(0), wall_ms: 0, command, txn: None };
     let index = LogIndex(cell.applied().0 + 1);
     cell.apply(index, &entry).reply.unwrap()
 }
@@ -48,10 +43,7 @@ pub(super) fn cell(id: u32, commands: Vec<Command>) -> Cell {
         config: Arc::new(codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap()),
     };
     let mut cell = Cell::new(CellId(id));
-    for command in [Command::ActivateRoutingConfig(config)]
-        .into_iter()
-        .chain(commands)
-    {
+    for command in [Command::ActivateRoutingConfig(config)].into_iter().chain(commands) {
         apply(&mut cell, command);
     }
     cell

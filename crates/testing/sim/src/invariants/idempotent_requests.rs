@@ -13,10 +13,9 @@ pub const RULE: &str = "requests are idempotent";
 /// Fails if the message was seen earlier with a different sequence number.
 pub fn check(facts: &ConversationFacts, sequence: u64, id: &str) -> CheckResult {
     match facts.by_id.get(id) {
-        Some(other) if *other != sequence => Err((
-            RULE,
-            format!("message {id} has two sequence numbers: {sequence} and {other}"),
-        )),
+        Some(other) if *other != sequence => {
+            Err((RULE, format!("message {id} has two sequence numbers: {sequence} and {other}")))
+        }
         _ => Ok(()),
     }
 }

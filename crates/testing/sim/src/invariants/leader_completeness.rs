@@ -61,10 +61,6 @@ mod tests {
         let (rule, _) = applied.check_elected(2, 3, 1).unwrap_err();
         assert_eq!(rule, RULE);
         applied.record(3, 4);
-        assert_eq!(
-            applied.check_elected(2, 3, 1),
-            Ok(()),
-            "term 4 may have committed it"
-        );
+        assert_eq!(applied.check_elected(2, 3, 1), Ok(()), "term 4 may have committed it");
     }
 }

@@ -53,9 +53,6 @@ mod tests {
         assert_eq!(chains.check(0, 4, [1; 16]), Ok(()));
         let (rule, detail) = chains.check(2, 4, [2; 16]).unwrap_err();
         assert_eq!(rule, RULE);
-        assert!(
-            detail.contains("node 2") && detail.contains("node 0"),
-            "{detail}"
-        );
+        assert!(detail.contains("node 2") && detail.contains("node 0"), "{detail}");
     }
 }

@@ -24,9 +24,6 @@ mod tests {
     fn detects_halted_replica_and_reports_entry() {
         assert_eq!(check(None), Ok(()));
         let detail = "entry 7: it cannot be applied".to_owned();
-        assert_eq!(
-            check(Some((7, "it cannot be applied"))),
-            Err((RULE, detail))
-        );
+        assert_eq!(check(Some((7, "it cannot be applied"))), Err((RULE, detail)));
     }
 }

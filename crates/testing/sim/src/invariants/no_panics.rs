@@ -41,19 +41,12 @@ mod tests {
     #[test]
     fn detects_failed_command_with_or_without_conversation() {
         let index = LogIndex(7);
-        let conversation = ConversationId {
-            cell: CellId(1),
-            index,
-        };
+        let conversation = ConversationId { cell: CellId(1), index };
         let unstable = Event::Alarm(Alarm::LeaderUnstable { starts: 9 });
         assert_eq!(check(&[unstable]), Ok(()));
-        for event in [
-            Event::Quarantined {
-                conversation,
-                index,
-            },
-            Event::Alarm(Alarm::Defect { index }),
-        ] {
+        for event in
+            [Event::Quarantined { conversation, index }, Event::Alarm(Alarm::Defect { index })]
+        {
             assert_eq!(check(&[event]).unwrap_err().0, RULE);
         }
     }

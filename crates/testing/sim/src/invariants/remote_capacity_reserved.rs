@@ -39,9 +39,7 @@ impl MissingReservations {
         for (ours, offer, remote_agent, found) in
             cells.iter().flat_map(|state| granted_requests(state))
         {
-            let Some(theirs) = cells
-                .iter()
-                .find(|state| state.meta().cell == remote_agent.cell)
+            let Some(theirs) = cells.iter().find(|state| state.meta().cell == remote_agent.cell)
             else {
                 continue;
             };
@@ -76,11 +74,8 @@ fn granted_requests(
     let cell = state.meta().cell;
     let remote_agents = state.cross_cell().remote_agents.iter();
     remote_agents.filter_map(move |(index, remote_agent)| {
-        let offer = OfferId {
-            cell,
-            agent_cell: remote_agent.cell,
-            n: remote_agent.request_number?,
-        };
+        let offer =
+            OfferId { cell, agent_cell: remote_agent.cell, n: remote_agent.request_number? };
         let index = *index;
         let found = state.conversation(ConversationId { cell, index })?;
         Some((state, offer, remote_agent, &**found))
@@ -110,10 +105,8 @@ mod tests {
             selection: None,
         };
         apply(&mut ours, Command::RequestRemoteAgent(claim));
-        let Some(CrossCellMessage::Reserve(request)) = ours
-            .state()
-            .pending_cross_cell_messages(ours.state().now())
-            .pop()
+        let Some(CrossCellMessage::Reserve(request)) =
+            ours.state().pending_cross_cell_messages(ours.state().now()).pop()
         else {
             panic!("expected a reservation request");
         };
@@ -142,10 +135,7 @@ mod tests {
             apply(&mut theirs, Command::tick());
         }
         let outcome = ReservationOutcome::Released;
-        apply(
-            &mut theirs,
-            Command::ReleaseReservation(ReleaseReservation { offer, outcome }),
-        );
+        apply(&mut theirs, Command::ReleaseReservation(ReleaseReservation { offer, outcome }));
         assert_eq!(check(&ours, &theirs), None);
         apply(&mut theirs, Command::tick());
         assert_eq!(check(&ours, &theirs), None, "the first cell may be lagging");

@@ -26,10 +26,8 @@ pub fn check<'s>(
         for found in open {
             let earlier = customers.insert((&found.account, &found.customer), found.id);
             if let Some(earlier) = earlier.filter(|earlier| earlier.cell != cell) {
-                let detail = format!(
-                    "one customer has two open conversations: {earlier} and {}",
-                    found.id
-                );
+                let detail =
+                    format!("one customer has two open conversations: {earlier} and {}", found.id);
                 return Err((found.id.into(), (RULE, detail)));
             }
         }

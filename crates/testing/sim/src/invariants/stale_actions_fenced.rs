@@ -23,10 +23,7 @@ pub enum ActionOutcome {
 pub fn check(agent: &str, (epoch, current): (u64, u64), outcome: ActionOutcome) -> CheckResult {
     match outcome == ActionOutcome::Done && epoch < current {
         false => Ok(()),
-        true => Err((
-            RULE,
-            format!("an action by {agent} succeeded with stale epoch {epoch}"),
-        )),
+        true => Err((RULE, format!("an action by {agent} succeeded with stale epoch {epoch}"))),
     }
 }
 

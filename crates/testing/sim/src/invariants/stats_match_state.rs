@@ -63,8 +63,7 @@ impl StatsHistory {
         if self.expected.len() > RETAINED_MAX {
             self.expected.pop_first();
         }
-        now.iter()
-            .try_for_each(|(at, reported)| self.compare(*at, reported))
+        now.iter().try_for_each(|(at, reported)| self.compare(*at, reported))
     }
 
     /// Checks the statistics that a client was shown for `index`, or defers the check until that
@@ -220,11 +219,7 @@ mod tests {
         assert_eq!(expected(&mut history, 7, stats(25)), Ok(()));
         assert_eq!(history.check(7, stats(25)), Ok(()));
         assert_eq!(history.check(7, CellStats::default()), Ok(()));
-        assert_eq!(
-            history.check(3, stats(0)),
-            Ok(()),
-            "this index is not retained"
-        );
+        assert_eq!(history.check(3, stats(0)), Ok(()), "this index is not retained");
     }
 
     #[test]

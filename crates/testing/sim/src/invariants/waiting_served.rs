@@ -57,11 +57,7 @@ mod tests {
         let mut wait = CustomerWait::default();
         assert!(wait.is_over(ConversationState::Abandoned));
         let before = wait.check(0, ConversationState::Abandoned);
-        assert_eq!(
-            before,
-            Ok(()),
-            "the conversation ended before the customer connected"
-        );
+        assert_eq!(before, Ok(()), "the conversation ended before the customer connected");
         assert!(!wait.is_over(ConversationState::Queued));
         assert!(wait.is_over(ConversationState::Abandoned));
         let left = wait.check(1, ConversationState::Abandoned);

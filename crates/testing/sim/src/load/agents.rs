@@ -57,17 +57,11 @@ pub(super) async fn run_in_shifts(ctx: ClientCtx) {
 
 /// Runs one agent session to its end, and sometimes stays offline for a while afterward.
 async fn run_session(ctx: &ClientCtx) {
-    let login = AgentLogin {
-        agent: ctx.name.clone(),
-        device_id: String::new(),
-        session: 0,
-        ready: true,
-    };
+    let login =
+        AgentLogin { agent: ctx.name.clone(), device_id: String::new(), session: 0, ready: true };
     let logging_in = LoginCall::begin(ctx, &login);
     let session_stream = ctx.client.agent().start_session(login);
-    SimAgent::new(ctx, &session_stream, logging_in)
-        .work(session_stream)
-        .await;
+    SimAgent::new(ctx, &session_stream, logging_in).work(session_stream).await;
     if ctx.one_in(3) && !ctx.winding_down() {
         // This can be long enough for an agent that did not log out to become suspect.
         sleep(Duration::from_millis(ctx.random.below(AWAY_MS_MAX))).await;
@@ -173,8 +167,7 @@ impl<'c> SimAgent<'c> {
         };
         readers::check_attributes(self.ctx, summary);
         readers::observed(self.ctx, &summary.conversation_id, &held.items);
-        self.assigned
-            .insert(summary.conversation_id.clone(), summary.owner_epoch);
+        self.assigned.insert(summary.conversation_id.clone(), summary.owner_epoch);
     }
 
     async fn on_offer(&mut self, offer: &Offer) {
@@ -219,11 +212,8 @@ impl<'c> SimAgent<'c> {
 
     async fn perform_action(&mut self) -> bool {
         let choice = self.ctx.random.below(self.assigned.len().max(1) as u64) as usize;
-        let Some((id, epoch)) = self
-            .assigned
-            .iter()
-            .nth(choice)
-            .map(|(id, epoch)| (id.clone(), *epoch))
+        let Some((id, epoch)) =
+            self.assigned.iter().nth(choice).map(|(id, epoch)| (id.clone(), *epoch))
         else {
             return self.idle().await;
         };
@@ -235,10 +225,7 @@ impl<'c> SimAgent<'c> {
         match draw {
             0..5 => {
                 let done = self.close(&id, epoch).await;
-                if self
-                    .record("close", (&id, Some(epoch)), called_us, done)
-                    .is_some()
-                {
+                if self.record("close", (&id, Some(epoch)), called_us, done).is_some() {
                     self.assigned.remove(&id);
                     self.ctx.record_closed(&id);
                 }
@@ -246,10 +233,7 @@ impl<'c> SimAgent<'c> {
             5 => {
                 let to = self.random_transfer();
                 let done = self.handle.transfer(&id, epoch, to, "please").await;
-                if self
-                    .record("transfer", (&id, Some(epoch)), called_us, done)
-                    .is_some()
-                {
+                if self.record("transfer", (&id, Some(epoch)), called_us, done).is_some() {
                     self.assigned.remove(&id);
                 }
             }

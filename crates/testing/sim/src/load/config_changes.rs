@@ -24,10 +24,7 @@ const SECOND_AFTER_MS: (u64, u64) = (100, 3_000);
 pub(super) async fn change(ctx: &ClientCtx, params: &RoutingParams<'_>) {
     let first = RoutingChanges::draw(&ctx.random, params.sites.len());
     let second = first.draw_different(&ctx.random, params.sites.len());
-    let sized = || RoutingParams {
-        offer_s: offer_s(&ctx.random),
-        ..*params
-    };
+    let sized = || RoutingParams { offer_s: offer_s(&ctx.random), ..*params };
     let (of_first, of_second) = (sized(), sized());
     let (min, max) = SECOND_AFTER_MS;
     let after = Duration::from_millis(min + ctx.random.below(max - min));

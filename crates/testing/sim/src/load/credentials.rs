@@ -58,10 +58,7 @@ async fn create_use_and_revoke_key(ctx: &ClientCtx, name: String) {
     // This puts the key into a node's cache. A node that is cut off may not know the key yet.
     present(ctx, &created.key).await.ok();
     pause(ctx).await;
-    let revoke = RevokeApiKeyRequest {
-        request_id: ctx.client.request_id(),
-        name: name.clone(),
-    };
+    let revoke = RevokeApiKeyRequest { request_id: ctx.client.request_id(), name: name.clone() };
     loop {
         match ctx.client.call(revoke.clone()).await {
             Ok(_) => return ctx.shared.revoked_keys.lock().push((name, created.key)),

@@ -24,12 +24,8 @@ use crate::invariants::waiting_served::CustomerWait;
 const MESSAGES_MAX: u64 = 8;
 /// Customer attributes that a web page may send. The routing configuration declares only the first
 /// two.
-const ATTRIBUTES: [(&str, &str); 4] = [
-    ("level", "gold"),
-    ("orders", "7"),
-    ("level", "wood"),
-    ("mood", "fine"),
-];
+const ATTRIBUTES: [(&str, &str); 4] =
+    [("level", "gold"), ("orders", "7"), ("level", "wood"), ("mood", "fine")];
 /// Number of leading entries in `ATTRIBUTES` that the routing configuration declares.
 const DECLARED: usize = 2;
 
@@ -79,13 +75,10 @@ async fn open_with_attributes(ctx: &ClientCtx, site: &str) -> Option<OpenRespons
     };
     let is_declared = known.is_none_or(|which| which < DECLARED);
     let sent = known.map(|which| ATTRIBUTES[which]).into_iter();
-    let sent: Attributes = sent
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .collect();
+    let sent: Attributes = sent.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let attributes = sent.iter().cloned();
-    request.attributes = attributes
-        .map(|(name, value)| CustomerAttribute { name, value })
-        .collect();
+    request.attributes =
+        attributes.map(|(name, value)| CustomerAttribute { name, value }).collect();
     // An undeclared attribute is dropped without failing the request.
     let kept = if is_declared { sent } else { Attributes::new() };
     ctx.checker()
@@ -93,8 +86,7 @@ async fn open_with_attributes(ctx: &ClientCtx, site: &str) -> Option<OpenRespons
     let opened = open(ctx, request).await?;
     if !opened.existing {
         let id = &opened.conversation_id;
-        ctx.checker()
-            .guarantees(|guarantees| guarantees.attributes.opened_with(id, kept));
+        ctx.checker().guarantees(|guarantees| guarantees.attributes.opened_with(id, kept));
     }
     Some(opened)
 }
@@ -184,10 +176,7 @@ impl StreamPosition {
 
 async fn visit(ctx: &ClientCtx, opened: &OpenResponse) {
     let mut position = StreamPosition::start(opened);
-    let mut conversation = ctx
-        .client
-        .customer()
-        .stream_conversation(&position.id, position.cursor);
+    let mut conversation = ctx.client.customer().stream_conversation(&position.id, position.cursor);
     for _ in 0..ctx.random.below(MESSAGES_MAX) + 1 {
         listen_until(ctx, (&mut conversation, &mut position), ctx.pause()).await;
         let text = format!("{} at {}", ctx.name, ctx.now_us());
@@ -206,10 +195,7 @@ async fn visit(ctx: &ClientCtx, opened: &OpenResponse) {
             // Close the browser window and reopen it, resuming from the cursor.
             drop(conversation);
             ctx.pause().await;
-            conversation = ctx
-                .client
-                .customer()
-                .stream_conversation(&position.id, position.cursor);
+            conversation = ctx.client.customer().stream_conversation(&position.id, position.cursor);
         }
         if ctx.one_in(6) {
             readers::read(ctx, &position.id).await;
@@ -240,10 +226,7 @@ async fn wait_for_agent(ctx: &ClientCtx, mut position: StreamPosition) {
     let _waiting = ctx.waiting();
     // Discard the earlier state, because the customer may have been disconnected since.
     position.state = ConversationState::Unspecified;
-    let mut conversation = ctx
-        .client
-        .customer()
-        .stream_conversation(&position.id, position.cursor);
+    let mut conversation = ctx.client.customer().stream_conversation(&position.id, position.cursor);
     let mut seen = CustomerWait::default();
     while !seen.is_over(position.state) {
         match conversation.next().await {
@@ -251,16 +234,13 @@ async fn wait_for_agent(ctx: &ClientCtx, mut position: StreamPosition) {
             // A refused stream does not reconnect by itself, so reopen it as a person would.
             None => {
                 ctx.pause().await;
-                conversation = ctx
-                    .client
-                    .customer()
-                    .stream_conversation(&position.id, position.cursor);
+                conversation =
+                    ctx.client.customer().stream_conversation(&position.id, position.cursor);
             }
         }
     }
-    let calls = ctx
-        .checker()
-        .history(|history| history.count_calls(&ctx.name, "close", &position.id));
+    let calls =
+        ctx.checker().history(|history| history.count_calls(&ctx.name, "close", &position.id));
     ctx.check(&position.id, seen.check(calls, position.state));
 }
 
@@ -318,10 +298,7 @@ async fn send_two(
     let next = format!("{text}, and more");
     let mut sent = (SendOutcome::Unknown, SendOutcome::Unknown);
     let sending = async {
-        let (first, second) = (
-            write(ctx, &writer, &id, text),
-            write(ctx, &writer, &id, &next),
-        );
+        let (first, second) = (write(ctx, &writer, &id, text), write(ctx, &writer, &id, &next));
         sent = join(first, second).await;
     };
     listen_until(ctx, (conversation, position), sending).await;
@@ -400,13 +377,7 @@ fn record_failure(
         Outcome::Ok | Outcome::Unknown => (Outcome::Unknown, SendOutcome::Unknown),
     };
     let args = json!({ "id": request_id });
-    ctx.record_call(
-        "send",
-        id,
-        args,
-        called_us,
-        (outcome, error_value(&unsent.error)),
-    );
+    ctx.record_call("send", id, args, called_us, (outcome, error_value(&unsent.error)));
     sent
 }
 
@@ -424,13 +395,7 @@ async fn resend(ctx: &ClientCtx, id: &str, sent: &SendResponse, text: &str) {
         Err(error) => {
             let args = json!({ "id": sent.request_id });
             // A refused duplicate does not reveal the outcome of the original request.
-            ctx.record_call(
-                "send",
-                id,
-                args,
-                called_us,
-                (Outcome::Unknown, error_value(&error)),
-            );
+            ctx.record_call("send", id, args, called_us, (Outcome::Unknown, error_value(&error)));
         }
     }
 }
@@ -467,10 +432,7 @@ async fn close_again(ctx: &ClientCtx, request: CloseRequest) {
     let again = ctx.client.customer().close(request).await;
     let Err(error) = again else { return };
     if outcome_of(&error) == Outcome::Refused {
-        let seen = format!(
-            "a close succeeded, but its retry was refused: {}",
-            error.message
-        );
+        let seen = format!("a close succeeded, but its retry was refused: {}", error.message);
         ctx.check(&id, Err((idempotent_requests::RULE, seen)));
     }
     // A refused duplicate does not reveal the outcome of the original request.

@@ -37,11 +37,7 @@ pub struct SimOperator {
 impl SimOperator {
     /// Creates an idle operator. Its host is added on first use.
     pub fn new(name: &'static str, shared: &WorkloadState) -> Self {
-        Self {
-            name,
-            shared: shared.clone(),
-            host: None,
-        }
+        Self { name, shared: shared.clone(), host: None }
     }
 
     /// Starts a task and cancels any previous one. Returns a flag that is set when the task
@@ -62,13 +58,7 @@ impl SimOperator {
         let (is_done, shared) = (done.clone(), self.shared.clone());
         let addresses = cluster.api_addresses(0);
         world.start(host, MemoryDisk::default(), move |env| async move {
-            task(ClientCtx::new(
-                &env,
-                &addresses,
-                &shared,
-                (name, ClientProfile::Standard),
-            ))
-            .await;
+            task(ClientCtx::new(&env, &addresses, &shared, (name, ClientProfile::Standard))).await;
             is_done.store(true, Ordering::Relaxed);
         });
         done
@@ -136,9 +126,7 @@ pub async fn resume_drained_sites(ctx: ClientCtx) {
 }
 
 fn drain_target(site: &str) -> DrainTarget {
-    DrainTarget {
-        target: Some(At::Site(site.to_owned())),
-    }
+    DrainTarget { target: Some(At::Site(site.to_owned())) }
 }
 
 async fn drained_sites(ctx: &ClientCtx) -> Vec<String> {

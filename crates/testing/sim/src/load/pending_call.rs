@@ -20,10 +20,7 @@ pub struct PendingCall {
 
 impl PendingCall {
     pub(super) fn new(checker: &Checker, call: Call) -> Self {
-        Self {
-            checker: checker.clone(),
-            call: Some(call),
-        }
+        Self { checker: checker.clone(), call: Some(call) }
     }
 
     /// Completes the call with the given outcome and response.
@@ -45,21 +42,10 @@ impl PendingCall {
         };
         let now_us = self.checker.now_us();
         self.checker.trace(|| {
-            let Call {
-                client,
-                op,
-                conversation,
-                args,
-                ..
-            } = &call;
+            let Call { client, op, conversation, args, .. } = &call;
             format!("{client} {op} {conversation} {args} {outcome:?} {value}")
         });
-        let call = Call {
-            return_ns: Some(now_us * 1_000),
-            outcome,
-            value,
-            ..call
-        };
+        let call = Call { return_ns: Some(now_us * 1_000), outcome, value, ..call };
         self.checker.history(|history| history.add(call));
     }
 }
@@ -95,16 +81,8 @@ mod tests {
         drop(PendingCall::new(&checker, call("read")));
         PendingCall::new(&checker, call("login")).finish((Outcome::Ok, Value::Null));
         let calls = checker.history(|history| history.calls().to_vec());
-        let ends = calls
-            .iter()
-            .map(|call| (&*call.op, call.outcome, call.return_ns));
+        let ends = calls.iter().map(|call| (&*call.op, call.outcome, call.return_ns));
         let ends: Vec<_> = ends.collect();
-        assert_eq!(
-            ends,
-            [
-                ("read", Outcome::Unknown, None),
-                ("login", Outcome::Ok, Some(5_000))
-            ]
-        );
+        assert_eq!(ends, [("read", Outcome::Unknown, None), ("login", Outcome::Ok, Some(5_000))]);
     }
 }

@@ -44,10 +44,7 @@ pub(super) async fn run(ctx: ClientCtx) {
             continue;
         }
         let draw = ctx.random.next_u64();
-        if let Some(id) = ctx
-            .checker()
-            .guarantees(|guarantees| guarantees.recent(draw))
-        {
+        if let Some(id) = ctx.checker().guarantees(|guarantees| guarantees.recent(draw)) {
             read(&ctx, &id).await;
         }
     }
@@ -94,10 +91,8 @@ fn has_ended(summary: &ConversationSummary) -> bool {
 /// Lists open conversations as a supervisor and reports the result to the checker. Returns an empty
 /// list on error.
 pub(super) async fn list(ctx: &ClientCtx) -> Vec<ConversationSummary> {
-    let request = ListConversationsRequest {
-        page_size: PAGE_SIZE,
-        ..ListConversationsRequest::default()
-    };
+    let request =
+        ListConversationsRequest { page_size: PAGE_SIZE, ..ListConversationsRequest::default() };
     let reading = ctx.start_call("list", "", Value::Null);
     match ctx.client.supervisor().list_conversations(request).await {
         Ok(listed) => {
@@ -183,10 +178,7 @@ fn check_no_duplicates(ctx: &ClientCtx, id: &str, items: &[TranscriptItem]) {
 
 /// Checks a stream item that should directly follow `cursor`, and returns the new cursor.
 pub(super) fn item(ctx: &ClientCtx, id: &str, cursor: u64, item: &CustomerTranscriptItem) -> u64 {
-    ctx.check(
-        id,
-        stream_contiguous::check(&ctx.name, cursor, item.sequence),
-    );
+    ctx.check(id, stream_contiguous::check(&ctx.name, cursor, item.sequence));
     if let Some(customer_transcript_item::Content::Message(message)) = &item.content
         && !message.request_id.is_empty()
     {
@@ -203,9 +195,8 @@ pub fn observed(ctx: &ClientCtx, id: &str, items: &[TranscriptItem]) {
 }
 
 fn observed_message(ctx: &ClientCtx, id: &str, sequence: u64, request_id: &str) {
-    let result = ctx
-        .checker()
-        .guarantees(|guarantees| guarantees.streamed(id, (sequence, request_id)));
+    let result =
+        ctx.checker().guarantees(|guarantees| guarantees.streamed(id, (sequence, request_id)));
     ctx.checker().check(result);
 }
 
@@ -217,16 +208,8 @@ pub async fn read_everything(
     address: String,
     done: impl FnOnce(),
 ) {
-    let ctx = ClientCtx::new(
-        &env,
-        &[address],
-        &shared,
-        ("reader", ClientProfile::Standard),
-    );
-    for id in ctx
-        .checker()
-        .guarantees(|guarantees| guarantees.conversations())
-    {
+    let ctx = ClientCtx::new(&env, &[address], &shared, ("reader", ClientProfile::Standard));
+    for id in ctx.checker().guarantees(|guarantees| guarantees.conversations()) {
         let mut found = false;
         for _ in 0..ATTEMPTS_MAX {
             found = read(&ctx, &id).await;

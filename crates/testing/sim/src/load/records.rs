@@ -83,16 +83,11 @@ impl Worker for FeedReader {
         event: &FeedEvent,
         writes: &mut Transaction,
     ) -> Result<(), Refusal> {
-        let found = self
-            .0
-            .records(|facts| facts.worker_saw(group, event.sequence));
+        let found = self.0.records(|facts| facts.worker_saw(group, event.sequence));
         report(&self.0, group, found);
         if event.sequence.is_multiple_of(EVENTS_PER_WRITE) {
             let id = format!("event-{}", event.sequence);
-            writes.put(&Claim {
-                name: id.clone(),
-                id,
-            });
+            writes.put(&Claim { name: id.clone(), id });
         }
         Ok(())
     }
@@ -106,11 +101,7 @@ fn report(checker: &Checker, group: u32, found: CheckResult) {
 
 /// Starts the load and the worker on a node. They stop when the node does.
 pub fn start(context: &ServiceContext, checker: &Checker) {
-    Runner::start(
-        context,
-        vec![Arc::new(FeedReader(checker.clone()))],
-        Vec::new(),
-    );
+    Runner::start(context, vec![Arc::new(FeedReader(checker.clone()))], Vec::new());
     let (store, random) = (context.store.clone(), context.env.random.fork());
     let (stop, checker) = (context.stop.clone(), checker.clone());
     let rounds = async move {
@@ -131,26 +122,16 @@ pub fn start(context: &ServiceContext, checker: &Checker) {
 async fn claim(store: &Store, random: &Random, checker: &Checker) -> Result<(), Refusal> {
     let groups = store.groups();
     let group = groups[random.below(groups.len() as u64) as usize];
-    let claim = Claim {
-        id: random.uuid(),
-        name: format!("name-{}", checker.now_us() / NAME_PERIOD_US),
-    };
+    let claim =
+        Claim { id: random.uuid(), name: format!("name-{}", checker.now_us() / NAME_PERIOD_US) };
     let mut transaction = Transaction::default();
     transaction.create(&claim);
-    transaction.create(&Expiring {
-        id: claim.id.clone(),
-    });
+    transaction.create(&Expiring { id: claim.id.clone() });
     if store.commit(group, transaction).await?.is_some() {
         checker.records(|facts| facts.acknowledged.push((group, claim.id.clone())));
     }
-    let owners = store
-        .scan::<Claim>(group, Scan::index_key(Claim::KIND, &claim.name))
-        .await?;
-    report(
-        checker,
-        group,
-        check_unique(&claim.name, owners.items.len()),
-    );
+    let owners = store.scan::<Claim>(group, Scan::index_key(Claim::KIND, &claim.name)).await?;
+    report(checker, group, check_unique(&claim.name, owners.items.len()));
     Ok(())
 }
 

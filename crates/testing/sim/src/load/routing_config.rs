@@ -87,10 +87,7 @@ impl RoutingChanges {
     /// Picks another set of changes with different agent capacities, so that its effect is always
     /// distinguishable from this one.
     pub(super) fn draw_different(&self, random: &Random, sites: usize) -> Self {
-        Self {
-            single_capacity: !self.single_capacity,
-            ..Self::draw(random, sites)
-        }
+        Self { single_capacity: !self.single_capacity, ..Self::draw(random, sites) }
     }
 }
 
@@ -142,12 +139,7 @@ pub(super) fn render_with_changes(params: &RoutingParams<'_>, changes: &RoutingC
              site = \"{site}\"\nqueue = \"{queue}\"\n",
         ));
         if changes.residency_site == Some(site_index) {
-            let near = params
-                .sites
-                .iter()
-                .cycle()
-                .skip(site_index)
-                .take(VOTING_SITES);
+            let near = params.sites.iter().cycle().skip(site_index).take(VOTING_SITES);
             toml.push_str(&format!("residency = {:?}\n", near.collect::<Vec<_>>()));
         }
         for number in 0..params.agents {
@@ -211,10 +203,7 @@ mod tests {
                     let toml = codec::routing_toml::parse(&render_with_changes(&params, &changes));
                     toml.unwrap_or_else(|faults| panic!("{changes:?}: {faults:?}"))
                 });
-                assert_ne!(
-                    configs[0], configs[1],
-                    "the second configuration must differ"
-                );
+                assert_ne!(configs[0], configs[1], "the second configuration must differ");
             }
         }
     }

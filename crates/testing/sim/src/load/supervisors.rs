@@ -87,19 +87,10 @@ async fn check_lists(ctx: &ClientCtx, supervisor: &Supervisor) {
 
 fn queues_of(listed: &ListQueuesResponse) -> CellStats {
     let queues = listed.queues.iter().map(|queue| {
-        let numbers = [
-            queue.waiting,
-            queue.offered,
-            queue.active,
-            queue.on_hold,
-            queue.wrap_up,
-        ];
+        let numbers = [queue.waiting, queue.offered, queue.active, queue.on_hold, queue.wrap_up];
         (queue.queue.clone(), numbers.map(u64::from))
     });
-    CellStats {
-        queues: queues.collect(),
-        ..CellStats::default()
-    }
+    CellStats { queues: queues.collect(), ..CellStats::default() }
 }
 
 fn agents_of(listed: &ListAgentsResponse) -> CellStats {
@@ -107,24 +98,16 @@ fn agents_of(listed: &ListAgentsResponse) -> CellStats {
         let units = (u64::from(agent.used_units), u64::from(agent.capacity));
         (agent.agent.clone(), units)
     });
-    CellStats {
-        agents: agents.collect(),
-        ..CellStats::default()
-    }
+    CellStats { agents: agents.collect(), ..CellStats::default() }
 }
 
 /// Converts the paused state of each queue to its JSON form in the history.
 fn value_of_queues(listed: &ListQueuesResponse) -> Value {
-    let is_paused = |queue: &QueueView| {
-        queue
-            .supervisor_override
-            .as_ref()
-            .is_some_and(|by| by.paused)
-    };
+    let is_paused =
+        |queue: &QueueView| queue.supervisor_override.as_ref().is_some_and(|by| by.paused);
     let queues = listed.queues.iter();
-    let paused: Map<String, Value> = queues
-        .map(|queue| (queue.queue.clone(), is_paused(queue).into()))
-        .collect();
+    let paused: Map<String, Value> =
+        queues.map(|queue| (queue.queue.clone(), is_paused(queue).into())).collect();
     json!({ "paused": paused, "missing": listed.missing_cells })
 }
 
@@ -145,9 +128,7 @@ fn value_of_agents(ctx: &ClientCtx, listed: &ListAgentsResponse) -> Value {
 }
 
 fn check_stats(ctx: &ClientCtx, (from, index): (AppliedIndexes, u64), shown: CellStats) {
-    let found = ctx
-        .checker()
-        .groups(|groups| groups.check_stats(from, index, shown));
+    let found = ctx.checker().groups(|groups| groups.check_stats(from, index, shown));
     ctx.checker().check(found);
 }
 
@@ -223,9 +204,7 @@ fn random_agent(ctx: &ClientCtx, params: &RoutingParams<'_>) -> String {
 
 async fn intervene(ctx: &ClientCtx, client: &Supervisor, params: &RoutingParams<'_>) {
     let listed = readers::list(ctx).await;
-    let open = listed
-        .iter()
-        .filter(|one| one.state() != ConversationState::Closed);
+    let open = listed.iter().filter(|one| one.state() != ConversationState::Closed);
     let open: Vec<_> = open.collect();
     let choice = ctx.random.below(open.len().max(1) as u64) as usize;
     let Some(found) = open.get(choice) else {
@@ -237,23 +216,14 @@ async fn intervene(ctx: &ClientCtx, client: &Supervisor, params: &RoutingParams<
     match ctx.random.below(5) {
         0 => {
             let conversation_id = id.clone();
-            let end = EndConversationRequest {
-                conversation_id,
-                request_id,
-                supervisor,
-                reason,
-            };
+            let end = EndConversationRequest { conversation_id, request_id, supervisor, reason };
             let call = ctx.start_call("end", &id, Value::Null);
             call.finish_with(client.end_conversation(end).await.as_ref());
         }
         1 | 2 => {
             let conversation_id = id.clone();
-            let requeue = RequeueConversationRequest {
-                conversation_id,
-                request_id,
-                supervisor,
-                reason,
-            };
+            let requeue =
+                RequeueConversationRequest { conversation_id, request_id, supervisor, reason };
             let call = ctx.start_call("requeue", &id, Value::Null);
             call.finish_with(client.requeue_conversation(requeue).await.as_ref());
         }

@@ -50,11 +50,7 @@ impl TrafficKind {
 
 /// Returns the first gRPC message in a sequence of complete HTTP/2 frames.
 fn first_message(bytes: &Bytes) -> Option<Bytes> {
-    let mut from = if bytes.starts_with(PREFACE) {
-        PREFACE.len()
-    } else {
-        0
-    };
+    let mut from = if bytes.starts_with(PREFACE) { PREFACE.len() } else { 0 };
     while let Some(head) = bytes.get(from..from + FRAME_HEAD_BYTES) {
         let payload = from + FRAME_HEAD_BYTES;
         let end = payload + u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize;
@@ -77,14 +73,8 @@ fn hello(message: &Bytes) -> TrafficKind {
 /// Returns the bytes that a node sends after the preamble to open a Raft channel.
 #[cfg(test)]
 pub(super) fn opening(channel: ChannelKind) -> Vec<u8> {
-    let hello = proto_internal::raft::v1::Hello {
-        channel: channel.into(),
-        ..Default::default()
-    };
-    let request = ExchangeRequest {
-        body: Some(Body::Hello(hello)),
-        ..Default::default()
-    };
+    let hello = proto_internal::raft::v1::Hello { channel: channel.into(), ..Default::default() };
+    let request = ExchangeRequest { body: Some(Body::Hello(hello)), ..Default::default() };
     let message = request.encode_to_vec();
     let (in_message, in_frame) = (message.len() as u8, message.len() as u8 + 5);
     let settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
@@ -101,10 +91,7 @@ mod tests {
         let kind = TrafficKind::Unknown.observe(&Bytes::from_static(CONSENSUS));
         assert_eq!(kind, TrafficKind::Consensus);
         let hello = Bytes::from(opening(ChannelKind::Append));
-        assert_eq!(
-            kind.observe(&hello),
-            TrafficKind::Channel(ChannelKind::Append)
-        );
+        assert_eq!(kind.observe(&hello), TrafficKind::Channel(ChannelKind::Append));
         let in_one_write = Bytes::from([&CONSENSUS[..], &hello].concat());
         assert_eq!(
             TrafficKind::Unknown.observe(&in_one_write),

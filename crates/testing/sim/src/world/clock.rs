@@ -75,10 +75,6 @@ mod tests {
         assert_eq!(clock.now_ms(), BEGIN_MS + 30_004);
         clock.set_drift_ppm(0);
         clock.set_us(40_000_000);
-        assert_eq!(
-            clock.now_ms(),
-            BEGIN_MS + 40_004,
-            "accumulated drift is kept"
-        );
+        assert_eq!(clock.now_ms(), BEGIN_MS + 40_004, "accumulated drift is kept");
     }
 }

@@ -37,11 +37,7 @@ impl HostNet {
     /// Creates the network interface of `host`, which is valid until the host's next power cut.
     pub fn new(net: &Net, host: HostId) -> Self {
         let incarnation = net.state.lock().hosts[host].incarnation;
-        Self {
-            net: net.clone(),
-            host,
-            incarnation,
-        }
+        Self { net: net.clone(), host, incarnation }
     }
 }
 
@@ -174,14 +170,7 @@ impl SimConn {
         read: u64,
         write: u64,
     ) -> Self {
-        Self {
-            net: net.clone(),
-            host,
-            incarnation,
-            read,
-            write,
-            shut: false,
-        }
+        Self { net: net.clone(), host, incarnation, read, write, shut: false }
     }
 }
 
@@ -244,10 +233,7 @@ impl AsyncWrite for SimConn {
             }
             Some(room) => {
                 let taken = &bytes[..bytes.len().min(room).min(PACKET_BYTES)];
-                state.send(
-                    self.write,
-                    PacketContent::Bytes(Bytes::copy_from_slice(taken)),
-                );
+                state.send(self.write, PacketContent::Bytes(Bytes::copy_from_slice(taken)));
                 Poll::Ready(Ok(taken.len()))
             }
         }

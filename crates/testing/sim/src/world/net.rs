@@ -132,18 +132,13 @@ impl Net {
             next: 0,
             stats: NetworkStats::default(),
         };
-        Self {
-            state: Arc::new(Mutex::new(state)),
-        }
+        Self { state: Arc::new(Mutex::new(state)) }
     }
 
     /// Adds a powered-on host and returns its ID.
     pub fn add_host(&self) -> HostId {
         let mut state = self.state.lock();
-        state.hosts.push(HostState {
-            powered: true,
-            incarnation: 0,
-        });
+        state.hosts.push(HostState { powered: true, incarnation: 0 });
         state.hosts.len() - 1
     }
 
@@ -156,9 +151,7 @@ impl Net {
         if link.cuts == 0 {
             // Acknowledgments for the reverse direction can flow again.
             let pipes = state.pipes.values_mut();
-            pipes
-                .filter(|pipe| (pipe.to, pipe.from) == (from, to))
-                .for_each(Pipe::flush_acks);
+            pipes.filter(|pipe| (pipe.to, pipe.from) == (from, to)).for_each(Pipe::flush_acks);
         }
     }
 
@@ -182,14 +175,8 @@ impl Net {
         let mut state = self.state.lock();
         state.hosts[host].powered = false;
         state.hosts[host].incarnation += 1;
-        let ports: Vec<_> = state
-            .ports
-            .extract_if(.., |(at, _), _| *at == host)
-            .collect();
-        let dials: Vec<_> = state
-            .dials
-            .extract_if(.., |_, dial| dial.from == host)
-            .collect();
+        let ports: Vec<_> = state.ports.extract_if(.., |(at, _), _| *at == host).collect();
+        let dials: Vec<_> = state.dials.extract_if(.., |_, dial| dial.from == host).collect();
         for pipe in state.pipes.values_mut() {
             pipe.reader_gone |= pipe.to == host;
             pipe.writer_gone |= pipe.from == host;
@@ -217,9 +204,7 @@ impl Net {
     pub fn next_event_in_us(&self) -> u64 {
         let state = self.state.lock();
         let next = state.events.first_key_value();
-        next.map_or(u64::MAX, |((due_us, _), _)| {
-            due_us.saturating_sub(state.now_us)
-        })
+        next.map_or(u64::MAX, |((due_us, _), _)| due_us.saturating_sub(state.now_us))
     }
 
     /// Processes all events due by `now_us` and returns the hosts that they affected.
@@ -272,10 +257,7 @@ impl NetState {
     /// Returns the hosts that `event` affects.
     fn affected_hosts(&self, event: NetEvent) -> [Option<HostId>; 2] {
         match event {
-            NetEvent::Syn(dial) => [
-                self.dials.get(&dial).and_then(|dial| host_of(dial.to)),
-                None,
-            ],
+            NetEvent::Syn(dial) => [self.dials.get(&dial).and_then(|dial| host_of(dial.to)), None],
             NetEvent::SynReply(dial) => [self.dials.get(&dial).map(|dial| dial.from), None],
             NetEvent::Packet(pipe) => [self.pipes.get(&pipe).map(|pipe| pipe.to), None],
             NetEvent::Reset(pipe) => {
@@ -340,10 +322,7 @@ impl NetState {
             return self.send_syn_reply(id, DialOutcome::Refused, from);
         };
         let key = (host, to.port());
-        let full = self
-            .ports
-            .get(&key)
-            .is_some_and(|port| port.backlog.len() >= BACKLOG_MAX);
+        let full = self.ports.get(&key).is_some_and(|port| port.backlog.len() >= BACKLOG_MAX);
         if !self.is_reachable(from, host) || full {
             return self.retransmit_syn(id);
         }
@@ -442,11 +421,7 @@ impl NetState {
             self.schedule(self.now_us + delay, NetEvent::Reset(id));
             return;
         }
-        while pipe
-            .in_flight
-            .front()
-            .is_some_and(|packet| packet.due_us <= self.now_us)
-        {
+        while pipe.in_flight.front().is_some_and(|packet| packet.due_us <= self.now_us) {
             if let Some(PacketContent::Bytes(bytes)) =
                 pipe.in_flight.front().map(|packet| &packet.content)
             {
@@ -498,12 +473,7 @@ impl NetState {
     /// Removes a connection once both ends are closed and nothing is in flight.
     pub(super) fn remove_if_closed(&mut self, id: u64) {
         let done = |pipe: &Pipe| pipe.writer_gone && pipe.reader_gone && pipe.in_flight.is_empty();
-        let Some(twin) = self
-            .pipes
-            .get(&id)
-            .filter(|pipe| done(pipe))
-            .map(|pipe| pipe.twin)
-        else {
+        let Some(twin) = self.pipes.get(&id).filter(|pipe| done(pipe)).map(|pipe| pipe.twin) else {
             return;
         };
         if self.pipes.get(&twin).is_none_or(done) {

@@ -182,14 +182,8 @@ mod tests {
     #[test]
     fn bytes_arrive_in_order_despite_different_delays() {
         let mut pipe = Pipe::new(0, 1, 1);
-        assert_eq!(
-            pipe.push(50, PacketContent::Bytes(Bytes::from_static(b"ab"))),
-            50
-        );
-        assert_eq!(
-            pipe.push(20, PacketContent::Bytes(Bytes::from_static(b"cd"))),
-            50
-        );
+        assert_eq!(pipe.push(50, PacketContent::Bytes(Bytes::from_static(b"ab"))), 50);
+        assert_eq!(pipe.push(20, PacketContent::Bytes(Bytes::from_static(b"cd"))), 50);
         pipe.push(60, PacketContent::End);
         for _ in 0..3 {
             pipe.deliver();
@@ -207,11 +201,7 @@ mod tests {
         assert_eq!(pipe.free_window(6), Some(2));
         pipe.deliver();
         assert!(matches!(pipe.read(4, false), ReadOutcome::Bytes(_)));
-        assert_eq!(
-            pipe.free_window(6),
-            Some(2),
-            "the acknowledgment is blocked"
-        );
+        assert_eq!(pipe.free_window(6), Some(2), "the acknowledgment is blocked");
         pipe.flush_acks();
         assert_eq!(pipe.free_window(6), Some(6));
         pipe.abort();

@@ -41,66 +41,59 @@ impl Pair {
         for (from, to) in [(server, client), (client, server)] {
             world.net().link(from, to, |link| link.delay_us = 5_000);
         }
-        let mut pair = Self {
-            world,
-            server,
-            client,
-            received: Arc::default(),
-        };
+        let mut pair = Self { world, server, client, received: Arc::default() };
         pair.serve();
         pair
     }
 
     fn serve(&mut self) {
         let server = self.server;
-        self.world
-            .start(server, MemoryDisk::default(), |env| async move {
-                let mut listener = env.network.listen(address(server, PORT)).await.unwrap();
-                while let Ok((mut conn, _)) = listener.accept().await {
-                    let answering = async move {
-                        let mut buffer = [0; 64];
-                        while let Ok(read @ 1..) = conn.read(&mut buffer).await {
-                            if conn.write_all(&buffer[..read]).await.is_err() {
-                                return;
-                            }
+        self.world.start(server, MemoryDisk::default(), |env| async move {
+            let mut listener = env.network.listen(address(server, PORT)).await.unwrap();
+            while let Ok((mut conn, _)) = listener.accept().await {
+                let answering = async move {
+                    let mut buffer = [0; 64];
+                    while let Ok(read @ 1..) = conn.read(&mut buffer).await {
+                        if conn.write_all(&buffer[..read]).await.is_err() {
+                            return;
                         }
-                    };
-                    env.edge.spawn("answer", answering).detach();
-                }
-            });
+                    }
+                };
+                env.edge.spawn("answer", answering).detach();
+            }
+        });
     }
 
     /// Starts a client that sends a message every 100 ms on one connection and records each
     /// response or error with its time.
     fn start_client(&mut self) {
         let (server, received) = (self.server, self.received.clone());
-        self.world
-            .start(self.client, MemoryDisk::default(), move |env| async move {
-                let began = Instant::now();
-                let note = |what: String| {
-                    let ms = u64::try_from(began.elapsed().as_millis()).unwrap();
-                    received.lock().push((ms, what));
-                };
-                let mut conn = match env.network.dial(&address(server, PORT).to_string()).await {
-                    Ok(conn) => conn,
-                    Err(error) => return note(error.kind().to_string()),
-                };
-                let mut pause = every_100_ms();
-                note("up".to_owned());
-                for number in 0..100 {
-                    let line = format!("{number}");
-                    if let Err(error) = conn.write_all(line.as_bytes()).await {
-                        return note(error.kind().to_string());
-                    }
-                    let mut buffer = [0; 64];
-                    match conn.read(&mut buffer).await {
-                        Ok(0) => return note("end".to_owned()),
-                        Ok(read) => note(String::from_utf8_lossy(&buffer[..read]).into_owned()),
-                        Err(error) => return note(error.kind().to_string()),
-                    }
-                    pause.tick().await;
+        self.world.start(self.client, MemoryDisk::default(), move |env| async move {
+            let began = Instant::now();
+            let note = |what: String| {
+                let ms = u64::try_from(began.elapsed().as_millis()).unwrap();
+                received.lock().push((ms, what));
+            };
+            let mut conn = match env.network.dial(&address(server, PORT).to_string()).await {
+                Ok(conn) => conn,
+                Err(error) => return note(error.kind().to_string()),
+            };
+            let mut pause = every_100_ms();
+            note("up".to_owned());
+            for number in 0..100 {
+                let line = format!("{number}");
+                if let Err(error) = conn.write_all(line.as_bytes()).await {
+                    return note(error.kind().to_string());
                 }
-            });
+                let mut buffer = [0; 64];
+                match conn.read(&mut buffer).await {
+                    Ok(0) => return note("end".to_owned()),
+                    Ok(read) => note(String::from_utf8_lossy(&buffer[..read]).into_owned()),
+                    Err(error) => return note(error.kind().to_string()),
+                }
+                pause.tick().await;
+            }
+        });
     }
 
     fn run(&mut self, ms: u64) {
@@ -146,27 +139,25 @@ fn idle_time_is_skipped_but_never_past_a_delivery() {
 fn idle_host_runs_less_often_without_missing_timers() {
     let mut pair = Pair::new(8);
     let (server, client) = (pair.server, pair.client);
-    pair.world
-        .start(client, MemoryDisk::default(), move |env| async move {
-            let to = address(server, PORT).to_string();
-            let mut conn = env.network.dial(&to).await.unwrap();
-            let mut pause = every_ms(1);
-            for _ in 0..10_000 {
-                conn.write_all(b"x").await.unwrap();
-                pause.tick().await;
-            }
-        });
+    pair.world.start(client, MemoryDisk::default(), move |env| async move {
+        let to = address(server, PORT).to_string();
+        let mut conn = env.network.dial(&to).await.unwrap();
+        let mut pause = every_ms(1);
+        for _ in 0..10_000 {
+            conn.write_all(b"x").await.unwrap();
+            pause.tick().await;
+        }
+    });
     let alone = pair.world.add_host("alone");
     let ticks = Arc::<Mutex<Vec<u64>>>::default();
     let noted = ticks.clone();
-    pair.world
-        .start(alone, MemoryDisk::default(), move |env| async move {
-            let mut tick = every_ms(1);
-            for _ in 0..10_000 {
-                tick.tick().await;
-                noted.lock().push(env.clock.now_ms());
-            }
-        });
+    pair.world.start(alone, MemoryDisk::default(), move |env| async move {
+        let mut tick = every_ms(1);
+        for _ in 0..10_000 {
+            tick.tick().await;
+            noted.lock().push(env.clock.now_ms());
+        }
+    });
     while pair.world.now_ms() < 1_000 {
         pair.world.advance(4);
     }
@@ -188,19 +179,11 @@ fn data_blocked_by_partition_arrives_in_order_after_healing() {
     let before = pair.last().1;
     pair.world.net().link(server, client, |link| link.cuts = 0);
     pair.run(8_000);
-    let texts: Vec<String> = pair
-        .received
-        .lock()
-        .iter()
-        .skip(1)
-        .map(|(_, text)| text.clone())
-        .collect();
+    let texts: Vec<String> =
+        pair.received.lock().iter().skip(1).map(|(_, text)| text.clone()).collect();
     let wanted: Vec<String> = (0..texts.len()).map(|number| number.to_string()).collect();
     assert_eq!(texts, wanted);
-    assert!(
-        texts.len() > before.parse::<usize>().unwrap() + 10,
-        "{texts:?}"
-    );
+    assert!(texts.len() > before.parse::<usize>().unwrap() + 10, "{texts:?}");
 }
 
 #[test]
@@ -245,41 +228,32 @@ fn stalled_channel_blocks_old_and_new_connections_but_not_other_channels() {
     let mut pair = Pair::new(6);
     let (server, client, received) = (pair.server, pair.client, pair.received.clone());
     let stall = |pair: &Pair, stalled| {
-        pair.world
-            .net()
-            .stall(client, server, ChannelKind::Append, stalled);
+        pair.world.net().stall(client, server, ChannelKind::Append, stalled);
     };
-    pair.world
-        .start(client, MemoryDisk::default(), move |env| async move {
-            let to = address(server, PORT).to_string();
-            // The last connection is opened while its channel is stalled.
-            let all = [
-                (ChannelKind::Control, 0),
-                (ChannelKind::Append, 0),
-                (ChannelKind::Append, 200),
-            ];
-            for (number, (channel, at_ms)) in (0..).zip(all) {
-                let (network, to, received) = (env.network.clone(), to.clone(), received.clone());
-                let asking = async move {
-                    let begins = tokio::time::Instant::now() + Duration::from_millis(at_ms);
-                    tokio::time::interval_at(begins, Duration::from_secs(1))
-                        .tick()
-                        .await;
-                    let mut conn = ConnPurpose::Consensus.dial(&*network, &to).await.unwrap();
-                    let hello = opening(channel);
-                    conn.write_all(&hello).await.unwrap();
-                    let mut data = vec![0; PREAMBLE_BYTES + hello.len()];
-                    conn.read_exact(&mut data).await.unwrap();
-                    received.lock().push((number, "up".to_owned()));
-                    every_100_ms().tick().await;
-                    conn.write_all(b"x").await.unwrap();
-                    conn.read_exact(&mut data[..1]).await.unwrap();
-                    received.lock().push((number, "answered".to_owned()));
-                };
-                env.edge.spawn("ask", asking).detach();
-            }
-            std::future::pending::<()>().await;
-        });
+    pair.world.start(client, MemoryDisk::default(), move |env| async move {
+        let to = address(server, PORT).to_string();
+        // The last connection is opened while its channel is stalled.
+        let all = [(ChannelKind::Control, 0), (ChannelKind::Append, 0), (ChannelKind::Append, 200)];
+        for (number, (channel, at_ms)) in (0..).zip(all) {
+            let (network, to, received) = (env.network.clone(), to.clone(), received.clone());
+            let asking = async move {
+                let begins = tokio::time::Instant::now() + Duration::from_millis(at_ms);
+                tokio::time::interval_at(begins, Duration::from_secs(1)).tick().await;
+                let mut conn = ConnPurpose::Consensus.dial(&*network, &to).await.unwrap();
+                let hello = opening(channel);
+                conn.write_all(&hello).await.unwrap();
+                let mut data = vec![0; PREAMBLE_BYTES + hello.len()];
+                conn.read_exact(&mut data).await.unwrap();
+                received.lock().push((number, "up".to_owned()));
+                every_100_ms().tick().await;
+                conn.write_all(b"x").await.unwrap();
+                conn.read_exact(&mut data[..1]).await.unwrap();
+                received.lock().push((number, "answered".to_owned()));
+            };
+            env.edge.spawn("ask", asking).detach();
+        }
+        std::future::pending::<()>().await;
+    });
     let received = |pair: &Pair, what: &str| {
         let received = pair.received.lock();
         let of_kind = received.iter().filter(|(_, data)| data == what);

@@ -8,10 +8,7 @@ use std::process::Command;
 fn run(script: &str, args: &[&str], variables: &[(&str, &str)]) -> (bool, String) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut command = Command::new(folder.join(script));
-    command
-        .args(args)
-        .envs(variables.iter().copied())
-        .env("SIM", folder.join("tests/fake_sim.sh"));
+    command.args(args).envs(variables.iter().copied()).env("SIM", folder.join("tests/fake_sim.sh"));
     let output = command.output().expect("bash should be installed");
     let printed = String::from_utf8_lossy(&output.stdout);
     (output.status.success(), printed.into_owned())
@@ -20,11 +17,7 @@ fn run(script: &str, args: &[&str], variables: &[(&str, &str)]) -> (bool, String
 /// Runs three seeds with a time limit, crashing the seed named by `dies`. Returns whether the
 /// script succeeded and its last line.
 fn three_seeds(seconds_max: &str, dies: &str, seeds_min: &str) -> (bool, String) {
-    let variables = [
-        ("SECONDS_MAX", seconds_max),
-        ("DIES", dies),
-        ("SEEDS_MIN", seeds_min),
-    ];
+    let variables = [("SECONDS_MAX", seconds_max), ("DIES", dies), ("SEEDS_MIN", seeds_min)];
     let (succeeded, printed) = run("seeds.sh", &["1", "3", "0.1"], &variables);
     let last = printed.lines().last().unwrap_or_default().to_owned();
     (succeeded, last)
@@ -43,10 +36,7 @@ fn every_started_seed_must_finish() {
 fn hanging_seed_times_out_and_fails() {
     let variables = [("HANGS", "2"), ("SEED_SECONDS_MAX", "0.1")];
     let (succeeded, printed) = run("seeds.sh", &["2", "1", "0.1"], &variables);
-    assert!(
-        !succeeded && printed.contains("seed 2 did not finish, exit code 124"),
-        "{printed}"
-    );
+    assert!(!succeeded && printed.contains("seed 2 did not finish, exit code 124"), "{printed}");
 }
 
 #[test]
@@ -59,10 +49,7 @@ fn failed_seed_shows_first_violation_and_replay_command() {
 #[test]
 fn skipped_seeds_are_reported_and_running_none_fails() {
     let (succeeded, last) = three_seeds("0", "", "1");
-    assert!(
-        !succeeded && last.contains(" 3 not started within 0 s"),
-        "{last}"
-    );
+    assert!(!succeeded && last.contains(" 3 not started within 0 s"), "{last}");
 }
 
 #[test]
@@ -80,13 +67,7 @@ fn seed_that_fails_without_mutant_does_not_count_as_detection() {
         "{printed}"
     );
     let (succeeded, printed) = run_mutants(&[("FOUND", "1"), ("SICK", "1")]);
-    assert!(
-        succeeded && printed.contains("a-bug found by seed 2 after 2 seeds"),
-        "{printed}"
-    );
+    assert!(succeeded && printed.contains("a-bug found by seed 2 after 2 seeds"), "{printed}");
     let (succeeded, printed) = run_mutants(&[("FOUND", "3"), ("SICK", "3")]);
-    assert!(
-        !succeeded && printed.contains("a-bug NOT FOUND in 3 seeds"),
-        "{printed}"
-    );
+    assert!(!succeeded && printed.contains("a-bug NOT FOUND in 3 seeds"), "{printed}");
 }

@@ -6,13 +6,8 @@ use std::process::Command;
 fn run(seed: u64, more: &[&str]) -> (bool, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_sim"));
     command.args(["--seed", &seed.to_string()]).args(more);
-    let output = command
-        .output()
-        .expect("the sim binary should be built with the tests");
-    (
-        output.status.success(),
-        String::from_utf8_lossy(&output.stdout).into_owned(),
-    )
+    let output = command.output().expect("the sim binary should be built with the tests");
+    (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 fn last_line(printed: &str) -> &str {
@@ -27,10 +22,7 @@ fn seed_is_deterministic_across_processes() {
         assert!(passed, "{printed}");
         let lines = printed.lines().filter(|line| !line.starts_with("ran "));
         let output: Vec<String> = lines.map(str::to_owned).collect();
-        assert!(
-            output.iter().any(|line| line.starts_with("logged ")),
-            "{printed}"
-        );
+        assert!(output.iter().any(|line| line.starts_with("logged ")), "{printed}");
         output
     };
     // Seed 14 finishes quickly. `twice.sh` compares any seeds, and CI runs it on several more.

@@ -17,14 +17,8 @@ use super::{SELECTION, text};
 use crate::gate::cargo;
 
 /// The names of license files and directories start with one of these words, in any case.
-const LICENSE_NAMES: [&str; 6] = [
-    "license",
-    "licence",
-    "unlicense",
-    "copying",
-    "copyright",
-    "notice",
-];
+const LICENSE_NAMES: [&str; 6] =
+    ["license", "licence", "unlicense", "copying", "copyright", "notice"];
 /// Directories of a crate whose contents are not compiled into the binary.
 const NOT_LINKED: [&str; 4] = ["benches/", "examples/", "resources/eml/", "tests/"];
 
@@ -60,11 +54,7 @@ type Graph<'a> = BTreeMap<(&'a str, &'a str), BTreeSet<(&'a str, &'a str)>>;
 pub fn read(root: &Path, metadata: &Value) -> Result<Inventory> {
     let mut command = Command::new(cargo());
     command.arg("tree").args(SELECTION).current_dir(root);
-    command.args([
-        "--edges=normal,no-proc-macro",
-        "--prefix=depth",
-        "--color=never",
-    ]);
+    command.args(["--edges=normal,no-proc-macro", "--prefix=depth", "--color=never"]);
     let tree = output(&mut command)?;
     let lock: Value = toml::from_str(&system::read(&root.join("Cargo.lock"))?)?;
     let apache = system::read(&root.join("LICENSE"))?;

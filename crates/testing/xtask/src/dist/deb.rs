@@ -39,10 +39,7 @@ pub fn build(release: &Release, out: &Path) -> Result<PathBuf> {
     };
     let date = output(Command::new("date").args(["-uR", &format!("-d@{}", release.epoch)]))?;
     let changelog = tree.join("usr/share/doc/antiphon/changelog");
-    write(
-        &changelog,
-        &template("changelog")?.replace("@DATE@", date.trim()),
-    )?;
+    write(&changelog, &template("changelog")?.replace("@DATE@", date.trim()))?;
     system::gzip(&changelog)?;
 
     let mut files = system::files(&tree)?;
@@ -69,8 +66,7 @@ pub fn build(release: &Release, out: &Path) -> Result<PathBuf> {
     };
     let mut dpkg = Command::new("dpkg-deb");
     dpkg.env("SOURCE_DATE_EPOCH", &release.epoch);
-    dpkg.args(compression)
-        .args(["--root-owner-group", "--build"]);
+    dpkg.args(compression).args(["--root-owner-group", "--build"]);
     output(dpkg.arg(&tree).arg(&path))?;
     Ok(path)
 }

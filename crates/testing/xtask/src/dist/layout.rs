@@ -41,11 +41,7 @@ pub fn install(release: &Release, tree: &Path, prefix: Prefix) -> Result<()> {
 
     let share = tree.join("share");
     let man = share.join("man/man1");
-    output(
-        Command::new(&release.binary)
-            .args(["man", "--dir"])
-            .arg(&man),
-    )?;
+    output(Command::new(&release.binary).args(["man", "--dir"]).arg(&man))?;
     gzip(&man)?;
     for (shell, path) in [
         ("bash", "bash-completion/completions/antiphon"),
@@ -62,10 +58,7 @@ fn documentation(release: &Release, doc: &Path, prefix: Prefix) -> Result<()> {
     let root = &release.root;
     match prefix {
         Prefix::System => {
-            copy(
-                &root.join("deploy/debian/copyright"),
-                &doc.join("copyright"),
-            )?;
+            copy(&root.join("deploy/debian/copyright"), &doc.join("copyright"))?;
             copy(&root.join("CHANGELOG.md"), &doc.join("NEWS"))?;
             gzip(&doc.join("NEWS"))?;
         }
@@ -82,10 +75,7 @@ fn documentation(release: &Release, doc: &Path, prefix: Prefix) -> Result<()> {
 
     let examples = doc.join("examples");
     for path in EXAMPLES {
-        copy(
-            &root.join(path),
-            &examples.join(crate::tree::file_name(path)),
-        )?;
+        copy(&root.join(path), &examples.join(crate::tree::file_name(path)))?;
     }
     let defaults = output(Command::new(&release.binary).args(["config", "default"]))?;
     write(&examples.join("antiphon.toml"), &defaults)

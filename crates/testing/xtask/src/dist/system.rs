@@ -54,10 +54,5 @@ pub fn gzip(path: &Path) -> Result<()> {
 
 /// Sets every mode under `dir` to 0755 or 0644, so that packages do not depend on the umask.
 pub fn normalize_modes(dir: &Path) -> Result<()> {
-    output(
-        Command::new("chmod")
-            .args(["-R", "u=rwX,go=rX,a-s"])
-            .arg(dir),
-    )
-    .map(drop)
+    output(Command::new("chmod").args(["-R", "u=rwX,go=rX,a-s"]).arg(dir)).map(drop)
 }

@@ -31,9 +31,7 @@ fn add(findings: &mut Vec<Finding>, package: &Package, rule: &'static str, text:
 }
 
 fn layer_index(package: &Package) -> Option<usize> {
-    GROUPS
-        .iter()
-        .position(|group| package.group() == Some(group))
+    GROUPS.iter().position(|group| package.group() == Some(group))
 }
 
 fn check_order(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
@@ -65,10 +63,7 @@ fn check_order(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
 }
 
 fn check_allowed_imports(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
-    for rule in ALLOWED_IMPORTS
-        .iter()
-        .filter(|rule| rule.name == package.name)
-    {
+    for rule in ALLOWED_IMPORTS.iter().filter(|rule| rule.name == package.name) {
         let product = graph
             .direct(package)
             .filter(|(to, kind)| to.manifest.is_some() && *kind != DependencyKind::Dev);
@@ -83,16 +78,9 @@ fn check_allowed_imports(graph: &Graph, package: &Package, findings: &mut Vec<Fi
 }
 
 fn check_forbidden_deps(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
-    for rule in FORBIDDEN_DEPS
-        .iter()
-        .filter(|rule| package.is_in(rule.crates))
-    {
+    for rule in FORBIDDEN_DEPS.iter().filter(|rule| package.is_in(rule.crates)) {
         for (to, path) in graph.closure(package) {
-            if rule
-                .forbidden
-                .iter()
-                .any(|pattern| matches_pattern(pattern, &to.name))
-            {
+            if rule.forbidden.iter().any(|pattern| matches_pattern(pattern, &to.name)) {
                 let text = format!(
                     "must not depend on `{}` ({}): {}",
                     to.name,
@@ -106,15 +94,11 @@ fn check_forbidden_deps(graph: &Graph, package: &Package, findings: &mut Vec<Fin
 }
 
 fn check_confined_packages(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
-    for rule in CONFINED_PACKAGES
-        .iter()
-        .filter(|rule| !package.is_in(rule.allowed_in))
-    {
+    for rule in CONFINED_PACKAGES.iter().filter(|rule| !package.is_in(rule.allowed_in)) {
         let in_section =
             |kind: DependencyKind| rule.sections == Sections::All || kind != DependencyKind::Dev;
-        let external = graph
-            .direct(package)
-            .filter(|(to, kind)| to.manifest.is_none() && in_section(*kind));
+        let external =
+            graph.direct(package).filter(|(to, kind)| to.manifest.is_none() && in_section(*kind));
         for (to, _) in external.filter(|(to, _)| matches_pattern(rule.package, &to.name)) {
             let text = format!(
                 "depends directly on `{}`, which is allowed only in {:?}: {}",
@@ -148,9 +132,7 @@ fn matches_pattern(pattern: &str, name: &str) -> bool {
     match pattern.strip_suffix('*') {
         Some(start) => {
             name == start
-                || name
-                    .strip_prefix(start)
-                    .is_some_and(|rest| rest.starts_with(['-', '_']))
+                || name.strip_prefix(start).is_some_and(|rest| rest.starts_with(['-', '_']))
         }
         None => name == pattern,
     }

@@ -56,12 +56,10 @@ impl Package {
 
     /// Returns true if `selectors` contains the name of this package, or its group followed by `/`.
     pub fn is_in(&self, selectors: &[&str]) -> bool {
-        selectors
-            .iter()
-            .any(|selector| match selector.strip_suffix('/') {
-                Some(group) => self.group() == Some(group),
-                None => self.name == *selector,
-            })
+        selectors.iter().any(|selector| match selector.strip_suffix('/') {
+            Some(group) => self.group() == Some(group),
+            None => self.name == *selector,
+        })
     }
 }
 
@@ -75,15 +73,10 @@ impl Graph {
     /// Runs `cargo metadata` for the workspace at `root` and parses the result.
     pub fn read(root: &Path) -> Result<Self> {
         let mut cargo = Command::new(crate::gate::cargo());
-        cargo
-            .current_dir(root)
-            .args(["metadata", "--format-version", "1", "--locked"]);
+        cargo.current_dir(root).args(["metadata", "--format-version", "1", "--locked"]);
         let output = cargo.output().context("cannot start cargo")?;
         if !output.status.success() {
-            bail!(
-                "cargo metadata failed: {}",
-                String::from_utf8_lossy(&output.stderr)
-            );
+            bail!("cargo metadata failed: {}", String::from_utf8_lossy(&output.stderr));
         }
         Self::parse(&serde_json::from_slice(&output.stdout)?)
             .context("unexpected output format from cargo metadata")
@@ -91,11 +84,8 @@ impl Graph {
 
     fn parse(metadata: &Value) -> Option<Self> {
         let root = format!("{}/", metadata["workspace_root"].as_str()?);
-        let members: BTreeSet<&str> = metadata["workspace_members"]
-            .as_array()?
-            .iter()
-            .filter_map(Value::as_str)
-            .collect();
+        let members: BTreeSet<&str> =
+            metadata["workspace_members"].as_array()?.iter().filter_map(Value::as_str).collect();
         let mut packages = BTreeMap::new();
         for package in metadata["packages"].as_array()? {
             let key = package["id"].as_str()?;
@@ -113,11 +103,7 @@ impl Graph {
             );
         }
         for node in metadata["resolve"]["nodes"].as_array()? {
-            let edges = node["deps"]
-                .as_array()?
-                .iter()
-                .flat_map(parse_edges)
-                .collect();
+            let edges = node["deps"].as_array()?.iter().flat_map(parse_edges).collect();
             packages.get_mut(node["id"].as_str()?)?.edges = edges;
         }
         Some(Self { packages })
@@ -125,9 +111,7 @@ impl Graph {
 
     /// Returns the workspace members.
     pub fn members(&self) -> impl Iterator<Item = &Package> {
-        self.packages
-            .values()
-            .filter(|package| package.manifest.is_some())
+        self.packages.values().filter(|package| package.manifest.is_some())
     }
 
     /// Returns the direct dependencies of `package` as (package, kind).
@@ -135,10 +119,7 @@ impl Graph {
         &'a self,
         package: &'a Package,
     ) -> impl Iterator<Item = (&'a Package, DependencyKind)> {
-        package
-            .edges
-            .iter()
-            .filter_map(|edge| Some((self.packages.get(&edge.to)?, edge.kind)))
+        package.edges.iter().filter_map(|edge| Some((self.packages.get(&edge.to)?, edge.kind)))
     }
 
     /// Returns every package that is linked into `package`, each with the chain of package names
@@ -148,16 +129,8 @@ impl Graph {
         let mut reached: Vec<(&Package, Vec<String>)> = Vec::new();
         let mut next = vec![(package, vec![package.name.clone()])];
         while let Some((from, path)) = next.pop() {
-            for edge in from
-                .edges
-                .iter()
-                .filter(|edge| edge.kind == DependencyKind::Normal)
-            {
-                let Some(to) = self
-                    .packages
-                    .get(&edge.to)
-                    .filter(|_| seen.insert(&edge.to))
-                else {
+            for edge in from.edges.iter().filter(|edge| edge.kind == DependencyKind::Normal) {
+                let Some(to) = self.packages.get(&edge.to).filter(|_| seen.insert(&edge.to)) else {
                     continue;
                 };
                 let path: Vec<String> = path.iter().cloned().chain([to.name.clone()]).collect();
@@ -178,9 +151,8 @@ impl Graph {
         for line in lines.lines().map(str::trim).filter(|line| !line.is_empty()) {
             let (path, dependencies) = line.split_once(':').unwrap();
             let name = crate::tree::file_name(path);
-            let (name, proc_macro) = name
-                .strip_suffix('!')
-                .map_or((name, false), |name| (name, true));
+            let (name, proc_macro) =
+                name.strip_suffix('!').map_or((name, false), |name| (name, true));
             let edges: Vec<Dependency> = dependencies
                 .split(',')
                 .map(str::trim)
@@ -188,21 +160,12 @@ impl Graph {
                 .map(test_edge)
                 .collect();
             for edge in &edges {
-                packages
-                    .entry(edge.to.clone())
-                    .or_insert_with(|| test_package(&edge.to));
+                packages.entry(edge.to.clone()).or_insert_with(|| test_package(&edge.to));
             }
-            let manifest = path
-                .contains('/')
-                .then(|| format!("crates/{path}/Cargo.toml"));
+            let manifest = path.contains('/').then(|| format!("crates/{path}/Cargo.toml"));
             packages.insert(
                 name.to_owned(),
-                Package {
-                    manifest,
-                    proc_macro,
-                    edges,
-                    ..test_package(name)
-                },
+                Package { manifest, proc_macro, edges, ..test_package(name) },
             );
         }
         Self { packages }
@@ -211,29 +174,15 @@ impl Graph {
 
 #[cfg(test)]
 fn test_package(name: &str) -> Package {
-    Package {
-        name: name.to_owned(),
-        manifest: None,
-        proc_macro: false,
-        edges: Vec::new(),
-    }
+    Package { name: name.to_owned(), manifest: None, proc_macro: false, edges: Vec::new() }
 }
 
 #[cfg(test)]
 fn test_edge(text: &str) -> Dependency {
     match text.split_once(' ') {
-        Some(("build", name)) => Dependency {
-            to: name.to_owned(),
-            kind: DependencyKind::Build,
-        },
-        Some(("dev", name)) => Dependency {
-            to: name.to_owned(),
-            kind: DependencyKind::Dev,
-        },
-        _ => Dependency {
-            to: text.to_owned(),
-            kind: DependencyKind::Normal,
-        },
+        Some(("build", name)) => Dependency { to: name.to_owned(), kind: DependencyKind::Build },
+        Some(("dev", name)) => Dependency { to: name.to_owned(), kind: DependencyKind::Dev },
+        _ => Dependency { to: text.to_owned(), kind: DependencyKind::Normal },
     }
 }
 
@@ -254,12 +203,8 @@ fn parse_edges(dependency: &Value) -> Vec<Dependency> {
         Some("dev") => DependencyKind::Dev,
         _ => DependencyKind::Normal,
     };
-    let mut edges: Vec<Dependency> = kinds
-        .map(|value| Dependency {
-            to: to.to_owned(),
-            kind: kind(value),
-        })
-        .collect();
+    let mut edges: Vec<Dependency> =
+        kinds.map(|value| Dependency { to: to.to_owned(), kind: kind(value) }).collect();
     edges.dedup_by_key(|edge| edge.kind);
     edges
 }
@@ -293,19 +238,11 @@ mod tests {
         let members: Vec<&Package> = graph.members().collect();
         assert_eq!(members.len(), 1);
         assert_eq!(members[0].manifest.as_deref(), Some("crates/a/Cargo.toml"));
-        let direct: Vec<(&str, DependencyKind)> = graph
-            .direct(members[0])
-            .map(|(to, kind)| (to.name.as_str(), kind))
-            .collect();
-        assert_eq!(
-            direct,
-            [("m", DependencyKind::Normal), ("t", DependencyKind::Dev)]
-        );
-        let closure: Vec<Vec<String>> = graph
-            .closure(members[0])
-            .into_iter()
-            .map(|(_, path)| path)
-            .collect();
+        let direct: Vec<(&str, DependencyKind)> =
+            graph.direct(members[0]).map(|(to, kind)| (to.name.as_str(), kind)).collect();
+        assert_eq!(direct, [("m", DependencyKind::Normal), ("t", DependencyKind::Dev)]);
+        let closure: Vec<Vec<String>> =
+            graph.closure(members[0]).into_iter().map(|(_, path)| path).collect();
         assert_eq!(
             closure,
             [["a", "m"]],

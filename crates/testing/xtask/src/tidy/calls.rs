@@ -64,9 +64,7 @@ pub fn check(file: &TextFile, code: &RustCode, findings: &mut Vec<Finding>) {
     environment_probes(file, code, &mut found);
     simulation_references(file, code, &mut found);
     findings.extend(
-        found
-            .into_iter()
-            .map(|(line, rule, text)| Finding::at(&file.path, line, rule, text)),
+        found.into_iter().map(|(line, rule, text)| Finding::at(&file.path, line, rule, text)),
     );
 }
 
@@ -75,19 +73,11 @@ type Found = Vec<(usize, &'static str, String)>;
 fn ignored_tests(code: &RustCode, found: &mut Found) {
     let text = "ignored tests are not allowed: fix or delete this test";
     let plain = code.find_sequence(&["#", "[", "ignore"]);
-    let conditional = code
-        .find_sequence(&["cfg_attr", "("])
-        .into_iter()
-        .filter(|line| {
-            code.tokens
-                .iter()
-                .any(|token| token.line == *line && token.text == "ignore")
-        });
+    let conditional = code.find_sequence(&["cfg_attr", "("]).into_iter().filter(|line| {
+        code.tokens.iter().any(|token| token.line == *line && token.text == "ignore")
+    });
     found.extend(
-        plain
-            .into_iter()
-            .chain(conditional)
-            .map(|line| (line, "ignored-test", text.to_owned())),
+        plain.into_iter().chain(conditional).map(|line| (line, "ignored-test", text.to_owned())),
     );
 }
 
@@ -187,9 +177,7 @@ fn environment_probes(file: &TextFile, code: &RustCode, found: &mut Found) {
             trait_depth = None;
         }
         let next = code.tokens[at..].iter().map(|next| next.text.as_str());
-        let is_exempt = code.tokens[..at]
-            .last()
-            .is_some_and(|name| name.text == TLS_PROBE);
+        let is_exempt = code.tokens[..at].last().is_some_and(|name| name.text == TLS_PROBE);
         if trait_depth.is_some() && !is_exempt && next.take(signature.len()).eq(signature) {
             let text = "a boolean query on a platform trait lets a node detect the simulation: inject the \
              behavior that differs instead";
@@ -250,10 +238,7 @@ mod tests {
 
     #[test]
     fn ignored_test_is_reported() {
-        assert_eq!(
-            found_in_code("a.rs", "#[test]\n#[ignore]\nfn a() {}\n"),
-            [(3, "ignored-test")]
-        );
+        assert_eq!(found_in_code("a.rs", "#[test]\n#[ignore]\nfn a() {}\n"), [(3, "ignored-test")]);
         assert_eq!(
             found_in_code("a.rs", "#[ignore = \"slow\"]\nfn a() {}\n"),
             [(2, "ignored-test")]
@@ -266,10 +251,7 @@ mod tests {
 
     #[test]
     fn placeholder_macro_is_reported_in_code_but_not_comments() {
-        let code = format!(
-            "// never {0}!()\nfn a() {{ {0}!(\"later\") }}\n",
-            UNFINISHED[0]
-        );
+        let code = format!("// never {0}!()\nfn a() {{ {0}!(\"later\") }}\n", UNFINISHED[0]);
         assert_eq!(found_in_code("a.rs", &code), [(3, "unfinished")]);
         assert_eq!(
             found_in_code("a.rs", &format!("fn a() {{ {}!() }}\n", UNFINISHED[1])),
@@ -292,22 +274,10 @@ mod tests {
             format!("#[tokio::test{attribute}]\nasync fn a() {{\n {call}(S).await;\n}}\n")
         };
         let paused = "(start_paused = true)";
-        assert_eq!(
-            found_in_code("a_test.rs", &test("", "tokio::time::sleep")),
-            [(4, "sleep")]
-        );
-        assert_eq!(
-            found_in_code("crates/a/tests/b.rs", &test("", "sleep")),
-            [(4, "sleep")]
-        );
-        assert_eq!(
-            found_in_code("a_test.rs", &test(paused, "tokio::time::sleep")),
-            []
-        );
-        assert_eq!(
-            found_in_code("a_test.rs", &test(paused, "std::thread::sleep")),
-            [(4, "sleep")]
-        );
+        assert_eq!(found_in_code("a_test.rs", &test("", "tokio::time::sleep")), [(4, "sleep")]);
+        assert_eq!(found_in_code("crates/a/tests/b.rs", &test("", "sleep")), [(4, "sleep")]);
+        assert_eq!(found_in_code("a_test.rs", &test(paused, "tokio::time::sleep")), []);
+        assert_eq!(found_in_code("a_test.rs", &test(paused, "std::thread::sleep")), [(4, "sleep")]);
         assert_eq!(
             found_in_code("a.rs", &test("", "tokio::time::sleep")),
             [],
@@ -341,10 +311,7 @@ mod tests {
 
     #[test]
     fn nondeterminism_is_reported_in_deterministic_crates() {
-        for word in IMPURE
-            .iter()
-            .filter(|word| !matches!(**word, "async" | "await"))
-        {
+        for word in IMPURE.iter().filter(|word| !matches!(**word, "async" | "await")) {
             let code = format!("type A = {word};\n");
             for source in STATE_MACHINES {
                 let found = found_in_code(&format!("{source}a.rs"), &code);
@@ -362,10 +329,7 @@ mod tests {
             [(2, "purity"), (3, "purity")]
         );
         assert_eq!(
-            found_in_code(
-                "crates/model/acd/src/a.rs",
-                "const A: u8 = b(1.5, c.0.1);\n"
-            ),
+            found_in_code("crates/model/acd/src/a.rs", "const A: u8 = b(1.5, c.0.1);\n"),
             [(2, "purity")]
         );
         assert_eq!(
@@ -376,10 +340,7 @@ mod tests {
             found_in_code("crates/model/codec/src/a.rs", "type A = SystemTime;\n"),
             [(2, "purity")]
         );
-        assert_eq!(
-            found_in_code("crates/model/codec/src/a.rs", "type A = f64;\n"),
-            []
-        );
+        assert_eq!(found_in_code("crates/model/codec/src/a.rs", "type A = f64;\n"), []);
     }
 
     #[test]
@@ -401,17 +362,10 @@ mod tests {
         ] {
             let found = found_in_code("crates/consensus/storage/src/a.rs", code);
             assert_eq!(found, [(2, "simulation-detection")], "{code}");
-            assert_eq!(
-                found_in_code("crates/testing/sim/src/a.rs", code),
-                [],
-                "{code}"
-            );
+            assert_eq!(found_in_code("crates/testing/sim/src/a.rs", code), [], "{code}");
         }
         let prose = "/// As in the simulation.\nfn a() -> &'static str { \"simulated\" }\n";
-        assert_eq!(
-            found_in_code("crates/consensus/storage/src/a.rs", prose),
-            []
-        );
+        assert_eq!(found_in_code("crates/consensus/storage/src/a.rs", prose), []);
     }
 
     #[test]

@@ -69,13 +69,7 @@ mod tests {
     fn too_large(path: &str, text: String) -> bool {
         let (mut sizes, mut findings) = (CrateSizes::default(), Vec::new());
         let code = RustCode::parse(&text).unwrap();
-        sizes.add(
-            &TextFile {
-                path: path.to_owned(),
-                text,
-            },
-            &code,
-        );
+        sizes.add(&TextFile { path: path.to_owned(), text }, &code);
         sizes.check(&mut findings);
         !findings.is_empty()
     }
@@ -96,10 +90,7 @@ mod tests {
 
     #[test]
     fn tests_comments_and_blank_lines_do_not_count() {
-        let text = format!(
-            "{}// A.\n\n#[cfg(test)]\nmod tests {{\nuse a;\n}}\n",
-            code(2_999)
-        );
+        let text = format!("{}// A.\n\n#[cfg(test)]\nmod tests {{\nuse a;\n}}\n", code(2_999));
         assert!(!too_large(&format!("{SERVER}/src/a.rs"), text));
         assert!(!too_large(&format!("{SERVER}/src/a_test.rs"), code(3_001)));
     }

@@ -15,10 +15,7 @@ const MARKERS: &[(&[&str], &str)] = &[
     (&["lately"], "recently"),
     (&["in force"], "active"),
     (&["away and back"], "round-trip time"),
-    (
-        &["is told", "are told", "told of"],
-        "is notified, or receives",
-    ),
+    (&["is told", "are told", "told of"], "is notified, or receives"),
     (&["passed over", "passes over"], "skipped"),
     (&["floor plan", "floor plans"], "routing configuration"),
     (&["heir", "heirs"], "transfer target"),

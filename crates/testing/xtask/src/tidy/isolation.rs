@@ -59,9 +59,7 @@ pub fn check(file: &TextFile, code: &RustCode, findings: &mut Vec<Finding>) {
     if path != TEST_ONLY_GLOBALS {
         found.extend(find_global_state(&code.tokens));
     }
-    let in_product = found
-        .into_iter()
-        .filter(|(line, _)| !code.in_test_module(*line));
+    let in_product = found.into_iter().filter(|(line, _)| !code.in_test_module(*line));
     findings.extend(in_product.map(|(line, text)| Finding::at(path, line, "isolation", text)));
 }
 
@@ -140,9 +138,7 @@ fn find_global_state(tokens: &[Token]) -> Found {
 
 /// Returns the tokens for the name and type of a static.
 fn static_declaration(tokens: &[Token]) -> impl Iterator<Item = &Token> {
-    tokens
-        .iter()
-        .take_while(|token| !matches!(token.text.as_str(), "=" | ";"))
+    tokens.iter().take_while(|token| !matches!(token.text.as_str(), "=" | ";"))
 }
 
 fn is_mutable(token: &Token) -> bool {

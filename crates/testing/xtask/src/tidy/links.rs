@@ -39,42 +39,28 @@ fn prose(text: &str) -> Vec<(usize, String)> {
 
 /// Returns the local targets of `[text](target)` and `[name]: target` links.
 fn targets(line: &str) -> Vec<String> {
-    let inline = line
-        .split("](")
-        .skip(1)
-        .filter_map(|rest| rest.split_once(')'))
-        .map(|(target, _)| target);
-    let reference = line
-        .strip_prefix('[')
-        .and_then(|rest| rest.split_once("]: "))
-        .map(|(_, target)| target);
-    let all = inline
-        .chain(reference)
-        .map(|target| target.split(' ').next().unwrap_or("").to_owned());
-    all.filter(|target| !target.contains("://") && !target.starts_with("mailto:"))
-        .collect()
+    let inline =
+        line.split("](").skip(1).filter_map(|rest| rest.split_once(')')).map(|(target, _)| target);
+    let reference =
+        line.strip_prefix('[').and_then(|rest| rest.split_once("]: ")).map(|(_, target)| target);
+    let all =
+        inline.chain(reference).map(|target| target.split(' ').next().unwrap_or("").to_owned());
+    all.filter(|target| !target.contains("://") && !target.starts_with("mailto:")).collect()
 }
 
 fn link_error(tree: &Tree, file: &TextFile, target: &str) -> Option<String> {
     let (path, heading) = target.split_once('#').unwrap_or((target, ""));
     let folder = file.path.rsplit_once('/').map_or("", |(folder, _)| folder);
-    let path = if path.is_empty() {
-        Some(file.path.clone())
-    } else {
-        resolve(folder, path)
-    };
+    let path = if path.is_empty() { Some(file.path.clone()) } else { resolve(folder, path) };
     let Some(path) = path else {
         return Some("the link points outside the repository".to_owned());
     };
     if !tree.contains(&path) {
         return Some(format!("{path} does not exist"));
     }
-    let document = tree
-        .file(&path)
-        .filter(|_| extension_of(&path) == "md" && !heading.is_empty())?;
-    let known = headings(&document.text)
-        .iter()
-        .any(|known| known == heading);
+    let document =
+        tree.file(&path).filter(|_| extension_of(&path) == "md" && !heading.is_empty())?;
+    let known = headings(&document.text).iter().any(|known| known == heading);
     (!known).then(|| format!("{path} has no heading #{heading}"))
 }
 
@@ -109,9 +95,7 @@ fn headings(text: &str) -> Vec<String> {
 }
 
 fn anchor(heading: &str) -> String {
-    let kept = heading
-        .chars()
-        .filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
+    let kept = heading.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
     kept.collect::<String>().to_lowercase().replace(' ', "-")
 }
 
@@ -126,20 +110,14 @@ mod tests {
             ("docs/b.md", "# The `one` house\n"),
             ("proto/x.proto", ""),
         ]);
-        tidy::check(&tree)
-            .iter()
-            .map(|finding| (finding.line, finding.rule))
-            .collect()
+        tidy::check(&tree).iter().map(|finding| (finding.line, finding.rule)).collect()
     }
 
     #[test]
     fn valid_links_have_no_findings() {
         let links = "[b](b.md) [p](../proto) [x](../proto/x.proto) [h](b.md#the-one-house) [r](/docs/b.md)\n";
         assert_eq!(found(links), []);
-        assert_eq!(
-            found("[out](https://example.org/none) [me](#a)\n# A\n[ref]: b.md\n"),
-            []
-        );
+        assert_eq!(found("[out](https://example.org/none) [me](#a)\n# A\n[ref]: b.md\n"), []);
     }
 
     #[test]

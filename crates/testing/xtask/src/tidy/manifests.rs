@@ -59,10 +59,7 @@ fn check_manifest(file: &TextFile, findings: &mut Vec<Finding>) {
 }
 
 fn from_workspace(value: Option<&Value>) -> bool {
-    value
-        .and_then(|value| value.get("workspace"))
-        .and_then(Value::as_bool)
-        == Some(true)
+    value.and_then(|value| value.get("workspace")).and_then(Value::as_bool) == Some(true)
 }
 
 fn check_cargo_lock(file: &TextFile, findings: &mut Vec<Finding>) {
@@ -96,10 +93,8 @@ mod tests {
     use crate::tidy::fixture::found;
 
     fn good() -> String {
-        let fields: String = SHARED_FIELDS
-            .iter()
-            .map(|field| format!("{field}.workspace = true\n"))
-            .collect();
+        let fields: String =
+            SHARED_FIELDS.iter().map(|field| format!("{field}.workspace = true\n")).collect();
         format!("[package]\nname = \"a\"\n{fields}\n[lints]\nworkspace = true\n")
     }
 
@@ -112,26 +107,17 @@ mod tests {
     fn missing_workspace_lints_are_reported() {
         let bare = good().replace("[lints]\nworkspace = true\n", "");
         assert_eq!(found("crates/a/Cargo.toml", &bare), [(0, "manifest")]);
-        let own = good().replace(
-            "[lints]\nworkspace = true\n",
-            "[lints.rust]\nunused = \"allow\"\n",
-        );
+        let own =
+            good().replace("[lints]\nworkspace = true\n", "[lints.rust]\nunused = \"allow\"\n");
         assert_eq!(found("crates/a/Cargo.toml", &own), [(0, "manifest")]);
-        assert_eq!(
-            found("crates/a/Cargo.toml", "not toml\n"),
-            [(0, "manifest")]
-        );
+        assert_eq!(found("crates/a/Cargo.toml", "not toml\n"), [(0, "manifest")]);
     }
 
     #[test]
     fn field_not_inherited_from_workspace_is_reported() {
         for field in SHARED_FIELDS {
             let own = good().replace(&format!("\n{field}.workspace = true"), "");
-            assert_eq!(
-                found("crates/a/Cargo.toml", &own),
-                [(0, "manifest")],
-                "{field}"
-            );
+            assert_eq!(found("crates/a/Cargo.toml", &own), [(0, "manifest")], "{field}");
         }
     }
 
@@ -139,27 +125,15 @@ mod tests {
     fn source_other_than_crates_io_is_reported() {
         let lock = format!("[[package]]\nname = \"a\"\nsource = \"{CRATES_IO}\"\n");
         assert_eq!(found("Cargo.lock", &lock), []);
-        assert_eq!(
-            found("Cargo.lock", &lock.replace("registry+", "git+")),
-            [(3, "lock-source")]
-        );
+        assert_eq!(found("Cargo.lock", &lock.replace("registry+", "git+")), [(3, "lock-source")]);
     }
 
     #[test]
     fn registry_url_in_npm_lock_is_reported() {
         assert_eq!(
-            found(
-                "a/package-lock.json",
-                "{\n  \"resolved\": \"https://mirror/a.tgz\"\n}\n"
-            ),
+            found("a/package-lock.json", "{\n  \"resolved\": \"https://mirror/a.tgz\"\n}\n"),
             [(2, "lock-source")]
         );
-        assert_eq!(
-            found(
-                "a/package-lock.json",
-                "{\n  \"integrity\": \"sha512-a\"\n}\n"
-            ),
-            []
-        );
+        assert_eq!(found("a/package-lock.json", "{\n  \"integrity\": \"sha512-a\"\n}\n"), []);
     }
 }

@@ -61,9 +61,7 @@ fn enables_mutants(file: &TextFile, keys: &[&str], value: &Value) -> bool {
                 && (file.path.as_str(), keys)
                     != (ENABLING_FEATURE.0, &["features", ENABLING_FEATURE.1])
         }
-        Value::Array(values) => values
-            .iter()
-            .any(|value| enables_mutants(file, keys, value)),
+        Value::Array(values) => values.iter().any(|value| enables_mutants(file, keys, value)),
         Value::Table(table) => table
             .iter()
             .filter(|(key, _)| *key != "path")
@@ -88,10 +86,7 @@ mod tests {
         assert_eq!(found(&[(ENABLING_FEATURE.0, switch)]), [""; 0]);
         let list = "[package]\nname = \"mutants\"\n[features]\nenabled = []\n";
         let guarded = format!("{GUARD_ASSERTION}\n    \"no\"\n);\n");
-        assert_eq!(
-            found(&[(MUTANTS_MANIFEST, list), (BINARY_MAIN, &guarded)]),
-            [""; 0]
-        );
+        assert_eq!(found(&[(MUTANTS_MANIFEST, list), (BINARY_MAIN, &guarded)]), [""; 0]);
         let workspace = "[workspace.dependencies]\nmutants = { path = \"crates/base/mutants\" }\n";
         assert_eq!(found(&[("Cargo.toml", workspace)]), [""; 0]);
     }

@@ -8,18 +8,8 @@ use crate::finding::Finding;
 use crate::tree::TextFile;
 
 /// Prefixes of lines that do not declare a documented element.
-const NON_DECLARATIONS: &[&str] = &[
-    "syntax",
-    "package",
-    "import",
-    "option",
-    "reserved",
-    "extend ",
-    "extensions",
-    "}",
-    "]",
-    "{",
-];
+const NON_DECLARATIONS: &[&str] =
+    &["syntax", "package", "import", "option", "reserved", "extend ", "extensions", "}", "]", "{"];
 
 /// Reports undocumented elements in one `.proto` file.
 pub fn check(file: &TextFile, findings: &mut Vec<Finding>) {
@@ -83,11 +73,7 @@ mod tests {
         ] {
             let bare = GOOD.replacen(comment, "", 1);
             assert_ne!(bare, GOOD, "{comment}");
-            assert_eq!(
-                found("a.proto", &bare),
-                [(line, "proto-comment")],
-                "{comment}"
-            );
+            assert_eq!(found("a.proto", &bare), [(line, "proto-comment")], "{comment}");
         }
     }
 

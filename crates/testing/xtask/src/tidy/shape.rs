@@ -24,12 +24,7 @@ const VAGUE_MODULE_WORDS: &[&str] = &["manager", "managers", "helper", "helpers"
 /// Checks the header and length of a Rust file.
 pub fn check_text(file: &TextFile, findings: &mut Vec<Finding>) {
     let path = &file.path;
-    match file
-        .text
-        .lines()
-        .next()
-        .and_then(|line| line.strip_prefix("//! "))
-    {
+    match file.text.lines().next().and_then(|line| line.strip_prefix("//! ")) {
         None => findings.push(Finding::at(
             path,
             1,
@@ -82,12 +77,7 @@ pub fn check_code(file: &TextFile, code: &RustCode, findings: &mut Vec<Finding>)
                  flow here and extract the computations",
                 function.name
             );
-            findings.push(Finding::at(
-                path,
-                function.lines.first,
-                "function-length",
-                text,
-            ));
+            findings.push(Finding::at(path, function.lines.first, "function-length", text));
         }
     }
     for module in &code.test_modules {
@@ -116,13 +106,9 @@ pub fn check_code(file: &TextFile, code: &RustCode, findings: &mut Vec<Finding>)
 pub fn file_names(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for file in tree.with_extension("rs") {
-        let stem = file_name(&file.path)
-            .trim_end_matches(extension_of(&file.path))
-            .trim_end_matches('.');
-        let folders = file
-            .path
-            .rsplit_once('/')
-            .map_or("", |(folders, _)| folders);
+        let stem =
+            file_name(&file.path).trim_end_matches(extension_of(&file.path)).trim_end_matches('.');
+        let folders = file.path.rsplit_once('/').map_or("", |(folders, _)| folders);
         let word = folders.split('/').chain([stem]).find_map(find_vague_word);
         if let Some(word) = word {
             findings.push(Finding::for_file(
@@ -140,25 +126,18 @@ fn vague_name_message(name: &str, word: &str) -> String {
 }
 
 fn find_vague_word(name: &str) -> Option<&'static str> {
-    let in_type = VAGUE_TYPE_WORDS
-        .iter()
-        .find(|word| camel_parts(name).any(|part| part == **word));
+    let in_type = VAGUE_TYPE_WORDS.iter().find(|word| camel_parts(name).any(|part| part == **word));
     in_type
         .or_else(|| {
-            VAGUE_MODULE_WORDS
-                .iter()
-                .find(|word| name.split('_').any(|part| part == **word))
+            VAGUE_MODULE_WORDS.iter().find(|word| name.split('_').any(|part| part == **word))
         })
         .copied()
 }
 
 /// Splits a CamelCase name into words, for example `OfferQueue` into `Offer` and `Queue`.
 fn camel_parts(name: &str) -> impl Iterator<Item = &str> {
-    let mut starts: Vec<usize> = name
-        .char_indices()
-        .filter(|(_, c)| c.is_uppercase())
-        .map(|(at, _)| at)
-        .collect();
+    let mut starts: Vec<usize> =
+        name.char_indices().filter(|(_, c)| c.is_uppercase()).map(|(at, _)| at).collect();
     starts.push(name.len());
     (1..starts.len()).map(move |next| &name[starts[next - 1]..starts[next]])
 }
@@ -199,11 +178,8 @@ mod tests {
 
     #[test]
     fn length_limit_applies_to_methods_and_default_methods() {
-        let method = format!(
-            "struct A;\nimpl A {{\n{}}}\ntrait B {{\n{}}}\n",
-            function(71),
-            function(71)
-        );
+        let method =
+            format!("struct A;\nimpl A {{\n{}}}\ntrait B {{\n{}}}\n", function(71), function(71));
         assert_eq!(
             found_in_code("a.rs", &method),
             [(4, "function-length"), (77, "function-length")]
@@ -215,10 +191,7 @@ mod tests {
         let file =
             |lines: usize| format!("//! Owns a.\n{}", "const A: u8 = 0;\n".repeat(lines - 1));
         assert_eq!(found("a.rs", &file(FILE_LINES_MAX)), []);
-        assert_eq!(
-            found("a.rs", &file(FILE_LINES_MAX + 1)),
-            [(0, "file-length")]
-        );
+        assert_eq!(found("a.rs", &file(FILE_LINES_MAX + 1)), [(0, "file-length")]);
     }
 
     #[test]
@@ -232,10 +205,7 @@ mod tests {
     #[test]
     fn long_inline_test_module_is_reported() {
         let module = |lines: usize| {
-            format!(
-                "#[cfg(test)]\nmod tests {{\n{}}}\n",
-                "const A: u8 = 0;\n".repeat(lines - 2)
-            )
+            format!("#[cfg(test)]\nmod tests {{\n{}}}\n", "const A: u8 = 0;\n".repeat(lines - 2))
         };
         assert_eq!(found_in_code("a.rs", &module(TEST_MODULE_LINES_MAX)), []);
         assert_eq!(
@@ -246,24 +216,12 @@ mod tests {
 
     #[test]
     fn vague_names_are_reported_in_types_modules_and_files() {
-        assert_eq!(
-            found_in_code("a.rs", "struct OfferManager;\n"),
-            [(2, "vague-name")]
-        );
-        assert_eq!(
-            found_in_code("a.rs", "enum HelperKind {}\n"),
-            [(2, "vague-name")]
-        );
-        assert_eq!(
-            found_in_code("a.rs", "mod string_utils;\n"),
-            [(2, "vague-name")]
-        );
+        assert_eq!(found_in_code("a.rs", "struct OfferManager;\n"), [(2, "vague-name")]);
+        assert_eq!(found_in_code("a.rs", "enum HelperKind {}\n"), [(2, "vague-name")]);
+        assert_eq!(found_in_code("a.rs", "mod string_utils;\n"), [(2, "vague-name")]);
         assert_eq!(found_in_code("a/util.rs", ""), [(0, "vague-name")]);
         assert_eq!(found_in_code("a/helpers/b.rs", ""), [(0, "vague-name")]);
-        assert_eq!(
-            found_in_code("a.rs", "struct Utilisation;\nstruct Managed;\n"),
-            []
-        );
+        assert_eq!(found_in_code("a.rs", "struct Utilisation;\nstruct Managed;\n"), []);
     }
 
     #[test]

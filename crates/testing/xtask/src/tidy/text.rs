@@ -9,26 +9,16 @@ use crate::finding::Finding;
 use crate::tree::{TextFile, extension_of};
 
 /// Markers for deferred work, which belongs in the issue tracker.
-const DEFERRED_WORK_MARKERS: &[&str] = &[
-    concat!("TO", "DO"),
-    concat!("FIX", "ME"),
-    concat!("X", "XX"),
-];
+const DEFERRED_WORK_MARKERS: &[&str] =
+    &[concat!("TO", "DO"), concat!("FIX", "ME"), concat!("X", "XX")];
 
 /// Words that describe how a text was produced instead of describing the product.
-const AUTHORING_WORDS: &[&str] = &[
-    concat!("Cla", "ude"),
-    concat!("sub", "agent"),
-    concat!("issue ", "#"),
-];
+const AUTHORING_WORDS: &[&str] =
+    &[concat!("Cla", "ude"), concat!("sub", "agent"), concat!("issue ", "#")];
 
 /// Machine-specific directories. Paths in the repository must be relative to its root.
-const MACHINE_FOLDERS: &[&str] = &[
-    concat!("/", "work"),
-    concat!("/", "root"),
-    concat!("/", "home"),
-    concat!("/tmp/", "bash"),
-];
+const MACHINE_FOLDERS: &[&str] =
+    &[concat!("/", "work"), concat!("/", "root"), concat!("/", "home"), concat!("/tmp/", "bash")];
 
 /// Package registry hosts. Package managers already know their hosts, and a hard-coded mirror does
 /// not work for other users.
@@ -71,45 +61,27 @@ fn violations(line: &str, rust: bool) -> Vec<(&'static str, String)> {
     let mut add = |rule, text: String| violations.push((rule, text));
     let content = line.strip_suffix('\r').unwrap_or(line);
     if content.len() < line.len() {
-        add(
-            "line-ending",
-            "use LF line endings instead of CRLF".to_owned(),
-        );
+        add("line-ending", "use LF line endings instead of CRLF".to_owned());
     }
     if content.ends_with([' ', '\t']) {
-        add(
-            "trailing-space",
-            "remove the trailing whitespace".to_owned(),
-        );
+        add("trailing-space", "remove the trailing whitespace".to_owned());
     }
     if rust && content.contains('\t') {
-        add(
-            "tab",
-            "indent with spaces, and use \\t in strings".to_owned(),
-        );
+        add("tab", "indent with spaces, and use \\t in strings".to_owned());
     }
-    if let Some(mark) = DEFERRED_WORK_MARKERS
-        .iter()
-        .find(|mark| contains_word(content, mark))
-    {
+    if let Some(mark) = DEFERRED_WORK_MARKERS.iter().find(|mark| contains_word(content, mark)) {
         add(
             "deferred-work",
             format!("`{mark}`: do the work now, or record it in the issue tracker"),
         );
     }
-    if let Some(word) = AUTHORING_WORDS
-        .iter()
-        .find(|word| contains_word(content, word))
-    {
+    if let Some(word) = AUTHORING_WORDS.iter().find(|word| contains_word(content, word)) {
         add(
             "authoring-note",
             format!("`{word}`: describe the product, not how the text was produced"),
         );
     }
-    if let Some(folder) = MACHINE_FOLDERS
-        .iter()
-        .find(|folder| contains_folder(content, folder))
-    {
+    if let Some(folder) = MACHINE_FOLDERS.iter().find(|folder| contains_folder(content, folder)) {
         add(
             "machine-path",
             format!(
@@ -171,16 +143,8 @@ mod tests {
                 [(2, "deferred-work")],
                 "{mark}"
             );
-            assert_eq!(
-                found("a.proto", &format!("// {mark}\n")),
-                [(1, "deferred-work")],
-                "{mark}"
-            );
-            assert_eq!(
-                found_in_prose(&format!("{mark}S and MY{mark}")),
-                [],
-                "{mark} inside words"
-            );
+            assert_eq!(found("a.proto", &format!("// {mark}\n")), [(1, "deferred-work")], "{mark}");
+            assert_eq!(found_in_prose(&format!("{mark}S and MY{mark}")), [], "{mark} inside words");
         }
     }
 
@@ -212,16 +176,9 @@ mod tests {
                 [(1, "machine-path")],
                 "{folder}"
             );
-            assert_eq!(
-                found("a.sh", &format!("cd offers{folder}\n")),
-                [],
-                "{folder}"
-            );
+            assert_eq!(found("a.sh", &format!("cd offers{folder}\n")), [], "{folder}");
         }
-        assert_eq!(
-            found("a.sh", &format!("cd {}ers\n", MACHINE_FOLDERS[0])),
-            []
-        );
+        assert_eq!(found("a.sh", &format!("cd {}ers\n", MACHINE_FOLDERS[0])), []);
     }
 
     #[test]
@@ -233,24 +190,15 @@ mod tests {
                 "{host}"
             );
         }
-        assert_eq!(
-            found_in_prose("<https://crates.io/crates/tonic> <https://docs.rs/tonic>"),
-            []
-        );
+        assert_eq!(found_in_prose("<https://crates.io/crates/tonic> <https://docs.rs/tonic>"), []);
     }
 
     #[test]
     fn whitespace_and_line_endings_are_checked() {
         assert_eq!(found_in_prose("end "), [(2, "trailing-space")]);
         assert_eq!(found_in_prose("end\r"), [(2, "line-ending")]);
-        assert_eq!(
-            found_in_prose("end \r"),
-            [(2, "line-ending"), (2, "trailing-space")]
-        );
-        assert_eq!(
-            found("a.rs", "//! Owns a.\n\tfn a() {}\n").first(),
-            Some(&(2, "tab"))
-        );
+        assert_eq!(found_in_prose("end \r"), [(2, "line-ending"), (2, "trailing-space")]);
+        assert_eq!(found("a.rs", "//! Owns a.\n\tfn a() {}\n").first(), Some(&(2, "tab")));
         assert_eq!(found("Makefile", "a:\n\tb\n"), []);
         assert_eq!(found("a.toml", "a = 1"), [(0, "final-newline")]);
     }

@@ -22,15 +22,9 @@ struct Waiver {
 /// Removes waived findings and adds a finding for each invalid or unused waiver.
 pub fn apply(file: &TextFile, findings: Vec<Finding>) -> Vec<Finding> {
     let mut waivers = read(&file.text);
-    let mut remaining: Vec<Finding> = findings
-        .into_iter()
-        .filter(|finding| !waived(&mut waivers, finding))
-        .collect();
-    remaining.extend(
-        waivers
-            .iter()
-            .filter_map(|waiver| waiver_finding(file, waiver)),
-    );
+    let mut remaining: Vec<Finding> =
+        findings.into_iter().filter(|finding| !waived(&mut waivers, finding)).collect();
+    remaining.extend(waivers.iter().filter_map(|waiver| waiver_finding(file, waiver)));
     remaining
 }
 
@@ -54,10 +48,7 @@ fn read(text: &str) -> Vec<Waiver> {
 fn waived(waivers: &mut [Waiver], finding: &Finding) -> bool {
     let near =
         |waiver: &&mut Waiver| finding.line == waiver.line || finding.line == waiver.line + 1;
-    let matching = waivers
-        .iter_mut()
-        .filter(near)
-        .find(|waiver| waiver.rule == finding.rule);
+    let matching = waivers.iter_mut().filter(near).find(|waiver| waiver.rule == finding.rule);
     match matching {
         Some(waiver) if is_valid(waiver) => {
             waiver.used = true;
@@ -95,10 +86,7 @@ mod tests {
         let above = format!("{MARK}(test-purity) the oracle is in floats\ntype A = f64;\n");
         let same_line = format!("type A = f64; {MARK}(test-purity) the oracle is in floats\n");
         assert_eq!(found_in_code("crates/model/acd/src/a_test.rs", &above), []);
-        assert_eq!(
-            found_in_code("crates/model/acd/src/a_test.rs", &same_line),
-            []
-        );
+        assert_eq!(found_in_code("crates/model/acd/src/a_test.rs", &same_line), []);
         let far = format!("{MARK}(test-purity) the oracle is in floats\n\ntype A = f64;\n");
         assert_eq!(
             found_in_code("crates/model/acd/src/a_test.rs", &far),
@@ -127,9 +115,6 @@ mod tests {
             [(2, "purity"), (2, "waiver")]
         );
         let code = format!("#[ignore] {MARK}(ignored-test) it is slow\nfn a() {{}}\n");
-        assert_eq!(
-            found_in_code("a.rs", &code),
-            [(2, "ignored-test"), (2, "waiver")]
-        );
+        assert_eq!(found_in_code("a.rs", &code), [(2, "ignored-test"), (2, "waiver")]);
     }
 }

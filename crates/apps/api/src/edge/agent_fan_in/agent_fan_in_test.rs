@@ -64,26 +64,13 @@ impl TestAgent {
         })));
         let (up, _) = mailbox::bounded("none", 1);
         let (_, down) = mailbox::bounded("none", 1);
-        let own = LeaderEnds {
-            first: ForwardStreamRequest::default(),
-            up: down,
-            down: up,
-        };
-        let mut agent = Self {
-            client,
-            responses,
-            fake,
-            own,
-            _edge: edge,
-        };
+        let own = LeaderEnds { first: ForwardStreamRequest::default(), up: down, down: up };
+        let mut agent = Self { client, responses, fake, own, _edge: edge };
         agent.own = agent.opened().await;
         assert_eq!(agent.own.first.group, 1);
         respond(
             &agent.own,
-            Response::Welcome(AgentSessionWelcome {
-                session: 7,
-                ..AgentSessionWelcome::default()
-            }),
+            Response::Welcome(AgentSessionWelcome { session: 7, ..AgentSessionWelcome::default() }),
         );
         assert!(matches!(agent.next().await, Response::Welcome(_)));
         agent
@@ -93,13 +80,7 @@ impl TestAgent {
     /// meanwhile.
     async fn opened(&mut self) -> LeaderEnds {
         for _ in 0..1_000 {
-            if let Some(ends) = self
-                .fake
-                .opened
-                .lock()
-                .expect("lock is not poisoned")
-                .pop_front()
-            {
+            if let Some(ends) = self.fake.opened.lock().expect("lock is not poisoned").pop_front() {
                 return ends;
             }
             let received = timeout(Duration::from_millis(10), self.responses.next()).await;
@@ -120,10 +101,7 @@ impl TestAgent {
 
     async fn next(&mut self) -> Response {
         let next = timeout(Duration::from_secs(10), self.responses.next()).await;
-        let next = next
-            .expect("no timeout")
-            .expect("not ended")
-            .expect("no error");
+        let next = next.expect("no timeout").expect("not ended").expect("no error");
         next.response.expect("a response")
     }
 
@@ -151,15 +129,11 @@ impl TestAgent {
 }
 
 fn work_request(action: Action) -> AgentSessionRequest {
-    AgentSessionRequest {
-        request: Some(action),
-    }
+    AgentSessionRequest { request: Some(action) }
 }
 
 fn respond(ends: &LeaderEnds, response: Response) {
-    ends.down
-        .try_send(work_message(response))
-        .expect("has capacity");
+    ends.down.try_send(work_message(response)).expect("has capacity");
 }
 
 fn assigned(id: &str) -> Response {
@@ -173,10 +147,7 @@ fn assigned(id: &str) -> Response {
 }
 
 fn done(request_id: &str) -> Response {
-    Response::Done(ActionDone {
-        request_id: request_id.into(),
-        ..ActionDone::default()
-    })
+    Response::Done(ActionDone { request_id: request_id.into(), ..ActionDone::default() })
 }
 
 #[tokio::test(start_paused = true)]
@@ -184,27 +155,17 @@ async fn snapshot_completes_after_every_cell_is_ready() {
     let mut agent = TestAgent::log_in().await;
     let (remote_request, other) = agent.remote_stream().await;
     assert_eq!(
-        (
-            &*remote_request.agent,
-            remote_request.session,
-            remote_request.expected
-        ),
+        (&*remote_request.agent, remote_request.session, remote_request.expected),
         ("ana", 7, false)
     );
     respond(&agent.own, assigned("c1-4"));
-    respond(
-        &agent.own,
-        Response::SnapshotComplete(SnapshotComplete::default()),
-    );
+    respond(&agent.own, Response::SnapshotComplete(SnapshotComplete::default()));
     assert!(matches!(agent.next().await, Response::Conversation(_)));
     respond(&other, assigned("c2-9"));
     assert!(matches!(agent.next().await, Response::Conversation(_)));
     let early = timeout(Duration::from_millis(100), agent.responses.next()).await;
     assert!(early.is_err(), "{early:?}");
-    respond(
-        &other,
-        Response::SnapshotComplete(SnapshotComplete::default()),
-    );
+    respond(&other, Response::SnapshotComplete(SnapshotComplete::default()));
     assert!(matches!(agent.next().await, Response::SnapshotComplete(_)));
 }
 
@@ -213,10 +174,7 @@ async fn leaderless_cell_does_not_block_the_snapshot() {
     let mut agent = TestAgent::log_in().await;
     let (_, other) = agent.remote_stream().await;
     drop(other);
-    respond(
-        &agent.own,
-        Response::SnapshotComplete(SnapshotComplete::default()),
-    );
+    respond(&agent.own, Response::SnapshotComplete(SnapshotComplete::default()));
     assert!(matches!(agent.next().await, Response::SnapshotComplete(_)));
 }
 
@@ -224,19 +182,13 @@ async fn leaderless_cell_does_not_block_the_snapshot() {
 async fn unresponsive_cell_is_reported_until_it_is_ready() {
     let mut agent = TestAgent::log_in().await;
     let (_, other) = agent.remote_stream().await;
-    respond(
-        &agent.own,
-        Response::SnapshotComplete(SnapshotComplete::default()),
-    );
+    respond(&agent.own, Response::SnapshotComplete(SnapshotComplete::default()));
     let Response::SnapshotComplete(ready) = agent.next().await else {
         panic!("expected Ready after the snapshot timeout");
     };
     assert_eq!(ready.missing_cells, [2]);
     respond(&other, assigned("c2-9"));
-    respond(
-        &other,
-        Response::SnapshotComplete(SnapshotComplete::default()),
-    );
+    respond(&other, Response::SnapshotComplete(SnapshotComplete::default()));
     assert!(matches!(agent.next().await, Response::Conversation(_)));
     assert!(
         matches!(agent.next().await, Response::SnapshotComplete(ready) if ready.missing_cells.is_empty())
@@ -279,10 +231,7 @@ async fn disconnect_fails_pending_actions_and_resends_snapshot() {
     assert!(matches!(agent.next().await, Response::Interrupted(_)));
     let (_, other) = agent.remote_stream().await;
     respond(&other, assigned("c2-9"));
-    respond(
-        &other,
-        Response::SnapshotComplete(SnapshotComplete::default()),
-    );
+    respond(&other, Response::SnapshotComplete(SnapshotComplete::default()));
     assert!(matches!(agent.next().await, Response::Conversation(_)));
     assert!(
         matches!(agent.next().await, Response::Removed(gone) if gone.conversation_id == "c2-8"),
@@ -294,15 +243,9 @@ async fn disconnect_fails_pending_actions_and_resends_snapshot() {
 async fn idle_cell_stream_reopens_after_a_reservation() {
     let mut agent = TestAgent::log_in().await;
     let (_, other) = agent.remote_stream().await;
-    respond(
-        &other,
-        Response::SnapshotComplete(SnapshotComplete::default()),
-    );
+    respond(&other, Response::SnapshotComplete(SnapshotComplete::default()));
     respond(&other, Response::Ended(StreamEnded::default()));
-    respond(
-        &agent.own,
-        Response::SnapshotComplete(SnapshotComplete::default()),
-    );
+    respond(&agent.own, Response::SnapshotComplete(SnapshotComplete::default()));
     assert!(matches!(agent.next().await, Response::SnapshotComplete(_)));
     let elsewhere = forward_stream_response::Response::RemoteWork(RemoteWork { cell: 2 });
     let elsewhere = StreamResponse::Message(Box::new(elsewhere));
@@ -315,10 +258,7 @@ async fn idle_cell_stream_reopens_after_a_reservation() {
 async fn offer_from_abandoned_cell_is_withdrawn() {
     let mut agent = TestAgent::log_in().await;
     let (_, other) = agent.remote_stream().await;
-    let offer = Offer {
-        offer_id: "o-1".into(),
-        ..Offer::default()
-    };
+    let offer = Offer { offer_id: "o-1".into(), ..Offer::default() };
     respond(&other, Response::Offer(offer));
     assert!(matches!(agent.next().await, Response::Offer(_)));
     let lost = refusal(ErrorReason::ConversationLost, "the cell was abandoned");

@@ -10,9 +10,7 @@ use super::super::stream::{Responses, start};
 use super::*;
 
 fn action(request: Action) -> AgentSessionRequest {
-    AgentSessionRequest {
-        request: Some(request),
-    }
+    AgentSessionRequest { request: Some(request) }
 }
 
 fn hello() -> AgentSessionRequest {
@@ -52,29 +50,15 @@ async fn responses_are_numbered_and_refused_text_is_returned_as_draft() {
         ..ReplyRequest::default()
     };
     client.send(action(Action::Reply(reply)));
-    client.send(action(Action::Heartbeat(HeartbeatRequest {
-        agent: "bo".into(),
-        session: 0,
-    })));
+    client.send(action(Action::Heartbeat(HeartbeatRequest { agent: "bo".into(), session: 0 })));
+    let (number, refused) = next_refused(&mut responses).await;
+    assert_eq!((number, refused.draft, refused.conversation_id.as_str()), (1, text, "c1-7"));
     let (number, refused) = next_refused(&mut responses).await;
     assert_eq!(
-        (number, refused.draft, refused.conversation_id.as_str()),
-        (1, text, "c1-7")
-    );
-    let (number, refused) = next_refused(&mut responses).await;
-    assert_eq!(
-        (
-            number,
-            refused.refusal.expect("has error details").metadata["field"].as_str()
-        ),
+        (number, refused.refusal.expect("has error details").metadata["field"].as_str()),
         (2, "agent")
     );
-    let leader = fake
-        .opened
-        .lock()
-        .expect("lock is not poisoned")
-        .pop_front()
-        .expect("opened");
+    let leader = fake.opened.lock().expect("lock is not poisoned").pop_front().expect("opened");
     let welcome = AgentSessionResponse {
         number: 0,
         response: Some(AgentResponse::Welcome(AgentSessionWelcome::default())),
@@ -85,16 +69,9 @@ async fn responses_are_numbered_and_refused_text_is_returned_as_draft() {
             forward_stream_response::Response::AgentSession(welcome),
         )))
         .expect("has capacity");
-    let (number, welcome) = numbered(
-        responses
-            .next()
-            .await
-            .expect("a message")
-            .expect("no error status"),
-    );
-    let AgentResponse::Welcome(welcome) = welcome else {
-        panic!("not a welcome")
-    };
+    let (number, welcome) =
+        numbered(responses.next().await.expect("a message").expect("no error status"));
+    let AgentResponse::Welcome(welcome) = welcome else { panic!("not a welcome") };
     assert_eq!((number, welcome.endpoints), (3, vec![remote_endpoint()]));
 }
 
@@ -114,10 +91,7 @@ async fn agent_cannot_act_as_another_on_a_stream() {
     let responses = start::<AgentStreamKind>(&edge, sent, None, Some(user("ana")));
     let mut responses = responses.expect("a stream");
     client.send(hello());
-    client.send(action(Action::Heartbeat(HeartbeatRequest {
-        agent: "bo".into(),
-        session: 0,
-    })));
+    client.send(action(Action::Heartbeat(HeartbeatRequest { agent: "bo".into(), session: 0 })));
     let (_, refused) = next_refused(&mut responses).await;
     assert_eq!(refused.refusal.expect("has error details").reason(), denied);
 }

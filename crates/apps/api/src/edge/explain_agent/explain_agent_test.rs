@@ -48,14 +48,8 @@ fn work(queue: &str, channel: &str, why: IneligibleReason) -> WaitingWork {
 }
 
 fn decided(conversation_id: &str, at_ms: u64) -> AgentRoutingDecision {
-    let receipt = RoutingDecision {
-        at_ms,
-        ..RoutingDecision::default()
-    };
-    AgentRoutingDecision {
-        conversation_id: conversation_id.into(),
-        decision: Some(receipt),
-    }
+    let receipt = RoutingDecision { at_ms, ..RoutingDecision::default() };
+    AgentRoutingDecision { conversation_id: conversation_id.into(), decision: Some(receipt) }
 }
 
 /// Returns the response of the agent's own cell, in which the agent is working, has no capacity
@@ -66,10 +60,7 @@ fn home_response() -> ExplainAgentResponse {
         ineligible_reason: why.into(),
         ends_in_ms: 0,
     };
-    let nothing = IdleCause {
-        kind: Kind::NoWaitingWork.into(),
-        ..IdleCause::default()
-    };
+    let nothing = IdleCause { kind: Kind::NoWaitingWork.into(), ..IdleCause::default() };
     ExplainAgentResponse {
         causes: vec![nothing],
         at_ms: 1_000_000,
@@ -84,13 +75,8 @@ fn home_response() -> ExplainAgentResponse {
 
 async fn explained(answers: Vec<ports::CallResult>) -> ExplainAgentResponse {
     let (edge, fake) = edge_with_locator(Arc::new(ThreeCells));
-    fake.answers
-        .lock()
-        .expect("lock is not poisoned")
-        .extend(answers);
-    let request = Request::new(ExplainAgentRequest {
-        agent: "ana".into(),
-    });
+    fake.answers.lock().expect("lock is not poisoned").extend(answers);
+    let request = Request::new(ExplainAgentRequest { agent: "ana".into() });
     let explained = edge.unary(request).await;
     explained.expect("an answer")
 }
@@ -112,9 +98,8 @@ async fn remote_work_is_explained_with_home_cell_availability() {
     let merged = explained(answers.into_iter().chain([Err(silent)]).collect()).await;
     assert_eq!(merged.causes, [], "work is waiting in another cell");
     let why = merged.work.iter();
-    let why: Vec<_> = why
-        .map(|work| (&*work.cell, &*work.channel, work.ineligible_reason()))
-        .collect();
+    let why: Vec<_> =
+        why.map(|work| (&*work.cell, &*work.channel, work.ineligible_reason())).collect();
     assert_eq!(
         why,
         [
@@ -124,10 +109,7 @@ async fn remote_work_is_explained_with_home_cell_availability() {
         ]
     );
     let newest_first = [decided("c2-9", 990_000), decided("c1-7", 940_000)];
-    assert_eq!(
-        merged.routing_decisions, newest_first,
-        "the decisions are 10 s and 60 s old"
-    );
+    assert_eq!(merged.routing_decisions, newest_first, "the decisions are 10 s and 60 s old");
     assert_eq!(merged.missing_cells, ["cell 3"]);
 }
 

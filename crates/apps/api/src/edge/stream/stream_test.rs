@@ -19,9 +19,7 @@ use super::super::fake::{Client, FakeDeps, LeaderEnds, client, edge, remote_endp
 use super::*;
 
 fn client_message(request: CustomerRequest) -> StreamConversationRequest {
-    StreamConversationRequest {
-        request: Some(request),
-    }
+    StreamConversationRequest { request: Some(request) }
 }
 
 fn begin(cursor: u64) -> StreamConversationRequest {
@@ -42,9 +40,7 @@ fn send(request_id: &str, text: &str) -> StreamConversationRequest {
 
 fn leader_message(response: CustomerResponse) -> StreamResponse {
     StreamResponse::Message(Box::new(forward_stream_response::Response::Conversation(
-        StreamConversationResponse {
-            response: Some(response),
-        },
+        StreamConversationResponse { response: Some(response) },
     )))
 }
 
@@ -56,11 +52,7 @@ fn item(sequence: u64) -> StreamResponse {
 }
 
 fn reason_of(status: &Status) -> String {
-    status
-        .get_error_details()
-        .error_info()
-        .map(|info| info.reason.clone())
-        .unwrap_or_default()
+    status.get_error_details().error_info().map(|info| info.reason.clone()).unwrap_or_default()
 }
 
 struct Attached {
@@ -79,12 +71,7 @@ async fn attached(cursor: u64) -> Attached {
     client.send(begin(cursor));
     let opening = async {
         let leader = loop {
-            if let Some(leader) = fake
-                .opened
-                .lock()
-                .expect("lock is not poisoned")
-                .pop_front()
-            {
+            if let Some(leader) = fake.opened.lock().expect("lock is not poisoned").pop_front() {
                 break leader;
             }
             tokio::task::yield_now().await;
@@ -103,18 +90,8 @@ async fn attached(cursor: u64) -> Attached {
     let Some(CustomerResponse::Welcome(welcome)) = welcome.response else {
         panic!("not a welcome")
     };
-    assert_eq!(
-        welcome.endpoints,
-        [remote_endpoint()],
-        "the welcome lists alternative endpoints"
-    );
-    Attached {
-        client: Some(client),
-        responses,
-        leader,
-        edge,
-        fake,
-    }
+    assert_eq!(welcome.endpoints, [remote_endpoint()], "the welcome lists alternative endpoints");
+    Attached { client: Some(client), responses, leader, edge, fake }
 }
 
 impl Attached {
@@ -123,21 +100,12 @@ impl Attached {
     }
 
     async fn next_response(&mut self) -> CustomerResponse {
-        let response = self
-            .responses
-            .next()
-            .await
-            .expect("a message")
-            .expect("no error status");
+        let response = self.responses.next().await.expect("a message").expect("no error status");
         response.response.expect("a response")
     }
 
     async fn status(&mut self) -> Status {
-        self.responses
-            .next()
-            .await
-            .expect("an end")
-            .expect_err("a status")
+        self.responses.next().await.expect("an end").expect_err("a status")
     }
 }
 
@@ -153,9 +121,7 @@ async fn requests_reach_leader_in_order_and_items_reach_client() {
         let forward_stream_request::Request::Conversation(up) = *up else {
             panic!("not a customer's message");
         };
-        let Some(CustomerRequest::Send(send)) = up.request else {
-            panic!("not a send")
-        };
+        let Some(CustomerRequest::Send(send)) = up.request else { panic!("not a send") };
         assert_eq!(send.request_id, expected);
     }
     stream.leader.down.try_send(item(1)).expect("has capacity");
@@ -168,9 +134,7 @@ async fn requests_reach_leader_in_order_and_items_reach_client() {
 async fn empty_or_oversized_text_is_refused_without_ending_stream() {
     let mut stream = attached(0).await;
     stream.client().send(send("r1", ""));
-    stream
-        .client()
-        .send(send("r2", &"x".repeat(limits::TEXT_BYTES_MAX + 1)));
+    stream.client().send(send("r2", &"x".repeat(limits::TEXT_BYTES_MAX + 1)));
     stream.client().send(send("", "hi"));
     stream.client().send(send("r4", "fine"));
     let expected = [
@@ -183,17 +147,11 @@ async fn empty_or_oversized_text_is_refused_without_ending_stream() {
             panic!("not a refusal")
         };
         assert_eq!(
-            (
-                refused.request_id.as_str(),
-                refused.refusal.expect("has error details").reason()
-            ),
+            (refused.request_id.as_str(), refused.refusal.expect("has error details").reason()),
             (id, reason)
         );
     }
-    assert!(matches!(
-        stream.leader.up.recv().await,
-        Some(StreamRequest::Message(_))
-    ));
+    assert!(matches!(stream.leader.up.recv().await, Some(StreamRequest::Message(_))));
 }
 
 #[tokio::test]
@@ -204,12 +162,7 @@ async fn edge_refusals_are_delivered_after_both_sides_close() {
     stream.client = None;
     // Both sides close before the client reads any response.
     let stop = stream.leader.up.recv().await;
-    assert!(matches!(
-        stop,
-        Some(StreamRequest::Stop {
-            server_caused: false
-        })
-    ));
+    assert!(matches!(stop, Some(StreamRequest::Stop { server_caused: false })));
     let over = leader_message(CustomerResponse::Ended(StreamEnded::default()));
     stream.leader.down.try_send(over).expect("has capacity");
     for id in ["r1", "r2"] {
@@ -218,10 +171,7 @@ async fn edge_refusals_are_delivered_after_both_sides_close() {
         };
         assert_eq!(refused.request_id, id);
     }
-    assert!(
-        stream.responses.next().await.is_none(),
-        "the stream ends without an error"
-    );
+    assert!(stream.responses.next().await.is_none(), "the stream ends without an error");
 }
 
 #[tokio::test(start_paused = true)]
@@ -238,9 +188,7 @@ async fn busy_leader_does_not_delay_drain() {
             other => break other,
         }
     };
-    let CustomerResponse::Ended(ended) = end else {
-        panic!("not the end")
-    };
+    let CustomerResponse::Ended(ended) = end else { panic!("not the end") };
     assert_eq!(ended.reason(), ErrorReason::NodeDraining);
 }
 
@@ -252,16 +200,11 @@ async fn message_for_another_conversation_is_refused() {
         request_id: "r1".into(),
         ..SendRequest::default()
     };
-    stream
-        .client()
-        .send(client_message(CustomerRequest::Send(foreign)));
+    stream.client().send(client_message(CustomerRequest::Send(foreign)));
     let CustomerResponse::Refused(refused) = stream.next_response().await else {
         panic!("not a refusal")
     };
-    assert_eq!(
-        refused.refusal.expect("has error details").metadata["field"],
-        "conversation_id"
-    );
+    assert_eq!(refused.refusal.expect("has error details").metadata["field"], "conversation_id");
 }
 
 #[tokio::test]
@@ -276,27 +219,19 @@ async fn protocol_violation_ends_stream_with_reason() {
         );
         assert!(matches!(
             stream.leader.up.recv().await,
-            Some(StreamRequest::Stop {
-                server_caused: false
-            })
+            Some(StreamRequest::Stop { server_caused: false })
         ));
     }
     let mut stream = attached(0).await;
     let undecodable = Status::internal("failed to decode Protobuf message");
-    stream
-        .client()
-        .0
-        .try_send(Err(undecodable))
-        .expect("has capacity");
+    stream.client().0.try_send(Err(undecodable)).expect("has capacity");
     assert_eq!(reason_of(&stream.status().await), "STREAM_PROTOCOL");
 }
 
 #[tokio::test]
 async fn protocol_violation_is_reported_even_if_leader_closes_first() {
     let mut stream = attached(0).await;
-    stream
-        .client()
-        .send(StreamConversationRequest { request: None });
+    stream.client().send(StreamConversationRequest { request: None });
     let (leader, responses) = (&mut stream.leader, &mut stream.responses);
     let leader_task = async {
         let stop_message = leader.up.recv().await;
@@ -315,21 +250,13 @@ async fn a_first_message_that_is_not_begin_ends_the_stream() {
     let (client, sent) = client();
     let mut responses = start::<CustomerStreamKind>(&edge, sent, None, None).expect("a stream");
     client.send(send("r1", "hi"));
-    let status = responses
-        .next()
-        .await
-        .expect("an end")
-        .expect_err("a status");
+    let status = responses.next().await.expect("an end").expect_err("a status");
     assert_eq!(reason_of(&status), "STREAM_PROTOCOL");
     assert!(
         fake.opened.lock().expect("lock is not poisoned").is_empty(),
         "the stream was not forwarded"
     );
-    assert_eq!(
-        edge.streams().count(),
-        1,
-        "the stream counts until its response is dropped"
-    );
+    assert_eq!(edge.streams().count(), 1, "the stream counts until its response is dropped");
     drop(responses);
     assert_eq!(edge.streams().count(), 0);
 }
@@ -339,30 +266,20 @@ async fn a_stream_without_a_first_message_is_ended() {
     let (edge, _fake) = edge();
     let (_client, sent) = client::<StreamConversationRequest>();
     let mut responses = start::<CustomerStreamKind>(&edge, sent, None, None).expect("a stream");
-    let status = responses
-        .next()
-        .await
-        .expect("an end")
-        .expect_err("a status");
+    let status = responses.next().await.expect("an end").expect_err("a status");
     assert_eq!(reason_of(&status), "STREAM_PROTOCOL");
 }
 
 #[tokio::test]
 async fn unknown_conversation_ends_call_with_not_found() {
     let (edge, fake) = edge();
-    let refusal = errors::refusal(
-        ErrorReason::ConversationNotFound,
-        "conversation c1-7 does not exist",
-    );
+    let refusal =
+        errors::refusal(ErrorReason::ConversationNotFound, "conversation c1-7 does not exist");
     *fake.refuse_open.lock().expect("lock is not poisoned") = Some(refusal);
     let (client, sent) = client();
     let mut responses = start::<CustomerStreamKind>(&edge, sent, None, None).expect("a stream");
     client.send(begin(0));
-    let status = responses
-        .next()
-        .await
-        .expect("an end")
-        .expect_err("a status");
+    let status = responses.next().await.expect("an end").expect_err("a status");
     assert_eq!(
         (status.code(), reason_of(&status).as_str()),
         (Code::NotFound, "CONVERSATION_NOT_FOUND")
@@ -379,14 +296,8 @@ async fn lost_leader_connection_interrupts_and_ends_with_endpoints_and_cursor() 
         std::mem::replace(&mut stream.leader.down, mailbox::bounded("none", 1).0),
     );
     drop(down);
-    assert!(matches!(
-        stream.next_response().await,
-        CustomerResponse::Item(_)
-    ));
-    assert!(matches!(
-        stream.next_response().await,
-        CustomerResponse::Interrupted(_)
-    ));
+    assert!(matches!(stream.next_response().await, CustomerResponse::Item(_)));
+    assert!(matches!(stream.next_response().await, CustomerResponse::Interrupted(_)));
     let CustomerResponse::Ended(ended) = stream.next_response().await else {
         panic!("not the end")
     };
@@ -400,11 +311,7 @@ async fn lost_leader_connection_interrupts_and_ends_with_endpoints_and_cursor() 
 async fn a_slow_reader_is_dropped_with_its_cursor() {
     let mut stream = attached(3).await;
     for sequence in 4..=6 {
-        stream
-            .leader
-            .down
-            .try_send(item(sequence))
-            .expect("has capacity");
+        stream.leader.down.try_send(item(sequence)).expect("has capacity");
     }
     stream
         .leader
@@ -412,18 +319,12 @@ async fn a_slow_reader_is_dropped_with_its_cursor() {
         .try_send(StreamResponse::Failed(Box::new(errors::slow_consumer())))
         .expect("has capacity");
     for _ in 4..=6 {
-        assert!(matches!(
-            stream.next_response().await,
-            CustomerResponse::Item(_)
-        ));
+        assert!(matches!(stream.next_response().await, CustomerResponse::Item(_)));
     }
     let CustomerResponse::Ended(ended) = stream.next_response().await else {
         panic!("not the end")
     };
-    assert_eq!(
-        (ended.reason(), ended.cursor),
-        (ErrorReason::SlowConsumer, 6)
-    );
+    assert_eq!((ended.reason(), ended.cursor), (ErrorReason::SlowConsumer, 6));
     assert_eq!(ended.endpoints, [remote_endpoint()]);
 }
 
@@ -435,10 +336,7 @@ async fn stream_without_items_resumes_from_initial_cursor() {
         .down
         .try_send(StreamResponse::Failed(Box::new(errors::quorum_lost())))
         .expect("has capacity");
-    assert!(matches!(
-        stream.next_response().await,
-        CustomerResponse::Interrupted(_)
-    ));
+    assert!(matches!(stream.next_response().await, CustomerResponse::Interrupted(_)));
     let CustomerResponse::Ended(ended) = stream.next_response().await else {
         panic!("not the end")
     };
@@ -453,33 +351,22 @@ async fn drain_ends_streams_with_endpoints_and_reports_server_fault() {
     let CustomerResponse::Ended(ended) = stream.next_response().await else {
         panic!("not the end")
     };
-    assert_eq!(
-        (ended.reason(), ended.cursor),
-        (ErrorReason::NodeDraining, 3)
-    );
+    assert_eq!((ended.reason(), ended.cursor), (ErrorReason::NodeDraining, 3));
     assert_eq!(ended.endpoints, [remote_endpoint()]);
     assert!(ended.retry_after_ms > 0);
     assert!(matches!(
         stream.leader.up.recv().await,
-        Some(StreamRequest::Stop {
-            server_caused: true
-        })
+        Some(StreamRequest::Stop { server_caused: true })
     ));
     let (_client, sent) = client::<StreamConversationRequest>();
-    let refused = start::<CustomerStreamKind>(&stream.edge, sent, None, None)
-        .err()
-        .expect("no new stream");
+    let refused =
+        start::<CustomerStreamKind>(&stream.edge, sent, None, None).err().expect("no new stream");
     assert_eq!(reason_of(&refused), "NODE_DRAINING");
 }
 
 #[tokio::test]
 async fn client_disconnect_is_not_a_server_fault() {
-    let Attached {
-        client,
-        responses,
-        mut leader,
-        ..
-    } = attached(0).await;
+    let Attached { client, responses, mut leader, .. } = attached(0).await;
     drop(responses);
     assert!(
         leader.up.recv().await.is_none(),
@@ -493,27 +380,16 @@ async fn half_closed_client_still_receives_pending_responses() {
     let mut stream = attached(0).await;
     stream.client().send(send("r1", "last words"));
     stream.client = None;
+    assert!(matches!(stream.leader.up.recv().await, Some(StreamRequest::Message(_))));
     assert!(matches!(
         stream.leader.up.recv().await,
-        Some(StreamRequest::Message(_))
-    ));
-    assert!(matches!(
-        stream.leader.up.recv().await,
-        Some(StreamRequest::Stop {
-            server_caused: false
-        })
+        Some(StreamRequest::Stop { server_caused: false })
     ));
     stream.leader.down.try_send(item(1)).expect("has capacity");
     let over = leader_message(CustomerResponse::Ended(StreamEnded::default()));
     stream.leader.down.try_send(over).expect("has capacity");
-    assert!(matches!(
-        stream.next_response().await,
-        CustomerResponse::Item(_)
-    ));
-    assert!(
-        stream.responses.next().await.is_none(),
-        "the stream ends without an error"
-    );
+    assert!(matches!(stream.next_response().await, CustomerResponse::Item(_)));
+    assert!(stream.responses.next().await.is_none(), "the stream ends without an error");
 }
 
 #[tokio::test]
@@ -524,23 +400,13 @@ async fn lost_connection_after_half_close_is_not_a_clean_end() {
     while let Some(StreamRequest::Message(_)) = stream.leader.up.recv().await {}
     stream.leader.down.try_send(item(1)).expect("has capacity");
     stream.leader.down = mailbox::bounded("none", 1).0;
-    assert!(matches!(
-        stream.next_response().await,
-        CustomerResponse::Item(_)
-    ));
-    assert!(matches!(
-        stream.next_response().await,
-        CustomerResponse::Interrupted(_)
-    ));
+    assert!(matches!(stream.next_response().await, CustomerResponse::Item(_)));
+    assert!(matches!(stream.next_response().await, CustomerResponse::Interrupted(_)));
     let CustomerResponse::Ended(ended) = stream.next_response().await else {
         panic!("not the end")
     };
     assert_eq!((ended.reason(), ended.cursor), (ErrorReason::NotLeader, 1));
-    assert_eq!(
-        ended.endpoints,
-        [remote_endpoint()],
-        "the end lists endpoints to resume at"
-    );
+    assert_eq!(ended.endpoints, [remote_endpoint()], "the end lists endpoints to resume at");
 }
 
 #[tokio::test(start_paused = true)]
@@ -555,12 +421,7 @@ async fn responses_during_drain_are_delivered_before_the_end() {
     let responses = &mut stream.responses;
     let answering = async {
         let stop = leader.up.recv().await;
-        assert!(matches!(
-            stop,
-            Some(StreamRequest::Stop {
-                server_caused: true
-            })
-        ));
+        assert!(matches!(stop, Some(StreamRequest::Stop { server_caused: true })));
         leader.down.try_send(item(4)).expect("has capacity");
         let over = leader_message(CustomerResponse::Ended(StreamEnded::default()));
         leader.down.try_send(over).expect("has capacity");
@@ -571,10 +432,7 @@ async fn responses_during_drain_are_delivered_before_the_end() {
     let CustomerResponse::Ended(ended) = stream.next_response().await else {
         panic!("not the end")
     };
-    assert_eq!(
-        (ended.reason(), ended.cursor),
-        (ErrorReason::NodeDraining, 4)
-    );
+    assert_eq!((ended.reason(), ended.cursor), (ErrorReason::NodeDraining, 4));
 }
 
 #[tokio::test]
@@ -582,18 +440,11 @@ async fn draining_leader_reports_node_draining_instead_of_not_leader() {
     let mut stream = attached(3).await;
     stream.fake.draining.store(true, Ordering::Relaxed);
     let handed_over = StreamResponse::Failed(Box::new(errors::not_leader(Some(2))));
-    stream
-        .leader
-        .down
-        .try_send(handed_over)
-        .expect("has capacity");
+    stream.leader.down.try_send(handed_over).expect("has capacity");
     let CustomerResponse::Ended(ended) = stream.next_response().await else {
         panic!("not the end")
     };
-    assert_eq!(
-        (ended.reason(), ended.cursor),
-        (ErrorReason::NodeDraining, 3)
-    );
+    assert_eq!((ended.reason(), ended.cursor), (ErrorReason::NodeDraining, 3));
     assert_eq!(ended.endpoints, [remote_endpoint()]);
 }
 
@@ -603,9 +454,7 @@ async fn stream_limit_refuses_with_retry_hint() {
     let open: Vec<_> = (0..2)
         .map(|_| start::<CustomerStreamKind>(&edge, client().1, None, None).expect("has capacity"))
         .collect();
-    let refused = start::<CustomerStreamKind>(&edge, client().1, None, None)
-        .err()
-        .expect("full");
+    let refused = start::<CustomerStreamKind>(&edge, client().1, None, None).err().expect("full");
     assert_eq!(
         (refused.code(), reason_of(&refused).as_str()),
         (Code::ResourceExhausted, "RESOURCE_EXHAUSTED")

@@ -71,10 +71,7 @@ impl CellLocator for JustStarted {
 async fn list_reports_control_group_missing_until_cells_are_known() {
     let (edge, fake) = edge_with_locator(Arc::new(JustStarted));
     let answer = Ok(encode(&ListQueuesResponse::default()));
-    fake.answers
-        .lock()
-        .expect("lock is not poisoned")
-        .push_back(answer);
+    fake.answers.lock().expect("lock is not poisoned").push_back(answer);
     let listed = edge.unary(Request::new(ListQueuesRequest {}));
     let listed = listed.await.expect("the known cell responds");
     assert_eq!(listed.missing_cells, ["control"]);
@@ -83,10 +80,7 @@ async fn list_reports_control_group_missing_until_cells_are_known() {
 /// Returns a supervisor service whose cells give these responses, in order.
 fn service(answers: impl IntoIterator<Item = ports::CallResult>) -> (Edge, Arc<FakeDeps>) {
     let (edge, fake) = edge_with_locator(Arc::new(ThreeCells));
-    fake.answers
-        .lock()
-        .expect("lock is not poisoned")
-        .extend(answers);
+    fake.answers.lock().expect("lock is not poisoned").extend(answers);
     (edge, fake)
 }
 
@@ -139,10 +133,7 @@ async fn pause_succeeds_when_some_cells_are_already_paused() {
 
 #[tokio::test]
 async fn empty_agent_page_from_unresponsive_cell_still_has_next_token() {
-    let named = |agent: &str| AgentSummary {
-        agent: agent.to_owned(),
-        ..AgentSummary::default()
-    };
+    let named = |agent: &str| AgentSummary { agent: agent.to_owned(), ..AgentSummary::default() };
     let page = |names: [&str; 2], next: &str| {
         Ok(encode(&ListAgentsResponse {
             agents: names.map(named).into(),
@@ -151,31 +142,19 @@ async fn empty_agent_page_from_unresponsive_cell_still_has_next_token() {
         }))
     };
     // The second cell does not know `bo-3` yet.
-    let pages = [
-        page(["al-3", "bo-3"], "bo-3"),
-        page(["al-3", "cy-2"], "cy-2"),
-        Err(not_leader(None)),
-    ];
+    let pages =
+        [page(["al-3", "bo-3"], "bo-3"), page(["al-3", "cy-2"], "cy-2"), Err(not_leader(None))];
     let (edge, _fake) = service(pages);
-    let request = ListAgentsRequest {
-        page_size: 2,
-        ..ListAgentsRequest::default()
-    };
+    let request = ListAgentsRequest { page_size: 2, ..ListAgentsRequest::default() };
     let listed = edge.unary(Request::new(request)).await;
     let listed = listed.expect("a page");
-    assert_eq!(
-        (listed.agents, listed.next_page_token.as_str()),
-        (vec![], "bo-3")
-    );
+    assert_eq!((listed.agents, listed.next_page_token.as_str()), (vec![], "bo-3"));
     assert_eq!(listed.missing_cells, ["s3-c1"]);
 }
 
 #[tokio::test]
 async fn agent_list_reports_home_cell_that_is_not_running_yet() {
-    let named = |agent: &str| AgentSummary {
-        agent: agent.to_owned(),
-        ..AgentSummary::default()
-    };
+    let named = |agent: &str| AgentSummary { agent: agent.to_owned(), ..AgentSummary::default() };
     let page = || {
         Ok(encode(&ListAgentsResponse {
             agents: ["al-1", "bo-4"].map(named).into(),
@@ -200,12 +179,7 @@ async fn get_queue_reports_missing_cells() {
 
 #[tokio::test]
 async fn resume_succeeds_when_only_some_cells_know_a_removed_queue() {
-    let unknown = || {
-        Err(requests::errors::refusal(
-            ErrorReason::QueueNotFound,
-            "no such queue",
-        ))
-    };
+    let unknown = || Err(requests::errors::refusal(ErrorReason::QueueNotFound, "no such queue"));
     let resumed = Ok(encode(&ResumeQueueResponse {}));
     let (edge, _fake) = service([unknown(), resumed, unknown()]);
     let request = ResumeQueueRequest {

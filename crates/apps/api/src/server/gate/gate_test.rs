@@ -76,20 +76,10 @@ impl TestNode {
             executor: Executor::new("test", tokio::runtime::Handle::current()),
         };
         let (methods, health) = (edge.full_method_table(), Health::new().await);
-        let routes = crate::routes(
-            &edge,
-            &methods,
-            &health,
-            std::sync::Arc::new(|_, _| false),
-            access,
-        )
-        .unwrap();
-        Self {
-            edge,
-            deps,
-            routes,
-            token,
-        }
+        let routes =
+            crate::routes(&edge, &methods, &health, std::sync::Arc::new(|_, _| false), access)
+                .unwrap();
+        Self { edge, deps, routes, token }
     }
 
     async fn send(&self, path: &str, header: &str, body: AxumBody) -> Response<tonic::body::Body> {
@@ -159,9 +149,7 @@ async fn refusal_for_the_role_is_recorded_unless_the_caller_is_a_customer() {
         let node = TestNode::start(principal(role)).await;
         node.call(GET_STATUS, "Bearer secret").await;
         let audited = node.deps.audited.lock().unwrap();
-        let denied = audited
-            .iter()
-            .filter(|it| it.refusal == Some(ErrorReason::PermissionDenied));
+        let denied = audited.iter().filter(|it| it.refusal == Some(ErrorReason::PermissionDenied));
         let facts = denied.map(|it| format!("{} {}", it.principal, it.action));
         assert_eq!(facts.collect::<Vec<_>>(), expected);
     }
@@ -181,10 +169,7 @@ async fn failed_authentication_counts_against_the_address_but_not_its_users() {
 #[tokio::test(start_paused = true)]
 async fn users_are_rate_limited_but_built_in_admins_are_not() {
     for (name, seventh) in [("ada", "RATE_LIMITED"), ("system:recovery", OK)] {
-        let admin = Principal {
-            name: name.to_owned(),
-            ..principal(Role::Admin)
-        };
+        let admin = Principal { name: name.to_owned(), ..principal(Role::Admin) };
         let node = TestNode::start(admin).await;
         for _ in 0..6 {
             assert_eq!(node.call(GET_STATUS, "Bearer secret").await, OK);
@@ -224,10 +209,8 @@ async fn revocation_ends_a_stream_that_the_client_does_not_read() {
 #[tokio::test(start_paused = true)]
 async fn expiry_ends_a_stream() {
     let node = TestNode::start(principal(Role::Agent)).await;
-    *node.token.result.lock() = Ok(Principal {
-        expires_wall_ms: node.edge.clock().now_ms(),
-        ..principal(Role::Agent)
-    });
+    *node.token.result.lock() =
+        Ok(Principal { expires_wall_ms: node.edge.clock().now_ms(), ..principal(Role::Agent) });
     let response = node.send(AGENT_SESSION, "Bearer secret", stalled()).await;
     *node.token.result.lock() = Err(refusal(ErrorReason::TokenExpired, "expired"));
     assert_eq!(outcome(response).await, "TOKEN_EXPIRED");
@@ -238,10 +221,7 @@ async fn token_that_claims_to_be_newer_than_the_node_counts_against_the_address(
     let node = TestNode::start(principal(Role::Admin)).await;
     *node.token.result.lock() = Err(refusal(ErrorReason::ClusterForming, "behind"));
     for _ in 0..4 {
-        assert_eq!(
-            node.call(GET_STATUS, "Bearer secret").await,
-            "CLUSTER_FORMING"
-        );
+        assert_eq!(node.call(GET_STATUS, "Bearer secret").await, "CLUSTER_FORMING");
     }
     assert_eq!(node.call(GET_STATUS, "Bearer secret").await, "RATE_LIMITED");
 }

@@ -50,10 +50,7 @@ impl Budget {
     pub(super) fn of(caller: &Caller) -> Self {
         let network = caller.address.map(network_of);
         let Some(principal) = &caller.principal else {
-            return Self {
-                subject: None,
-                address: network,
-            };
+            return Self { subject: None, address: network };
         };
         let name = principal.name.clone();
         let (subject, address) = match principal.role() {
@@ -240,10 +237,7 @@ mod tests {
     async fn long_polls_leave_the_address_limit_unused() {
         let config = config::Config::default().rate_limit;
         let limits = RateLimits::new(&config, Arc::new(RpcMetrics::new([])));
-        let caller = Caller {
-            principal: None,
-            address: Some([192, 0, 2, 1].into()),
-        };
+        let caller = Caller { principal: None, address: Some([192, 0, 2, 1].into()) };
         assert!((0..1_000).all(|_| limits.charge_long_poll(&caller).is_ok()));
         assert!(limits.charge_long_poll(&caller).is_err());
         assert!(limits.charge(&Budget::of(&caller)).is_ok());

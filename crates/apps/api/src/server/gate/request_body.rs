@@ -36,11 +36,7 @@ pub(super) struct DeadlineBody {
 
 impl DeadlineBody {
     pub(super) fn new(body: AxumBody) -> Self {
-        Self {
-            body,
-            deadline: Instant::now() + REQUEST_BODY_WAIT,
-            timer: None,
-        }
+        Self { body, deadline: Instant::now() + REQUEST_BODY_WAIT, timer: None }
     }
 }
 
@@ -160,15 +156,10 @@ mod tests {
     async fn stream_messages_are_paced_however_they_are_split() {
         let sent = [&[0, 0, 0, 0, 2, 7, 7][..], &[0; 5]].concat().repeat(3);
         for chunk_bytes in 1..=sent.len() {
-            let config = RateLimitConfig {
-                per_address: 1,
-                ..RateLimitConfig::default()
-            };
+            let config = RateLimitConfig { per_address: 1, ..RateLimitConfig::default() };
             let limits = Arc::new(RateLimits::new(&config, Arc::new(RpcMetrics::new([]))));
-            let budget = Budget::of(&Caller {
-                principal: None,
-                address: Some([192, 0, 2, 1].into()),
-            });
+            let budget =
+                Budget::of(&Caller { principal: None, address: Some([192, 0, 2, 1].into()) });
             let chunks = sent.chunks(chunk_bytes).map(|chunk| Ok(chunk.to_vec()));
             let chunks: Vec<Result<Vec<u8>, Status>> = chunks.collect();
             let body = AxumBody::from_stream(futures::stream::iter(chunks));

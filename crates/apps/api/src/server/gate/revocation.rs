@@ -73,9 +73,9 @@ impl Credential {
         };
         match current == self.principal {
             true => Ok(()),
-            false => Err(permission_denied(
-                "the caller's rights have changed; open the stream again",
-            )),
+            false => {
+                Err(permission_denied("the caller's rights have changed; open the stream again"))
+            }
         }
     }
 

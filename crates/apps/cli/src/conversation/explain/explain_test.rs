@@ -48,14 +48,8 @@ fn describes_state_and_wait_causes() {
         describe(Kind::PausedBySupervisor),
         "mia paused queue sales 2 min ago: maintenance."
     );
-    assert_eq!(
-        describe(Kind::PreferredAgent),
-        "It is reserved for ana for another 2 min."
-    );
-    assert_eq!(
-        describe(Kind::BehindOthers),
-        "2 conversations are ahead of it in the queue."
-    );
+    assert_eq!(describe(Kind::PreferredAgent), "It is reserved for ana for another 2 min.");
+    assert_eq!(describe(Kind::BehindOthers), "2 conversations are ahead of it in the queue.");
     assert_eq!(
         describe(Kind::Quarantined),
         "It was quarantined after an internal error at log index 881; a supervisor must unquarantine it."
@@ -68,10 +62,8 @@ fn describes_state_and_wait_causes() {
 
 #[test]
 fn formats_customer_attributes_on_one_line() {
-    let attribute = |name: &str, value: &str| api::CustomerAttribute {
-        name: name.into(),
-        value: value.into(),
-    };
+    let attribute =
+        |name: &str, value: &str| api::CustomerAttribute { name: name.into(), value: value.into() };
     let conversation = api::ConversationSummary {
         attributes: vec![attribute("level", "gold"), attribute("tag", "vip")],
         ..Default::default()
@@ -83,19 +75,10 @@ fn formats_customer_attributes_on_one_line() {
 fn staffing_lists_requirements_and_agent_counts() {
     let mut explanation = waiting();
     let all = "4 agents eligible, 2 logged in.";
-    assert_eq!(
-        describe_staffing(&explanation),
-        format!("It has no special requirements; {all}")
-    );
-    explanation.requires = vec![api::Requirement {
-        kind: "skill".into(),
-        name: "law".into(),
-        level: 2,
-    }];
-    assert_eq!(
-        describe_staffing(&explanation),
-        format!("It requires skill law 2; {all}")
-    );
+    assert_eq!(describe_staffing(&explanation), format!("It has no special requirements; {all}"));
+    explanation.requires =
+        vec![api::Requirement { kind: "skill".into(), name: "law".into(), level: 2 }];
+    assert_eq!(describe_staffing(&explanation), format!("It requires skill law 2; {all}"));
 }
 
 #[test]
@@ -110,20 +93,14 @@ fn names_home_cell_when_other_cells_exist() {
     explanation.cell = "iad-c1".into();
     assert_eq!(describe(&explanation), "No eligible agent is logged in.");
     explanation.cells = vec![api::CellAvailability::default()];
-    assert_eq!(
-        describe(&explanation),
-        "In its home cell iad-c1, no eligible agent is logged in."
-    );
+    assert_eq!(describe(&explanation), "In its home cell iad-c1, no eligible agent is logged in.");
     assert!(describe_staffing(&explanation).ends_with(", 2 logged in to cell iad-c1."));
 }
 
 #[test]
 fn verdict_shows_reason_supervisor_and_remaining_time() {
     let agent = api::AgentSummary {
-        status: Some(api::AgentStatus {
-            ready: false,
-            reason: "tea".into(),
-        }),
+        status: Some(api::AgentStatus { ready: false, reason: "tea".into() }),
         status_set_by: "mia".into(),
         ..Default::default()
     };
@@ -133,10 +110,7 @@ fn verdict_shows_reason_supervisor_and_remaining_time() {
         ends_in_ms,
     };
     let describe = |why, ends_in_ms| describe_verdict(&verdict(why, ends_in_ms), &agent);
-    assert_eq!(
-        describe(IneligibleReason::NotReady, 0),
-        "not ready: tea, set by mia"
-    );
+    assert_eq!(describe(IneligibleReason::NotReady, 0), "not ready: tea, set by mia");
     assert_eq!(
         describe(IneligibleReason::Backoff, 9_000),
         "backing off after a missed offer (9 s left)"
@@ -145,10 +119,7 @@ fn verdict_shows_reason_supervisor_and_remaining_time() {
 }
 
 fn considered(agent: &str, reason: &str) -> api::AgentConsidered {
-    api::AgentConsidered {
-        agent: agent.into(),
-        reason: reason.into(),
-    }
+    api::AgentConsidered { agent: agent.into(), reason: reason.into() }
 }
 
 #[test]
@@ -162,16 +133,10 @@ fn history_is_chronological() {
         agent: "ana".into(),
         rule: "longest idle".into(),
         candidates: 3,
-        considered: vec![
-            considered("ana", "idle for 60 s"),
-            considered("cem", "idle for 20 s"),
-        ],
+        considered: vec![considered("ana", "idle for 60 s"), considered("cem", "idle for 20 s")],
         outcome: "declined".into(),
         decline_reason: "in a call".into(),
-        excluded: vec![api::ExcludedAgent {
-            agent: "ben".into(),
-            reason: "not ready".into(),
-        }],
+        excluded: vec![api::ExcludedAgent { agent: "ben".into(), reason: "not ready".into() }],
         ..Default::default()
     };
     let requeued = api::RoutingDecision {
@@ -267,16 +232,10 @@ fn decision_names_unknown_customer_attribute() {
 fn suggests_commands_for_fixable_causes() {
     use wait_cause::Kind;
     let mut explanation = waiting();
-    explanation.causes = vec![
-        cause(Kind::PausedBySupervisor),
-        cause(Kind::NoAgentsAvailable),
-    ];
+    explanation.causes = vec![cause(Kind::PausedBySupervisor), cause(Kind::NoAgentsAvailable)];
     assert_eq!(
         suggested_commands(&explanation),
-        [
-            "antiphon queue resume sales --reason TEXT",
-            "antiphon agent list"
-        ]
+        ["antiphon queue resume sales --reason TEXT", "antiphon agent list"]
     );
 }
 
@@ -291,17 +250,11 @@ fn describes_remote_cell_availability() {
             waiting,
         })
     };
-    assert_eq!(
-        describe(true, true, 1, 0),
-        "Cell sha-c1 has capacity for 1 such conversation."
-    );
+    assert_eq!(describe(true, true, 1, 0), "Cell sha-c1 has capacity for 1 such conversation.");
     assert_eq!(
         describe(true, true, 0, 4),
         "No eligible agent is available in cell sha-c1; 4 waiting in the same queue there."
     );
-    assert_eq!(
-        describe(true, false, 0, 0),
-        "No eligible agent is logged in to cell sha-c1."
-    );
+    assert_eq!(describe(true, false, 0, 0), "No eligible agent is logged in to cell sha-c1.");
     assert_eq!(describe(false, false, 0, 0), "Cell sha-c1 did not respond.");
 }

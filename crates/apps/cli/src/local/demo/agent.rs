@@ -42,10 +42,9 @@ pub async fn work(client: &Client, member: &Member, random: &Random) {
 }
 
 async fn run_session(client: &Client, member: &Member, started: Instant, random: &Random) {
-    let mut session = client.agent().start_session(AgentLogin {
-        agent: member.agent.to_owned(),
-        ..AgentLogin::default()
-    });
+    let mut session = client
+        .agent()
+        .start_session(AgentLogin { agent: member.agent.to_owned(), ..AgentLogin::default() });
     let handle = session.handle();
     // The agent's capacity bounds the number of tasks.
     let mut tasks = FuturesUnordered::new();
@@ -105,11 +104,7 @@ fn remaining_turns(summary: &api::ConversationSummary) -> Option<&'static [Turn]
     }
     let turns = customer::dialogue_of(&summary.customer)?.turns;
     let played = summary.last_sequence.saturating_sub(ITEMS_BEFORE_TURNS);
-    Some(
-        turns
-            .get(usize::try_from(played).ok()?..)
-            .unwrap_or_default(),
-    )
+    Some(turns.get(usize::try_from(played).ok()?..).unwrap_or_default())
 }
 
 /// Accepts an offer and plays both sides of the dialogue, with about `pause` between turns.

@@ -53,19 +53,15 @@ pub async fn visit(client: &Client, flow: &Flow, random: &Random) -> Result<(), 
         };
         client.call(answer).await?;
     } else {
-        let close = api::CloseRequest {
-            conversation_id,
-            ..Default::default()
-        };
+        let close = api::CloseRequest { conversation_id, ..Default::default() };
         customers.close(close).await?;
     }
     Ok(())
 }
 
 fn open_request(flow: &Flow, random: &Random) -> Option<api::OpenRequest> {
-    let fitting: Vec<usize> = (0..DIALOGUES.len())
-        .filter(|index| DIALOGUES[*index].queue == flow.queue)
-        .collect();
+    let fitting: Vec<usize> =
+        (0..DIALOGUES.len()).filter(|index| DIALOGUES[*index].queue == flow.queue).collect();
     let index = choose(&fitting, random)?;
     let (given_names, family_names) = sample::names(flow.language);
     let (given, family) = (choose(given_names, random)?, choose(family_names, random)?);

@@ -42,13 +42,7 @@ const fn flow(
     (account, language, site): (&'static str, &'static str, usize),
     usual_customers: u64,
 ) -> Flow {
-    Flow {
-        queue,
-        account,
-        language,
-        site,
-        usual_customers,
-    }
+    Flow { queue, account, language, site, usual_customers }
 }
 
 /// The flows, in the order of their surges.
@@ -91,11 +85,7 @@ impl Member {
 }
 
 const fn member(agent: &'static str, site: usize, breaks: Breaks) -> Member {
-    Member {
-        agent,
-        site,
-        breaks,
-    }
+    Member { agent, site, breaks }
 }
 
 /// The simulated agents. At each site, two agents with similar skills relieve each other, so that

@@ -72,15 +72,10 @@ mod tests {
     fn visitors_always_enter_the_concierge_queue() {
         let config = config();
         assert!(has_visitor_account(&config));
-        assert!(!has_visitor_account(
-            &SAMPLE_ROUTING_CONFIG.parse().unwrap()
-        ));
+        assert!(!has_visitor_account(&SAMPLE_ROUTING_CONFIG.parse().unwrap()));
         let first = config["intake"][0].as_table().unwrap();
         assert_eq!(first.len(), 2, "the channel is the only criterion");
-        assert_eq!(
-            first["channel"],
-            config["channel_account"]["demo"]["channel"]
-        );
+        assert_eq!(first["channel"], config["channel_account"]["demo"]["channel"]);
         assert_eq!(first["queue"].as_str(), Some("concierge"));
     }
 

@@ -42,15 +42,9 @@ pub const DIALOGUES: &[DemoDialogue] = &[
         topic: "flights",
         opening: "My flight tomorrow was moved by six hours. Can I get on an earlier one?",
         turns: &[
-            (
-                Agent,
-                "I am sorry about that. Which flight is it, and where do you start?",
-            ),
+            (Agent, "I am sorry about that. Which flight is it, and where do you start?"),
             (Customer, "AN 417 from Boston."),
-            (
-                Agent,
-                "There are two seats at 7:40 in the morning. Shall I put you on that one?",
-            ),
+            (Agent, "There are two seats at 7:40 in the morning. Shall I put you on that one?"),
             (Customer, "Yes, please."),
             (Agent, "Done. Your new boarding pass is in the app."),
         ],
@@ -86,10 +80,7 @@ pub const DIALOGUES: &[DemoDialogue] = &[
         opening: "I booked two seats for the wrong evening.",
         turns: &[
             (Customer, "It should be Saturday, not Friday."),
-            (
-                Agent,
-                "No problem, Saturday at 8 still has seats together in row F.",
-            ),
+            (Agent, "No problem, Saturday at 8 still has seats together in row F."),
             (Customer, "Row F is fine."),
             (Agent, "Changed. Enjoy the film!"),
         ],
@@ -101,10 +92,7 @@ pub const DIALOGUES: &[DemoDialogue] = &[
         turns: &[
             (Agent, "Hallo! Bekommen Sie eine Fehlermeldung?"),
             (Customer, "Ja: Konto gesperrt."),
-            (
-                Agent,
-                "Ich habe die Sperre aufgehoben. Bitte versuchen Sie es jetzt noch einmal.",
-            ),
+            (Agent, "Ich habe die Sperre aufgehoben. Bitte versuchen Sie es jetzt noch einmal."),
             (Customer, "Es geht wieder, danke!"),
         ],
     },
@@ -124,15 +112,9 @@ pub const DIALOGUES: &[DemoDialogue] = &[
         topic: "flights",
         opening: "My suitcase did not arrive in Chicago.",
         turns: &[
-            (
-                Agent,
-                "I am sorry. Do you have the number on your baggage tag?",
-            ),
+            (Agent, "I am sorry. Do you have the number on your baggage tag?"),
             (Customer, "Yes, it is 0220 581 934."),
-            (
-                Agent,
-                "It is on the next flight. We will deliver it to your hotel by 9 tonight.",
-            ),
+            (Agent, "It is on the next flight. We will deliver it to your hotel by 9 tonight."),
             (Customer, "Great, I will let the front desk know."),
         ],
     },
@@ -151,15 +133,9 @@ pub const DIALOGUES: &[DemoDialogue] = &[
         topic: "restaurants",
         opening: "Could you find us a table for six near the hotel tonight?",
         turns: &[
-            (
-                Agent,
-                "Of course. What time, and is there any food to avoid?",
-            ),
+            (Agent, "Of course. What time, and is there any food to avoid?"),
             (Customer, "Around 7:30. Two of us are vegetarian."),
-            (
-                Agent,
-                "You have a table at Olive Court, a five-minute walk away.",
-            ),
+            (Agent, "You have a table at Olive Court, a five-minute walk away."),
             (Customer, "Perfect, thanks!"),
         ],
     },
@@ -168,15 +144,9 @@ pub const DIALOGUES: &[DemoDialogue] = &[
         topic: "refunds",
         opening: "I was charged twice for the same booking.",
         turns: &[
-            (
-                Agent,
-                "I am sorry about that. What is the booking reference?",
-            ),
+            (Agent, "I am sorry about that. What is the booking reference?"),
             (Customer, "MT-77105."),
-            (
-                Agent,
-                "I have refunded the second charge. It will take up to five business days.",
-            ),
+            (Agent, "I have refunded the second charge. It will take up to five business days."),
             (Customer, "Thanks for the quick help."),
         ],
     },
@@ -229,23 +199,15 @@ pub const DIALOGUES: &[DemoDialogue] = &[
 
 /// What a simulated agent says to a transferred visitor.
 pub const TRANSFERRED_VISITOR: &[Turn] = &[
-    (
-        Agent,
-        "Hello! Your chat was transferred to me. I am one of the demo's simulated agents.",
-    ),
-    (
-        Agent,
-        "I will close this chat now. Start a new one to reach Mia or Noah again.",
-    ),
+    (Agent, "Hello! Your chat was transferred to me. I am one of the demo's simulated agents."),
+    (Agent, "I will close this chat now. Start a new one to reach Mia or Noah again."),
 ];
 
 /// Returns common given names and family names for a language.
 pub fn names(language: &str) -> (&'static [&'static str], &'static [&'static str]) {
     match language {
         "zh" => (
-            &[
-                "子涵", "浩然", "欣怡", "建国", "雨桐", "志强", "晓梅", "俊杰", "思远", "丽华",
-            ],
+            &["子涵", "浩然", "欣怡", "建国", "雨桐", "志强", "晓梅", "俊杰", "思远", "丽华"],
             &["王", "李", "张", "刘", "陈", "何", "高", "罗", "郑", "梁"],
         ),
         "de" => (
@@ -253,18 +215,14 @@ pub fn names(language: &str) -> (&'static [&'static str], &'static [&'static str
                 "Katrin", "Lukas", "Sabine", "Murat", "Johanna", "Stefan", "Leonie", "Jan",
                 "Petra", "Niklas",
             ],
-            &[
-                "Brandt", "Neumann", "Krüger", "Demir", "Richter", "Wagner", "Nowak", "Seidel",
-            ],
+            &["Brandt", "Neumann", "Krüger", "Demir", "Richter", "Wagner", "Nowak", "Seidel"],
         ),
         _ => (
             &[
                 "Dana", "Marcus", "Emily", "Carlos", "Aisha", "Tom", "Rachel", "Wei", "Jordan",
                 "Nina",
             ],
-            &[
-                "Walker", "Nguyen", "Patel", "Garcia", "Morgan", "Okafor", "Sullivan", "Cohen",
-            ],
+            &["Walker", "Nguyen", "Patel", "Garcia", "Morgan", "Okafor", "Sullivan", "Cohen"],
         ),
     }
 }

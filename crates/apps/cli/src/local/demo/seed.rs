@@ -30,16 +30,8 @@ const WIDGET_TEXTS: [(&str, &str, &str); 4] = [
         "Guten Tag! Wie können wir Ihnen bei Ihrer Reise helfen?",
         "Wir haben gerade geschlossen. Bitte schreiben Sie uns, wenn wir wieder da sind.",
     ),
-    (
-        "zh-Hans",
-        "您好！您的行程需要什么帮助？",
-        "现在是非服务时间，请在服务时间内联系我们。",
-    ),
-    (
-        "zh-Hant",
-        "您好！您的行程需要什麼協助？",
-        "目前為非服務時間，請於服務時間內與我們聯絡。",
-    ),
+    ("zh-Hans", "您好！您的行程需要什么帮助？", "现在是非服务时间，请在服务时间内联系我们。"),
+    ("zh-Hant", "您好！您的行程需要什麼協助？", "目前為非服務時間，請於服務時間內與我們聯絡。"),
 ];
 
 /// The shortcut and text of each shared canned reply.
@@ -60,34 +52,17 @@ const CANNED_REPLIES: [(&str, &str); 8] = [
         "booking",
         "Could you send me your booking reference? It is at the top of your confirmation email.",
     ),
-    (
-        "moment",
-        "Thank you, {{customer.name}}. Please give me a moment to look into this.",
-    ),
-    (
-        "rebook",
-        "I can move you to another flight at no charge. Which day and time would suit you?",
-    ),
+    ("moment", "Thank you, {{customer.name}}. Please give me a moment to look into this."),
+    ("rebook", "I can move you to another flight at no charge. Which day and time would suit you?"),
     (
         "refund",
         "Your refund will arrive within five business days. Your reference is {{conversation.id}}.",
     ),
-    (
-        "bye",
-        "Thank you for traveling with us, {{customer.name}}. Have a good trip!",
-    ),
+    ("bye", "Thank you for traveling with us, {{customer.name}}. Have a good trip!"),
 ];
 
-const SUGGESTED_TAGS: [&str; 8] = [
-    "baggage",
-    "booking",
-    "complaint",
-    "delay",
-    "hotel",
-    "rebooking",
-    "refund",
-    "vip",
-];
+const SUGGESTED_TAGS: [&str; 8] =
+    ["baggage", "booking", "complaint", "delay", "hotel", "rebooking", "refund", "vip"];
 
 /// The author, room and text of each team chat message, oldest first.
 const TEAM_MESSAGES: [(&str, &str, &str); 5] = [
@@ -151,9 +126,7 @@ pub async fn prepare(admin: &Client, backup_dir: &Path) -> bool {
         replies.context("cannot store the sample canned replies"),
         tags.context("cannot store the sample tags"),
         messages.context("cannot post the sample team messages"),
-        start_backup(admin, backup_dir)
-            .await
-            .context("cannot start the sample backup"),
+        start_backup(admin, backup_dir).await.context("cannot start the sample backup"),
     ];
     failures.extend(results.into_iter().filter_map(Result::err));
     failures.into_iter().for_each(warn);
@@ -195,18 +168,12 @@ pub async fn store_workforce(addresses: Vec<String>) {
 async fn start_backup(admin: &Client, dir: &Path) -> anyhow::Result<()> {
     use backup::v1;
     let settings = v1::BackupSettings {
-        destination: Some(v1::Destination {
-            url: dir.display().to_string(),
-            ..Default::default()
-        }),
+        destination: Some(v1::Destination { url: dir.display().to_string(), ..Default::default() }),
         interval_ms: 3_600_000,
         keep_last: 3,
         ..Default::default()
     };
-    let request = v1::SetBackupSettingsRequest {
-        settings: Some(settings),
-        ..Default::default()
-    };
+    let request = v1::SetBackupSettingsRequest { settings: Some(settings), ..Default::default() };
     admin.call(request).await?;
     admin.call(v1::CreateBackupRequest::default()).await?;
     Ok(())
@@ -216,9 +183,7 @@ async fn start_backup(admin: &Client, dir: &Path) -> anyhow::Result<()> {
 async fn enable_widget(admin: &Client) -> anyhow::Result<bool> {
     use widget::v1;
     let account = VISITOR_ACCOUNT.to_owned();
-    let get = v1::GetWidgetSettingsRequest {
-        account: account.clone(),
-    };
+    let get = v1::GetWidgetSettingsRequest { account: account.clone() };
     if admin.call(get).await?.revision != 0 {
         return Ok(false);
     }

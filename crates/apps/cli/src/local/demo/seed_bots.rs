@@ -14,19 +14,13 @@ const TEXTS: [(&str, &str, [&str; 2], &str); 4] = [
     (
         "en",
         "Hello! I am the automated assistant of Meridian Travel. What would you like to know?",
-        [
-            "How do I change my flight?",
-            "What is the baggage allowance?",
-        ],
+        ["How do I change my flight?", "What is the baggage allowance?"],
         "What is your booking reference?",
     ),
     (
         "de",
         "Guten Tag! Ich bin der automatische Assistent von Meridian Travel. Was möchten Sie wissen?",
-        [
-            "Flug umbuchen",
-            "Verlorenes oder beschädigtes Gepäck melden",
-        ],
+        ["Flug umbuchen", "Verlorenes oder beschädigtes Gepäck melden"],
         "Wie lautet Ihre Buchungsnummer?",
     ),
     (

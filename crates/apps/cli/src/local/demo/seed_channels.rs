@@ -34,10 +34,7 @@ const PROFILES: [Profile; 4] = [
         locale: ["en", "CN", "Asia/Shanghai"],
         level: "gold",
         tags: &["frequent-flyer"],
-        identities: &[
-            (MESSENGER_ACCOUNT, "li-wei"),
-            (MAIL_ACCOUNT, "li.wei@example.com"),
-        ],
+        identities: &[(MESSENGER_ACCOUNT, "li-wei"), (MAIL_ACCOUNT, "li.wei@example.com")],
     },
     Profile {
         name: "Katrin Brandt",
@@ -178,10 +175,8 @@ async fn store_playbooks(admin: &Client) -> anyhow::Result<()> {
         ..Default::default()
     };
     for playbook in [outage, peak] {
-        let set = incidents::v1::SetPlaybookRequest {
-            playbook: Some(playbook),
-            ..Default::default()
-        };
+        let set =
+            incidents::v1::SetPlaybookRequest { playbook: Some(playbook), ..Default::default() };
         admin.call(set).await?;
     }
     Ok(())

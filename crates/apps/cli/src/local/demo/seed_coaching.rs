@@ -7,37 +7,13 @@ use coaching::v1::{
 use futures::future::try_join_all;
 
 /// The agent, the title, the minutes, the skill level that it earns, and whether it is completed.
-type Sample = (
-    &'static str,
-    &'static str,
-    u32,
-    Option<(&'static str, u32)>,
-    bool,
-);
+type Sample = (&'static str, &'static str, u32, Option<(&'static str, u32)>, bool);
 
 const TRAINING: [Sample; 5] = [
-    (
-        "mia",
-        "Rebooking after a canceled flight",
-        60,
-        Some(("travel", 3)),
-        false,
-    ),
+    ("mia", "Rebooking after a canceled flight", 60, Some(("travel", 3)), false),
     ("noah", "Calming an angry customer", 30, None, false),
-    (
-        "lucas-price",
-        "Refunds and vouchers",
-        60,
-        Some(("account", 4)),
-        false,
-    ),
-    (
-        "liu-yang",
-        "Getting around Shanghai",
-        90,
-        Some(("city", 3)),
-        true,
-    ),
+    ("lucas-price", "Refunds and vouchers", 60, Some(("account", 4)), false),
+    ("liu-yang", "Getting around Shanghai", 90, Some(("city", 3)), true),
     ("jonas-weber", "Data protection refresher", 30, None, true),
 ];
 
@@ -62,10 +38,7 @@ async fn assign(
         agent: agent.to_owned(),
         title: title.to_owned(),
         minutes,
-        raises: raises.map(|(skill, level)| TrainedSkill {
-            skill: skill.to_owned(),
-            level,
-        }),
+        raises: raises.map(|(skill, level)| TrainedSkill { skill: skill.to_owned(), level }),
         ..Default::default()
     };
     let assigned = admin.call(request).await?.assignment;

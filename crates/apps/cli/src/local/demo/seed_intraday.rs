@@ -49,15 +49,9 @@ pub async fn store(admin: &Client) -> anyhow::Result<()> {
 /// Offers two hours of overtime. Returns false if the rules allow no agent to take them.
 async fn offer_overtime(admin: &Client, start_wall_ms: u64) -> anyhow::Result<bool> {
     let end_wall_ms = start_wall_ms + 2 * HOUR_MS;
-    let request = ListCoverCandidatesRequest {
-        start_wall_ms,
-        end_wall_ms,
-        site: "fra".to_owned(),
-    };
+    let request = ListCoverCandidatesRequest { start_wall_ms, end_wall_ms, site: "fra".to_owned() };
     let free = admin.call(request).await?.candidates.into_iter();
-    let free = free
-        .filter(|it| it.obstacle.is_empty())
-        .filter_map(|it| it.agent);
+    let free = free.filter(|it| it.obstacle.is_empty()).filter_map(|it| it.agent);
     let request = CreateShiftRequestRequest {
         kind: Kind::Overtime.into(),
         recipients: free.map(|agent| agent.id).take(3).collect(),

@@ -100,18 +100,12 @@ mod tests {
         ("Could you put me on an earlier flight?", "change-flight"),
         ("My luggage has gone missing", "lost-baggage"),
         ("One of my bags did not arrive in Shanghai", "lost-baggage"),
-        (
-            "What is the weight limit for hand luggage?",
-            "baggage-allowance",
-        ),
+        ("What is the weight limit for hand luggage?", "baggage-allowance"),
         ("I want to buy an extra bag", "baggage-allowance"),
         ("I can't check in online", "check-in"),
         ("Must I print the boarding pass?", "check-in"),
         ("Our plane is delayed, what now?", "flight-delay"),
-        (
-            "Am I entitled to compensation for the delay?",
-            "flight-delay",
-        ),
+        ("Am I entitled to compensation for the delay?", "flight-delay"),
         ("Where do I find my invoice?", "invoice"),
         ("May I bring a small dog on board?", "pets"),
         ("Is my cat allowed in the cabin?", "pets"),
@@ -130,11 +124,7 @@ mod tests {
 
     /// Returns the ID of the article that the bot answers with at its default threshold.
     fn answer(catalog: &Catalog, text: &str) -> Option<String> {
-        let search = Search {
-            text: text.to_owned(),
-            limit: 1,
-            ..Search::default()
-        };
+        let search = Search { text: text.to_owned(), limit: 1, ..Search::default() };
         let found = catalog.search(&search).unwrap();
         let answer = found.iter().find(|it| it.confidence_percent >= 75);
         answer.map(|it| it.article_id().to_owned())
@@ -149,20 +139,14 @@ mod tests {
             answer(&catalog, text).is_none_or(|id| !id.starts_with(slug))
         };
         let missed = Vec::from_iter(PARAPHRASES.into_iter().filter(is_missed));
-        assert!(
-            wrong.len() <= 4 && missed.len() <= 6,
-            "{wrong:?} {missed:?}"
-        );
+        assert!(wrong.len() <= 4 && missed.len() <= 6, "{wrong:?} {missed:?}");
     }
 
     #[test]
     fn samples_answer_paraphrases_and_not_other_subjects() {
         let catalog = catalog();
         for (text, expected) in [
-            (
-                "can I change the date of my flight",
-                Some("change-flight.en"),
-            ),
+            ("can I change the date of my flight", Some("change-flight.en")),
             ("my suitcase never arrived", Some("lost-baggage.en")),
             ("請問怎麼退款", Some("refund.zh-Hans")),
             ("Mein Koffer ist nicht angekommen", Some("lost-baggage.de")),

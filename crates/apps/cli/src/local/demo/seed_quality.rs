@@ -198,10 +198,11 @@ async fn score(
         revision: 1,
         answers: answers.map(i32::from).into(),
         summary: summary.to_owned(),
-        comments: Vec::from_iter(items.last().map(|last| ReviewComment {
-            sequence: last.sequence,
-            text: comment.to_owned(),
-        })),
+        comments: Vec::from_iter(
+            items
+                .last()
+                .map(|last| ReviewComment { sequence: last.sequence, text: comment.to_owned() }),
+        ),
         ..Default::default()
     };
     reviewer.call(request).await?;

@@ -17,20 +17,13 @@ const REGIONS: [(&str, &str, &str, Pairs, Pairs); 3] = [
         "Mainland China",
         "Use 您, and the family name with 先生 or 女士.",
         &[("zh", "感谢您的耐心等待，客服马上为您服务。"), ENGLISH],
-        &[
-            ("01-01", "New Year's Day"),
-            ("05-01", "Labor Day"),
-            ("10-01", "National Day"),
-        ],
+        &[("01-01", "New Year's Day"), ("05-01", "Labor Day"), ("10-01", "National Day")],
     ),
     (
         "fra",
         "Germany",
         "Use Sie, and the family name with Herr or Frau.",
-        &[
-            ("de", "Danke für Ihre Geduld. Wir sind gleich da."),
-            ENGLISH,
-        ],
+        &[("de", "Danke für Ihre Geduld. Wir sind gleich da."), ENGLISH],
         &[
             ("01-01", "New Year's Day"),
             ("05-01", "Labor Day"),
@@ -44,11 +37,7 @@ const REGIONS: [(&str, &str, &str, Pairs, Pairs); 3] = [
         "United States",
         "Use the first name and a friendly tone.",
         &[ENGLISH],
-        &[
-            ("01-01", "New Year's Day"),
-            ("07-04", "Independence Day"),
-            ("12-25", "Christmas Day"),
-        ],
+        &[("01-01", "New Year's Day"), ("07-04", "Independence Day"), ("12-25", "Christmas Day")],
     ),
 ];
 

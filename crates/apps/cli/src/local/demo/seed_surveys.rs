@@ -24,18 +24,8 @@ const ENGLISH: [Sample; 3] = [
     ("Priya Nair", "Is breakfast included?", [4, 3, 5, 4], ""),
 ];
 const CHINESE: [Sample; 2] = [
-    (
-        "周敏",
-        "请问可以开电子发票吗？",
-        [5, 4, 5, 5],
-        "很方便，发票马上就收到了。",
-    ),
-    (
-        "孙浩",
-        "我想改签到明天的航班。",
-        [3, 2, 4, 4],
-        "问题解决了，就是等得有点久。",
-    ),
+    ("周敏", "请问可以开电子发票吗？", [5, 4, 5, 5], "很方便，发票马上就收到了。"),
+    ("孙浩", "我想改签到明天的航班。", [3, 2, 4, 4], "问题解决了，就是等得有点久。"),
 ];
 
 /// Stores the sample data.
@@ -61,10 +51,7 @@ async fn answer(
         ..OpenRequest::default()
     };
     let survey_id = admin.customer().open(open).await?.conversation_id;
-    let close = CloseRequest {
-        conversation_id: survey_id.clone(),
-        ..CloseRequest::default()
-    };
+    let close = CloseRequest { conversation_id: survey_id.clone(), ..CloseRequest::default() };
     admin.customer().close(close).await?;
     let [score, speed, resolution, attitude] = scores;
     let request = AnswerSurveyRequest {

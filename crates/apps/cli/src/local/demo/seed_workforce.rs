@@ -56,10 +56,7 @@ async fn configure(admin: &Client) -> anyhow::Result<()> {
 }
 
 async fn read(admin: &Client, week: &str) -> anyhow::Result<v1::GetScheduleResponse> {
-    let request = v1::GetScheduleRequest {
-        week: week.to_owned(),
-        ..Default::default()
-    };
+    let request = v1::GetScheduleRequest { week: week.to_owned(), ..Default::default() };
     Ok(admin.call(request).await?)
 }
 
@@ -80,10 +77,7 @@ async fn set_shifts(
 }
 
 async fn copy(admin: &Client, week: &str) -> anyhow::Result<()> {
-    let request = v1::CopyScheduleRequest {
-        week: week.to_owned(),
-        ..Default::default()
-    };
+    let request = v1::CopyScheduleRequest { week: week.to_owned(), ..Default::default() };
     admin.call(request).await?;
     Ok(())
 }

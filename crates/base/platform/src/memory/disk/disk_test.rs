@@ -3,10 +3,8 @@
 use super::*;
 use crate::DiskQueue;
 
-const OPEN: OpenFileOptions = OpenFileOptions {
-    create: CreateMode::IfMissing,
-    queue: DiskQueue::Commit,
-};
+const OPEN: OpenFileOptions =
+    OpenFileOptions { create: CreateMode::IfMissing, queue: DiskQueue::Commit };
 
 fn path() -> &'static Path {
     Path::new("/data/file")
@@ -24,9 +22,7 @@ async fn synced_file(disk: &MemoryDisk, content: &'static [u8]) -> Arc<dyn DiskF
 async fn power_loss_discards_only_unsynced_writes() {
     let disk = MemoryDisk::default();
     let file = synced_file(&disk, b"synced").await;
-    file.write_at(3, Bytes::from_static(b"-unsynced"))
-        .await
-        .unwrap();
+    file.write_at(3, Bytes::from_static(b"-unsynced")).await.unwrap();
     file.truncate(2).await.unwrap();
     let disk = disk.crash(&Unsynced::Lost);
     assert_eq!(disk.content(path()).unwrap(), b"synced");
@@ -66,19 +62,11 @@ async fn a_rename_is_undone_unless_its_directory_was_synced() {
 async fn a_torn_write_keeps_some_sectors() {
     let disk = MemoryDisk::default();
     let file = synced_file(&disk, b"").await;
-    file.write_at(0, Bytes::from(vec![7; 512 * 64]))
-        .await
-        .unwrap();
+    file.write_at(0, Bytes::from(vec![7; 512 * 64])).await.unwrap();
     let disk = disk.crash(&Unsynced::Torn(Random::from_seed(5)));
     let content = disk.content(path()).unwrap();
-    let kept = content
-        .chunks(512)
-        .filter(|sector| sector.iter().all(|byte| *byte == 7))
-        .count();
-    let lost = content
-        .chunks(512)
-        .filter(|sector| sector.iter().all(|byte| *byte == 0))
-        .count();
+    let kept = content.chunks(512).filter(|sector| sector.iter().all(|byte| *byte == 7)).count();
+    let lost = content.chunks(512).filter(|sector| sector.iter().all(|byte| *byte == 0)).count();
     assert!(kept > 0 && lost > 0);
 }
 
@@ -117,10 +105,7 @@ async fn full_disk_rejects_growth_but_allows_overwrites() {
     disk.faults(|faults| faults.capacity_bytes = Some(5));
     assert_eq!(disk.free_space(path()).await.unwrap(), 1);
     file.write_at(0, Bytes::from_static(b"bbbb")).await.unwrap();
-    let error = file
-        .write_at(4, Bytes::from_static(b"cc"))
-        .await
-        .unwrap_err();
+    let error = file.write_at(4, Bytes::from_static(b"cc")).await.unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::StorageFull);
 }
 
@@ -164,38 +149,18 @@ async fn synced_returns_only_ranges_that_survive_power_loss() {
     let disk = MemoryDisk::default();
     let file = synced_file(&disk, b"synced").await;
     assert_eq!(disk.synced(path(), 2, 4).unwrap(), b"nced");
-    assert_eq!(
-        disk.synced(path(), 2, 5),
-        None,
-        "the range exceeds the file"
-    );
-    file.write_at(4, Bytes::from_static(b"-loose"))
-        .await
-        .unwrap();
+    assert_eq!(disk.synced(path(), 2, 5), None, "the range exceeds the file");
+    file.write_at(4, Bytes::from_static(b"-loose")).await.unwrap();
     assert_eq!(disk.synced(path(), 0, 4).unwrap(), b"sync");
-    assert_eq!(
-        disk.synced(path(), 0, 5),
-        None,
-        "the end of the range is not synced"
-    );
+    assert_eq!(disk.synced(path(), 0, 5), None, "the end of the range is not synced");
     file.sync().await.unwrap();
     assert_eq!(disk.synced(path(), 0, 10).unwrap(), b"sync-loose");
     let other = Path::new("/data/other");
     let nameless = disk.open(other, OPEN).await.unwrap();
-    nameless
-        .write_at(0, Bytes::from_static(b"x"))
-        .await
-        .unwrap();
+    nameless.write_at(0, Bytes::from_static(b"x")).await.unwrap();
     nameless.sync().await.unwrap();
-    assert_eq!(
-        disk.synced(other, 0, 1),
-        None,
-        "the directory entry is not synced"
-    );
-    assert_eq!(
-        disk.sizes(),
-        [(path().to_owned(), 10), (other.to_owned(), 1)]
-    );
+    assert_eq!(disk.synced(other, 0, 1), None, "the directory entry is not synced");
+    assert_eq!(disk.sizes(), [(path().to_owned(), 10), (other.to_owned(), 1)]);
 }
 
 #[tokio::test]
@@ -234,10 +199,7 @@ async fn has_failed_resets_on_restart_unless_data_was_corrupted() {
     let disk = disk.crash(&Unsynced::Lost);
     assert!(!disk.has_failed(), "a power loss is not a disk failure");
     assert!(file.write_at(0, Bytes::new()).await.is_err());
-    assert!(
-        !disk.has_failed(),
-        "a write by a crashed process is not a disk failure"
-    );
+    assert!(!disk.has_failed(), "a write by a crashed process is not a disk failure");
     disk.faults(|faults| faults.capacity_bytes = Some(6));
     let file = disk.open(path(), OPEN).await.unwrap();
     let full = file.write_at(6, Bytes::from_static(b"+")).await;

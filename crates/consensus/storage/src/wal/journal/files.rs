@@ -13,10 +13,7 @@ use platform::{CreateMode, Disk, DiskQueue, OpenFileOptions, day};
 use super::super::segment::{SEGMENT_HEADER_BYTES, read_header};
 use crate::frame::FileHeader;
 
-const OPEN: OpenFileOptions = OpenFileOptions {
-    create: CreateMode::Never,
-    queue: DiskQueue::Bulk,
-};
+const OPEN: OpenFileOptions = OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk };
 
 /// The name of a segment file in the journal. Names sort in log order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,10 +34,7 @@ impl JournalFileName {
     /// Parses a file name. Returns `None` if it is not a canonical journal segment name.
     pub fn parse(text: &str) -> Option<Self> {
         let (date, number) = text.strip_suffix(".wal")?.rsplit_once('-')?;
-        let name = Self {
-            number: number.parse().ok()?,
-            day: day::parse_day(date)?,
-        };
+        let name = Self { number: number.parse().ok()?, day: day::parse_day(date)? };
         (name.to_string() == text).then_some(name)
     }
 
@@ -73,15 +67,9 @@ mod tests {
 
     #[test]
     fn file_name_round_trips_and_other_names_are_rejected() {
-        let name = JournalFileName {
-            day: 20_784,
-            number: 17,
-        };
+        let name = JournalFileName { day: 20_784, number: 17 };
         assert_eq!(name.to_string(), "2026-11-27-0000000017.wal");
-        assert_eq!(
-            JournalFileName::parse("2026-11-27-0000000017.wal"),
-            Some(name)
-        );
+        assert_eq!(JournalFileName::parse("2026-11-27-0000000017.wal"), Some(name));
         for none in [
             "0000000017.wal",
             "2026-11-27-17.wal",

@@ -39,11 +39,7 @@ pub async fn ranges(
     let next_number = newest.number.saturating_add(1);
     let lasts = match summaries(disk, &segment_path(log, next_number), next_number).await? {
         Some(heads) => last_indexes(&heads),
-        None => {
-            scan_index_bounds(disk, &path(newest), newest.number)
-                .await?
-                .1
-        }
+        None => scan_index_bounds(disk, &path(newest), newest.number).await?.1,
     };
     let mut firsts: BTreeMap<GroupId, u64> = BTreeMap::new();
     for (at, name) in names.iter().enumerate() {
@@ -55,11 +51,9 @@ pub async fn ranges(
             break;
         }
         let next = match names.get(at + 1) {
-            Some(next) => last_indexes(
-                &summaries(disk, &path(next), next.number)
-                    .await?
-                    .unwrap_or_default(),
-            ),
+            Some(next) => {
+                last_indexes(&summaries(disk, &path(next), next.number).await?.unwrap_or_default())
+            }
             None => lasts.clone(),
         };
         // A group that is in the next segment's summaries but not in this one's first appears in
@@ -70,19 +64,15 @@ pub async fn ranges(
             }
         }
     }
-    let both = lasts
-        .into_iter()
-        .filter_map(|(group, last)| Some((group, *firsts.get(&group)?, last)));
+    let both =
+        lasts.into_iter().filter_map(|(group, last)| Some((group, *firsts.get(&group)?, last)));
     let held = both.filter(|(_, first, last)| first <= last);
     let range = |(group, first, last)| JournalRange { group, first, last };
     Ok(held.map(range).collect())
 }
 
 fn last_indexes(summaries: &GroupSummaries) -> BTreeMap<GroupId, u64> {
-    summaries
-        .iter()
-        .filter_map(|(group, state)| Some((*group, state.last?.id.index)))
-        .collect()
+    summaries.iter().filter_map(|(group, state)| Some((*group, state.last?.id.index))).collect()
 }
 
 /// Reads the summary of each Raft group's log from the start of a segment. Returns `None` if the
@@ -92,10 +82,7 @@ pub async fn summaries(
     path: &Path,
     number: u32,
 ) -> io::Result<Option<GroupSummaries>> {
-    let open = OpenFileOptions {
-        create: CreateMode::Never,
-        queue: DiskQueue::Bulk,
-    };
+    let open = OpenFileOptions { create: CreateMode::Never, queue: DiskQueue::Bulk };
     let file = match disk.open(path, open).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         opened => opened?,

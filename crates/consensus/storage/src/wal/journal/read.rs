@@ -107,9 +107,7 @@ pub async fn read_journal(disk: Arc<dyn Disk>, log: &Path) -> io::Result<Journal
         verifier.read_file(&*disk, &dir, *name).await?;
     }
     if let Some(newest) = files.keys().next_back() {
-        verifier
-            .check_against_log(&*disk, log, newest.number)
-            .await?;
+        verifier.check_against_log(&*disk, log, newest.number).await?;
     }
     Ok(verifier.finish())
 }
@@ -215,19 +213,11 @@ impl JournalVerifier {
         name: JournalFileName,
     ) -> io::Result<()> {
         let path = dir.join(name.to_string());
-        let location = |offset: usize| RecordPosition {
-            file: path.clone(),
-            offset: offset as u64,
-        };
-        if let Some(gap) = self
-            .previous
-            .map(|previous| previous + 1)
-            .filter(|next| *next < name.number)
+        let location = |offset: usize| RecordPosition { file: path.clone(), offset: offset as u64 };
+        if let Some(gap) =
+            self.previous.map(|previous| previous + 1).filter(|next| *next < name.number)
         {
-            let missing = JournalFileName {
-                number: gap,
-                ..name
-            };
+            let missing = JournalFileName { number: gap, ..name };
             let file = dir.join(missing.to_string());
             self.record_damage(JournalFault::Missing, RecordPosition { file, offset: 0 });
         }
@@ -361,11 +351,7 @@ impl JournalVerifier {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             listed => listed?,
         };
-        let Some(oldest) = names
-            .iter()
-            .filter_map(|name| parse_segment_number(name))
-            .min()
-        else {
+        let Some(oldest) = names.iter().filter_map(|name| parse_segment_number(name)).min() else {
             return Ok(());
         };
         let path = segment_path(log, oldest);
@@ -378,10 +364,8 @@ impl JournalVerifier {
                 continue;
             };
             if newest.checked_add(1) == Some(oldest) {
-                let location = || RecordPosition {
-                    file: path.clone(),
-                    offset: SEGMENT_HEADER_BYTES as u64,
-                };
+                let location =
+                    || RecordPosition { file: path.clone(), offset: SEGMENT_HEADER_BYTES as u64 };
                 self.check_summary(group, &state, &location);
             } else if last < next {
                 self.track(group).gap = Some(last + 1..=next);
@@ -406,11 +390,7 @@ impl JournalVerifier {
             None => (JournalFault::Missing, location()),
         };
         self.is_attributed = true;
-        self.add_problem(JournalProblem {
-            fault,
-            entries: Some(entries),
-            location,
-        });
+        self.add_problem(JournalProblem { fault, entries: Some(entries), location });
     }
 
     fn record_damage(&mut self, fault: JournalFault, location: RecordPosition) {
@@ -424,11 +404,7 @@ impl JournalVerifier {
     fn flush_damage(&mut self) {
         let unnamed = self.damage.take().filter(|_| !self.is_attributed);
         if let Some((fault, location)) = unnamed {
-            self.add_problem(JournalProblem {
-                fault,
-                entries: None,
-                location,
-            });
+            self.add_problem(JournalProblem { fault, entries: None, location });
         }
     }
 
@@ -461,10 +437,7 @@ impl GroupTracker {
     fn add_entry(&mut self, at: ChainedEntryId) {
         let index = at.id.index;
         self.last = Some((index, at.chain));
-        let first = self
-            .retained
-            .as_ref()
-            .map_or(index, |retained| *retained.start());
+        let first = self.retained.as_ref().map_or(index, |retained| *retained.start());
         self.retained = Some(first.min(index)..=index);
     }
 

@@ -86,11 +86,7 @@ pub(super) fn cancels_timer(causes: &TimerEffects, timer: Timer) -> bool {
 /// a tick.
 pub(super) fn triggering_timers(event: &Event) -> Option<(ConversationId, &'static [Timer])> {
     Some(match event {
-        Event::Warned {
-            conversation,
-            warning,
-            ..
-        } => {
+        Event::Warned { conversation, warning, .. } => {
             let by: &[Timer] = match warning {
                 Warning::FirstReply => &[Timer::FirstReplyWarn],
                 Warning::CustomerSilent => &[Timer::SilenceWarn],
@@ -100,11 +96,9 @@ pub(super) fn triggering_timers(event: &Event) -> Option<(ConversationId, &'stat
         }
         Event::SkipsExpired { conversation, .. } => (*conversation, &[Timer::SkipEnds]),
         Event::Overflowed { conversation, .. } => (*conversation, &[Timer::Overflow]),
-        Event::PhaseChanged {
-            conversation,
-            phase,
-            ..
-        } => (*conversation, timers_leading_to(phase)?),
+        Event::PhaseChanged { conversation, phase, .. } => {
+            (*conversation, timers_leading_to(phase)?)
+        }
         _ => return None,
     })
 }
@@ -112,21 +106,16 @@ pub(super) fn triggering_timers(event: &Event) -> Option<(ConversationId, &'stat
 /// Returns the timers that can move a conversation into this phase.
 fn timers_leading_to(phase: &Phase) -> Option<&'static [Timer]> {
     Some(match phase {
-        Phase::Queued(_) => &[
-            Timer::OfferExpiry,
-            Timer::FirstReplyReclaim,
-            Timer::OwnerLost,
-            Timer::PreferenceEnds,
-        ],
+        Phase::Queued(_) => {
+            &[Timer::OfferExpiry, Timer::FirstReplyReclaim, Timer::OwnerLost, Timer::PreferenceEnds]
+        }
         Phase::OnHold(hold) => match hold.reason {
             HoldReason::AgentLost => &[Timer::OwnerLost],
             _ => &[Timer::SilenceHold],
         },
-        Phase::Closed(_) | Phase::WrapUp(_) => &[
-            Timer::AbandonTimeout,
-            Timer::HoldTimeout,
-            Timer::WrapUpTimeout,
-        ],
+        Phase::Closed(_) | Phase::WrapUp(_) => {
+            &[Timer::AbandonTimeout, Timer::HoldTimeout, Timer::WrapUpTimeout]
+        }
         // Matching can make offers during a tick, as in any other entry.
         Phase::Bot | Phase::Offered(_) | Phase::Active(_) => return None,
     })

@@ -15,11 +15,7 @@ fn violation(fixture: &EntryFixture) -> Option<InvariantKind> {
 /// extended deadline.
 fn tick_to_first_deadline(acd: &mut TestAcd) -> EntryFixture {
     loop {
-        acd.now_ms = acd
-            .cell
-            .next_deadline()
-            .expect("a deadline should be set")
-            .0;
+        acd.now_ms = acd.cell.next_deadline().expect("a deadline should be set").0;
         let fixture = EntryFixture::apply(acd, Command::Tick(Tick::default()));
         let is_reschedule = |event: &Event| matches!(event, Event::DeadlineRescheduled { .. });
         if !fixture.events.iter().all(is_reschedule) {
@@ -34,27 +30,14 @@ fn detects_offer_that_expires_twice_or_early() {
     let fixture = tick_to_first_deadline(&mut acd);
     assert_eq!(violation(&fixture), None, "on time");
     let ended = |event: &&Event| matches!(event, Event::OfferEnded { .. });
-    let ended = fixture
-        .events
-        .iter()
-        .find(ended)
-        .expect("the offer should have expired")
-        .clone();
+    let ended = fixture.events.iter().find(ended).expect("the offer should have expired").clone();
     let mut twice = fixture;
     twice.events.push(ended);
-    assert_eq!(
-        violation(&twice),
-        Some(InvariantKind::DeadlinesFireOnce),
-        "twice"
-    );
+    assert_eq!(violation(&twice), Some(InvariantKind::DeadlinesFireOnce), "twice");
     let mut early = twice;
     early.events.pop();
     early.after.meta.now.0 -= 1;
-    assert_eq!(
-        violation(&early),
-        Some(InvariantKind::DeadlinesFireOnce),
-        "too early"
-    );
+    assert_eq!(violation(&early), Some(InvariantKind::DeadlinesFireOnce), "too early");
 }
 
 #[test]
@@ -91,10 +74,7 @@ fn detects_deadline_removed_without_cause() {
     let (mut acd, _, bob) = cell_with_busy_agent();
     acd.disconnect_customer(bob, false);
     let mut fixture = EntryFixture::no_op(&acd);
-    let passes = Event::SkipsExpired {
-        conversation: bob,
-        upto: CellTime(0),
-    };
+    let passes = Event::SkipsExpired { conversation: bob, upto: CellTime(0) };
     fixture.command = Command::MatchMore;
     fixture.events = vec![passes];
     assert_eq!(violation(&fixture), None);
@@ -123,11 +103,7 @@ fn detects_change_in_tick_without_deadline() {
     }];
     assert_eq!(violation(&fixture), Some(InvariantKind::DeadlinesFireOnce));
     fixture.command = Command::MatchMore;
-    assert_eq!(
-        violation(&fixture),
-        None,
-        "caused by a command other than a tick"
-    );
+    assert_eq!(violation(&fixture), None, "caused by a command other than a tick");
 }
 
 #[test]
@@ -135,30 +111,16 @@ fn detects_backoff_that_ends_early_or_never() {
     let (mut acd, _) = cell_with_open_offer();
     tick_to_first_deadline(&mut acd);
     let paused = acd.state().agent(&agent("ana")).unwrap().backoffs.clone();
-    let until = paused
-        .first()
-        .expect("ana should have missed an offer")
-        .until;
+    let until = paused.first().expect("ana should have missed an offer").until;
     let mut fixture = EntryFixture::no_op(&acd);
     agent_mut(&mut fixture.after, "ana").backoffs[0].until = CellTime(0);
     let ana = fixture.after.agent(&agent("ana")).unwrap().clone();
     fixture.events = vec![Event::AgentChanged { agent: ana }];
-    assert_eq!(
-        violation(&fixture),
-        Some(InvariantKind::DeadlinesFireOnce),
-        "too early"
-    );
+    assert_eq!(violation(&fixture), Some(InvariantKind::DeadlinesFireOnce), "too early");
     fixture.after.meta.now = until;
     assert_eq!(violation(&fixture), None, "on time");
     let mut never = EntryFixture::no_op(&acd);
     never.after.meta.now = until;
-    never.reply = Ok(CommandResult::Ticked(Ticked {
-        fired: 0,
-        more_due: false,
-    }));
-    assert_eq!(
-        violation(&never),
-        Some(InvariantKind::DeadlinesFireOnce),
-        "never"
-    );
+    never.reply = Ok(CommandResult::Ticked(Ticked { fired: 0, more_due: false }));
+    assert_eq!(violation(&never), Some(InvariantKind::DeadlinesFireOnce), "never");
 }

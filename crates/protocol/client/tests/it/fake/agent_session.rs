@@ -20,10 +20,7 @@ struct ResponseSender {
 impl ResponseSender {
     async fn respond(&mut self, response: Say) {
         self.number += 1;
-        let message = api::AgentSessionResponse {
-            number: self.number,
-            response: Some(response),
-        };
+        let message = api::AgentSessionResponse { number: self.number, response: Some(response) };
         self.to.send(Ok(message)).await.ok();
     }
 }
@@ -104,18 +101,12 @@ async fn serve(
         }))
         .await;
     if has_assignment {
-        responses
-            .respond(Say::Conversation(assigned_conversation(items)))
-            .await;
+        responses.respond(Say::Conversation(assigned_conversation(items))).await;
     }
     for offer in offers {
         responses.respond(Say::Offer(offer)).await;
     }
-    responses
-        .respond(Say::SnapshotComplete(api::SnapshotComplete {
-            missing_cells,
-        }))
-        .await;
+    responses.respond(Say::SnapshotComplete(api::SnapshotComplete { missing_cells })).await;
     loop {
         tokio::select! {
             biased;
@@ -133,10 +124,7 @@ async fn serve(
         for item in new {
             let conversation_id = "c1-1".to_owned();
             responses
-                .respond(Say::Item(api::ConversationItem {
-                    conversation_id,
-                    item: Some(item),
-                }))
+                .respond(Say::Item(api::ConversationItem { conversation_id, item: Some(item) }))
                 .await;
         }
     }
@@ -169,9 +157,7 @@ async fn handle_request(
     };
     let (refusal, swallowed) = {
         let mut shared = service.fake.shared.lock().unwrap();
-        shared
-            .requests
-            .push((service.node.clone(), request_id.clone()));
+        shared.requests.push((service.node.clone(), request_id.clone()));
         let swallowed = shared.swallow_acks > 0;
         shared.swallow_acks = shared.swallow_acks.saturating_sub(1);
         (shared.refusals.pop_front(), swallowed)
@@ -188,9 +174,7 @@ async fn handle_request(
     }
     let mut sequence = 0;
     if let Some(text) = text {
-        sequence = service
-            .fake
-            .store(api::author::Kind::Agent, &request_id, &text);
+        sequence = service.fake.store(api::author::Kind::Agent, &request_id, &text);
     }
     if !swallowed {
         responses

@@ -62,14 +62,7 @@ impl ConversationService for Service {
         if self.fake.shared.lock().unwrap().isolation_error.is_some() {
             return Err(status("NOT_LEADER", Some(Duration::from_millis(150)), &[]));
         }
-        if self
-            .fake
-            .shared
-            .lock()
-            .unwrap()
-            .full_nodes
-            .contains(&self.node)
-        {
+        if self.fake.shared.lock().unwrap().full_nodes.contains(&self.node) {
             let named = [("node", self.node.as_str())];
             let retry = Some(Duration::from_millis(100));
             return Err(status("RESOURCE_EXHAUSTED", retry, &named));
@@ -93,13 +86,8 @@ impl ConversationService for Service {
         let params = request.into_inner();
         let shared = self.fake.shared.lock().unwrap();
         let after = params.after_sequence as usize;
-        let page: Vec<api::CustomerTranscriptItem> = shared
-            .items
-            .iter()
-            .skip(after)
-            .take(3)
-            .map(customer_item)
-            .collect();
+        let page: Vec<api::CustomerTranscriptItem> =
+            shared.items.iter().skip(after).take(3).map(customer_item).collect();
         Ok(Response::new(api::GetTranscriptResponse {
             has_more: after + page.len() < shared.items.len(),
             items: page,
@@ -137,9 +125,7 @@ async fn serve(
     };
     let (mut next, leader) = {
         let mut shared = service.fake.shared.lock().unwrap();
-        shared
-            .opened_streams
-            .push((service.node.clone(), begin.cursor));
+        shared.opened_streams.push((service.node.clone(), begin.cursor));
         let next = (begin.cursor + 1).saturating_sub(shared.repeat).max(1);
         (next, shared.leader_changes)
     };
@@ -148,11 +134,7 @@ async fn serve(
         endpoints: service.fake.shared.lock().unwrap().endpoints.clone(),
         ..Default::default()
     };
-    respond(
-        &responses,
-        stream_conversation_response::Response::Welcome(welcome),
-    )
-    .await;
+    respond(&responses, stream_conversation_response::Response::Welcome(welcome)).await;
     loop {
         if service.fake.shared.lock().unwrap().leader_changes != leader {
             let ended = api::StreamEnded {
@@ -160,18 +142,10 @@ async fn serve(
                 retry_after_ms: 150,
                 ..Default::default()
             };
-            return respond(
-                &responses,
-                stream_conversation_response::Response::Ended(ended),
-            )
-            .await;
+            return respond(&responses, stream_conversation_response::Response::Ended(ended)).await;
         }
         for item in pending_items(&service, &mut next) {
-            respond(
-                &responses,
-                stream_conversation_response::Response::Item(item),
-            )
-            .await;
+            respond(&responses, stream_conversation_response::Response::Item(item)).await;
         }
         tokio::select! {
             biased;
@@ -209,21 +183,13 @@ async fn handle_request(
     };
     let refusal = {
         let mut shared = service.fake.shared.lock().unwrap();
-        shared
-            .requests
-            .push((service.node.clone(), send.request_id.clone()));
+        shared.requests.push((service.node.clone(), send.request_id.clone()));
         shared.refusals.pop_front()
     };
     if let Some(refusal) = refusal {
-        let refused = api::ConversationStreamRefusal {
-            request_id: send.request_id,
-            refusal: Some(refusal),
-        };
-        return respond(
-            responses,
-            stream_conversation_response::Response::Refused(refused),
-        )
-        .await;
+        let refused =
+            api::ConversationStreamRefusal { request_id: send.request_id, refusal: Some(refusal) };
+        return respond(responses, stream_conversation_response::Response::Refused(refused)).await;
     }
     let kind = api::author::Kind::Customer;
     let sequence = service.fake.store(kind, &send.request_id, &send.text);
@@ -243,16 +209,10 @@ async fn handle_request(
 }
 
 async fn respond(responses: &ResponseSender, response: stream_conversation_response::Response) {
-    let message = api::StreamConversationResponse {
-        response: Some(response),
-    };
+    let message = api::StreamConversationResponse { response: Some(response) };
     responses.send(Ok(message)).await.ok();
 }
 
 fn send_response(send: &api::SendRequest, sequence: u64) -> api::SendResponse {
-    api::SendResponse {
-        request_id: send.request_id.clone(),
-        sequence,
-        ..Default::default()
-    }
+    api::SendResponse { request_id: send.request_id.clone(), sequence, ..Default::default() }
 }

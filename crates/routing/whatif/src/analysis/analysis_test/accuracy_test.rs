@@ -17,26 +17,12 @@ fn customer_who_misses_the_last_agent_waits_only_until_the_recording_ends() {
     for (nth, customer) in (1..).zip(&mut workload.customers) {
         (customer.at_ms, customer.accept_ms) = (nth * 10_000, 1);
         (customer.handle_ms, customer.wrap_up_ms) = (5, 0);
-        let duty = |at_ms, status| DutyChange {
-            at_ms,
-            agent: 0,
-            status,
-        };
-        workload
-            .duty_changes
-            .push(duty(customer.at_ms - 1, DutyStatus::Ready));
-        workload
-            .duty_changes
-            .push(duty(customer.at_ms + 500, DutyStatus::LogOut));
+        let duty = |at_ms, status| DutyChange { at_ms, agent: 0, status };
+        workload.duty_changes.push(duty(customer.at_ms - 1, DutyStatus::Ready));
+        workload.duty_changes.push(duty(customer.at_ms + 500, DutyStatus::LogOut));
     }
-    let latency = |ms| CellLatency {
-        round_trip_ms: ms,
-        commit_ms: ms,
-    };
-    let fast = SimulationConfig {
-        latency: Some(latency(2)),
-        ..config(&setup, 2)
-    };
+    let latency = |ms| CellLatency { round_trip_ms: ms, commit_ms: ms };
+    let fast = SimulationConfig { latency: Some(latency(2)), ..config(&setup, 2) };
     let mut recorder = Recorder::new(0..HOUR_MS);
     simulate_observed(&setup.workload, &fast, &mut |cell, entry, applied| {
         recorder.observe(cell, entry, applied);
@@ -44,47 +30,28 @@ fn customer_who_misses_the_last_agent_waits_only_until_the_recording_ends() {
     let report = analyze(&recorder, (*setup.routing_config).clone(), latency(1_000)).unwrap();
     assert_eq!((report.actual.served, report.actual.still_waiting), (7, 0));
     assert!(report.baseline.still_waiting > 1, "{:?}", report.baseline);
-    assert!(
-        report.baseline.mean_wait_ms < 70_000,
-        "{:?}",
-        report.baseline
-    );
-    assert!(
-        report
-            .warnings
-            .iter()
-            .any(|it| it.starts_with("customers served")),
-        "{report:?}"
-    );
+    assert!(report.baseline.mean_wait_ms < 70_000, "{:?}", report.baseline);
+    assert!(report.warnings.iter().any(|it| it.starts_with("customers served")), "{report:?}");
 }
 
 /// Returns a recorder that has only the ended conversations of a simulation, as a backup would.
 fn record_backup(setup: &SimulationSetup) -> Recorder {
     let (mut states, mut archived) = (BTreeMap::new(), BTreeMap::new());
-    simulate_observed(
-        &setup.workload,
-        &config(setup, 1),
-        &mut |cell, entry, applied| {
-            if matches!(entry.command, acd::command::Command::LogIn(_)) {
-                states.insert(cell.state().meta().cell, cell.clone());
+    simulate_observed(&setup.workload, &config(setup, 1), &mut |cell, entry, applied| {
+        if matches!(entry.command, acd::command::Command::LogIn(_)) {
+            states.insert(cell.state().meta().cell, cell.clone());
+        }
+        for event in &applied.events {
+            if let Event::PhaseChanged { conversation, .. } = event {
+                archived
+                    .extend(cell.state().conversation(*conversation).map(|it| (it.id, it.clone())));
             }
-            for event in &applied.events {
-                if let Event::PhaseChanged { conversation, .. } = event {
-                    archived.extend(
-                        cell.state()
-                            .conversation(*conversation)
-                            .map(|it| (it.id, it.clone())),
-                    );
-                }
-            }
-        },
-    );
+        }
+    });
     let states: Vec<_> = states.into_values().collect();
     let mut backup =
         BackupRecorder::new(Recorder::new(HOUR_MS..48 * HOUR_MS), &states, 48 * HOUR_MS);
-    archived
-        .values()
-        .for_each(|conversation| backup.observe(conversation));
+    archived.values().for_each(|conversation| backup.observe(conversation));
     backup.finish()
 }
 
@@ -96,11 +63,7 @@ fn backup_gives_the_same_history_as_the_log_and_a_close_replay() {
     let from_log = log.recording(None, SEED);
     let backup = record_backup(setup);
     let durations = |recording: &Recording| {
-        let customers = recording
-            .workload
-            .customers
-            .iter()
-            .zip(&recording.actual.outcomes);
+        let customers = recording.workload.customers.iter().zip(&recording.actual.outcomes);
         let mut all: Vec<_> = customers
             .map(|(one, outcome)| {
                 let work = outcome.agent.map(|_| (one.handle_ms, one.wrap_up_ms));
@@ -110,10 +73,7 @@ fn backup_gives_the_same_history_as_the_log_and_a_close_replay() {
         all.sort_unstable();
         all
     };
-    for (backup, log) in durations(&backup.recording(None, SEED))
-        .iter()
-        .zip(durations(&from_log))
-    {
+    for (backup, log) in durations(&backup.recording(None, SEED)).iter().zip(durations(&from_log)) {
         assert_eq!(*backup, log);
     }
     let report = analyze(&backup, config(), LATENCY).unwrap();
@@ -141,15 +101,10 @@ fn backup_keeps_holds_and_transfers() {
         ];
         setup.workload.customers.truncate(1);
         let segments = segments.clone();
-        setup.workload.scripts = vec![ConversationScript {
-            segments,
-            ..ConversationScript::default()
-        }];
+        setup.workload.scripts =
+            vec![ConversationScript { segments, ..ConversationScript::default() }];
     });
     let recording = record_backup(&setup).recording(None, SEED);
     let script = &recording.workload.scripts[0];
-    assert_eq!(
-        (&script.segments[1], &script.segments[3]),
-        (&segments[1], &segments[3])
-    );
+    assert_eq!((&script.segments[1], &script.segments[3]), (&segments[1], &segments[3]));
 }

@@ -33,10 +33,7 @@ fn last_agent_routing_is_reproduced() {
     }
     let report = analyze(&record_workload(&setup, 1), without_sticky, LATENCY).unwrap();
     assert_eq!(report.baseline, report.actual);
-    assert!(
-        report.actual.fairness < report.changed.fairness,
-        "{report:?}"
-    );
+    assert!(report.actual.fairness < report.changed.fairness, "{report:?}");
 }
 
 /// Records a workload after modifying each open command with `change`.
@@ -66,11 +63,7 @@ fn record_modified_into(
 
 /// Records one customer who returns every half hour and never requests a queue.
 fn record_returning_customer() -> Recorder {
-    let model = QueueModel {
-        arrivals_per_hour: 2.0,
-        handle_s: 180.0,
-        agents: 2,
-    };
+    let model = QueueModel { arrivals_per_hour: 2.0, handle_s: 180.0, agents: 2 };
     let mut setup = model.generate(80, None, 5);
     // Space the arrivals so that each conversation ends before the next one starts.
     let times = (1..).map(|nth| nth * HOUR_MS / 2);
@@ -94,10 +87,9 @@ fn previous_agent_is_recorded_without_last_agent_routing() {
 /// the German queue.
 fn with_intake_rule(config: &RoutingConfig, words: IntakeCriteria) -> RoutingConfig {
     let mut config = config.clone();
-    config.intake.push(IntakeRule {
-        criteria: Some(Box::new(words)),
-        ..IntakeRule::catch_all(name("de"))
-    });
+    config
+        .intake
+        .push(IntakeRule { criteria: Some(Box::new(words)), ..IntakeRule::catch_all(name("de")) });
     config
 }
 
@@ -126,11 +118,7 @@ fn changed_intake_rules_match_first_messages() {
             german_arrivals(&recorder, with_intake_rule(&setup.routing_config, words));
         (4 * arrivals + all / 2) / all
     };
-    assert_eq!(
-        share(&["refund*"]),
-        1,
-        "measured in quarters of all customers"
-    );
+    assert_eq!(share(&["refund*"]), 1, "measured in quarters of all customers");
     assert_eq!(share(&["refund*", "退款"]), 2);
     assert_eq!(share(&["invoice"]), 0);
 }
@@ -140,25 +128,15 @@ fn changed_intake_rules_see_contact_history() {
     let recorder = record_returning_customer();
     let config = recorder.routing_config().unwrap();
     let with = |count_min, within_ms| {
-        let recent = RecentContacts {
-            count_min,
-            within_ms,
-            topic: None,
-        };
-        let words = IntakeCriteria {
-            recent: Some(recent),
-            ..IntakeCriteria::default()
-        };
+        let recent = RecentContacts { count_min, within_ms, topic: None };
+        let words = IntakeCriteria { recent: Some(recent), ..IntakeCriteria::default() };
         with_intake_rule(config, words)
     };
     let (arrivals, all) = german_arrivals(&recorder, with(3, 2 * HOUR_MS));
     assert!(arrivals + 3 >= all && arrivals < all, "{arrivals} of {all}");
     assert_eq!(german_arrivals(&recorder, with(3, HOUR_MS)).0, 0);
-    let is_history_truncated = |config| {
-        analyze(&recorder, config, LATENCY)
-            .unwrap()
-            .history_truncated
-    };
+    let is_history_truncated =
+        |config| analyze(&recorder, config, LATENCY).unwrap().history_truncated;
     assert!(is_history_truncated(with(3, 30 * 24 * HOUR_MS)));
     assert!(!is_history_truncated(with(3, HOUR_MS)));
 }
@@ -166,11 +144,7 @@ fn changed_intake_rules_see_contact_history() {
 #[test]
 fn bot_only_conversations_are_counted_but_not_queued() {
     let recorder = record_modified(&overloaded_queue(|_, _| {}), |open| open.bot_first = true);
-    assert!(
-        recorder.bot_only_count() > 20,
-        "{}",
-        recorder.bot_only_count()
-    );
+    assert!(recorder.bot_only_count() > 20, "{}", recorder.bot_only_count());
     assert!(recorder.recording(None, SEED).workload.customers.is_empty());
 }
 

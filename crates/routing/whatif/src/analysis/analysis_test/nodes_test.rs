@@ -29,17 +29,13 @@ fn record_per_node<const N: usize>(
     replicas: [Range<u32>; N],
 ) -> [Recorder; N] {
     let mut nodes = replicas.map(|cells| (cells, Recorder::new(HOUR_MS..48 * HOUR_MS)));
-    simulate_observed(
-        &setup.workload,
-        &config(setup, 4),
-        &mut |cell, entry, applied| {
-            for (cells, recorder) in &mut nodes {
-                if cells.contains(&cell.state().meta().cell.0) {
-                    recorder.observe(cell, entry, applied);
-                }
+    simulate_observed(&setup.workload, &config(setup, 4), &mut |cell, entry, applied| {
+        for (cells, recorder) in &mut nodes {
+            if cells.contains(&cell.state().meta().cell.0) {
+                recorder.observe(cell, entry, applied);
             }
-        },
-    );
+        }
+    });
     nodes.map(|(cells, mut recorder)| {
         recorder.finish_directory((None, Some(four_cells("ours"))), logs(cells));
         recorder
@@ -81,10 +77,7 @@ fn node(site: &str) -> NodeRecord {
         credential: topology::command::NodeCredential::default(),
         name: name(&format!("{site}-n1")),
         site: name(site),
-        addresses: NodeAddresses {
-            peer: String::new(),
-            api: String::new(),
-        },
+        addresses: NodeAddresses { peer: String::new(), api: String::new() },
         software_version: String::new(),
         machine_version: MachineVersion::default(),
         request_id: None,
@@ -107,10 +100,7 @@ fn merged_journals_match_full_recording_and_missing_cell_is_rejected() {
         cells: vec!["syd-c1".to_owned()],
         nodes: vec!["bos-n1".to_owned()],
     };
-    assert_eq!(
-        run_analysis(&one),
-        Err(WhatIfError::IncompleteJournals(missing))
-    );
+    assert_eq!(run_analysis(&one), Err(WhatIfError::IncompleteJournals(missing)));
     one.merge(other).unwrap();
     assert_eq!(run_analysis(&one), run_analysis(whole));
 }
@@ -127,12 +117,7 @@ fn idle_recorder(first: u64, cells: &[(u32, u64)]) -> Recorder {
 /// Applies and records one entry of a cell at the given hour.
 fn record_entry(recorder: &mut Recorder, (id, index): (u32, u64), (hour, command): (u64, Command)) {
     let mut cell = Cell::new(CellId(id));
-    let entry = Entry {
-        at: CellTime(hour * HOUR_MS),
-        wall_ms: hour * HOUR_MS,
-        command,
-        txn: None,
-    };
+    let entry = Entry { at: CellTime(hour * HOUR_MS), wall_ms: hour * HOUR_MS, command, txn: None };
     let applied = cell.apply(LogIndex(index), &entry);
     recorder.observe(&cell, &entry, &applied);
 }
@@ -142,17 +127,10 @@ fn record_entry(recorder: &mut Recorder, (id, index): (u32, u64), (hour, command
 fn wanted(index: u64) -> Command {
     let cell = CellId(1);
     Command::Reserve(Reserve {
-        offer: OfferId {
-            cell,
-            agent_cell: CellId(2),
-            n: 1,
-        },
+        offer: OfferId { cell, agent_cell: CellId(2), n: 1 },
         released_below: 1,
         criteria: RemoteAgentCriteria {
-            conversation: ConversationId {
-                cell,
-                index: LogIndex(index),
-            },
+            conversation: ConversationId { cell, index: LogIndex(index) },
             queue: name("help"),
             channel: name("web"),
             config_version: RoutingConfigVersion(1),
@@ -177,29 +155,21 @@ fn lagging_replica_limits_covered_period() {
         recorder.covered_period()
     };
     assert_eq!(period_with(1), HOUR_MS..30 * HOUR_MS, "the cell was idle");
-    assert_eq!(
-        period_with(900),
-        HOUR_MS..6 * HOUR_MS,
-        "another cell saw later entries"
-    );
+    assert_eq!(period_with(900), HOUR_MS..6 * HOUR_MS, "another cell saw later entries");
 }
 
 #[test]
 fn each_cell_is_read_from_most_complete_directory() {
     let ranges = |cells: &[(u32, u64, u64)]| {
         let ranges = cells.iter();
-        ranges
-            .map(|(cell, first, last)| (CellId(*cell), *first..=*last))
-            .collect()
+        ranges.map(|(cell, first, last)| (CellId(*cell), *first..=*last)).collect()
     };
     let first = ranges(&[(1, 1, 90), (2, 1, 50), (3, 1, 70)]);
     let second = ranges(&[(1, 1, 90), (2, 40, 60), (3, 20, 70)]);
     let third = ranges(&[(3, 1, 80), (4, 5, 9)]);
     let wanted = assign_cells_to_directories(&[first, second, third]);
-    let wanted: Vec<Vec<u32>> = wanted
-        .iter()
-        .map(|cells| cells.iter().map(|cell| cell.0).collect())
-        .collect();
+    let wanted: Vec<Vec<u32>> =
+        wanted.iter().map(|cells| cells.iter().map(|cell| cell.0).collect()).collect();
     // For cell 2, each directory has entries that the other lacks.
     assert_eq!(wanted, [vec![1, 2], vec![2], vec![3, 4]]);
 }
@@ -257,11 +227,7 @@ fn counts_config_changes_within_period() {
         let applied = cell.apply(LogIndex(version), &entry);
         recorder.observe(&cell, &entry, &applied);
     }
-    assert_eq!(
-        recorder.config_changes(),
-        1,
-        "the first version predates the period"
-    );
+    assert_eq!(recorder.config_changes(), 1, "the first version predates the period");
 }
 
 #[test]
@@ -291,11 +257,7 @@ fn missing_cells_error_lists_nodes_that_have_them() {
         panic!("expected a missing cells error");
     };
     assert_eq!(cells.len(), 4);
-    assert_eq!(
-        nodes,
-        ["bos-n1", "fra-n1"],
-        "together these nodes have every cell"
-    );
+    assert_eq!(nodes, ["bos-n1", "fra-n1"], "together these nodes have every cell");
 }
 
 #[test]
@@ -307,8 +269,5 @@ fn journals_of_different_clusters_are_rejected() {
     };
     let mut ours = of("ours");
     assert_eq!(ours.merge(of("ours")), Ok(()));
-    assert_eq!(
-        ours.merge(of("theirs")),
-        Err(CoverageError::ClusterMismatch)
-    );
+    assert_eq!(ours.merge(of("theirs")), Err(CoverageError::ClusterMismatch));
 }

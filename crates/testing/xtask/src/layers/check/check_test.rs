@@ -50,10 +50,7 @@ fn layer_order_applies_to_dev_and_build_dependencies() {
 #[test]
 fn testkit_is_allowed_only_as_a_dev_dependency() {
     assert_eq!(found("base/a: dev testkit\ntesting/testkit:\n"), []);
-    assert_eq!(
-        found("base/a: testkit\ntesting/testkit:\n"),
-        one("a", "layer-order")
-    );
+    assert_eq!(found("base/a: testkit\ntesting/testkit:\n"), one("a", "layer-order"));
 }
 
 #[test]
@@ -63,14 +60,8 @@ fn crate_outside_the_groups_is_reported() {
 
 #[test]
 fn services_share_only_the_service_kit() {
-    assert_eq!(
-        found("services/a: service-kit\nservices/service-kit:\n"),
-        []
-    );
-    assert_eq!(
-        found("services/a: b\nservices/b:\n"),
-        one("a", "service-dependency")
-    );
+    assert_eq!(found("services/a: service-kit\nservices/service-kit:\n"), []);
+    assert_eq!(found("services/a: b\nservices/b:\n"), one("a", "service-dependency"));
 }
 
 #[test]
@@ -82,10 +73,7 @@ fn restricted_crates_may_use_only_allowed_imports() {
     assert_eq!(found("base/platform:\nprotocol/client: dev platform\n"), []);
     assert_eq!(
         found("protocol/proto-api:\nmodel/acd: proto-api\n"),
-        [
-            ("acd".into(), "impure-dependency"),
-            ("acd".into(), "restricted-imports")
-        ]
+        [("acd".into(), "impure-dependency"), ("acd".into(), "restricted-imports")]
     );
 }
 
@@ -108,12 +96,7 @@ fn message_crate_cannot_reach_network_stack_transitively() {
 
 #[test]
 fn routing_and_services_cannot_reach_raft_or_storage() {
-    for path in [
-        "routing/actors",
-        "routing/router",
-        "services/channels",
-        "apps/api",
-    ] {
+    for path in ["routing/actors", "routing/router", "services/channels", "apps/api"] {
         for refused in ["raft", "storage"] {
             let lines =
                 format!("consensus/ports: {refused}\nconsensus/{refused}:\n{path}: ports\n");
@@ -125,39 +108,14 @@ fn routing_and_services_cannot_reach_raft_or_storage() {
 
 #[test]
 fn confined_package_is_reported_in_other_crates() {
-    assert_eq!(
-        found("apps/server: openraft\n"),
-        one("server", "confined-package")
-    );
-    assert_eq!(
-        found("apps/server: openraft-memstore\n"),
-        one("server", "confined-package")
-    );
-    assert_eq!(
-        found("consensus/raft: dev sled\n"),
-        one("raft", "confined-package")
-    );
-    assert_eq!(
-        found("routing/actors: tonic-types\n"),
-        one("actors", "confined-package")
-    );
-    assert_eq!(
-        found("apps/server: rand\n"),
-        one("server", "confined-package")
-    );
-    assert_eq!(
-        found("apps/server: turmoil\n"),
-        one("server", "confined-package")
-    );
-    assert_eq!(
-        found("apps/server: anyhow\n"),
-        one("server", "confined-package")
-    );
-    assert_eq!(
-        found("apps/server: dev anyhow\n"),
-        [],
-        "anyhow is allowed in tests"
-    );
+    assert_eq!(found("apps/server: openraft\n"), one("server", "confined-package"));
+    assert_eq!(found("apps/server: openraft-memstore\n"), one("server", "confined-package"));
+    assert_eq!(found("consensus/raft: dev sled\n"), one("raft", "confined-package"));
+    assert_eq!(found("routing/actors: tonic-types\n"), one("actors", "confined-package"));
+    assert_eq!(found("apps/server: rand\n"), one("server", "confined-package"));
+    assert_eq!(found("apps/server: turmoil\n"), one("server", "confined-package"));
+    assert_eq!(found("apps/server: anyhow\n"), one("server", "confined-package"));
+    assert_eq!(found("apps/server: dev anyhow\n"), [], "anyhow is allowed in tests");
 }
 
 #[test]
@@ -179,16 +137,9 @@ fn impure_packages_are_reported_in_pure_crates() {
     ];
     for package in impure {
         let direct = found(&format!("model/acd: {package}\n"));
-        assert!(
-            direct.contains(&("acd".into(), "impure-dependency")),
-            "{package}: {direct:?}"
-        );
+        assert!(direct.contains(&("acd".into(), "impure-dependency")), "{package}: {direct:?}");
         let through = found(&format!("model/codec: toml\ntoml: {package}\n"));
-        assert_eq!(
-            through,
-            one("codec", "impure-dependency"),
-            "{package} through toml"
-        );
+        assert_eq!(through, one("codec", "impure-dependency"), "{package} through toml");
         assert_eq!(
             found(&format!("model/acd: dev proptest\nproptest: {package}\n")),
             [],
@@ -201,10 +152,7 @@ fn impure_packages_are_reported_in_pure_crates() {
 fn finding_includes_dependency_path_and_fix() {
     let findings = check(&Graph::from_lines("model/codec: toml\ntoml: tokio\n"));
     let text = findings[0].to_string();
-    assert!(
-        text.starts_with("crates/model/codec/Cargo.toml: impure-dependency: "),
-        "{text}"
-    );
+    assert!(text.starts_with("crates/model/codec/Cargo.toml: impure-dependency: "), "{text}");
     assert!(text.contains("codec -> toml -> tokio"), "{text}");
     assert!(text.contains("remove the dependency"), "{text}");
 }
