@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cli_kit::dialogue::Speaker;
+use cli_core::dialogue::Speaker;
 use client::api::{TranscriptItem, author, transcript_item::Content};
 use client::{AgentLogin, AgentSession, AgentSessionEvent, AgentSessionHandle};
 use futures::StreamExt as _;

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use cli_kit::dialogue::Speaker;
+use cli_core::dialogue::Speaker;
 use client::api::customer_transcript_item::Content;
 use client::api::{ConversationState, OpenResponse, conversation_change};
 use client::{Conversation, ConversationEvent};

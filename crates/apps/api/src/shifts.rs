@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cell_handlers::StaffScope;
+use opening_hours::{Hours, Roster, ScheduleWarning, ShiftStatus, WorkingTimeLimits};
 use proto_api::v1::{ListShiftsRequest, ListShiftsResponse, ShiftView};
 use requests::limits;
 use router::{AgentPlans, parse_hours};
-use schedule::{Hours, Roster, ScheduleWarning, ShiftStatus, WorkingTimeLimits};
 use types::ids::AgentId;
 use types::routing_config::{AgentProfile, Pool, RoutingConfig, VersionedRoutingConfig};
 

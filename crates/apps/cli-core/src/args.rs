@@ -5,8 +5,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::OutputFormat;
 use clap::Args;
-use cli_kit::OutputFormat;
 
 use crate::contexts::Token;
 

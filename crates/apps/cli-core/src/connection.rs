@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use cli_kit::OutputFormat;
+use crate::OutputFormat;
 use client::{Client, Options};
 
 use crate::args::{AddrArgs, ConnectionArgs};

@@ -3,6 +3,8 @@
 //!
 //! The commands are in `cli` and `cli-services`. Both declare `#[macro_use] extern crate cli_core`,
 //! so that everything they print goes through [`output`]. This crate does not depend on `server`.
+//!
+//! `antiphon-bench` and `chaos` use [`dialogue`], [`latency`] and [`progress`].
 
 #[macro_use]
 pub mod output;
@@ -11,10 +13,23 @@ pub mod args;
 pub mod connection;
 pub mod contexts;
 pub mod date;
+pub mod dialogue;
 pub mod error;
 pub mod json;
 pub mod labels;
+pub mod latency;
 pub mod prefix;
+pub mod progress;
 pub mod stdio;
 pub mod table;
 pub mod terminal;
+
+/// The value of a command's `--output` flag.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum OutputFormat {
+    /// Human-readable text.
+    #[default]
+    Table,
+    /// JSON for scripts, with the field names of the API.
+    Json,
+}

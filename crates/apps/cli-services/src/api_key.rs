@@ -1,11 +1,11 @@
 //! `antiphon api-key`: manages the keys with which programs authenticate.
 
 use auth::v1;
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::table::{new_table, render_table};
 use cli_core::{date, json};
-use cli_kit::OutputFormat;
 
 use crate::args::{ApiKeyArgs, ApiKeyCommand, NameArgs};
 

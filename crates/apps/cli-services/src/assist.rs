@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use assist::v1 as api;
+use cli_core::OutputFormat;
 use cli_core::args::ConnectionArgs;
 use cli_core::connection::{CliConnection, Target};
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table};
-use cli_kit::OutputFormat;
 
 use crate::args::AssistArgs;
 use crate::args::assist::{

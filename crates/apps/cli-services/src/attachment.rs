@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use attachments::{SIZE_BYTES_MAX, v1 as api};
+use cli_core::OutputFormat;
 use cli_core::args::ConnectionArgs;
 use cli_core::connection::{CliConnection, Target};
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
-use cli_kit::OutputFormat;
 use reqwest::Method;
 use serde_json::Value;
 

@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 
 use ::audit::v1::{AuditEntry, ListAuditEntriesRequest};
 use clap::{Args, Subcommand};
+use cli_core::OutputFormat;
 use cli_core::args::ConnectionArgs;
 use cli_core::connection::CliConnection;
 use cli_core::date;
 use cli_core::error::{CliError, Exit};
 use cli_core::table::{new_table, or_dash, render_table};
-use cli_kit::OutputFormat;
 use serde_json::json;
 
 /// The number of entries in a table, unless `--limit` is given.

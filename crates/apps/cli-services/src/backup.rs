@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use ::backup::v1::{self as api, BackupState, VerificationState};
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{format_duration, new_table, or_dash, render_table};
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use proto_api::v1::GetUpgradeRequest;
 
 use crate::args::{BackupConfigureArgs, ClusterBackupCommand, S3Args};

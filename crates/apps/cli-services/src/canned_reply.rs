@@ -1,10 +1,10 @@
 //! `antiphon canned-reply`: manages the prepared texts that agents insert into replies.
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{new_table, render_table, truncate};
-use cli_kit::OutputFormat;
 use desk::v1 as api;
 
 use crate::args::{CannedReplyArgs, CannedReplyCommand};

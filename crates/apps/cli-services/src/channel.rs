@@ -4,13 +4,13 @@ mod rejected;
 mod set;
 
 use channels::v1::{self as api, ChannelHealth};
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{format_duration, new_table, or_dash, render_table};
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 
 use crate::args::{ChannelAccountArgs, ChannelArgs, ChannelCommand};
 

@@ -1,12 +1,12 @@
 //! `antiphon coaching`: scorecards, training and load limits.
 
+use cli_core::OutputFormat;
 use cli_core::args::ConnectionArgs;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table, truncate};
-use cli_kit::OutputFormat;
 use coaching::v1::{self as api, TrainingState};
 
 use crate::args::CoachingArgs;

@@ -6,6 +6,7 @@ mod import;
 
 use std::time::Duration;
 
+use cli_core::OutputFormat;
 use cli_core::args::ConnectionArgs;
 use cli_core::connection::{CliConnection, Target};
 use cli_core::date::format_timestamp;
@@ -14,7 +15,6 @@ use cli_core::json;
 use cli_core::labels::state_with_flags;
 use cli_core::table::{new_table, or_dash, render_table};
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use client::{Client, Options};
 use customers::v1 as api;
 use proto_api::rpc::Rpc;

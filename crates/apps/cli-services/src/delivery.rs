@@ -1,6 +1,7 @@
 //! The `antiphon conversation` commands that show and change how replies reach a customer.
 
 use channels::v1 as api;
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
@@ -8,7 +9,6 @@ use cli_core::json;
 use cli_core::prefix::{self, ResolveMode};
 use cli_core::table::{new_table, render_table};
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 
 use crate::args::{DeliveryCommand, DeliveryTargetArgs};
 use crate::channel::{confirm, health_label};

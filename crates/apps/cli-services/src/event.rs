@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use cli_core::OutputFormat;
 use cli_core::args::ConnectionArgs;
 use cli_core::connection::CliConnection;
 use cli_core::error::{self, CliError, Exit};
-use cli_kit::OutputFormat;
 use webhooks::v1::ListEventsRequest;
 
 use crate::args::{EventArgs, EventCommand};

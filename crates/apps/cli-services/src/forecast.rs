@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table};
-use cli_kit::OutputFormat;
 use forecasting::v1 as api;
 
 use crate::args::ForecastArgs;

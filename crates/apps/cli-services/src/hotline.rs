@@ -1,11 +1,11 @@
 //! `antiphon hotline`: configures how calls are distributed among the sites' PBXs.
 
 use ::hotline::v1 as api;
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{format_number, new_table, or_dash, render_table};
-use cli_kit::OutputFormat;
 
 use crate::args::{HotlineArgs, HotlineCommand, HotlineSetArgs};
 

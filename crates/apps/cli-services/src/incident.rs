@@ -1,12 +1,12 @@
 //! `antiphon incident`: opens, changes and reviews incidents.
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit, exit_for_missing_cells};
 use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table};
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use incidents::v1 as api;
 use proto_api::rpc::Rpc;
 

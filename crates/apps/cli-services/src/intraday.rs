@@ -1,12 +1,12 @@
 //! `antiphon intraday`: agents' shifts, requests to change them, adherence and payroll hours.
 
+use cli_core::OutputFormat;
 use cli_core::args::ConnectionArgs;
 use cli_core::connection::CliConnection;
 use cli_core::date::{DAY_MS, format_timestamp};
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{format_percent, new_table, or_dash, render_table, truncate};
-use cli_kit::OutputFormat;
 use platform::WallClock as _;
 use platform::real::SystemClock;
 use workforce::v1::{self as api, ShiftRequestAction as Action, ShiftRequestKind as Kind};

@@ -4,6 +4,7 @@ mod files;
 
 use std::path::Path;
 
+use cli_core::OutputFormat;
 use cli_core::args::ConnectionArgs;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
@@ -11,7 +12,6 @@ use cli_core::error::{CliError, Exit, exit_for_missing_cells, missing_cells_warn
 use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table, truncate};
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use client::Client;
 use knowledge::v1::{self as api, ArticleAction as Action, ArticleState};
 

@@ -1,10 +1,10 @@
 //! `antiphon playbook`: prepares playbooks and applies them to incidents.
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table};
-use cli_kit::OutputFormat;
 use incidents::v1 as api;
 
 use crate::args::{IncidentWriteArgs, PlaybookArgs, PlaybookCommand, PlaybookSetArgs};

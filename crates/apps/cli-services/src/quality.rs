@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table};
-use cli_kit::OutputFormat;
 use quality::v1::{self as api, ReviewAnswer};
 
 use crate::args::QualityArgs;

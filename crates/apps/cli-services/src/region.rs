@@ -1,11 +1,11 @@
 //! `antiphon region`: lists customer regions, estimates their patience and changes their profiles.
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table};
-use cli_kit::OutputFormat;
-use regions::v1 as api;
+use customer_regions::v1 as api;
 
 use crate::args::RegionArgs;
 use crate::args::region::{RegionCommand, RegionProfileArgs};

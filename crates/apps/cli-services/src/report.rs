@@ -2,6 +2,7 @@
 //!
 //! For real-time statistics, see `wallboard`.
 
+use cli_core::OutputFormat;
 use cli_core::args::ConnectionArgs;
 use cli_core::connection::{CliConnection, connect};
 use cli_core::date::format_timestamp;
@@ -9,7 +10,6 @@ use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::prefix::{self, ResolveMode};
 use cli_core::table::{new_table, or_dash, render_table};
-use cli_kit::OutputFormat;
 use reporting::format_value;
 use reporting::v1 as api;
 

@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::time::Duration;
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{new_table, pluralize, render_table};
-use cli_kit::OutputFormat;
 use jiff::civil::Date;
 use jiff::{Span, Timestamp};
 use workforce::v1::{self as api, ScheduleFixKind, ScheduleGenerationState as State};

@@ -1,12 +1,12 @@
 //! `antiphon search`: finds conversations by their text.
 
 use ::search::v1 as api;
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table};
-use cli_kit::OutputFormat;
 
 use crate::args::SearchArgs;
 

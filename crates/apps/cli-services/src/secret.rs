@@ -3,11 +3,11 @@
 use std::io::{IsTerminal as _, Read as _};
 
 use auth::v1;
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::table::{new_table, render_table};
 use cli_core::{date, json};
-use cli_kit::OutputFormat;
 
 use crate::args::{NameArgs, SecretArgs, SecretCommand};
 use crate::user;

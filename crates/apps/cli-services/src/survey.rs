@@ -1,11 +1,11 @@
 //! `antiphon survey`: lists, summarizes and answers surveys, and changes their settings.
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table, truncate};
-use cli_kit::OutputFormat;
 use surveys::v1 as api;
 
 use crate::args::SurveyArgs;

@@ -1,11 +1,11 @@
 //! `antiphon conversation tag` and `note`: change and print a conversation's tags and late notes.
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::output::sanitize;
-use cli_kit::OutputFormat;
 use desk::v1 as api;
 
 use crate::args::{NoteArgs, TagArgs};

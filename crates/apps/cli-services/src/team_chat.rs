@@ -1,11 +1,11 @@
 //! `antiphon team-chat`: reads and posts messages between staff.
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{format_number, new_table, or_dash, render_table, truncate};
-use cli_kit::OutputFormat;
 use team_chat::v1 as api;
 
 use crate::args::{TeamChatArgs, TeamChatCommand};

@@ -6,10 +6,10 @@ mod wording_test;
 
 use std::path::Path;
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
-use cli_kit::OutputFormat;
 use proto_api::rpc::Rpc;
 use tickets::v1 as api;
 

@@ -5,12 +5,12 @@
 use std::io::IsTerminal as _;
 
 use auth::v1;
+use cli_core::OutputFormat;
 use cli_core::args::ConnectionArgs;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table};
-use cli_kit::OutputFormat;
 use client::api::Role;
 
 use crate::args::{

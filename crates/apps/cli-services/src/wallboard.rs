@@ -1,11 +1,11 @@
 //! `antiphon wallboard`: shows the key figures and alerts, and sets the alert thresholds.
 
 use ::wallboard::v1::{self as api, AlertKind};
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit, exit_for_missing_cells};
 use cli_core::json;
 use cli_core::table::{format_clock, format_percent, new_table, render_table};
-use cli_kit::OutputFormat;
 
 use crate::args::{ThresholdsArgs, WallboardArgs, WallboardCommand};
 

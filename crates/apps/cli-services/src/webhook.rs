@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit, exit_for_missing_cells};
 use cli_core::json;
 use cli_core::table::{format_number, new_table, render_table};
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use tokio::time::Instant;
 use webhooks::v1 as api;
 

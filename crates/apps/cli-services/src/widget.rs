@@ -5,11 +5,11 @@ use std::path::Path;
 use ::widget::v1 as api;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{new_table, render_table};
-use cli_kit::OutputFormat;
 use web_console::v1::GetConsoleInfoRequest;
 
 use crate::args::{WidgetArgs, WidgetCommand, WidgetSetArgs};

@@ -7,13 +7,13 @@
 mod explain;
 mod watch;
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{self, CliError, Exit};
 use cli_core::json;
 use cli_core::prefix::{self, ResolveMode};
 use cli_core::table::{format_clock, format_number, new_table, or_dash, render_table};
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use proto_api::v1::{self as api, LeaseState};
 
 use crate::args::{AgentArgs, AgentCommand, AgentMoveArgs, AgentSetArgs, AgentSignOutArgs};

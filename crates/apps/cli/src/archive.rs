@@ -4,13 +4,13 @@
 //! omitted because they are corrupt or their cell is unreachable produce a warning and exit code 3.
 //! `conversation show` displays a single conversation, open or archived.
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::date::{self, DAY_MS};
 use cli_core::error::{self, CliError, Exit};
 use cli_core::json;
 use cli_core::labels::state_with_flags;
 use cli_core::table::{format_duration, new_table, or_dash, pluralize, render_table, truncate};
-use cli_kit::OutputFormat;
 use client::api;
 use platform::WallClock;
 use platform::real::SystemClock;

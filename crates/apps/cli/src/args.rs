@@ -17,8 +17,8 @@ mod tools;
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use cli_core::OutputFormat;
 use cli_core::args::{ConnectionArgs, parse_duration};
-use cli_kit::OutputFormat;
 use cli_services::args::{
     ApiKeyArgs, AssistArgs, AttachmentArgs, BotArgs, CallbackArgs, CannedReplyArgs, ChannelArgs,
     CustomerArgs, DeliveryCommand, EventArgs, HotlineArgs, IncidentArgs, KnowledgeArgs,

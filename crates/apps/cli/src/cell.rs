@@ -4,13 +4,13 @@
 //! Skipping an entry requires confirmation, and abandoning a cell requires `--accept-data-loss`.
 //! The cluster decides whether an entry can be skipped.
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::output::sanitize;
 use cli_core::table::{format_duration, format_number, new_table, or_dash, render_table};
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use client::api;
 
 use crate::args::{CellArgs, CellCommand};

@@ -1,9 +1,9 @@
 //! `antiphon context`: lists, selects and removes saved contexts.
 
+use cli_core::OutputFormat;
 use cli_core::contexts::Contexts;
 use cli_core::error::{CliError, Exit};
 use cli_core::table::{new_table, render_table};
-use cli_kit::OutputFormat;
 use serde_json::json;
 
 use crate::args::{ContextArgs, ContextCommand};

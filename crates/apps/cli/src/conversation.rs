@@ -9,6 +9,7 @@ pub mod explain;
 
 use std::time::Duration;
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{self, CliError, Exit};
 use cli_core::labels::state_with_flags;
@@ -19,7 +20,6 @@ use cli_core::table::{
 };
 use cli_core::terminal::Terminal;
 use cli_core::{date, json};
-use cli_kit::OutputFormat;
 use cli_services::{delivery, tag};
 use client::api::{self, ConversationState};
 

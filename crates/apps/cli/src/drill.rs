@@ -9,11 +9,11 @@ mod record;
 
 use std::time::Duration;
 
+use cli_core::OutputFormat;
 use cli_core::args::AddrArgs;
 use cli_core::connection::{CliConnection, Target};
 use cli_core::error::{CliError, Exit};
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use client::api::{self, GetStatusResponse};
 use client::{CallError, CallErrorKind, Client, Options};
 use platform::Executor;

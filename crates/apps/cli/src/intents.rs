@@ -6,10 +6,10 @@
 use std::path::Path;
 
 use classifier::{Accuracy, Evaluation, TrainError, parse_training_csv};
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::table::{format_number, format_percent, new_table, render_table};
-use cli_kit::OutputFormat;
 use client::api;
 
 use crate::args::{EvaluateArgs, IntentsArgs, IntentsCommand};

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use cli_core::OutputFormat;
 use cli_core::args::ConnectionArgs;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::{date, json};
-use cli_kit::OutputFormat;
 use cluster_keys::v1::{CreateJoinTokenRequest, CreateJoinTokenResponse, RotateKeyRequest};
 use platform::real::Threads;
 use server::JoinTokens;

@@ -4,12 +4,12 @@
 //! version number, so it applies exactly what the operator reviewed. The cluster then moves the
 //! voters.
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{format_duration, new_table, render_table};
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use client::api::stage_layout_request::Change;
 use client::api::{self, CellLayout, GetLayoutResponse};
 use tokio::time::{Duration, Instant, sleep};

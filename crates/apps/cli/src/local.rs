@@ -30,9 +30,9 @@ pub use preflight::check;
 pub use process::ShutdownSignals;
 pub use recover::recover;
 
+use cli_core::OutputFormat;
 use cli_core::error::{CliError, Exit};
 use cli_core::table::{new_table, render_table};
-use cli_kit::OutputFormat;
 
 use crate::args::{ConfigCommand, InitArgs, JoinArgs, NodeConfigArgs, ServeArgs};
 use crate::local::settings::{ConfigLayers, PendingFile};

@@ -6,11 +6,11 @@
 
 use std::time::Duration;
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::format_duration;
-use cli_kit::OutputFormat;
 use client::api;
 
 use crate::args::{LogArgs, LogCommand};

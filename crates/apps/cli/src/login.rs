@@ -5,12 +5,12 @@ mod sso;
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 
 use auth::v1::{GetIdentityRequest, SignInRequest, SignOutRequest};
+use cli_core::OutputFormat;
 use cli_core::args::AddrArgs;
 use cli_core::connection::{CliConnection, DEFAULT_ADDR, Target, connect};
 use cli_core::contexts::{Context, Contexts, Token};
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
-use cli_kit::OutputFormat;
 use client::Client;
 use proto_api::v1::{ErrorReason, Principal};
 

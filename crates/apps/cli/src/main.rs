@@ -45,11 +45,11 @@ mod wrong_port;
 use std::process::ExitCode;
 
 use clap::Parser as _;
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::stdio;
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use cli_services::{
     api_key, attachment, audit, callback, canned_reply, channel, customer, event, hotline,
     incident, playbook, secret, team_chat, user, wallboard, webhook, widget,

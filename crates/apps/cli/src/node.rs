@@ -6,12 +6,12 @@
 
 use std::time::Duration;
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{format_duration, new_table, or_dash, render_table};
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use client::api;
 use tokio::time::Instant;
 

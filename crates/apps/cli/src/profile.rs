@@ -1,9 +1,9 @@
 //! `antiphon profile`: changes the cluster's timing profile.
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
-use cli_kit::OutputFormat;
 use proto_api::v1::SetTimingProfileRequest;
 
 use crate::args::ProfileCommand;

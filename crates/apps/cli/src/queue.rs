@@ -4,6 +4,7 @@
 //! first. A paused queue shows which supervisor paused it and why. Queue requirements are defined
 //! in the routing configuration.
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{self, CliError, Exit};
 use cli_core::json;
@@ -14,7 +15,6 @@ use cli_core::table::{
     render_table,
 };
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use proto_api::v1 as api;
 
 use crate::args::{QueueActionArgs, QueueArgs, QueueCommand};

@@ -10,12 +10,12 @@ mod history;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
+use cli_core::OutputFormat;
 use cli_core::args::ConnectionArgs;
 use cli_core::connection::{CliConnection, connect_without_retries};
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use client::api::{self, ErrorReason};
 use client::{CallError, REQUEST_ID, reason_name};
 use platform::WallClock as _;

@@ -5,11 +5,11 @@
 
 use std::cmp::Reverse;
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::table::{format_duration, new_table, or_dash, render_table};
 use cli_core::{date, json};
-use cli_kit::OutputFormat;
 use proto_api::v1 as api;
 
 use crate::args::{ShiftArgs, ShiftCommand};

@@ -7,12 +7,12 @@
 
 use std::collections::BTreeSet;
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table};
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use client::CallError;
 use client::api::{self, ErrorReason};
 

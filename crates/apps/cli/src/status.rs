@@ -12,11 +12,11 @@ pub use view::sites;
 
 use std::time::Duration;
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use client::CallError;
 use client::api::{self, Health, SiteState};
 

@@ -13,11 +13,11 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 
 use self::tarball::{BundleFiles, file_sha256};
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::terminal::current_user;
-use cli_kit::OutputFormat;
 
 use crate::args::SupportBundleArgs;
 

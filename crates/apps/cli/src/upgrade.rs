@@ -1,11 +1,11 @@
 //! `antiphon upgrade`: follows and finalizes a rolling upgrade.
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{new_table, render_table};
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use client::CallError;
 use proto_api::v1::{FinalizeUpgradeRequest, GetUpgradeRequest, UpgradeState};
 

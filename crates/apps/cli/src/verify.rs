@@ -9,12 +9,12 @@ mod journal;
 use std::path::Path;
 use std::time::Duration;
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{format_duration, format_number, new_table, or_dash, render_table};
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use client::Operator;
 use client::api::{self, replica_verification::State};
 use platform::real::{SystemClock, Threads};

@@ -12,14 +12,14 @@ mod html;
 use std::ops::Range;
 use std::path::PathBuf;
 
+use cli_core::OutputFormat;
 use cli_core::date;
 use cli_core::error::{CliError, Exit};
+use cli_core::progress::ProgressLine;
 use cli_core::table::{
     format_clock, format_number, format_percent, new_table, pluralize, render_table,
 };
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
-use cli_kit::progress::ProgressLine;
 use client::api;
 use platform::WallClock;
 use platform::real::{SystemClock, Threads};

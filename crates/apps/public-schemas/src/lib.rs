@@ -30,7 +30,7 @@ pub static SCHEMAS: &[&Schema] = &[
     &assist::v1::SCHEMA,
     &reporting::v1::SCHEMA,
     &forecasting::v1::SCHEMA,
-    &regions::v1::SCHEMA,
+    &customer_regions::v1::SCHEMA,
     &workforce::v1::SCHEMA,
     &quality::v1::SCHEMA,
     &coaching::v1::SCHEMA,

@@ -401,7 +401,7 @@ fn service_context(
     stop: &CancellationToken,
 ) -> (ServiceContext, Arc<LocalCluster>) {
     let (keyring, config) = (storage.keys.keyring().clone(), deps.live.subscribe());
-    let records = record_store::ClusterRecords::new(
+    let records = cells::record_store::ClusterRecords::new(
         Arc::new(inner.forwarder.clone()),
         (Arc::new(control.group.clone()), control.state.clone()),
         inner.cells.clone(),

@@ -62,8 +62,8 @@ pub(crate) async fn start(
     wallboard::register(context, &mut registry);
     attachments::register(context, &mut registry);
     customers::register(context, &mut registry);
-    let mut adapters = mail::factories();
-    adapters.extend(messengers::factories());
+    let mut adapters = channel_mail::factories();
+    adapters.extend(channel_messengers::factories());
     adapters.extend(channel_simulator::register(context, &mut registry, is_dev));
     channels::register(context, &mut registry, adapters);
     callbacks::register(context, &mut registry);
@@ -76,7 +76,7 @@ pub(crate) async fn start(
     surveys::register(context, &mut registry, staff.clone());
     reporting::register(context, &mut registry, staff.clone(), replicas.clone());
     forecasting::register(context, &mut registry);
-    regions::register(context, &mut registry);
+    customer_regions::register(context, &mut registry);
     workforce::register(context, &mut registry, staff.clone());
     quality::register(context, &mut registry, staff.clone());
     coaching::register(context, &mut registry);

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 
-use suggest::nearest;
+use text::suggest::nearest;
 use toml::de::DeTable;
 use toml::{Table, Value};
 

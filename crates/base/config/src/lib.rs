@@ -27,11 +27,11 @@ mod keys;
 mod layers;
 mod live;
 pub mod log_filter;
+mod render;
 mod schema;
 mod sections;
 mod security;
 mod service_links;
-mod text;
 
 #[cfg(test)]
 mod config_test;
@@ -182,13 +182,13 @@ impl Config {
     /// default`.
     #[must_use]
     pub fn default_toml() -> String {
-        text::default_toml()
+        render::default_toml()
     }
 
     /// Returns the reference page for all keys, in Markdown.
     #[must_use]
     pub fn reference() -> String {
-        text::reference()
+        render::reference()
     }
 
     /// Returns the JSON Schema of the configuration file, as printed by `antiphon config schema`.

@@ -1,6 +1,6 @@
 //! The syntax of a log filter, as used by `log.level` and by runtime overrides.
 
-use suggest::nearest;
+use text::suggest::nearest;
 
 /// Maximum filter length in bytes, enough for about twenty module directives.
 pub const FILTER_BYTES_MAX: usize = 512;

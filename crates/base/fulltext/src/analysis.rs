@@ -4,7 +4,7 @@
 //! Chinese has no spaces, and is split into characters and pairs of adjacent characters.
 
 use frostem::{Algorithm, Stemmer};
-use unicode_text::{fold, simplified};
+use text::{fold, simplified};
 
 /// Longer words are truncated, because they are identifiers or noise.
 const WORD_CHARS_MAX: usize = 40;

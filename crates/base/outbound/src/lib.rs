@@ -4,6 +4,7 @@
 //! certificate must be signed by a trusted CA. The trace exporter and the intake hook use
 //! these connections.
 
+pub mod address_guard;
 mod ca_roots;
 pub mod http;
 pub mod s3;

@@ -1,5 +1,5 @@
 //! The interface to the replicated record stores. Services use it through the typed client in
-//! `service-kit`, and the `record-store` crate implements it.
+//! `service-kit`, and the `cells` crate implements it.
 
 use std::sync::Arc;
 

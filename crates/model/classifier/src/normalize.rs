@@ -1,11 +1,11 @@
 //! Text normalization for matching.
 //!
-//! Normalization applies [`unicode_text::fold`], and also removes differences in whitespace and
+//! Normalization applies [`text::fold`], and also removes differences in whitespace and
 //! between traditional and simplified Chinese characters. `rules` and `intents` operate on the
 //! result.
 
+use text::{fold, is_ignorable, simplified};
 use unicode_normalization::char::is_combining_mark;
-use unicode_text::{fold, is_ignorable, simplified};
 
 /// Maximum number of characters considered. The topic of a longer first message is clear by this
 /// point.

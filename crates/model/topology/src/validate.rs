@@ -15,7 +15,7 @@ mod timers;
 
 use std::fmt;
 
-use suggest::nearest;
+use text::suggest::nearest;
 use types::routing_config::{Residency, RoutingConfig};
 
 /// Maximum number of work classes in a cell. A work class is a combination of a requirement set, a

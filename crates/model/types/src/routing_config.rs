@@ -808,7 +808,7 @@ impl Attribute for ContactAttribute {
 
     fn normalize(&self, literal: &str) -> Box<str> {
         match (self, LanguageId::new(literal)) {
-            (Self::Topics, _) => unicode_text::normalize_tag(literal).into(),
+            (Self::Topics, _) => text::normalize_tag(literal).into(),
             (Self::Language, Ok(language)) => language.as_str().into(),
             _ => literal.into(),
         }

@@ -60,10 +60,10 @@ use self::config_cache::ConfigCache;
 use self::opening_hours::OpeningHours;
 use self::peer_cells::PeerCells;
 
+pub use self::opening_hours::refusal_if_closed;
 pub use agent_session::action_refused;
 pub use archive::query as archive_query;
 pub use locator::{CellLocator, SingleCell};
-pub use opening_hours::refusal_if_closed;
 pub use page_token::PageCursor;
 pub(crate) use queue_position::QueuePositions;
 pub use queue_position::{EWT_PREDICTIONS, EwtAccuracy};

@@ -2,7 +2,7 @@
 //!
 //! The time is taken from the clock that most nodes agree on. Hours are parsed once per routing
 //! configuration version, and a queue whose hours cannot be parsed is treated as open. The ACD
-//! refuses new conversations, and `schedule` defines the format.
+//! refuses new conversations, and `opening-hours` defines the format.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,10 +10,10 @@ use std::sync::Arc;
 use acd::State;
 use acd::command::{Command, Open, OutOfHours, Transfer, TransferTarget};
 use acd::refusal::Refusal as Domain;
+use opening_hours::{Hours, OpeningState, Zone};
 use proto_api::v1::{ErrorReason, QueueView, Refusal};
 use requests::errors::{CUSTOMER_TEXT_KEY, acd_refusal as refused_by_domain};
 use router::{parse_all_hours, parse_hours};
-use schedule::{Hours, OpeningState, Zone};
 use types::ids::{AccountId, HoursId, QueueId};
 use types::routing_config::RoutingConfig;
 

@@ -4,7 +4,7 @@
 //! this node, with its actors, router, archive and request handler. `members` then changes the
 //! cell's Raft membership to match the layout, and [`leader_balancer`] moves leaders to their
 //! preferred nodes. [`shard_map`] finds a customer's or agent's cell, and [`quorum_probe`] detects
-//! that the node is isolated.
+//! that the node is isolated. [`record_store`] gives services access to the records of every group.
 //!
 //! Each cell's Raft group is started once and initialized once. A node refuses to start a replica
 //! of a running cell if its log for that cell is empty (see [`group_markers`]). The `topology` crate
@@ -16,6 +16,7 @@ pub mod intake_hook;
 pub mod leader_balancer;
 pub mod members;
 pub mod quorum_probe;
+pub mod record_store;
 pub mod shard_map;
 pub mod voters;
 

@@ -9,9 +9,9 @@
 use std::collections::BTreeSet;
 
 use proto_api::v1::OpenRequest;
+use text::{is_blank, is_ignorable, normalize_tag, trim};
 use types::ids::CUSTOMER_BYTES_MAX;
 use unicode_normalization::UnicodeNormalization as _;
-use unicode_text::{is_blank, is_ignorable, normalize_tag, trim};
 
 use crate::limits;
 

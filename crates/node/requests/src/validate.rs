@@ -9,10 +9,10 @@ pub mod supervisor;
 
 use acd::refusal::Refusal as Domain;
 use proto_api::v1::{Attachment, GetReportRequest, Refusal, ReportDimension};
+use text::is_blank;
 use types::ids::{
     ATTACHMENTS_MAX, CUSTOMER_BYTES_MAX, ConversationId, IdError, OfferId, RequestId,
 };
-use unicode_text::is_blank;
 
 use crate::CONTROL_GROUP;
 use crate::errors::acd_refusal as refused_by_domain;

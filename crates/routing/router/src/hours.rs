@@ -1,12 +1,12 @@
 //! Parses the business hours and shifts of a routing configuration with the time zone database.
 //!
 //! Hours that pass validation can be parsed by every node whose database has their time zone. The
-//! `schedule` crate defines the format, and `shifts` and `api` apply the result.
+//! `opening-hours` crate defines the format, and `shifts` and `api` apply the result.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use schedule::{Hours, Roster, Zone};
+use opening_hours::{Hours, Roster, Zone};
 use topology::{RoutingKeyPath, RoutingValidationError, ValidationProblem};
 use types::ids::{AgentId, HoursId};
 use types::routing_config::{HoursConfig, RoutingConfig};

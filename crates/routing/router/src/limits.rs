@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use acd::limits::{Limits, SetLimits};
+use opening_hours::Zone;
 use proto_internal::store::v1::AgentDevelopment;
-use schedule::Zone;
 use types::ids::{SiteId, SkillId};
 use types::routing_config::{Level, RoutingConfig};
 use types::version::WORKFORCE_VERSION;

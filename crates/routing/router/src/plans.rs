@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use codec::records::{AGENT_DEVELOPMENT_KIND, AGENT_DUTY_KIND};
+use opening_hours::{Roster, ShiftStatus};
 use prost::Message;
 use proto_internal::store::v1::{AgentDevelopment, AgentDuty, DutyPeriod};
 use records::Records;
-use schedule::{Roster, ShiftStatus};
 use types::ids::AgentId;
 
 /// Maximum number of adjacent periods that are merged to find the next change of a shift status.

@@ -3,10 +3,10 @@
 use acd::agent::Shift;
 use acd::command::{AgentStatus, Command};
 use codec::records::{AGENT_DEVELOPMENT_KIND, AGENT_DUTY_KIND};
+use opening_hours::ShiftStatus;
 use prost::Message as _;
 use proto_internal::store::v1::{AgentDevelopment, AgentDuty, DutyPeriod};
 use records::{Key, Record, Records, Time, Txn};
-use schedule::ShiftStatus;
 use types::ids::AgentId;
 use types::routing_config::RoutingConfig;
 use types::version::WORKFORCE_VERSION;

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use acd::State;
 use acd::agent::{Agent, Shift};
 use acd::command::SetShift;
-use schedule::{Roster, ShiftStatus};
+use opening_hours::{Roster, ShiftStatus};
 use types::ids::{AgentId, QueueId, RoutingConfigVersion};
 use types::routing_config::{Pool, QueueConfig, RoutingConfig};
 

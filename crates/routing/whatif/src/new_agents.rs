@@ -4,7 +4,7 @@
 //! shift. Recorded agents come from `recording`. The `router` and `acd` crates handle work that is
 //! open when a shift ends.
 
-use schedule::ShiftStatus as Shift;
+use opening_hours::ShiftStatus as Shift;
 use types::ids::{AgentId, SiteId};
 use types::routing_config::RoutingConfig;
 

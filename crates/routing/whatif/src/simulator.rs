@@ -20,12 +20,12 @@ use acd::cross_cell::ReservationReply;
 use acd::event::Event as AcdEvent;
 use acd::reply::{CommandResult, Reply};
 use acd::{Applied, Cell};
+use opening_hours::Hours;
 use platform::Random;
 use router::parse_all_hours;
 use router::step::{
     ActionOutcome, CompletionContext, POLL_INTERVAL_MS, RouterAction, RouterInputs,
 };
-use schedule::Hours;
 use types::ids::{AgentId, CellId, CustomerKey, HoursId, RequestId};
 use types::routing_config::RoutingConfig;
 

@@ -97,7 +97,7 @@ async fn latest_messages(
             break;
         }
     }
-    messages.retain(|message| !unicode_text::is_blank(&message.text));
+    messages.retain(|message| !text::is_blank(&message.text));
     if messages.is_empty() {
         let message = "the conversation has no text to work from yet";
         return Err(refusal(ErrorReason::NotAllowed, message));

@@ -77,7 +77,7 @@ impl Operation for ChatRequest {
         };
         let is_printable = |it: &char| !it.is_control() || matches!(it, '\n' | '\t');
         let text: String = content.trim().chars().filter(is_printable).collect();
-        if unicode_text::is_blank(&text) || text.len() > REPLY_BYTES_MAX {
+        if text::is_blank(&text) || text.len() > REPLY_BYTES_MAX {
             return None;
         }
         let prompt_bytes: usize = self.messages.iter().map(|it| it.text.len()).sum();

@@ -89,7 +89,7 @@ pub(crate) fn is_inline(media_type: &str) -> bool {
 pub(crate) fn safe_name(name: &str, file_type: &FileType) -> String {
     let is_visible = |c: &char| {
         let is_separator = matches!(c, '\u{2028}' | '\u{2029}');
-        !c.is_control() && !is_separator && !unicode_text::is_ignorable(*c)
+        !c.is_control() && !is_separator && !text::is_ignorable(*c)
     };
     let base = name.rsplit(['/', '\\']).next().unwrap_or_default();
     let base: String = base.chars().filter(is_visible).collect();

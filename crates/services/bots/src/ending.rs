@@ -6,13 +6,13 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use opening_hours::OpeningState;
 use proto_api::v1::author::Kind as AuthorKind;
 use proto_api::v1::customer_transcript_item::Content;
 use proto_api::v1::{
     ConversationSummary, CustomerTranscriptItem, GetTranscriptRequest, KeepWaitingRequest, Refusal,
 };
 use proto_internal::raft::v1::bot_action_request::Action;
-use schedule::OpeningState;
 use service_kit::{Address, Event, NewTicket, TicketOrigin, Transaction};
 use tokio::time::timeout;
 use types::ids::QueueId;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use address_guard::Guard;
+use outbound::address_guard::Guard;
 use outbound::http::root_cause;
 use outbound::{ExternalService, signing};
 use parking_lot::Mutex;
@@ -154,7 +154,7 @@ impl Service {
             closed: turn.is_closed,
         };
         let mut response = self.send(&turn.bot, request).await?;
-        response.text = unicode_text::trim(&response.text).to_owned();
+        response.text = text::trim(&response.text).to_owned();
         match problem(&response, session) {
             Some(problem) => Err(format!("the response {problem}")),
             // A customer can provoke a loop, so it does not count against the circuit.

@@ -1,6 +1,6 @@
 //! Recognizes the few intents that every bot handles itself, by keywords in all languages.
 
-use unicode_text::{fold, simplified};
+use text::{fold, simplified};
 
 /// What a message is, other than a question.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -83,7 +83,7 @@ pub(crate) fn check(
     sources: Vec<ArticleMatch>,
     last_answer: &str,
 ) -> Result<Answer, String> {
-    let text = unicode_text::trim(&reply.text);
+    let text = text::trim(&reply.text);
     if reply.is_truncated || text.len() > REPLY_BYTES_MAX {
         return Err("the reply exceeds its token limit".to_owned());
     }

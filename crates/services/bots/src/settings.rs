@@ -8,7 +8,7 @@ use requests::bot_records::BOT_ACCOUNT;
 use requests::errors::field_invalid;
 use requests::validate;
 use service_kit::{ArticleMatch, Entity};
-use unicode_text::is_blank;
+use text::is_blank;
 
 use crate::model::{LABEL_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::stored::{BotAccount, Settings};

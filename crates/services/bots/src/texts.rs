@@ -1,6 +1,6 @@
 //! What bots say, in English, German, Simplified Chinese and Traditional Chinese.
 
-use unicode_text::simplified;
+use text::simplified;
 
 use crate::stored::Reason;
 

@@ -187,7 +187,7 @@ impl Service {
                 continue;
             };
             let author = message.author.unwrap_or_default().kind();
-            let text = shorten(unicode_text::trim(&message.text), INPUT_BYTES_MAX);
+            let text = shorten(text::trim(&message.text), INPUT_BYTES_MAX);
             match author {
                 AuthorKind::Customer if item.sequence > handled => {
                     let earlier = turn.text.take().unwrap_or_else(|| {

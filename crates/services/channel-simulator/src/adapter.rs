@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use adapters::{
+use channel_adapter::{
     Adapter, AdapterFactory, AdapterSpec, Capabilities, Event, InboundMessage, OptionError,
     OptionSpec, Options, OutboundMessage, Polled, ProviderError,
 };

@@ -13,7 +13,7 @@ mod service_test;
 
 use std::sync::Arc;
 
-use adapters::AdapterFactory;
+use channel_adapter::AdapterFactory;
 use requests::methods::Handlers;
 use service_kit::{Registry, ServiceContext};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use adapters::{Adapter, Event, Options, OutboundMessage, ProviderError};
+use channel_adapter::{Adapter, Event, Options, OutboundMessage, ProviderError};
 use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::ErrorReason;
 use proto_internal::raft::v1::ForwardCall;

@@ -77,8 +77,9 @@ async fn unlinked_identity_neither_receives_replies_nor_joins_the_conversation()
 #[tokio::test(start_paused = true)]
 async fn hanging_provider_is_down_within_5_s_and_blocks_no_other_channel() {
     let node = linked().await;
-    let messages = (0..70)
-        .map(|it| adapters::Event::Message(crate::fixture_test::written(&format!("u{it}"), "hi")));
+    let messages = (0..70).map(|it| {
+        channel_adapter::Event::Message(crate::fixture_test::written(&format!("u{it}"), "hi"))
+    });
     assert_eq!(node.post(CHAT, "signed", messages.collect()).await, 200);
     node.write(MAIL, "bob@example.com", "hello").await;
     node.world.provider(CHAT, |it| it.hangs = true);

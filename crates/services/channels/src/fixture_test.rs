@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use adapters::*;
 use bytes::Bytes;
+use channel_adapter::*;
 use parking_lot::Mutex;
 use ports::RecordStore as _;
 use proto_api::rpc::{Rpc, decode_response};

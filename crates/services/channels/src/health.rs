@@ -226,7 +226,7 @@ impl Service {
         let probe = async {
             let connection = connection.as_ref().map_err(|refused| refused.message.clone())?;
             connection.adapter.probe().await.or_else(|error| match error {
-                adapters::ProviderError::RetryAfter(_) => Ok(()),
+                channel_adapter::ProviderError::RetryAfter(_) => Ok(()),
                 error => Err(error.to_string()),
             })
         };

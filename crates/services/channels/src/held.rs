@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use adapters::{FileContent, InboundFile, InboundMessage};
+use channel_adapter::{FileContent, InboundFile, InboundMessage};
 use prost::Message as _;
 use proto_api::v1::{Attachment, ErrorReason, Refusal};
 use records::Record;

@@ -1,6 +1,6 @@
 //! Tests of inbound messages and files that cannot be stored when they arrive.
 
-use adapters::{Event, FileContent, InboundFile, InboundMessage};
+use channel_adapter::{Event, FileContent, InboundFile, InboundMessage};
 use proto_api::v1::ErrorReason;
 use requests::errors::{RefusalExt as _, refusal};
 use service_kit::{DataSubject, Headroom, testing};

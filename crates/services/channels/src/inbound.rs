@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use adapters::{Event, FileContent, InboundFile, InboundMessage, ProviderError, Rejected};
+use channel_adapter::{Event, FileContent, InboundFile, InboundMessage, ProviderError, Rejected};
 use futures::StreamExt as _;
 use prost::Message as _;
 use proto_api::rpc::Rpc;

@@ -52,7 +52,7 @@ mod webhook;
 
 use std::sync::Arc;
 
-use adapters::AdapterFactory;
+use channel_adapter::AdapterFactory;
 use requests::methods::Handlers;
 use service_kit::{Channels, PeerHandler, PersonalData, Registry, ServiceContext};
 

@@ -1,6 +1,6 @@
 //! What other services use: messages outside conversations, reply addresses, export and erasure.
 
-use adapters::ProviderError;
+use channel_adapter::ProviderError;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{RefusalExt as _, refusal};
 use requests::validate;

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use adapters::ProviderError;
+use channel_adapter::ProviderError;
 use proto_api::v1::{
     CloseRequest, ConversationState, CustomerConversationSummary, CustomerTranscriptItem,
     ErrorReason, GetConversationRequest, GetTranscriptRequest, Refusal,

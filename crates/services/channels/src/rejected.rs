@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use adapters::Rejected;
+use channel_adapter::Rejected;
 use futures::future::join_all;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;

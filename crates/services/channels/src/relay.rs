@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use adapters::{OutboundFile, OutboundMessage, ProviderError};
 use bytes::Bytes;
+use channel_adapter::{OutboundFile, OutboundMessage, ProviderError};
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::message_malformed;
@@ -213,7 +213,7 @@ impl Service {
             author_name: outgoing.author_name,
             text: outgoing.text,
             files,
-            template: outgoing.template.map(|it| adapters::Template {
+            template: outgoing.template.map(|it| channel_adapter::Template {
                 name: it.name,
                 language: it.language,
                 parameters: it.parameters,

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use adapters::{DeliveryReport, DeliveryStatus};
+use channel_adapter::{DeliveryReport, DeliveryStatus};
 use futures::future::join_all;
 use proto_api::v1::Refusal;
 use service_kit::{Entity, Stored, Timer, Transaction};

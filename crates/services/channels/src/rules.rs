@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use adapters::Capabilities;
+use channel_adapter::Capabilities;
 use proto_api::v1::author::Kind as AuthorKind;
 use proto_api::v1::customer_transcript_item::Content;
 use proto_api::v1::{ConversationState, CustomerTranscriptItem, conversation_change};

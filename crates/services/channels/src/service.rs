@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use adapters::{Adapter, AdapterFactory, Capabilities, OptionError, Options};
+use channel_adapter::{Adapter, AdapterFactory, Capabilities, OptionError, Options};
 use parking_lot::Mutex;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{RefusalExt as _, internal, no_routing_config, read_timed_out, refusal};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use adapters::{
+use channel_adapter::{
     DeliveryReport, DeliveryStatus, Event, FileContent, InboundFile, InboundMessage, ProviderError,
     Rejected,
 };

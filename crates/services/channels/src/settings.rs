@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use adapters::{AdapterSpec, OptionSpec};
+use channel_adapter::{AdapterSpec, OptionSpec};
 use futures::future::join_all;
 use proto_api::v1::{ErrorReason, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;

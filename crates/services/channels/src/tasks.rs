@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use adapters::ProviderError;
+use channel_adapter::ProviderError;
 use proto_api::v1::Refusal;
 use service_kit::{Entity as _, Stored, Transaction};
 use tokio::time::{Instant, sleep, sleep_until};

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use adapters::WebhookRequest;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use channel_adapter::WebhookRequest;
 use tokio::time::timeout;
 
 use crate::service::Service;

@@ -4,7 +4,7 @@
 //! The score is the weighted mean over the measures that have data, so that an agent without reviews
 //! or a schedule is not penalized.
 
-use spreadsheet::escape_formula;
+use service_kit::spreadsheet::escape_formula;
 
 use crate::v1::{
     AgentScorecard, CoachingSettings, RecognitionPlace, ScorecardGoal, ScorecardResult,

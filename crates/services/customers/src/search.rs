@@ -14,8 +14,8 @@ use requests::errors::field_invalid;
 use requests::methods::Handlers;
 use requests::{limits, normalize, validate};
 use service_kit::{Entity as _, Order, Page, Scan, group_name, principal};
+use text::simplified;
 use tokio::time::timeout;
-use unicode_text::simplified;
 
 use crate::stored::Profile;
 use crate::{Service, v1};

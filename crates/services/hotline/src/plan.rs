@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use ipnet::IpNet;
-use schedule::Hours;
+use opening_hours::Hours;
 use service_kit::ClusterNode;
 use types::ids::QueueId;
 use types::routing_config::RoutingConfig;

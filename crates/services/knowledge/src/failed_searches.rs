@@ -49,7 +49,7 @@ pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
 
 /// Returns a query in lowercase, without the words that contain `@` or a digit.
 fn masked(query: &str) -> String {
-    let folded: String = unicode_text::fold(query.chars().take(2 * QUERY_CHARS_MAX)).collect();
+    let folded: String = text::fold(query.chars().take(2 * QUERY_CHARS_MAX)).collect();
     let line = normalize::metadata(&folded);
     let characters = Vec::from_iter(line.chars());
     let mut masked = String::new();

@@ -155,7 +155,7 @@ impl Service {
         let tag = language::choose(&wanted, &available).unwrap_or(fallback);
         let versions = (available.iter()).map(|it| (it.to_string(), format!("/help/{it}")));
         let page = Page::new(tag, versions.collect());
-        if let Some(query) = parameter(request, "q").filter(|it| !unicode_text::is_blank(it)) {
+        if let Some(query) = parameter(request, "q").filter(|it| !text::is_blank(it)) {
             let search = v1::SearchHelpRequest {
                 query,
                 language: tag.to_owned(),

@@ -128,7 +128,7 @@ pub(crate) fn draft(content: &ArticleContent) -> Result<Text, Refusal> {
     let title = line("content.title", &content.title, 200)?;
     check_body("content.body", &content.body)?;
     for (field, text) in [("content.title", &title), ("content.body", &content.body)] {
-        if unicode_text::is_blank(text) {
+        if text::is_blank(text) {
             return Err(field_invalid(field, "is required"));
         }
     }

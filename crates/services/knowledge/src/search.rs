@@ -162,7 +162,7 @@ impl Service {
         scope: Scope<'_>,
         turn: &Turn,
     ) -> Result<(Vec<Found>, bool), Refusal> {
-        if unicode_text::is_blank(&search.text) {
+        if text::is_blank(&search.text) {
             return Ok((Vec::new(), false));
         }
         let indexed = self.indexed().await?;
@@ -236,7 +236,7 @@ impl Service {
             account => Scope::Account(account),
         };
         let limit = RESULTS.size(request.limit);
-        let entries = match unicode_text::is_blank(&request.query) {
+        let entries = match text::is_blank(&request.query) {
             true => self.most_helpful(&request.language, limit, &turn).await?,
             false => self.search_box(request, scope, &turn).await?,
         };

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
 use requests::validate;
-use unicode_text::is_blank;
+use text::is_blank;
 
 use crate::v1::{QualitySettings, ReviewAnswer, ReviewForm, ReviewQuestion};
 

@@ -1,6 +1,6 @@
 //! Renders reports as CSV and as plain text.
 
-use spreadsheet::escape_formula;
+use service_kit::spreadsheet::escape_formula;
 use telemetry::printable;
 
 use crate::measures::{MEASURES, Measure};

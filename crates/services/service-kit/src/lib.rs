@@ -20,6 +20,9 @@ mod peers;
 mod runner;
 #[cfg(test)]
 mod runner_test;
+pub mod spreadsheet;
+#[cfg(test)]
+mod spreadsheet_test;
 mod store;
 #[cfg(test)]
 mod store_test;

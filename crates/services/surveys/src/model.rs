@@ -7,7 +7,7 @@ use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{RefusalExt as _, field_invalid, refusal};
 use requests::{CONTROL_GROUP, limits, validate};
 use service_kit::{Address, Entity, Event, Transaction};
-use unicode_text::is_blank;
+use text::is_blank;
 
 use crate::DAY_MS;
 use crate::stored::{Delivery, QuietPeriod, Settings, Step, Survey, Task};

@@ -3,7 +3,7 @@
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
 use requests::{normalize, validate};
-use unicode_text::is_blank;
+use text::is_blank;
 
 use crate::model::Policy;
 use crate::v1::{

@@ -8,8 +8,8 @@ use requests::{limits, normalize, validate};
 use service_kit::{
     Address, Entity as _, NewTicket, TicketOrigin, TicketSummary, Tickets, principal,
 };
+use text::is_blank;
 use tokio::time::timeout;
-use unicode_text::is_blank;
 
 use crate::check::{self, COMMENT_BYTES_MAX, SUBJECT_BYTES_MAX, require};
 use crate::edit::{Actor, Comment, Edit};

@@ -12,7 +12,7 @@ use records::Record;
 use service_kit::{
     Address, Entity as _, FeedEvent, Order, Scan, Snapshot, Stored, Timer, Transaction, Worker,
 };
-use unicode_text::is_blank;
+use text::is_blank;
 
 use crate::check::COMMENT_BYTES_MAX;
 use crate::complaints::move_follow_up;

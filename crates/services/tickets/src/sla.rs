@@ -3,7 +3,7 @@
 //! Invariant: the ticket records each warning, breach and escalation in the transaction that
 //! announces it, so none is repeated or lost, whichever node takes the step.
 
-use schedule::{Hours, OpeningState};
+use opening_hours::{Hours, OpeningState};
 use types::ids::HoursId;
 
 use crate::edit::{Actor, Edit};

@@ -32,7 +32,7 @@ mod worker;
 use std::io;
 use std::sync::Arc;
 
-use address_guard::Guard;
+use outbound::address_guard::Guard;
 use requests::methods::Handlers;
 use service_kit::{Registry, ServiceContext};
 

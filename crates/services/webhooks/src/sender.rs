@@ -6,7 +6,7 @@
 use std::io;
 use std::time::Duration;
 
-use address_guard::Guard;
+use outbound::address_guard::Guard;
 use outbound::http::{parse_retry_after, root_cause};
 use outbound::signing;
 use platform::{Env, Random};

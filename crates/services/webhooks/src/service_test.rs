@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
-use address_guard::Guard;
 use config::Config;
+use outbound::address_guard::Guard;
 use parking_lot::Mutex;
 use platform::WallClock as _;
 use platform::memory::ManualClock;

@@ -8,7 +8,7 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use schedule::{Hours, Roster, Zone};
+use opening_hours::{Hours, Roster, Zone};
 
 /// 2026-11-25 10:00 in Berlin, a Wednesday.
 const WEDNESDAY_MS: u64 = 1_795_597_200_000;

@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
-use cli_kit::OutputFormat;
+use cli_core::OutputFormat;
 
 /// Run Antiphon's benchmarks on this machine.
 #[derive(Debug, Parser)]

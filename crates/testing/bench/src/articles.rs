@@ -3,7 +3,7 @@
 //! The catalog runs in this process, with generated articles whose words follow Zipf's law. A query
 //! is a sample question with two words replaced, so its common words occur in most articles.
 
-use cli_kit::latency::{LatencyHistogram, Percentiles};
+use cli_core::latency::{LatencyHistogram, Percentiles};
 use knowledge::v1::ArticleContent;
 use knowledge::{Catalog, Search};
 use platform::Random;

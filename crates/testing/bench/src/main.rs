@@ -41,8 +41,8 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use clap::Parser as _;
-use cli_kit::latency::Percentiles;
-use cli_kit::{OutputFormat, dialogue};
+use cli_core::latency::Percentiles;
+use cli_core::{OutputFormat, dialogue};
 use platform::Executor;
 use serde::Serialize;
 

@@ -4,7 +4,7 @@
 //! depends on the network and is not included.
 
 use anyhow::ensure;
-use cli_kit::latency::{LatencyHistogram, Percentiles};
+use cli_core::latency::{LatencyHistogram, Percentiles};
 use platform::Random;
 use records::{Key, Order, Query, Record, Records, Scan, Time, Txn};
 use serde::Serialize;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use cli_kit::latency::{LatencyHistogram, Percentiles};
+use cli_core::latency::{LatencyHistogram, Percentiles};
 use platform::memory::ManualClock;
 use platform::{Random, WallClock as _};
 use reporting::v1::{

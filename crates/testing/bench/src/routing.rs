@@ -7,7 +7,7 @@
 use std::io::IsTerminal as _;
 
 use anyhow::Context as _;
-use cli_kit::progress::ProgressLine;
+use cli_core::progress::ProgressLine;
 use whatif::arrival_profile::ArrivalProfile;
 use whatif::benchmark::{
     BenchmarkReport, BenchmarkSettings, ErlangChecks, FormulaCheck, RoutingComparison,

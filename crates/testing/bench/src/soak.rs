@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use cli_kit::latency::Percentiles;
+use cli_core::latency::Percentiles;
 use futures::StreamExt as _;
 use platform::Executor;
 use requests::limits::STREAMS_MAX;

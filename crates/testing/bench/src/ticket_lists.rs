@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use cli_kit::latency::{LatencyHistogram, Percentiles};
+use cli_core::latency::{LatencyHistogram, Percentiles};
 use platform::Random;
 use platform::memory::ManualClock;
 use proto_api::rpc::{Rpc, decode_response};

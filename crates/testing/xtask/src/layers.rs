@@ -18,8 +18,10 @@ pub const GROUPS: &[&str] =
     &["base", "protocol", "model", "consensus", "routing", "node", "services", "apps", "testing"];
 /// The one crate that any other may list as a dev-dependency, regardless of group.
 pub const TESTKIT: &str = "testkit";
-/// The one crate in `services` that the other services may depend on.
+/// The crate through which services use each other.
 pub const SERVICE_KIT: &str = "service-kit";
+/// The crates in `services` that the other services may depend on.
+pub const SERVICE_LIBRARIES: &[&str] = &[SERVICE_KIT, "channel-adapter"];
 
 /// Restricts a crate to fewer workspace dependencies than the layer order allows.
 pub struct AllowedImports {
@@ -40,17 +42,17 @@ pub const ALLOWED_IMPORTS: &[AllowedImports] = &[
     },
     AllowedImports {
         name: "types",
-        imports: &["mutants", "suggest", "unicode-text"],
+        imports: &["mutants", "text"],
         reason: "domain logic must not depend on encoding or I/O",
     },
     AllowedImports {
         name: "acd",
-        imports: &["mutants", "records", "suggest", "types"],
+        imports: &["mutants", "records", "text", "types"],
         reason: "a state machine must not depend on encoding, I/O or the other state machine",
     },
     AllowedImports {
         name: "topology",
-        imports: &["mutants", "records", "suggest", "types", "unicode-text"],
+        imports: &["mutants", "records", "text", "types"],
         reason: "a state machine must not depend on encoding, I/O or the other state machine",
     },
     AllowedImports {
@@ -59,13 +61,13 @@ pub const ALLOWED_IMPORTS: &[AllowedImports] = &[
         reason: "any crate that contains a mutant depends on it",
     },
     AllowedImports {
-        name: "schedule",
+        name: "opening-hours",
         imports: &[],
         reason: "several crates use time zones and schedules, so it must stay a leaf crate",
     },
     AllowedImports {
         name: "classifier",
-        imports: &["unicode-text"],
+        imports: &["text"],
         reason: "text classification must not depend on its callers",
     },
     AllowedImports {
@@ -170,7 +172,7 @@ pub const CONFINED_PACKAGES: &[ConfinedPackage] = &[
     },
     ConfinedPackage {
         package: "anyhow",
-        allowed_in: &["cli", "cli-core", "cli-kit", "cli-services", "testing/"],
+        allowed_in: &["cli", "cli-core", "cli-services", "testing/"],
         sections: Sections::Product,
         reason: "callers need typed errors in order to handle them",
     },
@@ -200,14 +202,13 @@ pub const PURE: &[PureCrates] = &[
             "serde_core",
             "serde_derive",
             "smallvec",
-            "suggest",
+            "text",
             "thiserror",
             "thiserror-impl",
             "tinyvec",
             "triomphe",
             "types",
             "unicode-normalization",
-            "unicode-text",
             "xxhash-rust",
         ],
     },
@@ -243,7 +244,7 @@ pub const PURE: &[PureCrates] = &[
             "serde_derive",
             "serde_spanned",
             "smallvec",
-            "suggest",
+            "text",
             "thiserror",
             "thiserror-impl",
             "tinyvec",
@@ -256,7 +257,6 @@ pub const PURE: &[PureCrates] = &[
             "triomphe",
             "types",
             "unicode-normalization",
-            "unicode-text",
             "winnow",
             "xxhash-rust",
         ],

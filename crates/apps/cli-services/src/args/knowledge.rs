@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use cli_core::OutputFormat;
 use cli_core::args::ConnectionArgs;
-use cli_kit::OutputFormat;
 
 /// Arguments of `antiphon knowledge`.
 #[derive(Debug, Args)]

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::CliError;
 use cli_core::labels::state_label;
-use cli_kit::OutputFormat;
 use proto_api::v1::transcript_item::Content;
 use proto_api::v1::{self as api, ConversationState, author};
 use tokio::time::{Instant, sleep};

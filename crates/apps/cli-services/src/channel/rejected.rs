@@ -1,12 +1,12 @@
 //! `antiphon channel rejected`: inspects inbound data that could not become a message.
 
 use channels::v1 as api;
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit, exit_for_missing_cells};
 use cli_core::json;
 use cli_core::table::{format_number, new_table, or_dash, render_table, truncate};
-use cli_kit::OutputFormat;
 
 use crate::args::ChannelRejectedArgs;
 

@@ -1,10 +1,10 @@
 //! `antiphon customer crm`: reads a customer's records from the CRM, and manages its endpoints.
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table};
-use cli_kit::OutputFormat;
 use customers::v1 as api;
 
 use super::{connect, find, submit};

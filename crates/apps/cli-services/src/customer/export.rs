@@ -8,11 +8,11 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use attachments::v1::GetDownloadRequest;
+use cli_core::OutputFormat;
 use cli_core::args::ConnectionArgs;
 use cli_core::connection::Target;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
-use cli_kit::OutputFormat;
 use client::{Client, api};
 use customers::v1::ExportCustomerRequest;
 use proto_api::v1::ErrorReason;

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
-use cli_kit::OutputFormat;
 use customers::v1 as api;
 use customers::{ImportBatch, split_import};
 

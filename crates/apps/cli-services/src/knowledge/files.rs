@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use cli_core::OutputFormat;
 use cli_core::args::ConnectionArgs;
 use cli_core::connection::CliConnection;
 use cli_core::error::CliError;
 use cli_core::json;
 use cli_core::table::pluralize;
-use cli_kit::OutputFormat;
 use client::Client;
 use client::api::ErrorReason;
 use knowledge::v1::{self as api, ArticleAction as Action, ArticleState};

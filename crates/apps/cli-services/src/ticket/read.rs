@@ -1,10 +1,10 @@
 //! The commands of `antiphon ticket` that only read.
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit, exit_for_missing_cells};
 use cli_core::table::{new_table, or_dash, render_table, truncate};
-use cli_kit::OutputFormat;
 use tickets::v1 as api;
 
 use super::print;

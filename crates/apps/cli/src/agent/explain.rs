@@ -3,11 +3,11 @@
 //! The cluster determines the causes. This module prints every one of them as a sentence, followed
 //! by suggested commands.
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{self, CliError, Exit};
 use cli_core::json;
 use cli_core::table::{format_ago, format_duration, new_table, pluralize, render_table};
-use cli_kit::OutputFormat;
 use client::api::{self, IdleCause, IneligibleReason, idle_cause};
 
 use crate::conversation::explain::{

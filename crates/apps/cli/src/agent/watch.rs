@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{self, CliError, Exit};
 use cli_core::json;
 use cli_core::table::{format_clock, format_number, new_table, render_table};
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use proto_api::v1::{self as api, AgentAvailability};
 
 use crate::queue::format_occupancy;

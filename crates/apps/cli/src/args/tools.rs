@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use clap_complete::Shell;
+use cli_core::OutputFormat;
 use cli_core::args::{ConnectionArgs, parse_duration};
-use cli_kit::OutputFormat;
 
 use super::NodeConfigArgs;
 

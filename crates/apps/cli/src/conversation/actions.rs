@@ -4,12 +4,12 @@
 //! Each action prompts for confirmation, sends the request to the cluster, and prints the result.
 //! Read-only commands are in the parent module and in `explain`.
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::prefix::{self, ResolveMode};
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use client::api;
 use client::api::supervisor_service_transfer_conversation_request::Target;
 

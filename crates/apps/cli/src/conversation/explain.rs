@@ -3,6 +3,7 @@
 //! The cluster determines the causes. This module prints every one of them as a sentence, followed
 //! by the conversation's history and suggested commands.
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
@@ -10,7 +11,6 @@ use cli_core::labels::{state_label, state_with_flags};
 use cli_core::table::{
     format_ago, format_clock, format_duration, new_table, or_dash, pluralize, render_table,
 };
-use cli_kit::OutputFormat;
 use client::api::{self, ConversationState, IneligibleReason, WaitCause, wait_cause};
 
 use super::{format_attributes, format_author};

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use cli_kit::latency::LatencyHistogram;
+use cli_core::latency::LatencyHistogram;
 use client::api::conversation_change::Kind as ChangeKind;
 use client::api::transcript_item::Content;
 use client::api::{self, TranscriptItem};

@@ -9,8 +9,8 @@ use std::path::PathBuf;
 
 use cli_core::date;
 use cli_core::error::{self, CliError};
+use cli_core::latency::Percentiles;
 use cli_core::table::{format_clock, new_table, or_dash, render_table};
-use cli_kit::latency::Percentiles;
 use client::Client;
 use client::api::{self, ConversationState, DrillView, GetStatusResponse};
 use serde::{Deserialize, Serialize};

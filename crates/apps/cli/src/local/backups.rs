@@ -6,11 +6,11 @@ use std::io::{ErrorKind, IsTerminal as _};
 use std::path::Path;
 
 use ::backup::{BackupError, RecoveryKey, Sources, StoredBackup};
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use cli_services::backup as online;
 use platform::Env;
 use platform::real::Threads;

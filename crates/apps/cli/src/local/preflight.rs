@@ -7,10 +7,10 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use cli_core::OutputFormat;
 use cli_core::error::{CliError, Exit};
 use cli_core::table::{new_table, render_table};
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use config::Config;
 use platform::Env;
 use platform::real::Threads;

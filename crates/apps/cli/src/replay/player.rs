@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cli_kit::dialogue::{Dialogue, Speaker, Turn};
+use cli_core::dialogue::{Dialogue, Speaker, Turn};
 use client::api::{self, ErrorReason};
 use client::{CallError, Conversation, ConversationEvent};
 use platform::mailbox;

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use cli_kit::latency::{LatencyHistogram, Percentiles};
+use cli_core::latency::{LatencyHistogram, Percentiles};
 use serde::Serialize;
 use serde_json::{Value, json};
 

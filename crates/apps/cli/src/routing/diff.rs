@@ -5,12 +5,12 @@
 
 use std::path::Path;
 
+use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::json;
 use cli_core::output::sanitize;
 use cli_core::terminal::Terminal;
-use cli_kit::OutputFormat;
 use client::api::{self, DifferenceKind};
 
 use super::{read, validation_failure};

@@ -20,7 +20,7 @@ use crate::limits::SetLimits;
 use crate::refusal::Refusal;
 use crate::reply::{CommandResult, LoggedIn};
 use crate::state::State;
-use suggest::nearest;
+use text::suggest::nearest;
 use types::ids::{AgentId, CellTime, RequestId, Session, SkillId};
 use types::routing_config::Pool;
 

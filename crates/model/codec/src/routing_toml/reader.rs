@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
-use suggest::nearest;
+use text::suggest::nearest;
 use toml_edit::{Item, TableLike, Value};
 use topology::{PathSegment, RoutingKeyPath};
 use types::ids::IdError;

@@ -17,7 +17,7 @@ use super::eligibility::compile_condition;
 use super::keywords::{ATTRIBUTE_TYPE, PRIORITY};
 use super::queues;
 use super::reader::{TomlReader, TomlSection};
-use unicode_text::normalize_tag;
+use text::normalize_tag;
 
 /// The default capacity of an agent, in capacity units.
 pub(super) const DEFAULT_CAPACITY: u32 = 100;

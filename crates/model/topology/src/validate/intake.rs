@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 
 use super::reachability::{ReachableQueues, shadows};
 use super::{BOOST_MS_MAX, ErrorCollector, LABEL_BYTES_MAX, RoutingKeyPath, ValidationProblem};
+use text::normalize_tag;
 use types::expression::{AttributeRef, Expression};
 use types::ids::{AttributeId, ChannelId, IntentId, LanguageId, NAME_BYTES_MAX, QueueId, SiteId};
 use types::routing_config::{
     AttributeConfig, AttributeType, BUILT_IN_ATTRIBUTES, ChannelAccountConfig, ContactAttribute,
     FLAGS, IntakeRule, RoutingConfig, parse_range,
 };
-use unicode_text::normalize_tag;
 
 /// Maximum number of values that an attribute can list. Declare the attribute as free text if it
 /// needs more.

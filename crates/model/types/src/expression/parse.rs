@@ -10,7 +10,7 @@ use super::{
     Attribute, AttributeRef, DEPTH_MAX, ExprNode, ExpressionError, Relation, SOURCE_BYTES_MAX,
     ValueType,
 };
-use suggest::nearest;
+use text::suggest::nearest;
 
 type Parsed<T> = Result<T, ExpressionError>;
 

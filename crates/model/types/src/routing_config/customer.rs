@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use serde::Serialize;
-use unicode_text::normalize_tag;
+use text::normalize_tag;
 
 use super::{ContactAttribute, RoutingConfig};
 use crate::expression::Expression;

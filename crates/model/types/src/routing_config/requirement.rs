@@ -273,7 +273,7 @@ impl Attribute for AgentAttribute {
 
     fn normalize(&self, literal: &str) -> Box<str> {
         match self {
-            Self::Tags => unicode_text::normalize_tag(literal).into(),
+            Self::Tags => text::normalize_tag(literal).into(),
             _ => literal.into(),
         }
     }

@@ -4,8 +4,8 @@ use acd::command::PostNotice;
 use proto_api::v1::{
     CloseRequest, ErrorReason, OpenRequest, PostNoticeRequest, RateRequest, Refusal, SendRequest,
 };
+use text::normalize_tag;
 use types::routing_config::BUILT_IN_ATTRIBUTES;
-use unicode_text::normalize_tag;
 
 use super::{
     customer_id, max_bytes, max_entries, message, name, name_or_empty, request_id, text,

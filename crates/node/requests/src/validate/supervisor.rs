@@ -27,7 +27,7 @@ fn common_fields(id: &str, supervisor: &str, reason: &str) -> Result<(), Refusal
 /// Validates the reason that is recorded with an action for auditing. It must not be blank.
 pub fn audit_reason(reason: &str) -> Result<(), Refusal> {
     max_bytes("reason", reason, limits::CLOSE_REASON_BYTES_MAX)?;
-    if unicode_text::is_blank(reason) {
+    if text::is_blank(reason) {
         return Err(field_invalid("reason", IdError::Empty));
     }
     Ok(())

@@ -13,7 +13,7 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, internal};
 use requests::methods::Handlers;
 use service_kit::principal;
-use spreadsheet::escape_formula;
+use service_kit::spreadsheet::escape_formula;
 
 use super::adherence::Presence;
 use super::periods::Periods;

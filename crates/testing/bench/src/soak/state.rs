@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use cli_kit::latency::LatencyHistogram;
+use cli_core::latency::LatencyHistogram;
 use client::CallError;
 use client::api::{self, agent_session_request, stream_conversation_request};
 use serde::Serialize;

@@ -202,7 +202,7 @@ fn embedded(apache: &str) -> Result<[Component; 2]> {
         license_texts: vec![apache.to_owned()],
         ..Component::default()
     };
-    // The source of `crates/base/unicode-text/src/simplified.txt`.
+    // The source of `crates/base/text/src/simplified.txt`.
     let character_table = Component {
         name: "OpenCC character table".to_owned(),
         purl: "pkg:github/byvoid/opencc".to_owned(),

@@ -5,8 +5,8 @@
 
 use super::graph::{DependencyKind, Graph, Package};
 use super::{
-    ALLOWED_IMPORTS, CONFINED_PACKAGES, FORBIDDEN_DEPS, GROUPS, PURE, SERVICE_KIT, Sections,
-    TESTKIT,
+    ALLOWED_IMPORTS, CONFINED_PACKAGES, FORBIDDEN_DEPS, GROUPS, PURE, SERVICE_KIT,
+    SERVICE_LIBRARIES, Sections, TESTKIT,
 };
 use crate::finding::Finding;
 
@@ -52,7 +52,8 @@ fn check_order(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
             );
             add(findings, package, "layer-order", text);
         }
-        if package.is_in(&["services/"]) && to.is_in(&["services/"]) && to.name != SERVICE_KIT {
+        if package.is_in(&["services/"]) && to.is_in(&["services/"]) && !to.is_in(SERVICE_LIBRARIES)
+        {
             let text = format!(
                 "`{name}` depends on the service `{}`: use events or a trait in `{SERVICE_KIT}`",
                 to.name

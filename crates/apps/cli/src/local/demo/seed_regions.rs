@@ -1,11 +1,11 @@
 //! The demo's customer regions. Their holding messages and callback suggestions are turned off.
 
 use client::Client;
-use futures::future::try_join_all;
-use regions::v1::{
+use customer_regions::v1::{
     EstimatePatienceRequest, HoldingMessage, ListRegionsRequest, RegionHoliday, RegionProfile,
     SetRegionProfileRequest,
 };
+use futures::future::try_join_all;
 
 type Pairs = &'static [(&'static str, &'static str)];
 

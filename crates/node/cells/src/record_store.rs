@@ -1,0 +1,130 @@
+//! Gives services access to the record store of every Raft group.
+//!
+//! Queries and transactions travel to the group's leader like any other call. The handlers are in
+//! `cell-handlers` and `control-plane`, and the store itself is in `records`.
+
+use std::sync::Arc;
+
+use crate::CellHost;
+use actors::ReplicaView;
+use control_state::{CONTROL_GROUP, ControlStateWatch};
+use parking_lot::Mutex;
+use ports::{Group, LeaderClient, RecordReplica, RecordStore};
+use proto_api::rpc::{Rpc, decode_response};
+use proto_api::v1::Refusal;
+use proto_internal::raft::v1::ForwardCall;
+use proto_internal::store::v1::CommitTxnRequest;
+use records::{Query, QueryResult, Records, Txn, TxnResult};
+use requests::errors::{internal, outcome_unknown};
+use tokio::sync::watch;
+use topology::reply::ControlReply;
+use types::ids::CellId;
+
+/// The record stores of the cluster, as one node reaches them.
+pub struct ClusterRecords {
+    leaders: Arc<dyn LeaderClient>,
+    control: Arc<ControlReplica>,
+    cells: CellHost,
+}
+
+impl ClusterRecords {
+    /// Creates the stores from the node's forwarder and its replicas.
+    pub fn new(
+        leaders: Arc<dyn LeaderClient>,
+        (group, state): (Arc<dyn Group<ControlReply>>, ControlStateWatch),
+        cells: CellHost,
+    ) -> Self {
+        let control = Arc::new(ControlReplica { group, state, inherited: Mutex::default() });
+        Self { leaders, control, cells }
+    }
+
+    async fn call<R: Rpc>(&self, group: u32, request: R) -> Result<R::Response, Refusal> {
+        let call = ForwardCall { group, ..ForwardCall::new(&request) };
+        decode_response(self.leaders.call(call).await)
+    }
+}
+
+#[async_trait::async_trait]
+impl RecordStore for ClusterRecords {
+    fn groups(&self) -> Vec<u32> {
+        let state = self.control.state.latest();
+        let running = state.cells.iter().filter(|(_, cell)| cell.running);
+        let cells = running.map(|(id, _)| id.0);
+        std::iter::once(CONTROL_GROUP).chain(cells).collect()
+    }
+
+    async fn query(
+        &self,
+        group: u32,
+        query: Query,
+        newer_than: Option<u64>,
+    ) -> Result<QueryResult, Refusal> {
+        let request = codec::records::query_to_wire(query, newer_than);
+        let response = self.call(group, request).await?;
+        codec::records::query_result(response).map_err(|error| internal(error.to_string()))
+    }
+
+    async fn commit(&self, group: u32, txn: Txn) -> Result<TxnResult, Refusal> {
+        if let Err(invalid) = txn.validate() {
+            return Ok(Err(invalid));
+        }
+        let txn = Some(codec::records::txn_to_wire(&txn));
+        let response = self.call(group, CommitTxnRequest { txn }).await?;
+        codec::records::txn_result(response).map_err(|_| outcome_unknown())
+    }
+
+    fn replica(&self, group: u32) -> Option<Arc<dyn RecordReplica>> {
+        if group == CONTROL_GROUP {
+            return Some(self.control.clone());
+        }
+        let cell = self.cells.voting_replica(CellId(group))?;
+        Some(Arc::new(CellReplica(cell.view.clone())))
+    }
+}
+
+struct CellReplica(ReplicaView);
+
+impl RecordReplica for CellReplica {
+    fn records(&self) -> Records {
+        self.0.records()
+    }
+
+    fn revisions(&self) -> watch::Receiver<u64> {
+        self.0.record_revisions()
+    }
+
+    fn is_leader(&self) -> bool {
+        self.0.is_serving()
+    }
+}
+
+struct ControlReplica {
+    group: Arc<dyn Group<ControlReply>>,
+    state: ControlStateWatch,
+    /// The last term in which this node was seen to lead, and the end of its log at that moment. No
+    /// entry of an earlier term lies beyond it.
+    inherited: Mutex<(u64, u64)>,
+}
+
+impl RecordReplica for ControlReplica {
+    fn records(&self) -> Records {
+        self.state.records()
+    }
+
+    fn revisions(&self) -> watch::Receiver<u64> {
+        self.state.record_revisions()
+    }
+
+    fn is_leader(&self) -> bool {
+        let leadership = *self.group.leadership().borrow();
+        if !leadership.is_self {
+            return false;
+        }
+        let status = self.group.status();
+        let mut inherited = self.inherited.lock();
+        if inherited.0 != leadership.term {
+            *inherited = (leadership.term, status.last_log);
+        }
+        status.applied >= inherited.1
+    }
+}

@@ -1,0 +1,313 @@
+//! Tests of the adapter against fake servers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use channel_adapter::{
+    Adapter, Event, FileContent, OptionError, Options, OutboundFile, OutboundMessage, ProviderError,
+};
+use platform::{Env, Network as _};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::fakes_test::Servers;
+
+async fn build(env: &Env, extra: &[(&str, &str)]) -> Result<Arc<dyn Adapter>, OptionError> {
+    let base = [
+        ("address", "help@acme.test"),
+        ("password", "hunter2"),
+        ("imap_host", "127.0.0.1"),
+        ("imap_security", "none"),
+        ("smtp_host", "127.0.0.1"),
+        ("smtp_security", "none"),
+    ];
+    let factory = crate::factories().remove(0);
+    let options = Options::new(factory.spec().options, base.iter().chain(extra).copied())?;
+    factory.build("mail", &options, env).await
+}
+
+async fn start(extra: &[(&str, &str)]) -> (Servers, Arc<dyn Adapter>) {
+    let env = platform::memory::env(1);
+    (Servers::start(&env).await, build(&env, extra).await.unwrap())
+}
+
+/// Polls once, advances the cursor, and returns the texts and the reasons for rejections.
+async fn poll(adapter: &Arc<dyn Adapter>, cursor: &mut String) -> Vec<String> {
+    let polled = adapter.poll(cursor).await.unwrap();
+    *cursor = polled.cursor;
+    let describe = |event| match event {
+        Event::Message(message) => message.text,
+        Event::Rejected(rejected) => format!("{}: {}", rejected.sender, rejected.reason),
+        Event::Report(report) => report.provider_id,
+    };
+    polled.events.into_iter().map(describe).collect()
+}
+
+fn reply() -> OutboundMessage {
+    OutboundMessage {
+        idempotency_key: "0123456789abcdef".repeat(2),
+        recipient: "ann@example.org".into(),
+        text: "Hello".into(),
+        reply_token: "c1-7-signed".into(),
+        ..OutboundMessage::default()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_poll_reads_only_unseen_mail_and_later_polls_read_all() {
+    let (servers, adapter) = start(&[]).await;
+    servers.deliver("unseen", false);
+    servers.deliver("old", true);
+    let mut cursor = String::new();
+    assert_eq!(poll(&adapter, &mut cursor).await, ["unseen"]);
+    servers.deliver("opened by a person", true);
+    assert_eq!(poll(&adapter, &mut cursor).await, ["opened by a person"]);
+    assert_eq!(servers.state().connections, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn mail_is_repeated_and_stays_unseen_until_its_cursor_is_passed() {
+    let (servers, adapter) = start(&[]).await;
+    (0..25).for_each(|number| servers.deliver(&number.to_string(), false));
+    let first = adapter.poll("").await.unwrap();
+    assert_eq!(adapter.poll("").await.unwrap(), first);
+    assert!(servers.state().mails.iter().all(|(_, seen)| !seen));
+    assert_eq!(adapter.poll(&first.cursor).await.unwrap().events.len(), 5);
+    assert_eq!(servers.state().mails.iter().filter(|(_, seen)| *seen).count(), 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_poll_wakes_with_and_without_idle() {
+    for (lacks_idle, expected_s) in [(false, 1), (true, 5)] {
+        let (servers, adapter) = start(&[]).await;
+        servers.state().lacks_idle = lacks_idle;
+        let mut cursor = String::new();
+        assert!(poll(&adapter, &mut cursor).await.is_empty());
+        assert!(poll(&adapter, &mut cursor).await.is_empty());
+        let started = Instant::now();
+        let deliver = async {
+            sleep(Duration::from_secs(1)).await;
+            servers.deliver("new", false);
+        };
+        assert_eq!(tokio::join!(poll(&adapter, &mut cursor), deliver).0, ["new"]);
+        assert_eq!(started.elapsed().as_secs(), expected_s);
+        assert_eq!(servers.state().connections, 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn canceled_poll_loses_nothing() {
+    let (servers, adapter) = start(&[]).await;
+    let mut cursor = String::new();
+    poll(&adapter, &mut cursor).await;
+    assert!(timeout(Duration::from_secs(1), adapter.poll(&cursor)).await.is_err());
+    servers.deliver("new", false);
+    assert_eq!(poll(&adapter, &mut cursor).await, ["new"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn renumbered_mailbox_is_read_again_with_the_same_ids() {
+    let (servers, adapter) = start(&[]).await;
+    let mut cursor = String::new();
+    poll(&adapter, &mut cursor).await;
+    servers.deliver("first", false);
+    let before = adapter.poll(&cursor).await.unwrap();
+    servers.deliver("opened by a person", true);
+    servers.state().mails.reverse();
+    servers.state().validity = 2;
+    let after = adapter.poll(&before.cursor).await.unwrap();
+    assert_eq!(after.events.len(), 2);
+    assert_eq!(after.events[1], before.events[0]);
+    assert!(servers.has_received("OR UNSEEN SINCE 31-Dec-2025"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn file_can_be_downloaded_again_while_its_mail_is_in_the_mailbox() {
+    let (servers, adapter) = start(&[]).await;
+    let mail = "From: ann@example.org\r\nContent-Type: application/pdf\r\n\r\n%PDF";
+    servers.state().mails.push((mail.into(), false));
+    let polled = adapter.poll("").await.unwrap();
+    let Event::Message(message) = &polled.events[0] else {
+        panic!("the mail was rejected");
+    };
+    let reference = format!("{}/0", message.files_reference);
+    assert_eq!(adapter.download(&reference, 100).await.unwrap(), "%PDF");
+    servers.state().mails[0].0 = mail.replace("ann@", "bob@");
+    let replaced = adapter.download(&reference, 100).await;
+    assert!(matches!(replaced, Err(ProviderError::Refused(_))));
+    servers.state().mails[0].0 = mail.into();
+    servers.state().validity += 1;
+    let gone = adapter.download(&reference, 100).await;
+    assert!(matches!(gone, Err(ProviderError::Refused(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn oversized_mail_is_rejected_without_fetching_it() {
+    let (servers, adapter) = start(&[("size_max_mib", "1")]).await;
+    servers.deliver(&"x".repeat(1 << 20), false);
+    let events = poll(&adapter, &mut String::new()).await;
+    assert_eq!(events, ["ann@example.org: the mail is larger than 1 MiB"]);
+    assert!(servers.has_received("<0.196608>"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn mail_cannot_disturb_the_protocol() {
+    let (servers, adapter) = start(&[]).await;
+    servers.deliver("a\0b {9}\r\nA1 NO\r\n* BYE", false);
+    let events = poll(&adapter, &mut String::new()).await;
+    assert_eq!(events, ["a b {9}\nA1 NO\n* BYE"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_commands_skip_no_mail_until_one_mail_stays_unreadable() {
+    let (servers, adapter) = start(&[]).await;
+    servers.deliver("broken", false);
+    servers.deliver("fine", false);
+    servers.state().refusal = Some(("SEARCH", "NO failed"));
+    let failed = adapter.poll("").await;
+    assert!(matches!(failed, Err(ProviderError::Unavailable(_))));
+    servers.state().refusal = Some(("FETCH 1", "NO failed"));
+    let blocked = adapter.poll("").await;
+    assert!(matches!(blocked, Err(ProviderError::Refused(_))));
+    sleep(Duration::from_secs(600)).await;
+    let events = poll(&adapter, &mut String::new()).await;
+    assert!(events[0].contains("UID 1; it is still in the mailbox"));
+    assert_eq!(events[1], "fine");
+}
+
+#[tokio::test(start_paused = true)]
+async fn reply_is_threaded_and_no_value_can_add_a_header() {
+    let (servers, adapter) = start(&[("sender_name", "Acme, Inc.")]).await;
+    let injection = "\r\nBcc: eve@example.org";
+    let thread = serde_json::json!({
+        "subject": format!("AW: 订单{injection}"),
+        "references": ["a@example.org", format!("x{injection}"), "b@example.org"],
+    });
+    let message = OutboundMessage {
+        author_name: format!("Jörg \"J\" <李>{injection}"),
+        text: "one\r.\rtwo".into(),
+        thread: thread.to_string(),
+        is_automatic: true,
+        files: vec![OutboundFile {
+            name: format!("发票.txt{injection}"),
+            content_type: format!("text/plain{injection}"),
+            bytes: "a\nb".into(),
+            url: String::new(),
+        }],
+        ..reply()
+    };
+    let id = adapter.send(&message).await.unwrap();
+    assert_eq!(id, format!("antiphon.{}.c1-7-signed@acme.test", message.idempotency_key));
+    let lines = servers.state().received.clone();
+    assert!(!lines.iter().any(|line| line.starts_with("Bcc")));
+    for line in [
+        "In-Reply-To: <b@example.org>",
+        "References: <a@example.org> <b@example.org>",
+        "Auto-Submitted: auto-replied",
+        "..",
+    ] {
+        assert!(lines.iter().any(|sent| sent == line), "{line}");
+    }
+    let sent = lines.join("\r\n");
+    let sent = sent.split_once("DATA\r\n").unwrap().1;
+    let Some(Event::Message(sent)) = crate::read_mail(sent.as_bytes(), "ann@example.org") else {
+        panic!("the mail cannot be read");
+    };
+    assert!(sent.text.starts_with("Re: 订单 Bcc"));
+    assert_eq!(sent.files[0].content, FileContent::Inline("a\nb".into()));
+
+    let recipient = format!("ann@example.org>{injection}");
+    let refused = adapter.send(&OutboundMessage { recipient, ..reply() }).await;
+    assert!(matches!(refused, Err(ProviderError::Refused(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn smtp_errors_concern_the_mail_or_the_channel() {
+    let (servers, adapter) = start(&[]).await;
+    for (command, status, expected) in [
+        ("RCPT", "450 greylisted", "RetryAfter"),
+        ("RCPT", "550 no such user", "Refused"),
+        ("DATA", "554 spam", "Refused"),
+        ("RCPT", "421 shutting down", "Unavailable"),
+        ("RCPT", "530 sign in first", "Unavailable"),
+        ("RCPT", "garbage", "Unavailable"),
+        ("MAIL", "550 sender blocked", "Unavailable"),
+        ("AUTH", "535 hunter2 is wrong", "Unavailable"),
+    ] {
+        servers.state().refusal = Some((command, status));
+        let error = format!("{:?}", adapter.send(&reply()).await.unwrap_err());
+        assert!(error.starts_with(expected) && !error.contains("hunter2"), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn probe_checks_both_servers() {
+    let (servers, adapter) = start(&[]).await;
+    adapter.probe().await.unwrap();
+    for (refusal, protocol) in [(("LOGIN", "NO expired"), "IMAP"), (("AUTH", "535 no"), "SMTP")] {
+        servers.state().refusal = Some(refusal);
+        let error = adapter.probe().await.unwrap_err().to_string();
+        assert_eq!(error, format!("the {protocol} server refused the credentials"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn credentials_are_not_sent_if_starttls_is_refused() {
+    let options = [("imap_security", "starttls"), ("smtp_security", "starttls")];
+    let (servers, adapter) = start(&options).await;
+    servers.state().refusal = Some(("STARTTLS", "502 unknown"));
+    assert!(adapter.poll("").await.is_err());
+    assert!(adapter.send(&reply()).await.is_err());
+    assert!(!servers.has_received("LOGIN") && !servers.has_received("AUTH"));
+}
+
+#[tokio::test]
+async fn access_token_is_cached_until_a_server_refuses_it() {
+    let mut endpoint = platform::real::Tcp.listen(([127, 0, 0, 1], 0).into()).await.unwrap();
+    let url = format!("http://{}/token", endpoint.local_addr().unwrap());
+    let options =
+        [("oauth_token_url", &*url), ("oauth_client_id", "id"), ("oauth_refresh_token", "r0")];
+    let (servers, adapter) = start(&options).await;
+    let issue = async {
+        for number in 1..=2 {
+            let (mut connection, _) = endpoint.accept().await.unwrap();
+            let mut request = Vec::new();
+            while !request.ends_with(format!("&refresh_token=r{}", number - 1).as_bytes()) {
+                assert_ne!(connection.read_buf(&mut request).await.unwrap(), 0);
+            }
+            let grant = format!(r#"{{"access_token":"t{number}","refresh_token":"r{number}"}}"#);
+            let response = format!("HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{grant}");
+            connection.write_all(response.as_bytes()).await.unwrap();
+            connection.shutdown().await.unwrap();
+        }
+    };
+    let sign_in = async {
+        adapter.probe().await.unwrap();
+        adapter.poll("").await.unwrap();
+        assert!(!servers.has_received_encoded("user=help@acme.test\x01auth=Bearer t2\x01\x01"));
+        servers.state().refusal = Some(("AUTH", "535 expired"));
+        adapter.send(&reply()).await.unwrap_err();
+        servers.state().refusal = None;
+        adapter.send(&reply()).await.unwrap();
+        assert!(servers.has_received_encoded("user=help@acme.test\x01auth=Bearer t2\x01\x01"));
+    };
+    tokio::join!(issue, sign_in);
+}
+
+#[tokio::test]
+async fn bad_options_are_named() {
+    let env = platform::memory::env(1);
+    for (name, value, blamed) in [
+        ("address", "help", "address"),
+        ("password", "", "password"),
+        ("username", "a\r\nA2 DELETE INBOX", "username"),
+        ("imap_host", "mail.example.org", "imap_security"),
+        ("smtp_port", "0", "smtp_port"),
+        ("ca_file", "/missing.pem", "ca_file"),
+        ("oauth_token_url", "http://example.org/", "oauth_token_url"),
+    ] {
+        assert_eq!(build(&env, &[(name, value)]).await.err().unwrap().name, blamed);
+    }
+    let explicit = [("imap_host", "mail.example.org"), ("allow_plaintext", "true")];
+    assert!(build(&env, &explicit).await.is_ok());
+}

@@ -1,0 +1,196 @@
+//! The adapter's options, and the validated account that they describe.
+
+use std::net::IpAddr;
+use std::num::NonZeroU16;
+use std::sync::Arc;
+
+use channel_adapter::{AdapterSpec, OptionError, OptionSpec, Options};
+use lettre::Address;
+use platform::Env;
+use rustls::pki_types::ServerName;
+use tokio_rustls::TlsConnector;
+
+use crate::credentials::{Credentials, OAuth, Secret};
+
+pub(crate) static SPEC: AdapterSpec = AdapterSpec {
+    name: "email",
+    display_name: "Email",
+    description: "Reads a mailbox with IMAP and sends replies with SMTP.",
+    experimental: false,
+    options: &[
+        OptionSpec::required("address", "The address that customers write to."),
+        OptionSpec::optional("sender_name", "", "The name that replies come from."),
+        OptionSpec::optional(
+            "subject",
+            "Your request",
+            "The subject of a mail that is not a reply.",
+        ),
+        OptionSpec::optional("username", "", "The user name. Defaults to the address."),
+        OptionSpec::optional("password", "", "The password. Required without OAuth2.").secret(),
+        OptionSpec::required("imap_host", "The IMAP server's host name."),
+        OptionSpec::optional("imap_port", "", "Defaults to 993 with `tls`, otherwise to 143."),
+        OptionSpec::optional("imap_security", "tls", "`tls`, `starttls` or `none`."),
+        OptionSpec::optional("imap_mailbox", "INBOX", "The folder to read."),
+        OptionSpec::required("smtp_host", "The SMTP server's host name."),
+        OptionSpec::optional("smtp_port", "", "Defaults to 465 with `tls`, otherwise to 587."),
+        OptionSpec::optional("smtp_security", "starttls", "`tls`, `starttls` or `none`."),
+        OptionSpec::optional("smtp_auth", "true", "`false` for a relay that needs no sign-in."),
+        OptionSpec::optional("smtp_username", "", "The SMTP user name, if it differs."),
+        OptionSpec::optional("smtp_password", "", "The SMTP password, if it differs.").secret(),
+        OptionSpec::optional("oauth_token_url", "", "The OAuth2 token endpoint. Enables OAuth2."),
+        OptionSpec::optional("oauth_client_id", "", "The OAuth2 client's ID."),
+        OptionSpec::optional("oauth_client_secret", "", "The OAuth2 client's secret.").secret(),
+        OptionSpec::optional(
+            "oauth_refresh_token",
+            "",
+            "The refresh token. Without one, the client credentials grant is used.",
+        )
+        .secret(),
+        OptionSpec::optional("oauth_scope", "", "The OAuth2 scopes, separated by spaces."),
+        OptionSpec::optional(
+            "ca_file",
+            "",
+            "A PEM file on every node that replaces the system's CA certificates.",
+        ),
+        OptionSpec::optional(
+            "allow_plaintext",
+            "false",
+            "`true` allows the security `none` for a server on another machine.",
+        ),
+        OptionSpec::optional(
+            "size_max_mib",
+            "25",
+            "The size of the largest mail that is read, from 1 to 40 MiB.",
+        ),
+    ],
+};
+
+/// How a connection is encrypted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Security {
+    Tls,
+    StartTls,
+    None,
+}
+
+/// An IMAP or SMTP server.
+pub(crate) struct Server {
+    /// `IMAP` or `SMTP`, for error messages.
+    pub protocol: &'static str,
+    /// The `host:port` to dial.
+    pub address: String,
+    /// The name that the certificate must have.
+    pub name: ServerName<'static>,
+    pub security: Security,
+}
+
+/// One mail account, and the means to reach its servers.
+pub(crate) struct Account {
+    pub env: Env,
+    pub address: Address,
+    pub sender_name: String,
+    pub subject: String,
+    pub imap: Server,
+    pub imap_credentials: Credentials,
+    pub mailbox: String,
+    pub smtp: Server,
+    pub smtp_credentials: Option<Credentials>,
+    pub tls: TlsConnector,
+    pub mail_bytes_max: usize,
+}
+
+impl Account {
+    /// Validates the options, without contacting a server.
+    pub async fn new(options: &Options, env: &Env) -> Result<Self, OptionError> {
+        let has_controls = |spec: &&OptionSpec| options.get(spec.name).contains(char::is_control);
+        if let Some(spec) = SPEC.options.iter().find(has_controls) {
+            return Err(OptionError::new(spec.name, "must not contain control characters"));
+        }
+        let address = parse_address(options.get("address"))
+            .filter(|address| address.to_string().is_ascii())
+            .ok_or_else(|| OptionError::new("address", "must be an email address in ASCII"))?;
+        let mailbox = options.get("imap_mailbox");
+        if !mailbox.is_ascii() {
+            return Err(OptionError::new("imap_mailbox", "must be in ASCII or modified UTF-7"));
+        }
+        let size_max_mib: usize = options.parse("size_max_mib", "between 1 and 40")?;
+        if !(1..=40).contains(&size_max_mib) {
+            return Err(OptionError::new("size_max_mib", "must be between 1 and 40"));
+        }
+        let imap = server(options, "IMAP", (993, 143))?;
+        let smtp = server(options, "SMTP", (465, 587))?;
+        let tls = outbound::http::tls_config(env, ("ca_file", options.get("ca_file"))).await;
+        let tls = tls.map_err(|_| OptionError::new("ca_file", "must be a readable PEM file"))?;
+
+        let secret = match (options.get("oauth_token_url"), options.get("password")) {
+            ("", "") => return Err(OptionError::new("password", "is required without OAuth2")),
+            ("", password) => Secret::Password(password.to_owned()),
+            _ => Secret::OAuth(Arc::new(OAuth::new(options, env).await?)),
+        };
+        let given = |name| Some(options.get(name).to_owned()).filter(|value| !value.is_empty());
+        let username = given("username").unwrap_or_else(|| address.to_string());
+        let smtp_auth: bool = options.parse("smtp_auth", "`true` or `false`")?;
+        let smtp_credentials = smtp_auth.then(|| Credentials {
+            username: given("smtp_username").unwrap_or_else(|| username.clone()),
+            secret: given("smtp_password").map_or_else(|| secret.clone(), Secret::Password),
+        });
+        Ok(Self {
+            env: env.clone(),
+            address,
+            sender_name: options.get("sender_name").to_owned(),
+            subject: options.get("subject").to_owned(),
+            imap,
+            imap_credentials: Credentials { username, secret },
+            mailbox: mailbox.to_owned(),
+            smtp,
+            smtp_credentials,
+            tls: TlsConnector::from(Arc::new(tls)),
+            mail_bytes_max: size_max_mib * 1024 * 1024,
+        })
+    }
+}
+
+fn server(
+    options: &Options,
+    protocol: &'static str,
+    (tls_port, plain_port): (u16, u16),
+) -> Result<Server, OptionError> {
+    let option = |suffix| format!("{}_{suffix}", protocol.to_ascii_lowercase());
+    let host = options.get(&option("host"));
+    let name = ServerName::try_from(host.to_owned())
+        .map_err(|_| OptionError::new(&option("host"), "must be a host name or an IP address"))?;
+    let allow_plaintext: bool = options.parse("allow_plaintext", "`true` or `false`")?;
+    let invalid = |problem| Err(OptionError::new(&option("security"), problem));
+    let security = match options.get(&option("security")) {
+        "tls" => Security::Tls,
+        "starttls" => Security::StartTls,
+        "none" if allow_plaintext || is_loopback(host) => Security::None,
+        "none" => return invalid("can be `none` only on loopback, or with `allow_plaintext`"),
+        _ => return invalid("must be `tls`, `starttls` or `none`"),
+    };
+    let port = match options.get(&option("port")) {
+        "" if security == Security::Tls => tls_port,
+        "" => plain_port,
+        _ => options.parse::<NonZeroU16>(&option("port"), "a port number")?.get(),
+    };
+    let address = match host.contains(':') {
+        true => format!("[{host}]:{port}"),
+        false => format!("{host}:{port}"),
+    };
+    Ok(Server { protocol, address, name, security })
+}
+
+/// Returns true if `host` is this machine.
+pub(crate) fn is_loopback(host: &str) -> bool {
+    let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
+}
+
+/// Parses an address that is safe to put in a header and in an SMTP command.
+pub(crate) fn parse_address(text: &str) -> Option<Address> {
+    let is_unsafe = |c: char| c.is_control() || c.is_whitespace() || "<>\"".contains(c);
+    if text.len() > 254 || text.contains(is_unsafe) {
+        return None;
+    }
+    text.parse().ok()
+}

@@ -1,0 +1,99 @@
+//! Tests of the behavior that all adapters share.
+
+use std::time::Duration;
+
+use channel_adapter::{Options, ProviderError};
+
+use crate::api::Api;
+use crate::fakes_test::*;
+
+fn names() -> Vec<&'static str> {
+    Vec::from_iter(crate::factories().iter().map(|factory| factory.spec().name))
+}
+
+#[tokio::test]
+async fn broken_provider_is_an_outage_that_reveals_no_secret() {
+    for name in names() {
+        let (adapter, fake) = connect(name).await;
+        for (status, body, reason) in [
+            (500, "SECRET", "status 500"),
+            (401, "SECRET", "credentials"),
+            (400, "<html>SECRET</html>", "status 400"),
+            (302, "", "status 302"),
+            (200, "<html>SECRET</html>", "malformed"),
+            (200, "[1]", "malformed"),
+            (200, &" ".repeat(4 * 1024 * 1024 + 1), "too large"),
+        ] {
+            fake.respond(status, body).respond(status, body);
+            assert_outage(adapter.send(&text_reply()).await, reason);
+            assert_outage(adapter.probe().await, reason);
+        }
+        assert_outage(adapter.send(&text_reply()).await, "cannot reach");
+    }
+}
+
+#[tokio::test]
+async fn rate_limit_becomes_a_bounded_delay() {
+    for name in names() {
+        let (adapter, fake) = connect(name).await;
+        for (head, seconds) in [
+            ("429\r\nretry-after: 7", 7),
+            ("429\r\nretry-after: 0", 1),
+            ("429\r\nretry-after: 99999999999", 3_600),
+            ("429", 5),
+        ] {
+            fake.respond(head, "");
+            let delay = ProviderError::RetryAfter(Duration::from_secs(seconds));
+            assert_eq!(adapter.send(&text_reply()).await, Err(delay), "{name}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn unsigned_request_is_refused() {
+    for name in names() {
+        let adapter = build(name, &[]).await.unwrap();
+        for body in ["", "{}"] {
+            assert!(adapter.receive(&webhook("", &[], body)).is_err(), "{name}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn malformed_option_is_named_without_its_value() {
+    for (adapter, option, value) in [
+        ("custom", "api_url", "ftp://SECRET.example"),
+        ("custom", "api_url", "https://a:SECRET@a.example"),
+        ("custom", "secret", "whsec_SECRET00"),
+        ("custom", "probe_interval_ms", "0"),
+        ("custom", "ca_file", "/SECRET"),
+        ("telegram", "bot_token", "42:SECRET/../x"),
+        ("twilio", "mms", "SECRET"),
+        ("wechat", "aes_key", "SECRET"),
+        ("whatsapp", "phone_number_id", "1?SECRET"),
+    ] {
+        let error = build(adapter, &[(option, value)]).await.err().unwrap();
+        assert_eq!(error.name, option);
+        assert!(!error.problem.contains("SECRET"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn only_the_base_url_and_the_providers_domains_are_trusted() {
+    let given = [("bot_token", "1:a"), ("api_url", "http://10.0.0.1:81/v1")];
+    let options = Options::new(crate::telegram::SPEC.options, given).unwrap();
+    let api = Api::new(&options, &platform::memory::env(1)).await.unwrap();
+    for (url, expected) in [
+        ("http://10.0.0.1:81/file", true),
+        ("https://cdn.example/file", true),
+        ("https://eu.cdn.example/file", true),
+        ("http://10.0.0.1:82/file", false),
+        ("http://cdn.example/file", false),
+        ("https://cdn.example:8443/file", false),
+        ("https://evilcdn.example/file", false),
+        ("https://cdn.example@evil.example/file", false),
+    ] {
+        let trusted = api.is_trusted(&url.parse().unwrap(), &["cdn.example"]);
+        assert_eq!(trusted, expected, "{url}");
+    }
+}

@@ -1,0 +1,185 @@
+//! The `custom` adapter: a JSON protocol for any other system, signed in both directions as in
+//! Standard Webhooks. `docs/how-to/custom-channel.md` specifies it.
+//!
+//! Requests to the system have a `type`, and requests from it have `events`. A request that is
+//! reflected to its sender therefore has no effect, although both directions use one key.
+
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use channel_adapter::{
+    Adapter, AdapterSpec, Capabilities, DeliveryStatus, Event, FileContent, InboundFile,
+    InboundMessage, OptionError, OptionSpec, Options, OutboundMessage, ProviderError, Unauthentic,
+    Webhook, WebhookRequest,
+};
+use http::header::CONTENT_TYPE;
+use outbound::signing;
+use reqwest::RequestBuilder;
+use serde_json::{Value, json};
+
+use crate::Created;
+use crate::api::{self, Api, as_outage, refused};
+use crate::inbound::{self, items, one_line, text};
+
+pub(crate) static SPEC: AdapterSpec = AdapterSpec {
+    name: "custom",
+    display_name: "Messenger",
+    description: "Exchanges messages with your own system through signed webhooks.",
+    experimental: false,
+    options: &[
+        OptionSpec::required("api_url", "The URL at which your system receives requests."),
+        OptionSpec::required(
+            "secret",
+            "The signing secret for both directions: `whsec_` and 24 to 64 bytes in Base64.",
+        )
+        .secret(),
+        api::probe_interval_ms("1000"),
+        api::CA_FILE,
+    ],
+};
+
+pub(crate) fn create(api: Api, options: &Options) -> Created {
+    let problem = "must be `whsec_` followed by 24 to 64 bytes in Base64";
+    let key = signing::parse_secret(options.get("secret"));
+    let key = key.ok_or_else(|| OptionError::new("secret", problem))?;
+    Ok(Arc::new(Custom { api, key }))
+}
+
+struct Custom {
+    api: Api,
+    key: Vec<u8>,
+}
+
+impl Custom {
+    fn request(&self, id: &str, body: &Value) -> RequestBuilder {
+        let request = self.api.client.post(self.api.base.clone());
+        let request = request.header(CONTENT_TYPE, "application/json");
+        let body = body.to_string().into_bytes();
+        signing::sign(request, &self.key, id, self.api.now_s(), body)
+    }
+
+    async fn call(&self, id: &str, body: &Value) -> Result<Value, ProviderError> {
+        let reply = self.api.call(self.request(id, body)).await?;
+        match reply.status {
+            200..=299 if reply.is_empty || reply.json.is_object() => Ok(reply.json),
+            422 => Err(refused(reason_in(&reply.json))),
+            _ => Err(reply.unexpected()),
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl Adapter for Custom {
+    fn capabilities(&self) -> Capabilities {
+        Capabilities {
+            polls: false,
+            reply_window: None,
+            reply_quota: None,
+            text_bytes_max: 64 * 1024,
+            combines_files: true,
+            templates: true,
+            sender_is_forgeable: false,
+            probe_interval: self.api.probe_interval,
+        }
+    }
+
+    fn receive(&self, request: &WebhookRequest) -> Result<Webhook, Unauthentic> {
+        let (body, now_s) = (&request.body, request.now_ms / 1_000);
+        signing::verify(&self.key, &request.headers, body, now_s).map_err(Unauthentic)?;
+        let json: Value = serde_json::from_slice(body).unwrap_or_default();
+        let events = json["events"].as_array().map(Vec::from_iter);
+        Ok(inbound::batch(events, body, |item| Some(parse_event(item))))
+    }
+
+    async fn download(&self, reference: &str, bytes_max: usize) -> Result<Bytes, ProviderError> {
+        let body = json!({"type": "file", "reference": reference});
+        let request = self.request(&self.api.env.random.uuid(), &body);
+        self.api.download(request, &[], bytes_max).await
+    }
+
+    async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {
+        let files = message.files.iter().map(|file| {
+            json!({
+                "name": file.name,
+                "contentType": file.content_type,
+                "sizeBytes": file.bytes.len(),
+                "url": file.url,
+            })
+        });
+        let mut body = json!({
+            "type": "message",
+            "recipient": message.recipient,
+            "authorName": message.author_name,
+            "automatic": message.is_automatic,
+            "text": message.text,
+            "files": Value::from_iter(files),
+        });
+        if let Some(template) = &message.template {
+            body["template"] = json!({
+                "name": template.name,
+                "language": template.language,
+                "parameters": template.parameters,
+            });
+        }
+        let response = self.call(&message.idempotency_key, &body).await?;
+        let id = Some(text(&response["id"])).filter(|id| inbound::is_id(id));
+        Ok(id.unwrap_or_else(|| message.idempotency_key.clone()))
+    }
+
+    async fn probe(&self) -> Result<(), ProviderError> {
+        let (id, body) = (self.api.env.random.uuid(), json!({"type": "ping"}));
+        self.call(&id, &body).await.map(drop).map_err(as_outage)
+    }
+}
+
+fn parse_event(item: &Value) -> Event {
+    let raw = item.to_string().into_bytes();
+    let reject = |reason| inbound::rejected(&text(&item["sender"]), reason, &raw);
+    match item["type"].as_str() {
+        Some("message") => match parse_message(item) {
+            Some(message) => inbound::message_event(message, &raw),
+            None => reject("a file has neither a `reference` nor `data` in Base64"),
+        },
+        Some("report") => {
+            let status = match item["status"].as_str() {
+                Some("delivered") => DeliveryStatus::Delivered,
+                Some("read") => DeliveryStatus::Read,
+                Some("failed") => DeliveryStatus::Failed(reason_in(item)),
+                _ => return reject("the report's status is unknown"),
+            };
+            inbound::report_event(text(&item["id"]), status, &raw)
+        }
+        _ => reject("the event's type is unknown"),
+    }
+}
+
+fn parse_message(item: &Value) -> Option<InboundMessage> {
+    let files = items(&item["files"]).iter().map(parse_file);
+    Some(InboundMessage {
+        provider_id: text(&item["id"]),
+        sender: text(&item["sender"]),
+        sender_name: text(&item["senderName"]),
+        language: text(&item["language"]),
+        text: text(&item["text"]),
+        files: files.collect::<Option<_>>()?,
+        sent_ms: item["sentMs"].as_u64().unwrap_or(0),
+        is_automatic: item["automatic"] == true,
+        ..InboundMessage::default()
+    })
+}
+
+fn parse_file(file: &Value) -> Option<InboundFile> {
+    let content = match file["data"].as_str() {
+        Some(data) => FileContent::Inline(STANDARD.decode(data).ok()?.into()),
+        None => FileContent::Remote(file["reference"].as_str()?.to_owned()),
+    };
+    let name = file["name"].as_str().unwrap_or("file").to_owned();
+    Some(InboundFile { name, content })
+}
+
+fn reason_in(json: &Value) -> String {
+    let reason = json["reason"].as_str().filter(|reason| !reason.is_empty());
+    one_line(reason.unwrap_or("the channel refused the message"))
+}

@@ -1,0 +1,79 @@
+//! Channel adapters for messengers, SMS and custom systems.
+//!
+//! Each adapter is one module that implements [`channel_adapter::Adapter`]. They share the HTTP client in
+//! `api`, and the checks and conversions of inbound data in `inbound`.
+//!
+//! Invariant: credentials go only to the account's `api_url` and to the provider's own hosts. No
+//! error contains a URL, because some providers put the token there.
+
+mod api;
+mod custom;
+mod inbound;
+mod signature;
+mod telegram;
+mod twilio;
+mod wechat;
+mod weibo;
+mod whatsapp;
+mod xml;
+
+#[cfg(test)]
+mod api_test;
+#[cfg(test)]
+mod custom_test;
+#[cfg(test)]
+mod fakes_test;
+#[cfg(test)]
+mod telegram_test;
+#[cfg(test)]
+mod twilio_test;
+#[cfg(test)]
+mod wechat_test;
+#[cfg(test)]
+mod weibo_test;
+#[cfg(test)]
+mod whatsapp_test;
+
+use std::sync::Arc;
+
+use channel_adapter::{Adapter, AdapterFactory, AdapterSpec, OptionError, Options};
+use platform::Env;
+
+use crate::api::Api;
+
+/// Returns the factory of every adapter in this crate.
+pub fn factories() -> Vec<Arc<dyn AdapterFactory>> {
+    vec![
+        factory(&custom::SPEC, custom::create),
+        factory(&telegram::SPEC, telegram::create),
+        factory(&twilio::SPEC, twilio::create),
+        factory(&wechat::SPEC, wechat::create),
+        factory(&weibo::SPEC, weibo::create),
+        factory(&whatsapp::SPEC, whatsapp::create),
+    ]
+}
+
+fn factory(spec: &'static AdapterSpec, create: Create) -> Arc<dyn AdapterFactory> {
+    Arc::new(Factory { spec, create })
+}
+
+/// Creates an adapter from its HTTP client and its options.
+type Create = fn(Api, &Options) -> Created;
+/// An adapter, or the option that prevented its creation.
+type Created = Result<Arc<dyn Adapter>, OptionError>;
+
+struct Factory {
+    spec: &'static AdapterSpec,
+    create: Create,
+}
+
+#[async_trait::async_trait]
+impl AdapterFactory for Factory {
+    fn spec(&self) -> &'static AdapterSpec {
+        self.spec
+    }
+
+    async fn build(&self, _account: &str, options: &Options, env: &Env) -> Created {
+        (self.create)(Api::new(options, env).await?, options)
+    }
+}

@@ -1,0 +1,263 @@
+//! The `telegram` adapter: a bot's private chats, through the Bot API with long polling.
+//!
+//! Telegram deletes an update when a later poll passes a higher offset. The offset comes only from
+//! the caller's cursor, so no update is deleted before it is stored.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use channel_adapter::{
+    Adapter, AdapterSpec, Capabilities, Event, InboundFile, InboundMessage, OptionError,
+    OptionSpec, Options, OutboundFile, OutboundMessage, Polled, ProviderError,
+};
+use reqwest::RequestBuilder;
+use reqwest::multipart::Form;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::Created;
+use crate::api::{self, Api, as_outage, refused, unavailable};
+use crate::inbound::{self, describe, items, text};
+
+const POLL_TIMEOUT_S: u64 = 20;
+/// The shortest duration of an empty poll, in case a server ignores the timeout.
+const EMPTY_POLL_MIN: Duration = Duration::from_millis(250);
+/// Few enough that a page of the longest possible updates fits in a response.
+const UPDATES_MAX: u64 = 50;
+const PHOTO_BYTES_MAX: usize = 10_000_000;
+const DOCUMENT_BYTES_MAX: usize = 50_000_000;
+/// The fields of a message that can hold a file, each with the name of a file that has none.
+const FILE_FIELDS: [(&str, &str); 5] = [
+    ("document", "document"),
+    ("video", "video.mp4"),
+    ("video_note", "video.mp4"),
+    ("audio", "audio"),
+    ("voice", "voice.ogg"),
+];
+/// The fields that mark a notification about the chat, which the customer did not write.
+const SERVICE_FIELDS: [&str; 4] = [
+    "pinned_message",
+    "message_auto_delete_timer_changed",
+    "write_access_allowed",
+    "chat_background_set",
+];
+
+pub(crate) static SPEC: AdapterSpec = AdapterSpec {
+    name: "telegram",
+    display_name: "Telegram",
+    description: "Receives and answers the private chats of a Telegram bot.",
+    experimental: false,
+    options: &[
+        OptionSpec::required("bot_token", "The bot's token from BotFather.").secret(),
+        api::api_url("https://api.telegram.org"),
+        api::probe_interval_ms("1000"),
+        api::CA_FILE,
+    ],
+};
+
+pub(crate) fn create(api: Api, options: &Options) -> Created {
+    let token = api::path_option(options, "bot_token")?;
+    let problem = "must have the form `BOT_ID:SECRET`";
+    let bot_id = token.split_once(':').map(|(id, _)| id.to_owned());
+    let bot_id = bot_id.ok_or_else(|| OptionError::new("bot_token", problem))?;
+    Ok(Arc::new(Telegram { api, token, bot_id }))
+}
+
+struct Telegram {
+    api: Api,
+    token: String,
+    /// The public part of the token.
+    bot_id: String,
+}
+
+impl Telegram {
+    fn method(&self, name: &str) -> RequestBuilder {
+        self.api.post(&format!("bot{}/{name}", self.token))
+    }
+
+    /// Calls a method, and returns its result.
+    async fn call(&self, request: RequestBuilder) -> Result<Value, ProviderError> {
+        let mut reply = self.api.call(request).await?;
+        if reply.is_success() && reply.json["ok"] == true {
+            return Ok(reply.json["result"].take());
+        }
+        if let Some(seconds) = reply.json["parameters"]["retry_after"].as_u64() {
+            reply.retry_after = Some(Duration::from_secs(seconds));
+            return Err(reply.delay());
+        }
+        let description = text(&reply.json["description"]).replace(&self.token, "TOKEN");
+        let description = inbound::one_line(&description);
+        Err(match reply.status {
+            400 | 403 | 413 if reply.json["ok"] == false => {
+                refused(format!("Telegram refused the request: {description}"))
+            }
+            409 => unavailable("the bot has a webhook, or another program is polling it"),
+            _ => reply.unexpected(),
+        })
+    }
+
+    async fn upload(
+        &self,
+        message: &OutboundMessage,
+        file: &OutboundFile,
+        (method, field): (&str, &'static str),
+    ) -> Result<Value, ProviderError> {
+        let form = Form::new()
+            .text("chat_id", message.recipient.clone())
+            .part(field, api::file_part(file)?);
+        self.call(self.method(method).multipart(form)).await
+    }
+
+    async fn send_file(
+        &self,
+        message: &OutboundMessage,
+        file: &OutboundFile,
+    ) -> Result<Value, ProviderError> {
+        let is_photo = matches!(file.content_type.as_str(), "image/jpeg" | "image/png");
+        if is_photo && file.bytes.len() <= PHOTO_BYTES_MAX {
+            match self.upload(message, file, ("sendPhoto", "photo")).await {
+                // Telegram also limits a photo's dimensions, but not a document's.
+                Err(ProviderError::Refused(_)) => {}
+                result => return result,
+            }
+        }
+        let document = ("sendDocument", "document");
+        self.upload(message, file, document).await
+    }
+}
+
+#[async_trait::async_trait]
+impl Adapter for Telegram {
+    fn capabilities(&self) -> Capabilities {
+        Capabilities {
+            polls: true,
+            reply_window: None,
+            reply_quota: None,
+            text_bytes_max: 4_096,
+            combines_files: false,
+            templates: false,
+            sender_is_forgeable: false,
+            probe_interval: self.api.probe_interval,
+        }
+    }
+
+    async fn poll(&self, cursor: &str) -> Result<Polled, ProviderError> {
+        // The cursor is `BOT_ID:OFFSET`, because another bot's offset would delete unread updates.
+        let stored = cursor.split_once(':').filter(|(id, _)| *id == self.bot_id);
+        let offset = stored.and_then(|(_, offset)| offset.parse::<u64>().ok());
+        let mut offset = offset.unwrap_or(0);
+        let request = self.method("getUpdates").json(&json!({
+            "offset": offset,
+            "limit": UPDATES_MAX,
+            "timeout": POLL_TIMEOUT_S,
+            "allowed_updates": ["message", "edited_message"],
+        }));
+        let started = Instant::now();
+        let result = self.call(request).await.map_err(as_outage)?;
+        let updates = result.as_array().ok_or_else(api::malformed)?;
+        match updates.last() {
+            Some(last) => {
+                let id = last["update_id"].as_u64().ok_or_else(api::malformed)?;
+                offset = id.saturating_add(1);
+            }
+            None => tokio::time::sleep_until(started + EMPTY_POLL_MIN).await,
+        }
+        let parse = |update| parse_update(&self.bot_id, update);
+        Ok(Polled {
+            events: updates.iter().filter_map(parse).collect(),
+            cursor: format!("{}:{offset}", self.bot_id),
+        })
+    }
+
+    async fn download(&self, reference: &str, bytes_max: usize) -> Result<Bytes, ProviderError> {
+        let request = self.method("getFile").json(&json!({"file_id": reference}));
+        let path = text(&self.call(request).await?["file_path"]);
+        if !path.split('/').all(api::is_path_segment) {
+            return Err(api::foreign_file());
+        }
+        let request = self.api.get(&format!("file/bot{}/{path}", self.token));
+        self.api.download(request, &[], bytes_max).await
+    }
+
+    async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {
+        match api::lone_file(message) {
+            Some(file) if file.bytes.len() <= DOCUMENT_BYTES_MAX => {
+                self.send_file(message, file).await?
+            }
+            _ => {
+                let text = api::text_with_links(message)?;
+                let body = json!({"chat_id": message.recipient, "text": text});
+                self.call(self.method("sendMessage").json(&body)).await?
+            }
+        };
+        // Bots receive no delivery reports.
+        Ok(String::new())
+    }
+
+    async fn probe(&self) -> Result<(), ProviderError> {
+        let request = self.method("getMe").json(&json!({}));
+        self.call(request).await.map(drop).map_err(as_outage)
+    }
+}
+
+/// Converts an update. Ignores groups, notifications, and the moves of a live location.
+fn parse_update(bot_id: &str, update: &Value) -> Option<Event> {
+    let edited = update.get("edited_message");
+    let message = edited.or(update.get("message"))?;
+    let is_group = (message["chat"]["type"].as_str()).is_some_and(|kind| kind != "private");
+    let is_service = SERVICE_FIELDS.iter().any(|key| message.get(key).is_some());
+    if is_group || is_service {
+        return None;
+    }
+    let written = text(message.get("text").unwrap_or(&message["caption"]));
+    let (text_of_message, files) = match edited {
+        Some(_) if written.is_empty() => return None,
+        Some(_) => (describe("Edited", &[&written]), Vec::new()),
+        None => match parse_file(message) {
+            None if written.is_empty() => (describe_content(message), Vec::new()),
+            file => (written, Vec::from_iter(file)),
+        },
+    };
+    let from = &message["from"];
+    let name = format!("{} {}", text(&from["first_name"]), text(&from["last_name"]));
+    let parsed = InboundMessage {
+        provider_id: format!("{bot_id}:{}", text(&update["update_id"])),
+        sender: text(&message["chat"]["id"]),
+        sender_name: name.trim().to_owned(),
+        language: text(&from["language_code"]),
+        text: text_of_message,
+        files,
+        sent_ms: inbound::seconds_to_ms(&text(&message["date"])),
+        is_automatic: from["is_bot"] == true,
+        ..InboundMessage::default()
+    };
+    let raw = update.to_string();
+    Some(inbound::message_event(parsed, raw.as_bytes()))
+}
+
+fn parse_file(message: &Value) -> Option<InboundFile> {
+    // The sizes of a photo are in ascending order.
+    let photo = items(&message["photo"]).last();
+    let other = |(field, name): &(&str, &'static str)| Some((message.get(field)?, *name));
+    let (file, default_name) =
+        (photo.map(|photo| (photo, "photo.jpg"))).or_else(|| FILE_FIELDS.iter().find_map(other))?;
+    let (name, id) = (text(&file["file_name"]), text(&file["file_id"]));
+    Some(inbound::remote_file(&name, default_name, id))
+}
+
+fn describe_content(message: &Value) -> String {
+    let field = |object: &str, name: &str| text(&message[object][name]);
+    if message["location"].is_object() {
+        let [latitude, longitude] = ["latitude", "longitude"].map(|name| field("location", name));
+        let [title, address] = ["title", "address"].map(|name| field("venue", name));
+        describe("Location", &[&latitude, &longitude, &title, &address])
+    } else if message["contact"].is_object() {
+        let [name, phone] = ["first_name", "phone_number"].map(|name| field("contact", name));
+        describe("Contact", &[&name, &phone])
+    } else if message["sticker"].is_object() {
+        describe("Sticker", &[&field("sticker", "emoji")])
+    } else {
+        describe("Unsupported message", &[])
+    }
+}

@@ -1,0 +1,87 @@
+//! Tests of the `telegram` adapter.
+
+use std::time::Duration;
+
+use channel_adapter::{FileContent, ProviderError};
+use serde_json::{Value, json};
+
+use crate::fakes_test::*;
+
+fn ok(result: Value) -> Value {
+    json!({"ok": true, "result": result})
+}
+
+#[tokio::test]
+async fn poll_converts_private_messages_and_skips_the_rest() {
+    let (adapter, fake) = connect("telegram").await;
+    let chat = json!({"id": 7, "type": "private"});
+    let photo = json!([{"file_id": "small"}, {"file_id": "large"}]);
+    let updates = json!([
+        {"update_id": 10, "message": {"chat": chat, "caption": "Look", "photo": photo, "date": 5,
+            "from": {"first_name": "Ann", "language_code": "de"}}},
+        {"update_id": 11, "message": {"chat": chat, "location": {"latitude": 1.5, "longitude": 2}}},
+        {"update_id": 12, "edited_message": {"chat": chat, "text": "Fixed"}},
+        {"update_id": 13, "message": {"text": "no chat"}},
+        {"update_id": 14, "message": {"chat": {"id": -1, "type": "group"}, "text": "Hi all"}},
+    ]);
+    fake.respond(200, ok(updates));
+    let polled = adapter.poll("").await.unwrap();
+    let expected = [
+        "7: Look",
+        "7: [Location] 1.5, 2",
+        "7: [Edited] Fixed",
+        "rejected: the message has no valid sender",
+    ];
+    assert_eq!(summary(&polled.events), expected);
+    assert_eq!(polled.cursor, "42:15");
+    let first = message(&polled.events[0]);
+    assert_eq!(first.files[0].content, FileContent::Remote("large".into()));
+    assert_eq!((&*first.sender_name, first.sent_ms), ("Ann", 5_000));
+}
+
+#[tokio::test]
+async fn offset_comes_only_from_this_bots_cursor() {
+    let (adapter, fake) = connect("telegram").await;
+    for (cursor, offset) in [("42:15", 15), ("42:15", 15), ("43:15", 0), ("junk", 0)] {
+        fake.respond(200, ok(json!([{"update_id": 20}])));
+        adapter.poll(cursor).await.unwrap();
+        let [seen] = fake.take();
+        assert_eq!(seen.line, "POST /bot42:SECRET/getUpdates");
+        assert_eq!(seen.json()["offset"], offset);
+    }
+}
+
+#[tokio::test]
+async fn refused_photo_is_sent_as_a_document() {
+    let (adapter, fake) = connect("telegram").await;
+    fake.respond(400, json!({"ok": false}));
+    fake.respond(200, ok(json!({})));
+    adapter.send(&file_reply("image/png")).await.unwrap();
+    let [photo, document] = fake.take();
+    assert!(photo.line.ends_with("sendPhoto") && document.line.ends_with("sendDocument"));
+    assert!(document.body.contains("CONTENT"));
+}
+
+#[tokio::test]
+async fn errors_are_classified_and_redacted() {
+    let (adapter, fake) = connect("telegram").await;
+    fake.respond(403, json!({"ok": false, "description": "42:SECRET was blocked"}));
+    assert_refused(adapter.send(&text_reply()).await, "TOKEN was blocked");
+    fake.respond(429, json!({"ok": false, "parameters": {"retry_after": 9}}));
+    let delay = ProviderError::RetryAfter(Duration::from_secs(9));
+    assert_eq!(adapter.send(&text_reply()).await, Err(delay));
+    fake.respond(409, json!({"ok": false}));
+    assert_outage(adapter.poll("").await, "another program");
+}
+
+#[tokio::test]
+async fn download_stays_below_the_bots_path() {
+    let (adapter, fake) = connect("telegram").await;
+    fake.respond(200, ok(json!({"file_path": "photos/a_1.jpg"})));
+    fake.respond(200, "JPEG");
+    assert_eq!(adapter.download("f1", 9).await.unwrap(), "JPEG");
+    let [_, seen] = fake.take();
+    assert_eq!(seen.line, "GET /file/bot42:SECRET/photos/a_1.jpg");
+    fake.respond(200, ok(json!({"file_path": "../../admin"})));
+    assert_refused(adapter.download("f1", 9).await, "does not belong");
+}

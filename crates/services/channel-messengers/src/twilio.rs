@@ -1,0 +1,250 @@
+//! The `twilio` adapter: SMS and MMS through Twilio's Messaging API.
+//!
+//! Twilio signs the URL that it called and the decoded form, but no timestamp. Messages and delivery
+//! reports arrive at the same webhook.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use channel_adapter::{
+    Adapter, AdapterSpec, Capabilities, DeliveryStatus, Event, InboundMessage, OptionSpec, Options,
+    OutboundFile, OutboundMessage, ProviderError, Unauthentic, Webhook, WebhookRequest,
+};
+use reqwest::RequestBuilder;
+use ring::hmac;
+use url::{Position, Url};
+
+use crate::Created;
+use crate::api::{self, Api, as_outage, refused};
+use crate::inbound::{self, describe};
+use crate::signature::{self, Fields, WRONG_SIGNATURE};
+
+/// The domains to which a request for media is redirected.
+const MEDIA_DOMAINS: [&str; 2] = ["twiliocdn.com", "s3-external-1.amazonaws.com"];
+const IMAGE_BYTES_MAX: usize = 5_000_000;
+const FILES_MAX: usize = 10;
+/// The largest webhook body, which must be decoded before it can be verified.
+const FORM_BYTES_MAX: usize = 64 * 1024;
+
+pub(crate) static SPEC: AdapterSpec = AdapterSpec {
+    name: "twilio",
+    display_name: "SMS",
+    description: "Receives and answers the SMS and MMS of a Twilio phone number.",
+    experimental: false,
+    options: &[
+        OptionSpec::required("account_sid", "The account's SID, which starts with `AC`."),
+        OptionSpec::required("auth_token", "The account's primary auth token.").secret(),
+        OptionSpec::required(
+            "from",
+            "The phone number in E.164 form, or the SID of a messaging service.",
+        ),
+        OptionSpec::optional(
+            "mms",
+            "true",
+            "Whether images are sent as MMS. If `false`, they are sent as links.",
+        ),
+        api::api_url("https://api.twilio.com"),
+        api::probe_interval_ms("2000"),
+        api::CA_FILE,
+    ],
+};
+
+pub(crate) fn create(api: Api, options: &Options) -> Created {
+    let auth_token = options.get("auth_token").to_owned();
+    Ok(Arc::new(Twilio {
+        api,
+        account_sid: api::path_option(options, "account_sid")?,
+        key: hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, auth_token.as_bytes()),
+        auth_token,
+        from: options.get("from").to_owned(),
+        sends_mms: options.parse("mms", "`true` or `false`")?,
+    }))
+}
+
+struct Twilio {
+    api: Api,
+    account_sid: String,
+    auth_token: String,
+    key: hmac::Key,
+    from: String,
+    sends_mms: bool,
+}
+
+impl Twilio {
+    fn account_path(&self, rest: &str) -> String {
+        format!("2010-04-01/Accounts/{}{rest}", self.account_sid)
+    }
+
+    fn authorize(&self, request: RequestBuilder) -> RequestBuilder {
+        request.basic_auth(&self.account_sid, Some(&self.auth_token))
+    }
+
+    /// Makes a call, and returns the resource in its response.
+    async fn call(&self, request: RequestBuilder) -> Result<serde_json::Value, ProviderError> {
+        let reply = self.api.call(self.authorize(request)).await?;
+        match reply.json["code"].as_u64() {
+            Some(code) if reply.status == 400 => Err(refused(explain(code))),
+            _ if reply.is_success() && reply.json["sid"].is_string() => Ok(reply.json),
+            _ => Err(reply.unexpected()),
+        }
+    }
+
+    /// Returns true if the signature covers one of the request's URLs, followed by the form's sorted
+    /// names and values.
+    fn is_authentic(&self, request: &WebhookRequest) -> bool {
+        let tag = STANDARD.decode(signature::header(request, "x-twilio-signature"));
+        let Some(tag) = tag.ok().filter(|_| request.body.len() <= FORM_BYTES_MAX) else {
+            return false;
+        };
+        let pairs = BTreeSet::from_iter(url::form_urlencoded::parse(&request.body));
+        let form = String::from_iter(pairs.into_iter().flat_map(<[_; 2]>::from));
+        let separator = if request.query.is_empty() { "" } else { "?" };
+        let mut urls = request.urls.iter().filter_map(|url| port_variants(url)).flatten();
+        urls.any(|url| {
+            let content = format!("{url}{separator}{}{form}", request.query);
+            hmac::verify(&self.key, content.as_bytes(), &tag).is_ok()
+        })
+    }
+
+    fn is_mms(&self, file: &OutboundFile) -> bool {
+        self.sends_mms
+            && ["image/jpeg", "image/png", "image/gif"].contains(&file.content_type.as_str())
+            && file.bytes.len() <= IMAGE_BYTES_MAX
+            && !file.url.is_empty()
+    }
+}
+
+#[async_trait::async_trait]
+impl Adapter for Twilio {
+    fn capabilities(&self) -> Capabilities {
+        Capabilities {
+            polls: false,
+            reply_window: None,
+            reply_quota: None,
+            text_bytes_max: 1_600,
+            combines_files: false,
+            templates: false,
+            sender_is_forgeable: false,
+            probe_interval: self.api.probe_interval,
+        }
+    }
+
+    fn receive(&self, request: &WebhookRequest) -> Result<Webhook, Unauthentic> {
+        if !self.is_authentic(request) {
+            return Err(WRONG_SIGNATURE);
+        }
+        let form = match request.method {
+            http::Method::GET => request.query.as_bytes(),
+            _ => &request.body,
+        };
+        Ok(Webhook {
+            events: Vec::from_iter(parse_event(form)),
+            response: "<Response/>".to_owned(),
+            response_type: "text/xml",
+        })
+    }
+
+    async fn download(&self, reference: &str, bytes_max: usize) -> Result<Bytes, ProviderError> {
+        // Only the two IDs are taken from the URL, so it cannot direct the credentials elsewhere.
+        let segments = Vec::from_iter(reference.rsplit('/').take(4));
+        let path = match segments[..] {
+            [media, "Media", message, "Messages"]
+                if api::is_path_segment(media) && api::is_path_segment(message) =>
+            {
+                self.account_path(&format!("/Messages/{message}/Media/{media}"))
+            }
+            _ => return Err(api::foreign_file()),
+        };
+        let request = self.authorize(self.api.get(&path));
+        self.api.download(request, &MEDIA_DOMAINS, bytes_max).await
+    }
+
+    async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {
+        let sender_field = match self.from.starts_with("MG") && self.from.len() == 34 {
+            true => "MessagingServiceSid",
+            false => "From",
+        };
+        let mut form = vec![
+            (sender_field, self.from.clone()),
+            ("To", message.recipient.clone()),
+            match api::lone_file(message).filter(|file| self.is_mms(file)) {
+                Some(file) => ("MediaUrl", file.url.clone()),
+                None => ("Body", api::text_with_links(message)?),
+            },
+        ];
+        // Twilio refuses the whole message for a callback address such as a development cluster's.
+        if message.webhook_url.starts_with("https://") {
+            form.push(("StatusCallback", message.webhook_url.clone()));
+        }
+        let request = self.api.post(&self.account_path("/Messages.json"));
+        let created = self.call(request.form(&form)).await?;
+        Ok(inbound::text(&created["sid"]))
+    }
+
+    async fn probe(&self) -> Result<(), ProviderError> {
+        let request = self.api.get(&self.account_path(".json"));
+        let account = self.call(request).await.map_err(as_outage)?;
+        match account["status"].as_str() {
+            Some("suspended" | "closed") => Err(api::unavailable("the account is not active")),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Returns a URL with and without its port, because Twilio signs either form.
+fn port_variants(url: &str) -> Option<[String; 2]> {
+    let url = Url::parse(url).ok()?;
+    let (origin, path) = (&url[..Position::AfterHost], url.path());
+    let port = url.port_or_known_default()?;
+    Some([format!("{origin}{path}"), format!("{origin}:{port}{path}")])
+}
+
+/// Describes an error code. Twilio's own text is not used, because it can repeat the request.
+fn explain(code: u64) -> String {
+    let reason = match code {
+        21610 => "the customer has unsubscribed, and must send START to receive messages again",
+        21211 | 21614 | 30005 | 30006 => "the customer's number cannot receive SMS",
+        21408 | 21612 => "the account cannot send to the customer's country",
+        21212 | 21606 | 21659 | 21660 => "the account cannot send from the number in `from`",
+        21617 => "the text is too long",
+        30003 => "the customer's phone is unreachable",
+        30004 | 30007 => "the carrier blocked the message",
+        _ => "the message could not be delivered",
+    };
+    format!("{reason} (Twilio error {code})")
+}
+
+/// Converts a message or a delivery report. Ignores reports that are not final, such as `sent`.
+fn parse_event(form: &[u8]) -> Option<Event> {
+    let fields = Fields::from_form(form);
+    let id = fields.get("MessageSid").to_owned();
+    let status = match fields.get("MessageStatus") {
+        "" | "received" => return Some(inbound::message_event(parse_message(id, &fields), form)),
+        "delivered" => DeliveryStatus::Delivered,
+        "read" => DeliveryStatus::Read,
+        "failed" | "undelivered" => {
+            DeliveryStatus::Failed(explain(fields.get("ErrorCode").parse().unwrap_or(30008)))
+        }
+        _ => return None,
+    };
+    Some(inbound::report_event(id, status, form))
+}
+
+fn parse_message(provider_id: String, fields: &Fields) -> InboundMessage {
+    let urls = (0..FILES_MAX).filter_map(|index| fields.0.get(&format!("MediaUrl{index}")));
+    let files = Vec::from_iter(urls.map(|url| inbound::remote_file("", "media", url.clone())));
+    let text = match fields.get("Body") {
+        "" if files.is_empty() => describe("Empty message", &[]),
+        body => body.to_owned(),
+    };
+    InboundMessage {
+        provider_id,
+        sender: fields.get("From").to_owned(),
+        text,
+        files,
+        ..InboundMessage::default()
+    }
+}

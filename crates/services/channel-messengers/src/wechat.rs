@@ -1,0 +1,325 @@
+//! The `wechat` adapter: the customer service messages of a WeChat Official Account.
+//!
+//! Only safe mode signs a request's body, so an account with an AES key accepts nothing else. The
+//! access token comes from `stable_token`, which gives every caller the same one. Nodes therefore
+//! cache it independently.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aes::cipher::block_padding::NoPadding;
+use aes::cipher::{BlockDecryptMut as _, KeyIvInit as _};
+use base64::Engine as _;
+use base64::engine::GeneralPurpose;
+use base64::engine::general_purpose::{NO_PAD, STANDARD};
+use bytes::Bytes;
+use channel_adapter::{
+    Adapter, AdapterSpec, Capabilities, Event, InboundMessage, OptionError, OptionSpec, Options,
+    OutboundFile, OutboundMessage, ProviderError, Unauthentic, Webhook, WebhookRequest,
+};
+use parking_lot::Mutex;
+use reqwest::RequestBuilder;
+use reqwest::multipart::Form;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::api::{self, Api, as_outage, refused, unavailable};
+use crate::inbound::{self, describe, text};
+use crate::signature::{self, Fields, WRONG_SIGNATURE};
+use crate::{Created, xml};
+
+const IMAGE_BYTES_MAX: usize = 10_000_000;
+/// How long before its expiry a token is replaced. WeChat issues the next one 5 minutes early.
+const TOKEN_MARGIN_S: u64 = 240;
+const TOKEN_LIFETIME_MAX_S: u64 = 7_200;
+/// The error codes for an access token that is invalid or has expired.
+const STALE_TOKEN_CODES: [i64; 3] = [40001, 40014, 42001];
+/// Room for the error that WeChat sends, with status 200, in place of a file.
+const ERROR_BYTES_MAX: usize = 4_096;
+
+pub(crate) static SPEC: AdapterSpec = AdapterSpec {
+    name: "wechat",
+    display_name: "WeChat",
+    description: "Receives and answers the messages of a WeChat Official Account.",
+    experimental: false,
+    options: &[
+        OptionSpec::required("app_id", "The account's AppID."),
+        OptionSpec::required("app_secret", "The account's AppSecret.").secret(),
+        OptionSpec::required("token", "The Token in the account's server settings.").secret(),
+        OptionSpec::optional(
+            "aes_key",
+            "",
+            "The EncodingAESKey for safe mode, without which message bodies are not signed.",
+        )
+        .secret(),
+        api::api_url("https://api.weixin.qq.com"),
+        api::probe_interval_ms("2000"),
+        api::CA_FILE,
+    ],
+};
+
+pub(crate) fn create(api: Api, options: &Options) -> Created {
+    let invalid = || OptionError::new("aes_key", "must be 43 letters and digits");
+    let aes_key = match options.get("aes_key") {
+        "" => None,
+        encoded => Some(parse_aes_key(encoded).ok_or_else(invalid)?),
+    };
+    Ok(Arc::new(WeChat {
+        api,
+        app_id: options.get("app_id").to_owned(),
+        app_secret: options.get("app_secret").to_owned(),
+        webhook_token: options.get("token").to_owned(),
+        aes_key,
+        access_token: Mutex::new(None),
+    }))
+}
+
+/// Decodes a key. WeChat picks 43 random characters, so the two spare bits are not always zero.
+fn parse_aes_key(encoded: &str) -> Option<[u8; 32]> {
+    let lenient = NO_PAD.with_decode_allow_trailing_bits(true);
+    let engine = GeneralPurpose::new(&base64::alphabet::STANDARD, lenient);
+    engine.decode(encoded).ok()?.try_into().ok()
+}
+
+struct WeChat {
+    api: Api,
+    app_id: String,
+    app_secret: String,
+    webhook_token: String,
+    aes_key: Option<[u8; 32]>,
+    /// The cached token, and when to replace it.
+    access_token: Mutex<Option<(String, Instant)>>,
+}
+
+/// The result of a call whose error code, if it has one, is not interpreted yet.
+type Coded<T> = Result<Result<T, i64>, ProviderError>;
+
+impl WeChat {
+    async fn call(&self, request: RequestBuilder) -> Coded<Value> {
+        let reply = self.api.call(request).await?;
+        match reply.json["errcode"].as_i64() {
+            _ if !reply.is_success() || !reply.json.is_object() => Err(reply.unexpected()),
+            None | Some(0) => Ok(Ok(reply.json)),
+            Some(code) => Ok(Err(code)),
+        }
+    }
+
+    /// Fetches the current access token, and caches it.
+    async fn fetch_token(&self) -> Result<String, ProviderError> {
+        let request = self.api.post("cgi-bin/stable_token").json(&json!({
+            "grant_type": "client_credential",
+            "appid": self.app_id,
+            "secret": self.app_secret,
+        }));
+        let result = self.call(request).await?;
+        let json = result.map_err(|code| as_outage(explain(code)))?;
+        let token = required(&json, "access_token")?;
+        let lifetime_s = json["expires_in"].as_u64().unwrap_or(0);
+        let usable_s = (lifetime_s.min(TOKEN_LIFETIME_MAX_S)).saturating_sub(TOKEN_MARGIN_S);
+        let replace_at = Instant::now() + Duration::from_secs(usable_s);
+        *self.access_token.lock() = Some((token.clone(), replace_at));
+        Ok(token)
+    }
+
+    /// Makes a call with the cached token, and repeats it once with a new token if that was stale.
+    async fn with_token<T, F: Future<Output = Coded<T>>>(
+        &self,
+        call: impl Fn(String) -> F,
+    ) -> Result<T, ProviderError> {
+        let cached = self.access_token.lock().clone();
+        let token = match cached {
+            Some((token, replace_at)) if Instant::now() < replace_at => token,
+            _ => self.fetch_token().await?,
+        };
+        match call(token).await? {
+            Err(code) if STALE_TOKEN_CODES.contains(&code) => {}
+            result => return result.map_err(explain),
+        }
+        call(self.fetch_token().await?).await?.map_err(explain)
+    }
+
+    /// Uploads an image, and returns its media ID.
+    async fn upload(&self, file: &OutboundFile) -> Result<String, ProviderError> {
+        // WeChat takes the type from the extension, which the file's own name may lack.
+        let name = file.content_type.replace("image/", "image.");
+        let name = name.replace("jpeg", "jpg");
+        let name = name.as_str();
+        let upload = |token: String| async move {
+            let part = api::file_part(file)?.file_name(name.to_owned());
+            let request = self.api.post("cgi-bin/media/upload");
+            let request = request.query(&[("access_token", token.as_str()), ("type", "image")]);
+            let form = Form::new().part("media", part);
+            self.call(request.multipart(form)).await
+        };
+        required(&self.with_token(upload).await?, "media_id")
+    }
+
+    /// Verifies a safe-mode request, and returns the ciphertext that its signature covers.
+    fn verify_envelope(&self, query: &Fields, body: &[u8]) -> Result<String, Unauthentic> {
+        let envelope = xml::parse(body).map_err(Unauthentic)?;
+        let (timestamp, nonce) = (query.get("timestamp"), query.get("nonce"));
+        let ciphertext = envelope.get("Encrypt");
+        if ciphertext.is_empty() {
+            return Err(Unauthentic("the request does not use safe mode"));
+        }
+        let expected = signature::sorted_sha1([&self.webhook_token, timestamp, nonce, ciphertext]);
+        signature::secrets_match(query.get("msg_signature"), &expected)
+            .then(|| ciphertext.to_owned())
+            .ok_or(WRONG_SIGNATURE)
+    }
+
+    /// Decrypts a message. The plaintext is 16 random bytes, the message's length in 4 bytes, the
+    /// message, the AppID, and PKCS #7 padding to a multiple of 32 bytes.
+    fn decrypt(&self, key: &[u8; 32], ciphertext: &str) -> Option<Vec<u8>> {
+        let mut buffer = STANDARD.decode(ciphertext).ok()?;
+        let cipher = cbc::Decryptor::<aes::Aes256>::new_from_slices(key, &key[..16]).ok()?;
+        let padded = cipher.decrypt_padded_mut::<NoPadding>(&mut buffer).ok()?;
+        let end = padded.len().checked_sub(usize::from(*padded.last()?))?;
+        let (length, rest) = padded.get(16..end)?.split_first_chunk::<4>()?;
+        let (message, app_id) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)?;
+        (app_id == self.app_id.as_bytes()).then(|| message.to_vec())
+    }
+}
+
+#[async_trait::async_trait]
+impl Adapter for WeChat {
+    fn capabilities(&self) -> Capabilities {
+        Capabilities {
+            polls: false,
+            reply_window: Some(Duration::from_secs(48 * 3_600)),
+            reply_quota: Some(5),
+            text_bytes_max: 2_000,
+            combines_files: false,
+            templates: false,
+            sender_is_forgeable: false,
+            probe_interval: self.api.probe_interval,
+        }
+    }
+
+    fn receive(&self, request: &WebhookRequest) -> Result<Webhook, Unauthentic> {
+        let query = signature::verify_query(request, &self.webhook_token)?;
+        if request.method == http::Method::GET {
+            return Ok(signature::echo(query.get("echostr")));
+        }
+        let body = &request.body;
+        let event = match &self.aes_key {
+            None => parse_message(body),
+            Some(key) => match self.decrypt(key, &self.verify_envelope(&query, body)?) {
+                Some(document) => parse_message(&document),
+                None => {
+                    let reason = "the message does not match the options `aes_key` and `app_id`";
+                    Some(inbound::rejected("", reason, body))
+                }
+            },
+        };
+        Ok(Webhook {
+            events: Vec::from_iter(event),
+            response: "success".to_owned(),
+            response_type: "",
+        })
+    }
+
+    async fn download(&self, reference: &str, bytes_max: usize) -> Result<Bytes, ProviderError> {
+        let download = |token: String| async move {
+            let query = [("access_token", token.as_str()), ("media_id", reference)];
+            let request = self.api.get("cgi-bin/media/get").query(&query);
+            let limit = bytes_max.max(ERROR_BYTES_MAX);
+            let bytes = self.api.download(request, &[], limit).await?;
+            let error: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+            match error["errcode"].as_i64() {
+                Some(code) => Ok(Err(code)),
+                None if bytes.len() > bytes_max => Err(api::oversized_file(bytes_max)),
+                None => Ok(Ok(bytes)),
+            }
+        };
+        self.with_token(download).await
+    }
+
+    async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {
+        let (kind, content) = match api::lone_file(message).filter(|file| is_image(file)) {
+            Some(file) => ("image", json!({"media_id": self.upload(file).await?})),
+            None => ("text", json!({"content": api::text_with_links(message)?})),
+        };
+        let body = json!({"touser": message.recipient, "msgtype": kind, kind: content});
+        let send = |token: String| {
+            let request = self.api.post("cgi-bin/message/custom/send");
+            self.call(request.query(&[("access_token", token)]).json(&body))
+        };
+        required(&self.with_token(send).await?, "errcode")?;
+        // WeChat sends no delivery reports for these messages.
+        Ok(String::new())
+    }
+
+    async fn probe(&self) -> Result<(), ProviderError> {
+        self.fetch_token().await.map(drop)
+    }
+}
+
+fn is_image(file: &OutboundFile) -> bool {
+    ["image/jpeg", "image/png", "image/gif"].contains(&file.content_type.as_str())
+        && file.bytes.len() <= IMAGE_BYTES_MAX
+}
+
+/// Returns a field that every successful response has.
+fn required(json: &Value, name: &str) -> Result<String, ProviderError> {
+    let value = Some(text(&json[name])).filter(|value| !value.is_empty());
+    value.ok_or_else(api::malformed)
+}
+
+/// Interprets an error code. WeChat's own text is not used, because it can repeat the request.
+fn explain(code: i64) -> ProviderError {
+    let outage = |reason: &str| unavailable(format!("{reason} (WeChat error {code})"));
+    let refusal = |reason: &str| refused(format!("{reason} (WeChat error {code})"));
+    match code {
+        45015 => refusal("the reply window has closed, or the customer has unfollowed"),
+        45047 => refusal("the reply quota is used up until the customer writes again"),
+        43004 => refusal("the customer does not follow the account"),
+        40003 => refusal("the customer's address is not valid for this account"),
+        45002 => refusal("the text is too long"),
+        40007 => refusal("the provider no longer has the file"),
+        45011 => ProviderError::RetryAfter(Duration::from_secs(60)),
+        -1 => outage("the provider is busy"),
+        45009 => outage("the account's daily limit of API calls is used up"),
+        40164 => outage("this node's address is not on the account's IP allow list"),
+        40001 | 40013 | 40014 | 40125 | 42001 => outage("the provider refused the credentials"),
+        48001 | 48004 | 50001 | 50002 => outage("the account may not use this API"),
+        _ => refusal("the provider refused the request"),
+    }
+}
+
+/// Converts a message. Ignores events such as a follow or a menu click.
+fn parse_message(document: &[u8]) -> Option<Event> {
+    let fields = match xml::parse(document) {
+        Ok(fields) => fields,
+        Err(reason) => return Some(inbound::rejected("", reason, document)),
+    };
+    let field = |name: &str| fields.get(name);
+    let mut files = Vec::new();
+    let text = match field("MsgType") {
+        "event" => return None,
+        "" if !field("Encrypt").is_empty() => {
+            let reason = "the message is encrypted, but the option `aes_key` is not set";
+            return Some(inbound::rejected("", reason, document));
+        }
+        "text" => field("Content").to_owned(),
+        "image" => {
+            let reference = field("MediaId").to_owned();
+            files.push(inbound::remote_file("", "image.jpg", reference));
+            String::new()
+        }
+        "voice" => describe("Voice message", &[field("Recognition")]),
+        "video" | "shortvideo" => describe("Video", &[]),
+        "location" => describe("Location", &["Location_X", "Location_Y", "Label"].map(field)),
+        "link" => describe("Link", &["Title", "Url"].map(field)),
+        _ => describe("Unsupported message", &[]),
+    };
+    let message = InboundMessage {
+        provider_id: field("MsgId").to_owned(),
+        sender: field("FromUserName").to_owned(),
+        text,
+        files,
+        sent_ms: inbound::seconds_to_ms(field("CreateTime")),
+        ..InboundMessage::default()
+    };
+    Some(inbound::message_event(message, document))
+}

@@ -1,0 +1,156 @@
+//! The experimental `weibo` adapter: direct messages through Weibo's fan service.
+//!
+//! It follows documentation from 2015. Weibo signs only the query of a request, and gives messages
+//! no ID.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use channel_adapter::{
+    Adapter, AdapterSpec, Capabilities, Event, InboundMessage, OptionSpec, Options,
+    OutboundMessage, ProviderError, Unauthentic, Webhook, WebhookRequest,
+};
+use data_encoding::HEXLOWER;
+use ring::digest;
+use serde_json::{Value, json};
+
+use crate::api::{self, Api, Reply, refused, unavailable};
+use crate::inbound::{self, describe, text};
+use crate::{Created, signature};
+
+pub(crate) static SPEC: AdapterSpec = AdapterSpec {
+    name: "weibo",
+    display_name: "Weibo",
+    description: "Receives and answers the direct messages of a Weibo account.",
+    experimental: true,
+    options: &[
+        OptionSpec::required("app_secret", "The app secret, which signs webhooks.").secret(),
+        OptionSpec::required("access_token", "The fan service's access token.").secret(),
+        api::api_url("https://m.api.weibo.com"),
+        api::probe_interval_ms("60000"),
+        api::CA_FILE,
+    ],
+};
+
+pub(crate) fn create(api: Api, options: &Options) -> Created {
+    Ok(Arc::new(Weibo {
+        api,
+        app_secret: options.get("app_secret").to_owned(),
+        access_token: options.get("access_token").to_owned(),
+    }))
+}
+
+struct Weibo {
+    api: Api,
+    app_secret: String,
+    access_token: String,
+}
+
+impl Weibo {
+    async fn reply(&self, fields: &[(&str, &str)]) -> Result<(), ProviderError> {
+        let form = [&[("access_token", self.access_token.as_str())], fields].concat();
+        let request = self.api.post("2/messages/reply.json").form(&form);
+        let reply = self.api.call(request).await?;
+        match text(&reply.json["error_code"]).parse() {
+            Ok(code) if reply.status < 500 && reply.status != 429 => Err(explain(code, &reply)),
+            _ if reply.is_success() && reply.json["result"] == true => Ok(()),
+            _ => Err(reply.unexpected()),
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl Adapter for Weibo {
+    fn capabilities(&self) -> Capabilities {
+        Capabilities {
+            polls: false,
+            reply_window: Some(Duration::from_secs(48 * 3_600)),
+            reply_quota: None,
+            // The limit is below 300 Chinese characters, and two ASCII characters count as one.
+            text_bytes_max: 598,
+            combines_files: false,
+            templates: false,
+            sender_is_forgeable: false,
+            probe_interval: self.api.probe_interval,
+        }
+    }
+
+    fn receive(&self, request: &WebhookRequest) -> Result<Webhook, Unauthentic> {
+        let query = signature::verify_query(request, &self.app_secret)?;
+        if request.method == http::Method::GET {
+            return Ok(signature::echo(query.get("echostr")));
+        }
+        Ok(Webhook { events: Vec::from_iter(parse_message(&request.body)), ..Webhook::default() })
+    }
+
+    async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {
+        let data = json!({"text": api::text_with_links(message)?}).to_string();
+        let fields = [
+            ("receiver_id", message.recipient.as_str()),
+            ("type", "text"),
+            ("data", &data),
+            ("save_sender_box", "1"),
+        ];
+        self.reply(&fields).await.map(|()| String::new())
+    }
+
+    async fn probe(&self) -> Result<(), ProviderError> {
+        // The service has no call without an effect. A reply without a recipient is refused, and
+        // the error code shows whether the token was accepted.
+        match self.reply(&[]).await {
+            Err(ProviderError::Refused(_)) => Ok(()),
+            result => result,
+        }
+    }
+}
+
+/// Interprets one of the error codes that all Weibo APIs share.
+fn explain(code: u32, reply: &Reply) -> ProviderError {
+    let outage = |reason: &str| unavailable(format!("{reason} (Weibo error {code})"));
+    match code {
+        10001..=10003 | 10009..=10011 => outage("the provider is busy"),
+        10004..=10006 | 10013 | 10014 | 21300..=21399 | 21501 => {
+            outage("the provider refused the credentials")
+        }
+        10020 => outage("the provider does not have this API"),
+        10022..=10024 => reply.delay(),
+        _ => refused(format!(
+            "the provider refused the message; the reply window may have closed, or the customer \
+             may have unfollowed (Weibo error {code})"
+        )),
+    }
+}
+
+/// Converts a message. Ignores events such as a follow, and mentions in public posts.
+fn parse_message(body: &[u8]) -> Option<Event> {
+    let json: Value = serde_json::from_slice(body).unwrap_or_default();
+    let data = |name: &str| text(&json["data"][name]);
+    let content = match json["type"].as_str() {
+        None => {
+            return Some(inbound::rejected("", "the body is not a JSON message", body));
+        }
+        Some("event" | "mention") => return None,
+        Some("text") => text(&json["text"]),
+        Some("position") => describe("Location", &[&data("latitude"), &data("longitude")]),
+        Some("image") => describe("Image", &[]),
+        Some("voice") => describe("Voice message", &[]),
+        Some(_) => describe("Unsupported message", &[]),
+    };
+    // The time has whole seconds, so the content distinguishes messages within one second.
+    let identity = json!([json["created_at"], json["text"], json["data"]]).to_string();
+    let hash = digest::digest(&digest::SHA256, identity.as_bytes());
+    let message = InboundMessage {
+        provider_id: HEXLOWER.encode(&hash.as_ref()[..16]),
+        sender: text(&json["sender_id"]),
+        text: content,
+        sent_ms: parse_time_ms(&text(&json["created_at"])).unwrap_or(0),
+        ..InboundMessage::default()
+    };
+    Some(inbound::message_event(message, body))
+}
+
+/// Parses a time such as `Mon Jul 16 18:09:20 +0800 2012`.
+fn parse_time_ms(time: &str) -> Option<u64> {
+    let time = jiff::Timestamp::strptime("%a %b %d %H:%M:%S %z %Y", time).ok()?;
+    time.as_millisecond().try_into().ok()
+}

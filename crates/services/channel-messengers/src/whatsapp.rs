@@ -1,0 +1,295 @@
+//! The `whatsapp` adapter: one phone number of the WhatsApp Cloud API.
+//!
+//! A Meta app sends the events of all its phone numbers to one webhook, in batches. The adapter
+//! ignores those of other numbers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use channel_adapter::{
+    Adapter, AdapterSpec, Capabilities, DeliveryStatus, Event, InboundMessage, OptionSpec, Options,
+    OutboundFile, OutboundMessage, ProviderError, Template, Unauthentic, Webhook, WebhookRequest,
+};
+use data_encoding::HEXLOWER_PERMISSIVE;
+use reqwest::RequestBuilder;
+use reqwest::multipart::Form;
+use ring::hmac;
+use serde_json::{Value, json};
+use url::Url;
+
+use crate::Created;
+use crate::api::{self, Api, as_outage, refused, unavailable};
+use crate::inbound::{self, describe, items, text};
+use crate::signature::{self, Fields, WRONG_SIGNATURE};
+
+/// The domains from which Meta serves media.
+const MEDIA_DOMAINS: [&str; 3] = ["lookaside.fbsbx.com", "fbcdn.net", "whatsapp.net"];
+const HIDDEN_OBJECT: &str = "the phone number ID is wrong, or the access token may not use it";
+const OFFICE_TYPE_PREFIX: &str = "application/vnd.openxmlformats-officedocument.";
+
+pub(crate) static SPEC: AdapterSpec = AdapterSpec {
+    name: "whatsapp",
+    display_name: "WhatsApp",
+    description: "Receives and answers the messages of a number on the WhatsApp Cloud API.",
+    experimental: false,
+    options: &[
+        OptionSpec::required("phone_number_id", "Meta's ID of the phone number."),
+        OptionSpec::required("access_token", "A system user's access token.").secret(),
+        OptionSpec::required("app_secret", "The app secret, which signs webhooks.").secret(),
+        OptionSpec::required("verify_token", "The webhook's verify token.").secret(),
+        api::api_url("https://graph.facebook.com/v23.0"),
+        api::probe_interval_ms("5000"),
+        api::CA_FILE,
+    ],
+};
+
+pub(crate) fn create(api: Api, options: &Options) -> Created {
+    Ok(Arc::new(WhatsApp {
+        api,
+        number_id: api::path_option(options, "phone_number_id")?,
+        access_token: options.get("access_token").to_owned(),
+        key: hmac::Key::new(hmac::HMAC_SHA256, options.get("app_secret").as_bytes()),
+        verify_token: options.get("verify_token").to_owned(),
+    }))
+}
+
+struct WhatsApp {
+    api: Api,
+    number_id: String,
+    access_token: String,
+    key: hmac::Key,
+    verify_token: String,
+}
+
+/// One item of a batch.
+enum Item<'j> {
+    /// A message, and the list that has its sender's name.
+    Message(&'j Value, &'j Value),
+    Status(&'j Value),
+}
+
+impl WhatsApp {
+    /// Makes a call, and returns the text at the JSON pointer `field` of its response.
+    async fn call(&self, request: RequestBuilder, field: &str) -> Result<String, ProviderError> {
+        let request = request.bearer_auth(&self.access_token);
+        let reply = self.api.call(request).await?;
+        let error = &reply.json["error"];
+        let Some(code) = error["code"].as_u64() else {
+            let value = reply.json.pointer(field).filter(|_| reply.is_success());
+            return value.map(text).ok_or_else(|| reply.unexpected());
+        };
+        let is_outage = matches!(
+            code,
+            0..=3 | 10 | 33 | 190 | 200..=299 | 368 | 131_000 | 131_005 | 131_016 | 131_031
+                | 131_042 | 131_057 | 133_004 | 133_010
+        );
+        // Subcode 33 means that the object in the path does not exist, or is hidden from the token.
+        let is_hidden = code == 100 && error["error_subcode"] == 33;
+        Err(match code {
+            4 | 17 | 613 | 80_007 | 80_008 | 130_429 | 131_056 => reply.delay(),
+            _ if reply.status == 429 => reply.delay(),
+            _ if is_hidden => unavailable(HIDDEN_OBJECT),
+            _ if is_outage || reply.status >= 500 => unavailable(explain(code)),
+            _ => refused(explain(code)),
+        })
+    }
+
+    /// Uploads a file, and returns the object that refers to it in a message of type `kind`.
+    async fn upload(&self, file: &OutboundFile, kind: &str) -> Result<Value, ProviderError> {
+        let form = Form::new()
+            .text("messaging_product", "whatsapp")
+            .text("type", file.content_type.clone())
+            .part("file", api::file_part(file)?);
+        let request = self.api.post(&format!("{}/media", self.number_id));
+        let id = self.call(request.multipart(form), "/id").await?;
+        Ok(match kind {
+            "document" => json!({"id": id, "filename": file.name}),
+            _ => json!({"id": id}),
+        })
+    }
+
+    fn items_of<'j>(&self, json: &'j Value) -> Option<Vec<Item<'j>>> {
+        let entries = json["entry"].as_array()?.iter();
+        let changes = entries.flat_map(|entry| items(&entry["changes"]));
+        let mut found = Vec::new();
+        for value in changes.map(|change| &change["value"]) {
+            if text(&value["metadata"]["phone_number_id"]) == self.number_id {
+                let messages = items(&value["messages"]).iter();
+                found.extend(messages.map(|message| Item::Message(message, &value["contacts"])));
+                found.extend(items(&value["statuses"]).iter().map(Item::Status));
+            }
+        }
+        Some(found)
+    }
+}
+
+#[async_trait::async_trait]
+impl Adapter for WhatsApp {
+    fn capabilities(&self) -> Capabilities {
+        Capabilities {
+            polls: false,
+            reply_window: Some(Duration::from_secs(24 * 3_600)),
+            reply_quota: None,
+            text_bytes_max: 4_096,
+            combines_files: false,
+            templates: true,
+            sender_is_forgeable: false,
+            probe_interval: self.api.probe_interval,
+        }
+    }
+
+    fn receive(&self, request: &WebhookRequest) -> Result<Webhook, Unauthentic> {
+        if request.method == http::Method::GET {
+            let query = Fields::from_form(request.query.as_bytes());
+            return signature::secrets_match(query.get("hub.verify_token"), &self.verify_token)
+                .then(|| signature::echo(query.get("hub.challenge")))
+                .ok_or(Unauthentic("the verify token is wrong"));
+        }
+        let tag = signature::header(request, "x-hub-signature-256").strip_prefix(b"sha256=");
+        let tag = tag.and_then(|tag| HEXLOWER_PERMISSIVE.decode(tag).ok());
+        hmac::verify(&self.key, &request.body, &tag.unwrap_or_default())
+            .map_err(|_| WRONG_SIGNATURE)?;
+        let json: Value = serde_json::from_slice(&request.body).unwrap_or_default();
+        let convert = |item| match item {
+            Item::Message(message, contacts) => parse_message(message, contacts),
+            Item::Status(status) => parse_status(status),
+        };
+        Ok(inbound::batch(self.items_of(&json), &request.body, convert))
+    }
+
+    async fn download(&self, reference: &str, bytes_max: usize) -> Result<Bytes, ProviderError> {
+        if !api::is_path_segment(reference) {
+            return Err(api::missing_file());
+        }
+        let url = match self.call(self.api.get(reference), "/url").await {
+            Err(error) if error == unavailable(HIDDEN_OBJECT) => return Err(api::missing_file()),
+            result => Url::parse(&result?).ok(),
+        };
+        let url = url.filter(|url| self.api.is_trusted(url, &MEDIA_DOMAINS));
+        let request = self.api.client.get(url.ok_or_else(api::foreign_file)?);
+        let request = request.bearer_auth(&self.access_token);
+        self.api.download(request, &MEDIA_DOMAINS, bytes_max).await
+    }
+
+    async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {
+        let media = api::lone_file(message).and_then(|file| Some((file, media_kind(file)?)));
+        let (kind, content) = match (&message.template, media) {
+            (Some(template), _) => ("template", template_json(template)),
+            (None, Some((file, kind))) => (kind, self.upload(file, kind).await?),
+            (None, None) => ("text", json!({"body": api::text_with_links(message)?})),
+        };
+        let request = self.api.post(&format!("{}/messages", self.number_id));
+        let request = request.json(&json!({
+            "messaging_product": "whatsapp",
+            "to": message.recipient,
+            "type": kind,
+            kind: content,
+        }));
+        self.call(request, "/messages/0/id").await
+    }
+
+    async fn probe(&self) -> Result<(), ProviderError> {
+        let request = self.api.get(&self.number_id).query(&[("fields", "id")]);
+        self.call(request, "/id").await.map(drop).map_err(as_outage)
+    }
+}
+
+/// Returns the type of message that can carry a file, if there is one.
+fn media_kind(file: &OutboundFile) -> Option<&'static str> {
+    let (kind, megabytes_max) = match file.content_type.as_str() {
+        "image/jpeg" | "image/png" => ("image", 5),
+        "audio/aac" | "audio/amr" | "audio/mpeg" => ("audio", 16),
+        "video/mp4" => ("video", 16),
+        "application/pdf" | "text/plain" => ("document", 100),
+        other if other.starts_with(OFFICE_TYPE_PREFIX) => ("document", 100),
+        _ => return None,
+    };
+    (file.bytes.len() <= megabytes_max * 1_000_000).then_some(kind)
+}
+
+fn template_json(template: &Template) -> Value {
+    let mut json = json!({"name": template.name, "language": {"code": template.language}});
+    if !template.parameters.is_empty() {
+        let parameter = |value| json!({"type": "text", "text": value});
+        let parameters = Value::from_iter(template.parameters.iter().map(parameter));
+        json["components"] = json!([{"type": "body", "parameters": parameters}]);
+    }
+    json
+}
+
+/// Describes an error code. Meta's own text is not used, because it can repeat the request.
+fn explain(code: u64) -> String {
+    let reason = match code {
+        131_047 => "the 24-hour reply window has closed; send a template",
+        131_026 => "the customer cannot receive WhatsApp messages",
+        131_048 | 131_049 => "WhatsApp is limiting the messages that this number may start",
+        131_050 => "the customer has opted out of marketing messages",
+        131_052 | 131_053 => "WhatsApp does not accept the file",
+        132_000 | 132_012 => "the parameters do not match the template",
+        132_001 => "the template is not approved in this language",
+        132_015 | 132_016 => "the template is paused or disabled",
+        0 | 3 | 10 | 190 | 200..=299 | 131_005 => "the provider refused the credentials",
+        368 | 131_031 => "the business account is restricted",
+        131_042 => "the business account has a payment problem",
+        _ => "the request failed",
+    };
+    format!("{reason} (WhatsApp error {code})")
+}
+
+fn parse_status(item: &Value) -> Option<Event> {
+    let status = match item["status"].as_str()? {
+        "delivered" => DeliveryStatus::Delivered,
+        "read" => DeliveryStatus::Read,
+        "failed" => DeliveryStatus::Failed(match item["errors"][0]["code"].as_u64() {
+            Some(code) => explain(code),
+            None => "WhatsApp could not deliver the message".to_owned(),
+        }),
+        _ => return None,
+    };
+    let raw = item.to_string().into_bytes();
+    Some(inbound::report_event(text(&item["id"]), status, &raw))
+}
+
+/// Converts a message. Ignores reactions and notifications about the chat.
+fn parse_message(item: &Value, contacts: &Value) -> Option<Event> {
+    let kind = item["type"].as_str().unwrap_or_default();
+    let content = &item[kind];
+    let field = |name: &str| text(&content[name]);
+    let mut files = Vec::new();
+    let written = match kind {
+        "reaction" | "system" | "request_welcome" => return None,
+        "text" => field("body"),
+        "button" => field("text"),
+        "interactive" => match content[field("type")]["title"].as_str() {
+            Some(title) => title.to_owned(),
+            None => describe("Unsupported message", &[]),
+        },
+        "image" | "document" | "audio" | "video" => {
+            files.push(inbound::remote_file(&field("filename"), kind, field("id")));
+            field("caption")
+        }
+        "location" => {
+            let details = ["latitude", "longitude", "name", "address"].map(field);
+            describe("Location", &details.each_ref().map(String::as_str))
+        }
+        "contacts" => {
+            let name = text(&content[0]["name"]["formatted_name"]);
+            describe("Contact", &[&name, &text(&content[0]["phones"][0]["phone"])])
+        }
+        "sticker" => describe("Sticker", &[]),
+        _ => describe("Unsupported message", &[]),
+    };
+    let is_sender = |contact: &&Value| contact["wa_id"] == item["from"];
+    let contact = items(contacts).iter().find(is_sender);
+    let message = InboundMessage {
+        provider_id: text(&item["id"]),
+        sender: text(&item["from"]),
+        sender_name: text(&contact.unwrap_or(&Value::Null)["profile"]["name"]),
+        text: written,
+        files,
+        sent_ms: inbound::seconds_to_ms(&text(&item["timestamp"])),
+        ..InboundMessage::default()
+    };
+    Some(inbound::message_event(message, item.to_string().as_bytes()))
+}
