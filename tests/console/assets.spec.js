@@ -19,7 +19,9 @@ test("every text has the same placeholders in all four languages", async ({ page
   for (const file of files) {
     const table = await page.evaluate(async (path) => (await import(path)).t, `/assets/${file}`);
     for (const [key, texts] of Object.entries(table)) {
-      const isConsistent = ["de", "zh-Hans", "zh-Hant"].every((tag) => placeholders(texts[tag]) === placeholders(texts.en));
+      const isConsistent = ["de", "zh-Hans", "zh-Hant"].every(
+        (tag) => placeholders(texts[tag]) === placeholders(texts.en),
+      );
       if (!isConsistent) mismatches.push(`${file}: ${key}`);
     }
   }
@@ -32,9 +34,18 @@ test("the console runs no injected script and cannot be framed", async ({ browse
   await page.goto(`${cluster.url}/sign-in`);
   await expect(page.getByLabel("User name")).toBeVisible();
   await expect(page.evaluate(() => (document.body.innerHTML = "<b>injected</b>"))).rejects.toThrow(/TrustedHTML/);
-  await expect(page.evaluate(() => fetch("http://127.0.0.1:9/").catch(() => {}) && new Promise((resolve) => {
-    document.addEventListener("securitypolicyviolation", (event) => event.effectiveDirective === "connect-src" && resolve(event.blockedURI));
-  }))).resolves.toContain("127.0.0.1:9");
+  await expect(
+    page.evaluate(
+      () =>
+        fetch("http://127.0.0.1:9/").catch(() => {}) &&
+        new Promise((resolve) => {
+          document.addEventListener(
+            "securitypolicyviolation",
+            (event) => event.effectiveDirective === "connect-src" && resolve(event.blockedURI),
+          );
+        }),
+    ),
+  ).resolves.toContain("127.0.0.1:9");
 
   const refused = page.waitForEvent("console", (message) => message.text().includes("frame-ancestors"));
   await page.evaluate(() => document.body.append(Object.assign(document.createElement("iframe"), { src: "/desk" })));

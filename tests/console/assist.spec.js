@@ -20,7 +20,11 @@ async function startModel(signal) {
   const model = { isDown: false };
   const server = createServer(async (request, response) => {
     const [instructions, input] = (await json(request)).messages.map(({ content }) => content);
-    const answers = { Translate: TRANSLATIONS[input], Draft: "It arrives tomorrow.", Summarize: "The suitcase is late." };
+    const answers = {
+      Translate: TRANSLATIONS[input],
+      Draft: "It arrives tomorrow.",
+      Summarize: "The suitcase is late.",
+    };
     const content = answers[instructions.split(" ")[0]] ?? "Hello";
     response.writeHead(request.headers.authorization !== "Bearer sesame" ? 401 : model.isDown ? 503 : 200);
     response.end(JSON.stringify({ choices: [{ message: { content } }] }));
@@ -34,9 +38,16 @@ async function startModel(signal) {
 async function setUp(page, cluster, model) {
   await signIn(page, cluster.urls.fra, "admin", "/settings/models");
   const dialog = page.getByRole("dialog");
-  const choose = async (name) => (await button(page, "Actions for local").click(), page.getByRole("menuitem", { name, exact: true }).click());
+  const choose = async (name) => (
+    await button(page, "Actions for local").click(), page.getByRole("menuitem", { name, exact: true }).click()
+  );
   await button(page, "Add endpoint").click();
-  for (const [label, value] of Object.entries({ Name: "local", "Base URL": model.url, "API key": "wrong", "Chat model": "fake" })) {
+  for (const [label, value] of Object.entries({
+    Name: "local",
+    "Base URL": model.url,
+    "API key": "wrong",
+    "Chat model": "fake",
+  })) {
     await dialog.getByLabel(label, { exact: true }).fill(value);
   }
   await dialog.getByLabel("fra", { exact: true }).check();
@@ -58,14 +69,24 @@ async function setUp(page, cluster, model) {
   await expectAccessible(page, "assist-settings");
 }
 
-test("an agent without German serves a German customer with a model's help", async ({ page, newPerson, cluster, team, ended }) => {
+test("an agent without German serves a German customer with a model's help", async ({
+  page,
+  newPerson,
+  cluster,
+  team,
+  ended,
+}) => {
   test.slow();
   const model = await startModel(ended);
   await setUp(await newPerson(), cluster, model);
   const { version, toml } = await cluster.api("ClusterService/GetRoutingConfig");
   const edits = [{ path: ["agent", team.agent, "languages", "en"], valueJson: "5" }];
   const edited = await cluster.api("ConfigEditorService/EditRoutingConfig", { toml, edits });
-  await cluster.api("ClusterService/ApplyRoutingConfig", { requestId: newId(), toml: edited.toml, expectedVersion: version });
+  await cluster.api("ClusterService/ApplyRoutingConfig", {
+    requestId: newId(),
+    toml: edited.toml,
+    expectedVersion: version,
+  });
   await signIn(page, cluster.urls.fra, team.agent, "/desk");
   await goReady(page);
   const { token } = await apiClient(cluster.url)("AuthService/CreateVisitorToken", { account: team.account });
@@ -77,7 +98,10 @@ test("an agent without German serves a German customer with a model's help", asy
     return items.filter(({ message }) => message?.author.kind === "KIND_AGENT").map(({ message }) => message.text);
   }
   await acceptOffer(page);
-  const [composer, translate] = [page.getByRole("textbox", { name: "Reply", exact: true }), page.getByLabel("Translate", { exact: true })];
+  const [composer, translate] = [
+    page.getByRole("textbox", { name: "Reply", exact: true }),
+    page.getByLabel("Translate", { exact: true }),
+  ];
 
   await test.step("translation turns on by itself, and keeps the original", async () => {
     await expect(translate).toBeChecked();
@@ -100,7 +124,9 @@ test("an agent without German serves a German customer with a model's help", asy
     await expect(page.getByText("Some messages are not translated")).toBeVisible();
     await composer.fill("Gern!");
     await composer.press("Enter");
-    await expect(page.getByRole("alert").filter({ hasText: "Not sent. The reply could not be translated" })).toBeVisible();
+    await expect(
+      page.getByRole("alert").filter({ hasText: "Not sent. The reply could not be translated" }),
+    ).toBeVisible();
     await expect(composer).toHaveValue("Gern!");
     await expectAccessible(page, "assist-failed");
     expect(await received()).toHaveLength(1);

@@ -16,7 +16,11 @@ const test = base.extend({
     const nodes = [];
     await use(async (create) => {
       nodes.push(await startProcesses({ sites: ["fra"], create }));
-      await expect.poll(async () => (await nodes.at(-1).api("ClusterService/GetStatus")).groups.filter(({ leader }) => leader).length).toBe(2);
+      await expect
+        .poll(
+          async () => (await nodes.at(-1).api("ClusterService/GetStatus")).groups.filter(({ leader }) => leader).length,
+        )
+        .toBe(2);
       return nodes.at(-1);
     });
     await Promise.all(nodes.map((node) => node.stop()));
@@ -24,7 +28,13 @@ const test = base.extend({
   /** A single-node cluster with the admin `ada`. */
   node: async ({ startNode }, use) => {
     const node = await startNode((flags) => run("init", "--single-node", "--name", "acme", ...flags));
-    await node.api("UserService/AddUser", { requestId: newId(), name: "ada", displayName: "Ada Lovelace", role: "ROLE_ADMIN", password: PASSWORD });
+    await node.api("UserService/AddUser", {
+      requestId: newId(),
+      name: "ada",
+      displayName: "Ada Lovelace",
+      role: "ROLE_ADMIN",
+      password: PASSWORD,
+    });
     await use(node);
   },
   directory: async ({}, use) => {
@@ -78,7 +88,10 @@ test("the admin of a single node is warned, configures backups and verifies one"
   await press(page, "Save");
 
   await expect(summary(page)).toContainText(/has not been backed up yet.*Next backup:/);
-  expect((await node.api("BackupService/GetBackupSettings")).settings).toMatchObject({ intervalMs: "21600000", encrypt: true });
+  expect((await node.api("BackupService/GetBackupSettings")).settings).toMatchObject({
+    intervalMs: "21600000",
+    encrypt: true,
+  });
   await press(page, "Back up now");
   await expect(newest(page)).toContainText(/Complete.*ada/);
   await expect(summary(page)).toContainText("Backups are up to date.");
@@ -92,7 +105,9 @@ test("the admin of a single node is warned, configures backups and verifies one"
 
   // The page follows the cluster's clock, so the test makes the backup older instead.
   const { backups } = await node.api("BackupService/ListBackups");
-  const json = { backups: backups.map((backup) => ({ ...backup, startedWallMs: String(Date.now() - 13 * 3_600_000) })) };
+  const json = {
+    backups: backups.map((backup) => ({ ...backup, startedWallMs: String(Date.now() - 13 * 3_600_000) })),
+  };
   await page.route(/ListBackups$/, (route) => route.fulfill({ json }));
   await expect(summary(page)).toContainText("The last complete backup is too old.");
   json.backups[0].error = "3 attachments were unreadable and are missing";
@@ -109,7 +124,12 @@ test("the admin of a single node is warned, configures backups and verifies one"
   await expectAccessible(page, "backups-failed");
 });
 
-test("an admin restores with the copied command and a rotated key, and resumes in the browser", async ({ page, directory, node, startNode }) => {
+test("an admin restores with the copied command and a rotated key, and resumes in the browser", async ({
+  page,
+  directory,
+  node,
+  startNode,
+}) => {
   const settings = { destination: { url: directory }, keepLast: 5, encrypt: true };
   await node.api("BackupService/SetBackupSettings", { requestId: newId(), settings });
   await signIn(page, node.url, "ada", "/settings/backups");
@@ -153,7 +173,12 @@ test("the form stores an S3 destination, and keeps its secret when other setting
   await press(page, "Save");
   await expect(summary(page)).toContainText("The cluster has not been backed up yet.");
   const { destination } = await stored();
-  expect(destination).toMatchObject({ url: "s3://acme/antiphon", endpoint: "http://127.0.0.1:9", accessKeyId: "FIRST", secret: "backup-FIRST" });
+  expect(destination).toMatchObject({
+    url: "s3://acme/antiphon",
+    endpoint: "http://127.0.0.1:9",
+    accessKeyId: "FIRST",
+    secret: "backup-FIRST",
+  });
   expect((await node.api("SecretService/ListSecrets")).secrets.map(({ name }) => name)).toContain("backup-FIRST");
 
   await page.getByRole("link", { name: "Configure" }).click();

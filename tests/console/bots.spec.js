@@ -12,9 +12,24 @@ async function botIsAvailable({ api }, account) {
   await expect.poll(async () => (await api("WidgetService/GetWidget", { account })).botAvailable).toBe(true);
 }
 
-test("a bot answers from an article, collects a field and hands off to an agent", async ({ page, newPerson, cluster, team }) => {
-  const content = { title: "Travel with pets", body: "Small dogs and cats fly in the cabin.", questions: ["Can I bring my dog?"] };
-  await cluster.api("KnowledgeService/SaveArticle", { requestId: newId(), slug: "pets", language: "en", content, action: "ARTICLE_ACTION_PUBLISH" });
+test("a bot answers from an article, collects a field and hands off to an agent", async ({
+  page,
+  newPerson,
+  cluster,
+  team,
+}) => {
+  const content = {
+    title: "Travel with pets",
+    body: "Small dogs and cats fly in the cabin.",
+    questions: ["Can I bring my dog?"],
+  };
+  await cluster.api("KnowledgeService/SaveArticle", {
+    requestId: newId(),
+    slug: "pets",
+    language: "en",
+    content,
+    action: "ARTICLE_ACTION_PUBLISH",
+  });
 
   await test.step("an admin sets up the bot", async () => {
     await signIn(page, cluster.url, "admin", "/settings/bots");
@@ -63,11 +78,22 @@ test("a bot answers from an article, collects a field and hands off to an agent"
   });
 });
 
-test("outside opening hours, the bot takes a ticket, and a supervisor can queue its conversation", async ({ page, newPerson, cluster }) => {
-  const [hours, day] = [`hours-${newId().slice(0, 6)}`, new Date(Date.now() + 3 * 86_400_000).toISOString().slice(0, 10)];
+test("outside opening hours, the bot takes a ticket, and a supervisor can queue its conversation", async ({
+  page,
+  newPerson,
+  cluster,
+}) => {
+  const [hours, day] = [
+    `hours-${newId().slice(0, 6)}`,
+    new Date(Date.now() + 3 * 86_400_000).toISOString().slice(0, 10),
+  ];
   await extendRoutingConfig(cluster.api, `[hours.${hours}]\ntime_zone = "UTC"\nopen = ["${day} 01:30-05:00"]`);
   const team = await createTeam(cluster, { queueOptions: `hours = "${hours}"` });
-  await cluster.api("BotService/SetBot", { requestId: newId(), account: team.account, bot: { enabled: true, ticketWhenClosed: true } });
+  await cluster.api("BotService/SetBot", {
+    requestId: newId(),
+    account: team.account,
+    bot: { enabled: true, ticketWhenClosed: true },
+  });
   await botIsAvailable(cluster, team.account);
 
   const shop = await newPerson();
@@ -90,6 +116,7 @@ test("outside opening hours, the bot takes a ticket, and a supervisor can queue 
   await button(page, "Move to queue").click();
   await button(page.getByRole("dialog"), "Move to queue").click();
   await expect(message(page, "Bot handoff: by a supervisor")).toBeVisible();
-  const state = async () => (await cluster.api("SupervisorService/GetConversation", { conversationId })).conversation.state;
+  const state = async () =>
+    (await cluster.api("SupervisorService/GetConversation", { conversationId })).conversation.state;
   await expect.poll(state).toBe("CONVERSATION_STATE_QUEUED");
 });

@@ -5,7 +5,8 @@ import { HOSTILE, expect, expectAccessible, newId, signIn, test } from "./suppor
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 const input = (scope, label) => scope.getByLabel(label, { exact: true });
-const open = (page, name) => page.getByRole("navigation", { name: "Settings" }).getByRole("link", { name, exact: true }).click();
+const open = (page, name) =>
+  page.getByRole("navigation", { name: "Settings" }).getByRole("link", { name, exact: true }).click();
 
 async function action(page, row, name) {
   await page.getByRole("button", { name: `Actions for ${row}` }).click();
@@ -47,7 +48,10 @@ test("an admin connects, tests, disables and disconnects a channel", async ({ pa
   await expectAccessible(page, "channels-form");
   await save(page);
   expect((await stored()).settings).toMatchObject({
-    options: { api_url: url }, fallbackAccounts: [mailbox, team.account], replyWindowMs: "86400000", templates: [{ name: "order_update" }],
+    options: { api_url: url },
+    fallbackAccounts: [mailbox, team.account],
+    replyWindowMs: "86400000",
+    templates: [{ name: "order_update" }],
   });
   await expect(input(page, "secret (required)")).toHaveValue("");
   await expect(page.getByRole("region", { name: "Webhook URLs" })).toContainText(`/channels/${account}`);
@@ -71,7 +75,11 @@ test("an admin connects, tests, disables and disconnects a channel", async ({ pa
 
   const body = JSON.stringify({ events: [{ type: "message", junk: HOSTILE + "x".repeat(60_000) }] });
   const timestamp = String(Math.floor(Date.now() / 1000));
-  const headers = { "webhook-id": "1", "webhook-timestamp": timestamp, "webhook-signature": signature(secret, "1", timestamp, body) };
+  const headers = {
+    "webhook-id": "1",
+    "webhook-timestamp": timestamp,
+    "webhook-signature": signature(secret, "1", timestamp, body),
+  };
   expect((await fetch(`${cluster.url}/channels/${account}`, { method: "POST", headers, body })).status).toBe(200);
   await action(page, account, "Rejected messages");
   await action(page, "", "View the raw text");
@@ -111,7 +119,9 @@ test("an admin sets up a hotline, callbacks, attachments and the CRM", async ({ 
   await expect(page.getByRole("alert")).toContainText("is not a SIP URI with an IP address");
   await input(page, "SIP URI 1").fill("sip:support@127.0.0.1:5999");
   await save(page);
-  await expect(page.getByRole("region", { name: "Status" }).getByRole("listitem")).toHaveText([/Frankfurt.*Not checked/s]);
+  await expect(page.getByRole("region", { name: "Status" }).getByRole("listitem")).toHaveText([
+    /Frankfurt.*Not checked/s,
+  ]);
   await expectAccessible(page, "channels-hotline");
   await open(page, "Hotlines");
   await action(page, voice, "Remove");
@@ -124,7 +134,10 @@ test("an admin sets up a hotline, callbacks, attachments and the CRM", async ({ 
   await input(page, "Mailbox for replies").selectOption(mailbox);
   await save(page);
   await expectAccessible(page, "channels-callbacks");
-  expect((await api("CallbackService/GetCallbackSettings", { account: team.account })).settings).toEqual({ phone: true, emailAccount: mailbox });
+  expect((await api("CallbackService/GetCallbackSettings", { account: team.account })).settings).toEqual({
+    phone: true,
+    emailAccount: mailbox,
+  });
 
   await open(page, "Attachments");
   await input(page, "Largest file in MB").fill("2.5");
@@ -147,8 +160,13 @@ test("an admin sets up a hotline, callbacks, attachments and the CRM", async ({ 
   await button(dialog, "Save").click();
   secret = await dialog.getByRole("code").textContent();
   await page.keyboard.press("Escape");
-  const { customerId } = await api("CustomerService/CreateCustomer", { requestId: newId(), identities: [{ account: team.account, address: "jo" }] });
-  await expect.poll(() => api("CustomerService/GetCrmRecords", { customerId })).toMatchObject({ orders: [{ id: "A-17" }] });
+  const { customerId } = await api("CustomerService/CreateCustomer", {
+    requestId: newId(),
+    identities: [{ account: team.account, address: "jo" }],
+  });
+  await expect
+    .poll(() => api("CustomerService/GetCrmRecords", { customerId }))
+    .toMatchObject({ orders: [{ id: "A-17" }] });
 
   await open(page, "Channel types");
   await button(page, "Add a channel type").click();

@@ -16,7 +16,8 @@ const test = base.extend({
 const summary = (page) => page.getByRole("status", { name: "Summary" });
 const region = (page, name) => page.getByRole("region", { name, exact: true });
 const failure = (page, name) => region(page, "If this fails next").getByRole("listitem").filter({ hasText: name });
-const siteView = async (api, site) => (await api("ClusterService/GetStatus")).stats.sites.find((view) => view.site === site);
+const siteView = async (api, site) =>
+  (await api("ClusterService/GetStatus")).stats.sites.find((view) => view.site === site);
 
 test("an admin drains and resumes a site and a node", async ({ page, ownCluster: { url, api } }) => {
   await signIn(page, url, "admin", "/cluster");
@@ -71,7 +72,10 @@ test("an admin changes the timing profile", async ({ page, ownCluster: { url, ap
   expect((await api("ClusterService/GetStatus")).profile).toBe("regional");
 });
 
-test("a drill of the site that serves the page is followed to its end, and failed back", async ({ page, ownCluster }) => {
+test("a drill of the site that serves the page is followed to its end, and failed back", async ({
+  page,
+  ownCluster,
+}) => {
   const { nodes, groups } = await ownCluster.api("ClusterService/GetStatus");
   const { site } = nodes.find(({ node }) => node === groups[1].leader);
   const { endpoints } = await ownCluster.api("ConsoleService/GetConsoleInfo");
@@ -92,7 +96,8 @@ test("a drill of the site that serves the page is followed to its end, and faile
 
   const drill = region(page, "Failover drill");
   const step = (label) => drill.getByRole("listitem").filter({ hasText: label });
-  for (const label of ["Outage detected", "Leaders moved", "Serving again"]) await expect(step(label)).toContainText(/\d sec/);
+  for (const label of ["Outage detected", "Leaders moved", "Serving again"])
+    await expect(step(label)).toContainText(/\d sec/);
   await expect(step("Site reconnected")).toContainText("Waiting");
   await expect(summary(page)).toContainText(`${name} is down. The other sites are serving its customers.`);
   await expect(region(page, name)).toContainText("Unreachable");
@@ -120,12 +125,25 @@ test("a drill of the site that serves the page is followed to its end, and faile
 /** Returns the status of three sites with one node each, which is named like its site. */
 function statusWith({ leader = "fra", down = [], answeredBy = "sha", lag = "0", drill } = {}) {
   const sites = ["fra", "iad", "sha"];
-  const members = sites.map((node) => ({ node, voter: true, reachable: !down.includes(node), lag: node === "fra" ? lag : "0" }));
+  const members = sites.map((node) => ({
+    node,
+    voter: true,
+    reachable: !down.includes(node),
+    lag: node === "fra" ? lag : "0",
+  }));
   return {
     answeredBy,
     health: down.length > 0 ? "HEALTH_DEGRADED" : "HEALTH_OK",
-    nodes: sites.map((site) => ({ node: site, site, reachable: !down.includes(site), drill: site === "fra" ? drill : undefined })),
-    groups: [{ group: "control", leader: "sha", members, jointVoters: [] }, { group: "main", leader, members, jointVoters: [] }],
+    nodes: sites.map((site) => ({
+      node: site,
+      site,
+      reachable: !down.includes(site),
+      drill: site === "fra" ? drill : undefined,
+    })),
+    groups: [
+      { group: "control", leader: "sha", members, jointVoters: [] },
+      { group: "main", leader, members, jointVoters: [] },
+    ],
     stats: { sites: [], missingCells: [] },
   };
 }
@@ -133,7 +151,10 @@ function statusWith({ leader = "fra", down = [], answeredBy = "sha", lag = "0", 
 test("the summary never claims that customers are served without a leader or a quorum", () => {
   expect(situationOf(statusWith({ down: ["fra"] }))).toEqual({ kind: "electing", groups: ["main"] });
   expect(situationOf(statusWith({ down: ["fra"], leader: "iad" }))).toEqual({ kind: "siteDown", sites: ["fra"] });
-  expect(situationOf(statusWith({ down: ["fra", "iad"], leader: "sha" }))).toEqual({ kind: "noQuorum", groups: ["main"] });
+  expect(situationOf(statusWith({ down: ["fra", "iad"], leader: "sha" }))).toEqual({
+    kind: "noQuorum",
+    groups: ["main"],
+  });
 
   const changing = statusWith();
   changing.groups[1].jointVoters = [{ nodes: ["fra", "iad", "sha"] }, { nodes: ["fra", "sha"] }];
@@ -144,7 +165,8 @@ test("the summary never claims that customers are served without a leader or a q
 test("the timeline records only what was observed", () => {
   const [earlier, report] = [{ startedWallMs: "1" }, { startedWallMs: "2" }];
   const start = beginDrill(statusWith({ drill: earlier }), "fra", 10_000, 0);
-  const follow = (statuses) => statuses.reduce((drill, [ms, changes]) => advanceDrill(drill, statusWith(changes), ms), start);
+  const follow = (statuses) =>
+    statuses.reduce((drill, [ms, changes]) => advanceDrill(drill, statusWith(changes), ms), start);
   const drill = follow([
     [100, { drill: earlier }],
     [500, { down: ["fra"] }],
@@ -153,10 +175,24 @@ test("the timeline records only what was observed", () => {
     [11_000, { leader: "iad", drill: report, lag: "5000" }],
     [12_000, { leader: "iad", drill: report }],
   ]);
-  const times = Object.entries(drill.steps).map(([step, { ms, isUpperBound }]) => `${step} ${isUpperBound ? "by" : "at"} ${ms}`);
-  expect(times).toEqual(["cutOff at 0", "detected at 500", "leadersMoved at 2000", "serving at 2000", "reconnected by 11000", "caughtUp at 12000"]);
+  const times = Object.entries(drill.steps).map(
+    ([step, { ms, isUpperBound }]) => `${step} ${isUpperBound ? "by" : "at"} ${ms}`,
+  );
+  expect(times).toEqual([
+    "cutOff at 0",
+    "detected at 500",
+    "leadersMoved at 2000",
+    "serving at 2000",
+    "reconnected by 11000",
+    "caughtUp at 12000",
+  ]);
   expect(drill.outcome).toBe("recovered");
 
   expect(follow([[3_600_000, { drill: report }]])).toEqual({ ...start, outcome: "unobserved" });
-  expect(follow([[129_000, { down: ["fra"] }], [131_000, { down: ["fra"] }]]).outcome).toBe("notRecovered");
+  expect(
+    follow([
+      [129_000, { down: ["fra"] }],
+      [131_000, { down: ["fra"] }],
+    ]).outcome,
+  ).toBe("notRecovered");
 });

@@ -5,7 +5,12 @@ import { expect, expectAccessible, signIn, test } from "./support/fixtures.js";
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 const tab = (page, name) => page.getByRole("tab", { name, exact: true }).click();
 
-test("training raises a skill after confirmation, and a supervisor sets limits", async ({ page, cluster, team, newPerson }) => {
+test("training raises a skill after confirmation, and a supervisor sets limits", async ({
+  page,
+  cluster,
+  team,
+  newPerson,
+}) => {
   const sue = await newPerson();
   const [title, dialog] = [`Refunds ${team.team}`, sue.getByRole("dialog")];
   const row = (person) => person.getByRole("row", { name: title });

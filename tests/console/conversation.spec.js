@@ -25,7 +25,10 @@ async function enter(page, field, text) {
 test("a customer and an agent complete a chat by keyboard alone", async ({ page: desk, newPerson, cluster, team }) => {
   const shop = await newPerson();
   const widget = widgetOf(shop);
-  const [message, reply] = [widget.getByRole("textbox", { name: "Message" }), desk.getByRole("textbox", { name: "Reply", exact: true })];
+  const [message, reply] = [
+    widget.getByRole("textbox", { name: "Message" }),
+    desk.getByRole("textbox", { name: "Reply", exact: true }),
+  ];
 
   await test.step("the customer asks a question", async () => {
     await shop.goto(await publishHostPage(cluster, team.account, { appearance: { askName: true } }));
@@ -85,8 +88,14 @@ test("a customer and an agent complete a chat by keyboard alone", async ({ page:
   await tabTo(desk, button(desk, "Finish wrap-up"));
   await desk.keyboard.press("Enter");
   const stored = () => cluster.api("ConversationService/GetTranscript", { conversationId });
-  await expect.poll(async () => (await stored()).conversation)
-    .toMatchObject({ state: "CONVERSATION_STATE_CLOSED", score: 4, ratingComment: "Quick", customerDisplayName: "Alex Rivera" });
+  await expect
+    .poll(async () => (await stored()).conversation)
+    .toMatchObject({
+      state: "CONVERSATION_STATE_CLOSED",
+      score: 4,
+      ratingComment: "Quick",
+      customerDisplayName: "Alex Rivera",
+    });
   const texts = (await stored()).items.flatMap((item) => item.message?.text ?? []);
   expect(texts).toEqual(["Can I move my flight?", "Of course. To which day?", "Saturday, please."]);
 });

@@ -34,36 +34,71 @@ async function pastConversation({ api }, account, customer, text) {
 
 test("a CSV file is split between records, and errors get the file's line numbers", () => {
   const rows = Array.from({ length: 200 }, (_, at) => `n${at},a${at}`);
-  const { batches, repeats, rowCount } = splitCsv(`\ufeffname,identity.web\r\n"two\r\n""lines"", here",x\r\n\r\n${rows.join("\r\n")}\r\nlast,"x"`);
+  const { batches, repeats, rowCount } = splitCsv(
+    `\ufeffname,identity.web\r\n"two\r\n""lines"", here",x\r\n\r\n${rows.join("\r\n")}\r\nlast,"x"`,
+  );
   expect([rowCount, batches.map(({ lines }) => lines.size)]).toEqual([202, [200, 2]]);
   expect(batches[1].csv).toBe('name,identity.web\nn199,a199\nlast,"x"\n');
   expect(repeats).toEqual([{ line: 205, earlier: 2 }]);
   expect(locate(batches[0], { line: 4, message: "same as line 2" })).toEqual({ line: 5, message: "same as line 2" });
-  expect(locate(batches[1], { line: 3, message: "same as line 2" })).toEqual({ line: 205, message: "same as line 204" });
+  expect(locate(batches[1], { line: 3, message: "same as line 2" })).toEqual({
+    line: 205,
+    message: "same as line 204",
+  });
 });
 
-test("an agent replies while the CRM hangs, verifies an identity and reads its history", async ({ page, cluster, team, ended }) => {
+test("an agent replies while the CRM hangs, verifies an identity and reads its history", async ({
+  page,
+  cluster,
+  team,
+  ended,
+}) => {
   const { api } = cluster;
   const [messenger] = await addAccounts(cluster, team, { wechat: "app" });
-  await api("ChannelService/SetChannel", { requestId: newId(), account: messenger, settings: { adapter: "simulated", displayName: "WeChat" } });
+  await api("ChannelService/SetChannel", {
+    requestId: newId(),
+    account: messenger,
+    settings: { adapter: "simulated", displayName: "WeChat" },
+  });
   const secret = `whsec_${Buffer.alloc(32, 7).toString("base64")}`;
   const orders = [
-    { id: "H-48213", title: "Hotel Isarblick, Munich", status: "Paid", date: "13–16 Jan", amount: "€486", url: "https://crm.example.com/1" },
+    {
+      id: "H-48213",
+      title: "Hotel Isarblick, Munich",
+      status: "Paid",
+      date: "13–16 Jan",
+      amount: "€486",
+      url: "https://crm.example.com/1",
+    },
     { id: "F-90377", title: "Shanghai to Munich", status: "Ticketed", date: "13 Jan" },
     { id: "X", title: HOSTILE, status: "x".repeat(250), amount: "9".repeat(250), url: "javascript:alert(1)" },
   ];
   let answer = new Promise(() => {});
   const url = await startPeer(ended, (isSignedWith) => (isSignedWith(secret) ? answer : 401));
   await api("SecretService/SetSecret", { requestId: newId(), name: "crm", value: secret });
-  await api("CustomerService/SetCrmSettings", { requestId: newId(), endpoints: [{ url, secretName: "crm", accounts: [team.account] }] });
-  const details = { name: "陈雨桐 Yutong Chen", level: "gold", tags: ["frequent traveler"], timeZone: "Asia/Shanghai", externalId: "1001" };
+  await api("CustomerService/SetCrmSettings", {
+    requestId: newId(),
+    endpoints: [{ url, secretName: "crm", accounts: [team.account] }],
+  });
+  const details = {
+    name: "陈雨桐 Yutong Chen",
+    level: "gold",
+    tags: ["frequent traveler"],
+    timeZone: "Asia/Shanghai",
+    externalId: "1001",
+  };
   const identities = [{ account: team.account, address: "yutong" }];
   await api("CustomerService/CreateCustomer", { requestId: newId(), details, identities });
   await pastConversation(cluster, messenger, "chen-wx", "Can I change my flight?");
 
   await signIn(page, cluster.url, team.agent, "/desk");
   await goReady(page);
-  const { conversationId } = await api("ConversationService/Open", { requestId: newId(), account: team.account, customer: "yutong", text: "Hello" });
+  const { conversationId } = await api("ConversationService/Open", {
+    requestId: newId(),
+    account: team.account,
+    customer: "yutong",
+    text: "Hello",
+  });
   await acceptOffer(page);
   const panel = page.getByRole("region", { name: "Details" });
   await expect(panel).toContainText(/Yutong Chen.*gold.*frequent traveler.*in Shanghai/s);
@@ -93,7 +128,10 @@ test("an agent replies while the CRM hangs, verifies an identity and reads its h
   await button(dialog, "Send a code").click();
   await expect(dialog).toContainText("The code was sent.");
   const { messages } = await api("SimulatorService/ListSimulatedMessages", { account: messenger, address: "chen-wx" });
-  const [code] = messages.map(({ text }) => text).join().match(/\b\d{6}\b/);
+  const [code] = messages
+    .map(({ text }) => text)
+    .join()
+    .match(/\b\d{6}\b/);
   await input(dialog, "Code from the customer").fill(code);
   await button(dialog, "Verify").click();
   await expect(dialog.getByRole("alert")).toContainText("Ask the customer to write this code");
@@ -105,7 +143,10 @@ test("an agent replies while the CRM hangs, verifies an identity and reads its h
   await expectAccessible(page, "customers-verify");
   await input(dialog, "Code from the customer").fill(code);
   await submit(page, "Verify");
-  await expect(group(panel, "Identities").getByRole("listitem")).toHaveText([/yutong\s*Verified/, /chen-wx\s*Verified/]);
+  await expect(group(panel, "Identities").getByRole("listitem")).toHaveText([
+    /yutong\s*Verified/,
+    /chen-wx\s*Verified/,
+  ]);
   await expectAccessible(page, "customers-panel");
   await earlier.click();
   await expect(transcript(dialog)).toContainText("Can I change my flight?");
@@ -130,9 +171,12 @@ test("an admin imports, edits, merges, exports and erases customers", async ({ p
   await signIn(page, cluster.url, "admin", "/customers");
 
   const rows = Array.from({ length: 201 }, (_, at) => `Guest ${at},guest-${at},`);
-  const upload = (...more) => input(dialog, "Choose a CSV file").setInputFiles({
-    name: "customers.csv", mimeType: "text/csv", buffer: Buffer.from([`name,identity.${team.account},level`, ...rows, ...more].join("\n")),
-  });
+  const upload = (...more) =>
+    input(dialog, "Choose a CSV file").setInputFiles({
+      name: "customers.csv",
+      mimeType: "text/csv",
+      buffer: Buffer.from([`name,identity.${team.account},level`, ...rows, ...more].join("\n")),
+    });
   await button(page, "Import customers").click();
   await upload("No Address,,", "Twice,guest-0,");
   await expect(dialog.getByRole("row")).toHaveText([/Line/, /^203.*has no identity/, /^204.*identity of line 2$/]);
@@ -174,7 +218,12 @@ test("an admin imports, edits, merges, exports and erases customers", async ({ p
   await input(dialog, "Value 1").fill("39");
   const { customer } = await api("CustomerService/GetCustomer", { identity: { account: team.account, address: "jo" } });
   const { customerId, revision } = customer;
-  await api("CustomerService/UpdateCustomer", { requestId: newId(), customerId, revision, details: { ...customer.details, region: "DE" } });
+  await api("CustomerService/UpdateCustomer", {
+    requestId: newId(),
+    customerId,
+    revision,
+    details: { ...customer.details, region: "DE" },
+  });
   await button(dialog, "Save").click();
   await expect(dialog.getByRole("alert")).toContainText("Another person changed this profile.");
   await expectAccessible(page, "customers-edit");

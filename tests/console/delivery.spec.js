@@ -17,12 +17,15 @@ async function chooseAction(page, name) {
 
 /** Pastes or drops a text file. */
 function transferFile(locator, type, name) {
-  return locator.evaluate((element, [type, name]) => {
-    const data = new DataTransfer();
-    data.items.add(new File([name], name));
-    const options = { bubbles: true, cancelable: true, clipboardData: data, dataTransfer: data };
-    element.dispatchEvent(new (type === "paste" ? ClipboardEvent : DragEvent)(type, options));
-  }, [type, name]);
+  return locator.evaluate(
+    (element, [type, name]) => {
+      const data = new DataTransfer();
+      data.items.add(new File([name], name));
+      const options = { bubbles: true, cancelable: true, clipboardData: data, dataTransfer: data };
+      element.dispatchEvent(new (type === "paste" ? ClipboardEvent : DragEvent)(type, options));
+    },
+    [type, name],
+  );
 }
 
 /** Holds the requests that match `url` until the returned function is called. */
@@ -40,7 +43,11 @@ test("an agent attaches, sends, previews and downloads files", async ({ page, cl
   await acceptOffer(page);
   const draft = page.getByRole("list", { name: "Attached files" }).getByRole("listitem");
 
-  const program = { name: "photo.png", mimeType: "image/png", buffer: Buffer.from("\x7fELF\x02\x01\x01".padEnd(128, "\0"), "latin1") };
+  const program = {
+    name: "photo.png",
+    mimeType: "image/png",
+    buffer: Buffer.from("\x7fELF\x02\x01\x01".padEnd(128, "\0"), "latin1"),
+  };
   await chooseFiles(page, [program, textFile("huge.txt", "x".repeat(11 << 20))]);
   await expect(alert(page, "photo.png is a type of file that is not allowed.")).toBeVisible();
   await expect(alert(page, "huge.txt is too large. The limit is 10 MB.")).toBeVisible();
@@ -78,8 +85,14 @@ test("an agent attaches, sends, previews and downloads files", async ({ page, cl
   const { items } = await cluster.api("SupervisorService/GetTranscript", { conversationId });
   expect(items.at(-1).message.attachments.map(({ name }) => name)).toEqual(["dropped.txt", "seats.png"]);
 
-  const [download] = await Promise.all([page.waitForEvent("download"), sent.getByRole("button", { name: /dropped\.txt/ }).click()]);
-  expect([download.suggestedFilename(), await readFile(await download.path(), "utf8")]).toEqual(["dropped.txt", "dropped.txt"]);
+  const [download] = await Promise.all([
+    page.waitForEvent("download"),
+    sent.getByRole("button", { name: /dropped\.txt/ }).click(),
+  ]);
+  expect([download.suggestedFilename(), await readFile(await download.path(), "utf8")]).toEqual([
+    "dropped.txt",
+    "dropped.txt",
+  ]);
   await attach(page, textFile(`${"长".repeat(80)}.txt`));
   await expectAccessible(page, "desk-files");
   await sent.getByRole("button", { name: "View seats.png" }).click();
@@ -87,7 +100,9 @@ test("an agent attaches, sends, previews and downloads files", async ({ page, cl
   await expectAccessible(page, "desk-image");
 
   // The shortest retention is a day.
-  await page.route("**/*/GetDownload", (route) => route.fulfill({ status: 404, json: { code: "not_found", reason: "NOT_FOUND" } }));
+  await page.route("**/*/GetDownload", (route) =>
+    route.fulfill({ status: 404, json: { code: "not_found", reason: "NOT_FOUND" } }),
+  );
   await page.reload();
   await expect(sent.getByRole("button", { name: "seats.png No longer available" })).toBeDisabled();
   await sent.getByRole("button", { name: /dropped\.txt/ }).click();
@@ -131,7 +146,9 @@ test("an agent writes first with a template, and moves the conversation by hand"
   await move.getByRole("radio", { name: "Email li.wei@example.com" }).check();
   await expectAccessible(page, "desk-move");
   await move.getByRole("button", { name: "Move", exact: true }).click();
-  await expect(transcript(page)).toContainText("Ada Lovelace changed the channel. The conversation continues by email.");
+  await expect(transcript(page)).toContainText(
+    "Ada Lovelace changed the channel. The conversation continues by email.",
+  );
   await reply(page, "The new time is 14:20.");
   await mailbox.expectToReceive("The new time is 14:20.");
 
@@ -142,12 +159,23 @@ test("an agent writes first with a template, and moves the conversation by hand"
   await expectAccessible(page, "desk-resume-link");
   await page.keyboard.press("Escape");
   await cluster.api("DeliveryService/RedeemResumeLink", { requestId: newId(), token: url.split("#")[1] });
-  await expect(transcript(page)).toContainText("The customer changed the channel. The conversation continues in the web chat.");
+  await expect(transcript(page)).toContainText(
+    "The customer changed the channel. The conversation continues in the web chat.",
+  );
 });
 
-test("replies wait for a channel without a fallback, and a supervisor sees that and the callbacks", async ({ page, newPerson, cluster, team }) => {
+test("replies wait for a channel without a fallback, and a supervisor sees that and the callbacks", async ({
+  page,
+  newPerson,
+  cluster,
+  team,
+}) => {
   const channels = await connectChannels(cluster, team, { fallbackAccounts: [] });
-  await cluster.api("CallbackService/SetCallbackSettings", { requestId: newId(), account: team.account, settings: { phone: true } });
+  await cluster.api("CallbackService/SetCallbackSettings", {
+    requestId: newId(),
+    account: team.account,
+    settings: { phone: true },
+  });
   const supervisor = await newPerson();
   await Promise.all([
     signIn(page, cluster.url, team.agent, "/desk").then(() => goReady(page)),
@@ -173,12 +201,21 @@ test("replies wait for a channel without a fallback, and a supervisor sees that 
   await expect(message(page, "One moment")).toContainText("Sent");
   await expect(alert(page, "WeChat is down.")).toHaveCount(0);
 
-  const request = { account: team.account, customer: "4711", displayName: "Katrin Brandt", phone: "+49 69 1234567", text: "Please call me." };
+  const request = {
+    account: team.account,
+    customer: "4711",
+    displayName: "Katrin Brandt",
+    phone: "+49 69 1234567",
+    text: "Please call me.",
+  };
   await cluster.api("CallbackService/RequestCallback", { requestId: newId(), ...request });
   await acceptOffer(page);
   await supervisor.getByRole("tab", { name: "Callbacks" }).click();
   await supervisor.getByRole("link", { name: /Katrin Brandt.*\+49/ }).click();
-  for (const [person, name] of [[page, "desk-callback"], [supervisor, "callbacks"]]) {
+  for (const [person, name] of [
+    [page, "desk-callback"],
+    [supervisor, "callbacks"],
+  ]) {
     const card = person.getByRole("group", { name: "Callback" });
     await expect(card.getByRole("link")).toHaveAttribute("href", "tel:+49691234567");
     await expect(card).toContainText("Not verified");

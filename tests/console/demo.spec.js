@@ -25,7 +25,11 @@ test("a newcomer chats, answers, takes Frankfurt down and keeps chatting", async
   await test.step("the page and the widget change language together", async () => {
     await guide.getByRole("button", { name: "Open the chat" }).click();
     await expect(widget.getByLabel("Your name")).toBeFocused();
-    for (const [language, label] of [["de", "Ihr Name"], ["zh-Hant", "您的姓名"], ["en", "Your name"]]) {
+    for (const [language, label] of [
+      ["de", "Ihr Name"],
+      ["zh-Hant", "您的姓名"],
+      ["en", "Your name"],
+    ]) {
       await guide.getByRole("combobox").selectOption(language);
       await expect(widget.getByLabel(label)).toBeVisible();
       await expect(page.locator("html")).toHaveAttribute("lang", language);
@@ -35,7 +39,10 @@ test("a newcomer chats, answers, takes Frankfurt down and keeps chatting", async
   await widget.getByLabel("Your name").fill("Alex");
   await send(widget, "Can I move my flight?");
   await expect(widget.getByText("Your place in line")).toBeVisible();
-  const [desk] = await Promise.all([context.waitForEvent("page"), guide.getByRole("link", { name: "Sign in as Mia" }).click()]);
+  const [desk] = await Promise.all([
+    context.waitForEvent("page"),
+    guide.getByRole("link", { name: "Sign in as Mia" }).click(),
+  ]);
   await expect(desk.getByRole("button", { name: /^Status:/ })).toBeVisible({ timeout: 60_000 });
   await goReady(desk);
   await acceptOffer(desk);
@@ -48,7 +55,9 @@ test("a newcomer chats, answers, takes Frankfurt down and keeps chatting", async
     await expect(frankfurt).toContainText("Down");
     // The guide reports the outage as soon as the drill is accepted, so only the cluster can confirm it.
     const nodes = async () => (await demo.api("ClusterService/GetStatus")).nodes;
-    await expect.poll(async () => (await nodes()).some(({ site, reachable }) => site === "fra" && reachable)).toBe(false);
+    await expect
+      .poll(async () => (await nodes()).some(({ site, reachable }) => site === "fra" && reachable))
+      .toBe(false);
     await send(widget, "Saturday, please.");
     await expect(deskTranscript(desk).getByText("Saturday, please.")).toHaveCount(1);
     await reply(desk, "Done.");
@@ -58,9 +67,13 @@ test("a newcomer chats, answers, takes Frankfurt down and keeps chatting", async
     await expectAccessible(page, "demo-outage");
   });
 
-  const isFailedOver = async () => (await demo.api("ClusterService/GetStatus")).stats.sites.find(({ site }) => site === "fra").failedOver;
+  const isFailedOver = async () =>
+    (await demo.api("ClusterService/GetStatus")).stats.sites.find(({ site }) => site === "fra").failedOver;
   await expect.poll(isFailedOver).toBe(true);
-  const [admin] = await Promise.all([context.waitForEvent("page"), guide.getByRole("link", { name: /^Admin/ }).click()]);
+  const [admin] = await Promise.all([
+    context.waitForEvent("page"),
+    guide.getByRole("link", { name: /^Admin/ }).click(),
+  ]);
   const drill = admin.getByRole("region", { name: "Failover drill" });
   await test.step("the cluster screen at another site joins the drill", async () => {
     await expect(admin.getByRole("rowheader", { name: /^Frankfurt cell \(c\d\)/ })).toBeVisible();
@@ -77,12 +90,17 @@ test("a newcomer chats, answers, takes Frankfurt down and keeps chatting", async
   await expect.poll(isFailedOver).toBe(false);
 });
 
-test("a newcomer takes WeChat down, and the conversation moves to the mailbox and back", async ({ demo, page, context }) => {
+test("a newcomer takes WeChat down, and the conversation moves to the mailbox and back", async ({
+  demo,
+  page,
+  context,
+}) => {
   test.slow();
   await page.goto(demo.urls.fra);
   const [guide, widget] = [page.getByRole("complementary"), widgetOf(page)];
   const [messenger, mailbox] = ["WeChat", "Mailbox"].map((name) => page.getByRole("log", { name }));
-  const stage = (text) => page.getByRole("list", { name: "What happens" }).getByRole("listitem").filter({ hasText: text });
+  const stage = (text) =>
+    page.getByRole("list", { name: "What happens" }).getByRole("listitem").filter({ hasText: text });
   await guide.getByRole("button", { name: "Write as Li Wei" }).click();
   await expect(page.getByText("Both providers are simulated")).toBeVisible();
   await expect(messenger).toContainText("Can I move my Guilin trip to May?");

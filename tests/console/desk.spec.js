@@ -8,7 +8,8 @@ const button = (page, name) => page.getByRole("button", { name, exact: true });
 const textbox = (page, name) => page.getByRole("textbox", { name, exact: true });
 const rows = (page) => page.getByRole("tabpanel", { name: "Mine" }).getByRole("link");
 const capacity = (page) => page.locator(".load .num");
-const say = ({ api, conversationId }, text) => api("ConversationService/Send", { requestId: newId(), conversationId, text });
+const say = ({ api, conversationId }, text) =>
+  api("ConversationService/Send", { requestId: newId(), conversationId, text });
 
 /** Returns the messages from agents that a customer can read. */
 async function replies({ api, conversationId }) {
@@ -26,12 +27,17 @@ async function startChat(page, cluster, team, text, name) {
 }
 
 async function expectNoSidewaysScrolling(page) {
-  const overflowing = (elements) => elements.filter((it) => it.scrollWidth > it.clientWidth + 1).map((it) => it.className);
+  const overflowing = (elements) =>
+    elements.filter((it) => it.scrollWidth > it.clientWidth + 1).map((it) => it.className);
   expect(await page.locator("html, main, main > *, main .scroll").evaluateAll(overflowing)).toEqual([]);
 }
 
 test("an agent handles a conversation from offer to wrap-up by keyboard", async ({ page, cluster, team }) => {
-  const canned = { shortcut: `hi-${team.agent}`, text: "Hello {{customer.name}}, I am {{agent.name}}. {{attribute.order}}", shared: true };
+  const canned = {
+    shortcut: `hi-${team.agent}`,
+    text: "Hello {{customer.name}}, I am {{agent.name}}. {{attribute.order}}",
+    shared: true,
+  };
   await cluster.api("DeskService/SetCannedReply", { requestId: newId(), reply: canned });
   await signIn(page, cluster.urls.fra, team.agent, "/desk");
   await expect(button(page, "Status: Not ready")).toBeVisible();
@@ -59,7 +65,11 @@ test("an agent handles a conversation from offer to wrap-up by keyboard", async 
 
   await test.step("typing and read indicators", async () => {
     const { items } = await customer.api("ConversationService/GetTranscript", { conversationId });
-    await customer.api("ConversationService/SendIndicator", { conversationId, typing: true, readSequence: items.at(-1).sequence });
+    await customer.api("ConversationService/SendIndicator", {
+      conversationId,
+      typing: true,
+      readSequence: items.at(-1).sequence,
+    });
     await expect(page.getByText("Casey Customer is typing…")).toBeVisible();
     await expect(transcript(page)).toContainText(/One moment\..*Read/);
     await say(customer, "Thank you. I arrive tomorrow night.");
@@ -83,7 +93,9 @@ test("an agent handles a conversation from offer to wrap-up by keyboard", async 
     await button(page, "Resume").press("Enter");
     await expect(button(page, "Hold")).toBeVisible();
     await textbox(page, "Reply").press("Enter");
-    await expect.poll(() => replies(customer)).toEqual(["Hello Casey Customer, I am Ada Lovelace. One moment.", "Your room is guaranteed."]);
+    await expect
+      .poll(() => replies(customer))
+      .toEqual(["Hello Casey Customer, I am Ada Lovelace. One moment.", "Your room is guaranteed."]);
   });
 
   await team.openConversation("Can I change my flight?", "Oliver Grant");
@@ -104,8 +116,10 @@ test("an agent handles a conversation from offer to wrap-up by keyboard", async 
   await expectAccessible(page, "desk-wrap-up");
   await button(page, "Finish wrap-up").press("Enter");
   await expect(page).toHaveURL(/\/desk$/);
-  expect(await cluster.api("DeskService/GetAnnotations", { conversationId }))
-    .toMatchObject({ disposition: "follow-up", summary: "Send the confirmation tomorrow." });
+  expect(await cluster.api("DeskService/GetAnnotations", { conversationId })).toMatchObject({
+    disposition: "follow-up",
+    summary: "Send the confirmation tomorrow.",
+  });
 
   await page.keyboard.press("?");
   await expectAccessible(page, "desk-shortcuts");
@@ -119,7 +133,10 @@ test("drafts and unsent replies survive a reload, and two tabs agree", async ({ 
   const customer = await startChat(page, cluster, team);
 
   // The first reply is stored but not confirmed, and the second waits behind it.
-  await page.route("**/*.AgentService/Reply", async (route) => (await route.fetch().catch(() => {}), route.abort().catch(() => {})));
+  await page.route(
+    "**/*.AgentService/Reply",
+    async (route) => (await route.fetch().catch(() => {}), route.abort().catch(() => {})),
+  );
   await reply(page, "First");
   await reply(page, "Second");
   await textbox(page, "Reply").fill("A draft");
@@ -183,7 +200,11 @@ test("drafts and unsent replies survive a reload, and two tabs agree", async ({ 
   await expect(page.getByText("After your current conversations: Training")).toBeVisible();
 
   const order = { agent: team.agent, reason: "Fire drill" };
-  await cluster.api("SupervisorService/SetAgentStatus", { ...order, requestId: newId(), status: { reason: "meeting" } });
+  await cluster.api("SupervisorService/SetAgentStatus", {
+    ...order,
+    requestId: newId(),
+    status: { reason: "meeting" },
+  });
   await expect(page.getByText(/set your status to Meeting\. Reason: Fire drill/)).toBeVisible();
   await textbox(page, "Reply").fill("Never sent");
   await cluster.api("SupervisorService/SignOutAgent", { ...order, requestId: newId() });
@@ -261,14 +282,23 @@ test("colleagues are mentioned, consulted and given conversations", async ({ pag
   });
 
   await button(page, "Transfer").click();
-  await page.getByRole("radio", { name: /^(?!queue-)/ }).first().check();
+  await page
+    .getByRole("radio", { name: /^(?!queue-)/ })
+    .first()
+    .check();
   await page.getByRole("dialog").getByRole("button", { name: "Transfer", exact: true }).click();
   await expect(button(page, "Finish wrap-up")).toBeVisible();
-  const { conversation } = await cluster.api("SupervisorService/GetConversation", { conversationId: customer.conversationId });
+  const { conversation } = await cluster.api("SupervisorService/GetConversation", {
+    conversationId: customer.conversationId,
+  });
   expect(conversation.queue).not.toBe(team.queue);
 });
 
-test("the list puts the longest wait first, and hostile or long transcripts stay harmless", async ({ page, cluster, team }) => {
+test("the list puts the longest wait first, and hostile or long transcripts stay harmless", async ({
+  page,
+  cluster,
+  team,
+}) => {
   const first = await startChat(page, cluster, team, HOSTILE, `<b>Eve</b>\u202E${"W".repeat(100)}`);
   await say(first, "x".repeat(60_000));
   await expect(button(page, "Show all")).toBeVisible();
@@ -297,8 +327,10 @@ test("the list puts the longest wait first, and hostile or long transcripts stay
 
   const { conversationId } = second;
   const { token } = await apiClient(cluster.url)("AuthService/SignIn", { name: team.supervisor, password: PASSWORD });
-  const whisper = (text) => apiClient(cluster.url, token)("SupervisorService/Whisper", { requestId: newId(), conversationId, text });
-  for (let batch = 0; batch < 8; batch++) await Promise.all(Array.from({ length: 20 }, (_, at) => whisper(`Note ${batch}.${at}`)));
+  const whisper = (text) =>
+    apiClient(cluster.url, token)("SupervisorService/Whisper", { requestId: newId(), conversationId, text });
+  for (let batch = 0; batch < 8; batch++)
+    await Promise.all(Array.from({ length: 20 }, (_, at) => whisper(`Note ${batch}.${at}`)));
   await whisper("The last note");
   await expect(transcript(page).getByText("The last note")).toBeInViewport();
   await expect(transcript(page)).not.toContainText("Still waiting");
@@ -315,7 +347,8 @@ test("the list puts the longest wait first, and hostile or long transcripts stay
 });
 
 test("missed offers and a late first reply are explained in the agent's language", async ({ newPerson, cluster }) => {
-  const timers = 'timers = { offer = "6s", max_missed_offers = 1, missed_offer_backoff = "1s", first_reply_warn = "1s" }';
+  const timers =
+    'timers = { offer = "6s", max_missed_offers = 1, missed_offer_backoff = "1s", first_reply_warn = "1s" }';
   const team = await createTeam(cluster, { queueOptions: timers });
   const page = await newPerson({ viewport: { width: 1440, height: 900 } });
   await signIn(page, cluster.urls.fra, team.agent, "/desk");
@@ -325,8 +358,14 @@ test("missed offers and a late first reply are explained in the agent's language
   await button(page, "I am back").click();
   await acceptOffer(page);
   await expect(page.getByRole("alert")).toContainText("The customer is waiting for your first reply.");
-  for (const [language, label] of [["de", "Weiterleiten"], ["zh-Hans", "转接"]]) {
-    await page.evaluate(async (tag) => ((await import("/assets/app/preferences.js")).preferences.language.value = tag), language);
+  for (const [language, label] of [
+    ["de", "Weiterleiten"],
+    ["zh-Hans", "转接"],
+  ]) {
+    await page.evaluate(
+      async (tag) => ((await import("/assets/app/preferences.js")).preferences.language.value = tag),
+      language,
+    );
     await expect(button(page, label)).toBeVisible();
     await expectNoSidewaysScrolling(page);
     if (process.env.SCREENSHOTS) await page.screenshot({ path: `screenshots/desk-${language}.png` });
@@ -346,7 +385,9 @@ test("unfinished work outlasts a timed wrap-up, a transfer and a reload", async 
   await page.getByRole("radio", { name: "Resolved" }).check();
   await button(page, "Finish wrap-up").click();
   await expect(rows(page)).toHaveCount(0);
-  expect(await cluster.api("DeskService/GetAnnotations", { conversationId })).toMatchObject({ disposition: "resolved" });
+  expect(await cluster.api("DeskService/GetAnnotations", { conversationId })).toMatchObject({
+    disposition: "resolved",
+  });
 
   const second = await team.openConversation();
   await acceptOffer(page);
@@ -376,7 +417,12 @@ test("unfinished work outlasts a timed wrap-up, a transfer and a reload", async 
   await expect(ben.locator(`[data-conversation="${second.conversationId}"]`)).toContainText(/open for 0:(?!00)/);
 });
 
-test("stray typing runs no shortcuts, and a user without an agent gets an explanation", async ({ page, newPerson, cluster, team }) => {
+test("stray typing runs no shortcuts, and a user without an agent gets an explanation", async ({
+  page,
+  newPerson,
+  cluster,
+  team,
+}) => {
   const { api, conversationId } = await startChat(page, cluster, team);
   await page.clock.setFixedTime(Date.now());
   await page.keyboard.type("Is there anything else");

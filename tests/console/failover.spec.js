@@ -9,11 +9,15 @@ import { openWidget, send, transcript as widgetTranscript } from "./support/widg
 async function loseResponse(page, method, killed) {
   let committed;
   const hasCommitted = new Promise((resolve) => (committed = resolve));
-  await page.route(`**/*.${method}`, async (route) => {
-    committed((await route.fetch()).ok());
-    await killed;
-    await route.abort("connectionreset");
-  }, { times: 1 });
+  await page.route(
+    `**/*.${method}`,
+    async (route) => {
+      committed((await route.fetch()).ok());
+      await killed;
+      await route.abort("connectionreset");
+    },
+    { times: 1 },
+  );
   return { hasCommitted };
 }
 
@@ -22,7 +26,12 @@ test("a conversation continues after kill -9 of the site that both pages use", a
   const cluster = await startProcesses({ routing: SAMPLE_ROUTING });
   try {
     const team = await createTeam(cluster, { site: "fra" });
-    await cluster.api("UserService/AddUser", { requestId: newId(), name: "root", role: "ROLE_ADMIN", password: PASSWORD });
+    await cluster.api("UserService/AddUser", {
+      requestId: newId(),
+      name: "root",
+      role: "ROLE_ADMIN",
+      password: PASSWORD,
+    });
     await signIn(agent, cluster.urls.fra, team.agent, "/desk");
     await goReady(agent);
     const customer = await newPerson();
@@ -35,7 +44,10 @@ test("a conversation continues after kill -9 of the site that both pages use", a
     // Each side has one message that is stored but not acknowledged, and one that is waiting behind it.
     let announceKill;
     const killed = new Promise((resolve) => (announceKill = resolve));
-    const lost = [await loseResponse(customer, "ConversationService/Send", killed), await loseResponse(agent, "AgentService/Reply", killed)];
+    const lost = [
+      await loseResponse(customer, "ConversationService/Send", killed),
+      await loseResponse(agent, "AgentService/Reply", killed),
+    ];
     await send(widget, "customer 2");
     await attach(agent, textFile("ticket.txt"));
     await reply(agent, "agent 2");
@@ -43,7 +55,10 @@ test("a conversation continues after kill -9 of the site that both pages use", a
     await cluster.kill("fra");
     announceKill();
     const banner = agent.getByRole("status", { name: "Connection" });
-    await Promise.all([expect(banner).toContainText("Reconnecting through"), expect(widget.getByText(/Reconnecting/)).toBeVisible()]);
+    await Promise.all([
+      expect(banner).toContainText("Reconnecting through"),
+      expect(widget.getByText(/Reconnecting/)).toBeVisible(),
+    ]);
     await Promise.all([send(widget, "customer 3"), reply(agent, "agent 3")]);
 
     await expect(widgetTranscript(widget)).toContainText("agent 3");
@@ -55,7 +70,12 @@ test("a conversation continues after kill -9 of the site that both pages use", a
     const { items } = await cluster.api("SupervisorService/GetTranscript", { conversationId });
     const stored = items.flatMap(({ message }) => message?.text ?? []);
     expect(items.flatMap(({ message }) => message?.attachments ?? []).map(({ name }) => name)).toEqual(["ticket.txt"]);
-    await Promise.all([agent.waitForEvent("download"), deskTranscript(agent).getByRole("button", { name: /ticket\.txt/ }).click()]);
+    await Promise.all([
+      agent.waitForEvent("download"),
+      deskTranscript(agent)
+        .getByRole("button", { name: /ticket\.txt/ })
+        .click(),
+    ]);
     for (const side of ["customer", "agent"]) {
       expect(stored.filter((text) => text.startsWith(side))).toEqual([1, 2, 3].map((number) => `${side} ${number}`));
     }

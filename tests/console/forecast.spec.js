@@ -18,7 +18,9 @@ test("a planner forecasting a new queue", async ({ page, cluster, team }) => {
   const dialog = page.getByRole("dialog");
   const monday = page.getByRole("region", { name: "Days" }).getByRole("row").nth(1).getByRole("cell");
   const upload = async (text) => {
-    await dialog.getByLabel("CSV file").setInputFiles({ name: "history.csv", mimeType: "text/csv", buffer: Buffer.from(text) });
+    await dialog
+      .getByLabel("CSV file")
+      .setInputFiles({ name: "history.csv", mimeType: "text/csv", buffer: Buffer.from(text) });
     await button(dialog, "Import").click();
   };
 

@@ -13,7 +13,12 @@ test("both pages move to another site when their node goes silent", async ({ pag
   const cluster = await startProcesses({ routing: SAMPLE_ROUTING });
   try {
     const team = await createTeam(cluster, { site: "fra" });
-    await cluster.api("UserService/AddUser", { requestId: newId(), name: "root", role: "ROLE_ADMIN", password: PASSWORD });
+    await cluster.api("UserService/AddUser", {
+      requestId: newId(),
+      name: "root",
+      role: "ROLE_ADMIN",
+      password: PASSWORD,
+    });
     await signIn(agent, cluster.urls.fra, team.agent, "/desk");
     await goReady(agent);
     const widget = await openWidget(await newPerson(), cluster, team.account, { url: cluster.urls.fra });

@@ -25,7 +25,12 @@ async function expectNoSidewaysScroll(page) {
   expect(await page.locator("html, .content, .incident-scripts, .tab-panel").evaluateAll(overflow)).toBe(0);
 }
 
-test("an agent's report becomes an incident with a notice and a script", async ({ page: sue, newPerson, cluster, team }) => {
+test("an agent's report becomes an incident with a notice and a script", async ({
+  page: sue,
+  newPerson,
+  cluster,
+  team,
+}) => {
   const [ada, visitor] = [await newPerson(), await newPerson({ viewport: { width: 375, height: 700 } })];
   await signIn(sue, cluster.url, team.supervisor, "/incidents");
 
@@ -58,7 +63,9 @@ test("an agent's report becomes an incident with a notice and a script", async (
     await expect(region(sue, "Preview")).toContainText("There is no text in Deutsch");
     await sue.getByLabel("Notice (Deutsch)").fill("Umbuchungen sind nicht möglich.");
     await sue.getByLabel("Expected recovery").fill("2099-07-01T14:30");
-    await expect(region(sue, "Preview")).toContainText(/Umbuchungen sind nicht möglich\..*Voraussichtliches Ende: 1\. Juli, 14:30/s);
+    await expect(region(sue, "Preview")).toContainText(
+      /Umbuchungen sind nicht möglich\..*Voraussichtliches Ende: 1\. Juli, 14:30/s,
+    );
     await sue.getByRole("group", { name: "Members" }).getByLabel("Sue Tanaka").first().check();
     await expectAccessible(sue, "incidents-form");
     await button(sue, "Confirm and open").click();
@@ -68,7 +75,9 @@ test("an agent's report becomes an incident with a notice and a script", async (
     await expect(region(visitor, "Current notices")).toContainText(SHOWN_LITERALLY);
     await expect(visitor.getByText("Bookings fail")).toBeHidden();
     await visitor.getByLabel("Language").selectOption("Deutsch");
-    await expect(region(visitor, "Aktuelle Hinweise")).toContainText(/Umbuchungen sind nicht möglich\..*1\. Juli, 14:30/s);
+    await expect(region(visitor, "Aktuelle Hinweise")).toContainText(
+      /Umbuchungen sind nicht möglich\..*1\. Juli, 14:30/s,
+    );
     await expectNoSidewaysScroll(visitor);
     await expectAccessible(visitor, "status-open");
   });
@@ -90,7 +99,14 @@ test("an agent's report becomes an incident with a notice and a script", async (
 
     await link(ada, "Desk").click();
     await goReady(ada);
-    const request = { account: team.account, queue: team.queue, customer: "li", displayName: "Li Wei", language: "zh-CN", text: "你好" };
+    const request = {
+      account: team.account,
+      queue: team.queue,
+      customer: "li",
+      displayName: "Li Wei",
+      language: "zh-CN",
+      text: "你好",
+    };
     await cluster.api("ConversationService/Open", { requestId: newId(), ...request });
     await acceptOffer(ada);
     await expect(button(ada, "Insert script")).toBeHidden();
@@ -119,9 +135,13 @@ test("an agent's report becomes an incident with a notice and a script", async (
   });
 });
 
-test("a supervisor applies a playbook, resolves the incident, follows up and exports the review", async ({ page: sue, cluster }) => {
+test("a supervisor applies a playbook, resolves the incident, follows up and exports the review", async ({
+  page: sue,
+  cluster,
+}) => {
   const team = await createTeam(cluster, { queueOptions: 'pools = ["frontline", "reserve"]' });
-  const isPaused = async () => !!(await cluster.api("SupervisorService/GetQueue", { queue: team.queue })).queue.supervisorOverride?.paused;
+  const isPaused = async () =>
+    !!(await cluster.api("SupervisorService/GetQueue", { queue: team.queue })).queue.supervisorOverride?.paused;
   await signIn(sue, cluster.url, team.supervisor, "/incidents/playbooks");
 
   await test.step("the supervisor prepares a playbook", async () => {
@@ -187,7 +207,10 @@ test("a supervisor applies a playbook, resolves the incident, follows up and exp
   });
 });
 
-test("an admin schedules a peak, keeps a colleague's change, and follows a failed channel from the wallboard", async ({ page, cluster }) => {
+test("an admin schedules a peak, keeps a colleague's change, and follows a failed channel from the wallboard", async ({
+  page,
+  cluster,
+}) => {
   const { api } = cluster;
   const { queue } = await createTeam(cluster);
   await extendRoutingConfig(api, `[channel_account.messenger]\nchannel = "web"\nsite = "sha"\nqueue = "${queue}"\n`);
@@ -207,29 +230,46 @@ test("an admin schedules a peak, keeps a colleague's change, and follows a faile
 
   await link(page, "Edit").click();
   await page.getByLabel("Description").fill("Three times the usual volume");
-  await api("IncidentService/UpdateIncident", { requestId: newId(), incidentId, revision, details: { ...details, title: "Singles' Day" } });
+  await api("IncidentService/UpdateIncident", {
+    requestId: newId(),
+    incidentId,
+    revision,
+    details: { ...details, title: "Singles' Day" },
+  });
   await button(page, "Schedule incident").click();
   await expect(page.getByRole("alert")).toBeVisible();
   await expect(page.getByLabel("Title")).toHaveValue("Singles' Day");
   await button(page, "Schedule incident").click();
   await expect(link(page, "Edit")).toBeVisible();
-  expect((await read()).details).toEqual({ ...details, title: "Singles' Day", description: "Three times the usual volume" });
+  expect((await read()).details).toEqual({
+    ...details,
+    title: "Singles' Day",
+    description: "Three times the usual volume",
+  });
 
   await link(page, "Wallboard").click();
   await expect(region(page, "Channels").getByRole("listitem")).toHaveText([/WeChat.*Up/]);
   await api("SimulatorService/SetSimulatedOutage", { requestId: newId(), account: "messenger", down: true });
   await expect(region(page, "Channels")).toContainText("Down");
-  const alerts = region(page, "Alerts").getByRole("listitem").filter({ has: link(page, "View incident") });
+  const alerts = region(page, "Alerts")
+    .getByRole("listitem")
+    .filter({ has: link(page, "View incident") });
   await expect(alerts).toHaveText([/WeChat is down/]);
   await expectAccessible(page, "incidents-wallboard");
   await link(alerts, "View incident").click();
   await expect(page.getByRole("heading", { level: 1 })).toContainText("Channel messenger is down");
   await railLink(page).click();
-  await expect(page.getByRole("list", { name: "Active" }).getByRole("link")).toHaveText([/messenger is down/, /Singles' Day/]);
+  await expect(page.getByRole("list", { name: "Active" }).getByRole("link")).toHaveText([
+    /messenger is down/,
+    /Singles' Day/,
+  ]);
   await expectAccessible(page, "incidents-list");
 
   await page.setViewportSize({ width: 1024, height: 768 });
-  for (const [language, title, path] of [["de", "Kanal messenger ist ausgefallen", "/incidents"], ["zh-Hans", "将于", `/incidents/${incidentId}`]]) {
+  for (const [language, title, path] of [
+    ["de", "Kanal messenger ist ausgefallen", "/incidents"],
+    ["zh-Hans", "将于", `/incidents/${incidentId}`],
+  ]) {
     await page.evaluate((value) => localStorage.setItem("antiphon.language", JSON.stringify(value)), language);
     await page.goto(cluster.url + path);
     await expect(page.getByText(title)).toBeVisible();
@@ -242,7 +282,8 @@ test("the status page keeps updating after kill -9 of its site", async ({ page }
   test.setTimeout(180_000);
   const cluster = await startProcesses({ routing: SAMPLE_ROUTING });
   try {
-    const knowsAllSites = async (response) => response.url().endsWith("/GetConsoleInfo") && (await response.json()).endpoints.length === 3;
+    const knowsAllSites = async (response) =>
+      response.url().endsWith("/GetConsoleInfo") && (await response.json()).endpoints.length === 3;
     await Promise.all([page.waitForResponse(knowsAllSites), page.goto(`${cluster.urls.fra}/status?lang=zh-TW`)]);
     await expect(page.getByText("客服系統運作正常")).toBeVisible();
     await cluster.kill("fra");

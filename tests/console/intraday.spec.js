@@ -5,7 +5,8 @@ import { readFile } from "node:fs/promises";
 import { HOSTILE, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
-const request = (page, kind) => page.getByRole("region", { name: "Requests" }).getByRole("listitem").filter({ hasText: kind });
+const request = (page, kind) =>
+  page.getByRole("region", { name: "Requests" }).getByRole("listitem").filter({ hasText: kind });
 
 /** Returns the date in Frankfurt that is `days` after next Monday. */
 function nextWeek(days) {
@@ -16,15 +17,23 @@ function nextWeek(days) {
 /** Publishes shifts on Wednesday and Friday of next week. */
 async function publish({ api }, templates) {
   const week = nextWeek(0);
-  for (const [agent, template] of templates) await api("ScheduleService/SetShift", { requestId: newId(), week, agent, days: [2, 4], template });
+  for (const [agent, template] of templates)
+    await api("ScheduleService/SetShift", { requestId: newId(), week, agent, days: [2, 4], template });
   const { revision } = await api("ScheduleService/GetSchedule", { week, site: "fra" });
   await api("ScheduleService/PublishSchedule", { requestId: newId(), week, site: "fra", revision });
 }
 
 test("requests change the published schedule", async ({ page: ada, cluster, team, newPerson }) => {
-  await publish(cluster, [[team.agent, "early"], [team.colleague, "middle"]]);
+  await publish(cluster, [
+    [team.agent, "early"],
+    [team.colleague, "middle"],
+  ]);
   const [ben, sue] = [await newPerson(), await newPerson()];
-  const day = (page, days) => page.getByRole("region", { name: "Shifts" }).getByRole("listitem").filter({ has: page.locator(`[datetime="${nextWeek(days)}"]`) });
+  const day = (page, days) =>
+    page
+      .getByRole("region", { name: "Shifts" })
+      .getByRole("listitem")
+      .filter({ has: page.locator(`[datetime="${nextWeek(days)}"]`) });
   await signIn(ada, cluster.url, team.agent, "/schedule");
 
   await test.step("the agent requests a swap and time off", async () => {
@@ -45,7 +54,9 @@ test("requests change the published schedule", async ({ page: ada, cluster, team
 
   await test.step("the colleague accepts, and the supervisor approves and offers overtime", async () => {
     await signIn(ben, cluster.url, team.colleague, "/schedule");
-    await expect(ben.getByRole("navigation", { name: "Main" }).getByRole("link", { name: /Schedule/ })).toContainText("1");
+    await expect(ben.getByRole("navigation", { name: "Main" }).getByRole("link", { name: /Schedule/ })).toContainText(
+      "1",
+    );
     await button(request(ben, "Shift swap"), "Accept").click();
     await expect(request(ben, "Shift swap")).toContainText("Awaiting approval");
     await signIn(sue, cluster.url, team.supervisor, "/schedule/intraday");
@@ -73,7 +84,11 @@ test("requests change the published schedule", async ({ page: ada, cluster, team
     await button(ada, "Calendar feed").click();
     await button(ada, "Create link").click();
     const url = new URL(await ada.getByRole("dialog").locator("code").innerText(), cluster.url);
-    expect((await (await fetch(url)).text()).match(/(?<=SUMMARY:).*/g)).toEqual(["Shift: middle", "Overtime", "Time off"]);
+    expect((await (await fetch(url)).text()).match(/(?<=SUMMARY:).*/g)).toEqual([
+      "Shift: middle",
+      "Overtime",
+      "Time off",
+    ]);
     await button(ada, "Revoke link").click();
     await expect(button(ada, "Create link")).toBeVisible();
     expect((await fetch(url)).status).toBe(404);
@@ -83,6 +98,8 @@ test("requests change the published schedule", async ({ page: ada, cluster, team
     await button(sue, "Export payroll hours").click();
     for (const field of ["First day", "Last day"]) await sue.getByLabel(field).fill(nextWeek(3));
     const [download] = await Promise.all([sue.waitForEvent("download"), button(sue, "Download CSV").click()]);
-    expect(await readFile(await download.path(), "utf8")).toContain(`Ada Lovelace,fra,${nextWeek(3)},${nextWeek(3)},0.00,2.00,1.00,`);
+    expect(await readFile(await download.path(), "utf8")).toContain(
+      `Ada Lovelace,fra,${nextWeek(3)},${nextWeek(3)},0.00,2.00,1.00,`,
+    );
   });
 });

@@ -4,8 +4,12 @@ import { acceptOffer, goReady, reply } from "./support/desk.js";
 import { HOSTILE, expect, expectAccessible, newId, signIn, test } from "./support/fixtures.js";
 import { openWidget, transcript } from "./support/widget.js";
 
-const PNG = Buffer.from("iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mNk+M9QDwADhgGAWjR9awAAAABJRU5ErkJggg==", "base64");
-const STEPS = "Most bags are found within **48 hours**.\n\n## What to do\n\n1. Report the bag at the airport.\n2. Keep your bag tag.\n\n> Keep your receipts.";
+const PNG = Buffer.from(
+  "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mNk+M9QDwADhgGAWjR9awAAAABJRU5ErkJggg==",
+  "base64",
+);
+const STEPS =
+  "Most bags are found within **48 hours**.\n\n## What to do\n\n1. Report the bag at the airport.\n2. Keep your bag tag.\n\n> Keep your receipts.";
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 const link = (scope, name) => scope.getByRole("link", { name, exact: true });
@@ -30,22 +34,43 @@ test.afterEach(async ({ cluster: { api } }) => {
   }
 });
 
-test("an article deflects a question, and an unanswered one reaches the chat and the authors", async ({ page, newPerson, cluster, team }) => {
+test("an article deflects a question, and an unanswered one reaches the chat and the authors", async ({
+  page,
+  newPerson,
+  cluster,
+  team,
+}) => {
   const requests = [];
   page.on("request", (request) => requests.push(request.url()));
   const count = (pattern) => requests.filter((url) => pattern.test(url)).length;
-  const probe = page.waitForResponse((response) => response.url().endsWith("/SearchHelp") && response.request().method() === "POST");
+  const probe = page.waitForResponse(
+    (response) => response.url().endsWith("/SearchHelp") && response.request().method() === "POST",
+  );
   let widget = await openWidget(page, cluster, team.account, { appearance: { askName: true } });
   expect(await (await probe).json()).toEqual({ articles: [] });
 
-  await publish(cluster, "lost-baggage", { title: "Report lost baggage", body: STEPS, questions: ["My suitcase did not arrive"] });
-  await publish(cluster, "vouchers", { title: "Vouchers for a lost suitcase", body: "Offer at most €50.", internal: true });
-  await publish(cluster, "hostile", { title: HOSTILE, body: `${HOSTILE}\n\n[Click](javascript:alert(1)) ![x](https://evil.example/x.png) ${"W".repeat(300)}` });
+  await publish(cluster, "lost-baggage", {
+    title: "Report lost baggage",
+    body: STEPS,
+    questions: ["My suitcase did not arrive"],
+  });
+  await publish(cluster, "vouchers", {
+    title: "Vouchers for a lost suitcase",
+    body: "Offer at most €50.",
+    internal: true,
+  });
+  await publish(cluster, "hostile", {
+    title: HOSTILE,
+    body: `${HOSTILE}\n\n[Click](javascript:alert(1)) ![x](https://evil.example/x.png) ${"W".repeat(300)}`,
+  });
   await expect(widget.getByRole("searchbox")).toHaveCount(0);
   expect(count(/\/widget\/help\//), "without articles, their code is not loaded").toBe(0);
 
   widget = await openWidget(page, cluster, team.account);
-  const [search, results] = [widget.getByRole("searchbox", { name: "Search for an answer" }), widget.getByRole("list", { name: "Help articles" })];
+  const [search, results] = [
+    widget.getByRole("searchbox", { name: "Search for an answer" }),
+    widget.getByRole("list", { name: "Help articles" }),
+  ];
   await results.getByRole("button", { name: /onerror/ }).click();
   await expect(widget.locator(".markup")).toContainText("WWW");
   await expect(widget.locator("article").locator("img, script, a[href^=javascript]")).toHaveCount(0);
@@ -83,7 +108,9 @@ test("an article deflects a question, and an unanswered one reaches the chat and
 
   await test.step("the admin sees the vote, and writes the missing article", async () => {
     const admin = await newPerson({ viewport: { width: 1280, height: 700 } });
-    await expect.poll(async () => (await cluster.api("KnowledgeService/ListFailedSearches")).searches).toMatchObject([{ query: "zeppelin charter", count: 1 }]);
+    await expect
+      .poll(async () => (await cluster.api("KnowledgeService/ListFailedSearches")).searches)
+      .toMatchObject([{ query: "zeppelin charter", count: 1 }]);
     await signIn(admin, cluster.url, "admin", "/knowledge");
     await expect(admin.getByRole("row", { name: /Report lost baggage/ })).toContainText("1 of 1");
     const rail = admin.getByRole("navigation", { name: "Main" });
@@ -111,8 +138,17 @@ test("an article deflects a question, and an unanswered one reaches the chat and
 });
 
 test("an agent answers with articles and proposes one from the conversation", async ({ page, cluster, team }) => {
-  const baggage = await publish(cluster, "baggage", { title: "Report lost baggage", body: STEPS, questions: ["My suitcase is lost"] });
-  await publish(cluster, "goodwill", { title: "Vouchers for a lost suitcase", body: "Offer at most €50.", questions: ["My suitcase is lost again"], internal: true });
+  const baggage = await publish(cluster, "baggage", {
+    title: "Report lost baggage",
+    body: STEPS,
+    questions: ["My suitcase is lost"],
+  });
+  await publish(cluster, "goodwill", {
+    title: "Vouchers for a lost suitcase",
+    body: "Offer at most €50.",
+    questions: ["My suitcase is lost again"],
+    internal: true,
+  });
   await signIn(page, cluster.url, team.agent, "/desk");
   await goReady(page);
   const { conversationId, api: customer } = await team.openConversation("Can I bring my cello?");
@@ -120,10 +156,17 @@ test("an agent answers with articles and proposes one from the conversation", as
 
   await test.step("suggestions follow the customer, and only a public article can be inserted", async () => {
     await page.getByRole("tab", { name: /^Articles/ }).click();
-    const [panel, composer] = [page.getByRole("tabpanel", { name: "Articles" }), page.getByRole("textbox", { name: "Reply", exact: true })];
+    const [panel, composer] = [
+      page.getByRole("tabpanel", { name: "Articles" }),
+      page.getByRole("textbox", { name: "Reply", exact: true }),
+    ];
     await expect(panel).toContainText("No article matches the customer's latest messages.");
     await reply(page, "Yes, book a second seat.");
-    await customer("ConversationService/Send", { requestId: newId(), conversationId, text: "Also, my suitcase is lost" });
+    await customer("ConversationService/Send", {
+      requestId: newId(),
+      conversationId,
+      text: "Also, my suitcase is lost",
+    });
     const internal = panel.getByRole("listitem").filter({ hasText: "Vouchers" });
     await expect(internal).toContainText("Internal");
     await expect(button(internal, "Insert link")).toHaveCount(0);
@@ -136,7 +179,12 @@ test("an agent answers with articles and proposes one from the conversation", as
     await button(panel, "Back").click();
 
     const content = { title: "Report lost baggage", body: "An unreviewed draft" };
-    await cluster.api("KnowledgeService/SaveArticle", { requestId: newId(), articleId: baggage.articleId, revision: baggage.revision, content });
+    await cluster.api("KnowledgeService/SaveArticle", {
+      requestId: newId(),
+      articleId: baggage.articleId,
+      revision: baggage.revision,
+      content,
+    });
     await composer.clear();
     await panel.getByRole("searchbox").fill("receipts");
     await expect(panel.getByRole("listitem")).toHaveCount(1);
@@ -159,7 +207,9 @@ test("an agent answers with articles and proposes one from the conversation", as
     await expect(page.getByRole("alert")).toContainText("Choose a PNG");
     await text.press("Control+End");
     await field(page, "Add an image").setInputFiles({ name: "cello-case.png", mimeType: "image/png", buffer: PNG });
-    await expect(page.getByRole("region", { name: "Preview" }).getByRole("img", { name: "cello case" })).toHaveJSProperty("naturalWidth", 1);
+    await expect(
+      page.getByRole("region", { name: "Preview" }).getByRole("img", { name: "cello case" }),
+    ).toHaveJSProperty("naturalWidth", 1);
     await expectAccessible(page, "knowledge-editor");
     await button(page, "Submit for review").click();
     await expect(page.getByText("waiting for a supervisor's review")).toBeVisible();
@@ -169,7 +219,13 @@ test("an agent answers with articles and proposes one from the conversation", as
 
 test("a draft is reviewed, edited by two people and restored", async ({ page, newPerson, cluster, team }) => {
   const content = { title: "Can I bring my cello?", body: "Book a second seat.\n\nIt costs €80.\n\nCall us first." };
-  await cluster.api("KnowledgeService/SaveArticle", { requestId: newId(), slug: "cello", language: "en", content, action: "ARTICLE_ACTION_SUBMIT" });
+  await cluster.api("KnowledgeService/SaveArticle", {
+    requestId: newId(),
+    slug: "cello",
+    language: "en",
+    content,
+    action: "ARTICLE_ACTION_SUBMIT",
+  });
   const [sue, text] = [await newPerson(), field(page, "Text")];
   await test.step("the supervisor asks for changes, and cannot publish an unseen revision", async () => {
     await signIn(sue, cluster.url, team.supervisor, "/knowledge?state=ARTICLE_STATE_IN_REVIEW");
@@ -200,14 +256,18 @@ test("a draft is reviewed, edited by two people and restored", async ({ page, ne
     await expect(link(sue, "Version 2")).toBeVisible();
     await button(page, "Save as draft").click();
     await expect(page.getByRole("alert")).toContainText(/Sue Tanaka changed this article.*€95/);
-    await expect(text).toHaveValue(/^Book an extra seat\.\n\n<{7} Your text\nIt costs €90\.\n={7}\nIt costs €95\.\n>{7}/);
+    await expect(text).toHaveValue(
+      /^Book an extra seat\.\n\n<{7} Your text\nIt costs €90\.\n={7}\nIt costs €95\.\n>{7}/,
+    );
     await expect(field(page, "Category")).toHaveValue("Baggage");
     await expectAccessible(page, "knowledge-conflict");
     await button(page, "Save as draft").click();
     await expect(page.getByRole("alert").last()).toContainText("delete the three marker lines");
     await text.fill((await text.inputValue()).replace(/<{7}.*>{7}[^\n]*/s, "It costs €95."));
     await button(page, "Save as draft").click();
-    await expect(page.getByRole("region", { name: "Changes since version 2" }).locator("ins")).toHaveText(["Book an extra seat."]);
+    await expect(page.getByRole("region", { name: "Changes since version 2" }).locator("ins")).toHaveText([
+      "Book an extra seat.",
+    ]);
     await expectAccessible(page, "knowledge-article");
   });
 

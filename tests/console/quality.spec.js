@@ -4,7 +4,9 @@ import { HOSTILE, expect, expectAccessible, newId, signIn, test } from "./suppor
 import { logInAgent } from "./support/widget.js";
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
-const menu = async (page, name) => (await button(page, "More actions").click(), page.getByRole("menuitem", { name }).click());
+const menu = async (page, name) => (
+  await button(page, "More actions").click(), page.getByRole("menuitem", { name }).click()
+);
 
 async function answer(page, answers) {
   const questions = page.getByRole("form", { name: "Scorecard" }).getByRole("group");
@@ -23,7 +25,11 @@ async function handled(cluster, team, page) {
 
 test.beforeEach(async ({ cluster }) => {
   const { settings, revision } = await cluster.api("QualityService/GetQualitySettings");
-  await cluster.api("QualityService/SetQualitySettings", { requestId: newId(), settings: { ...settings, randomPercent: 0, newAgentPercent: 0 }, revision });
+  await cluster.api("QualityService/SetQualitySettings", {
+    requestId: newId(),
+    settings: { ...settings, randomPercent: 0, newAgentPercent: 0 },
+    revision,
+  });
 });
 
 test("a review with an appeal", async ({ page: sue, cluster, team, newPerson }) => {
@@ -109,13 +115,25 @@ test("a blind calibration with a changed form", async ({ page, cluster, team }) 
   await expect(page.getByText("Refunds, version 1")).toBeVisible();
   await expectAccessible(page, "quality-settings");
 
-  const { reviewId } = await cluster.api("QualityService/CreateReview", { requestId: newId(), conversationId, calibration: true });
-  await cluster.api("QualityService/ScoreReview", { requestId: newId(), reviewId, answers: Array(7).fill("REVIEW_ANSWER_YES") });
+  const { reviewId } = await cluster.api("QualityService/CreateReview", {
+    requestId: newId(),
+    conversationId,
+    calibration: true,
+  });
+  await cluster.api("QualityService/ScoreReview", {
+    requestId: newId(),
+    reviewId,
+    answers: Array(7).fill("REVIEW_ANSWER_YES"),
+  });
   await page.goto(`${cluster.url}/quality/${reviewId}`);
   await expect(page.getByText("Submitted so far: 1.")).toBeVisible();
   await expect(page.getByRole("region", { name: "Results" })).toHaveCount(0);
   await answer(page, ["No", "Partly", "Yes", "Yes", "Yes", "Yes", "Yes"]);
   await button(page, "Submit").click();
-  await expect(page.getByRole("row", { name: /^Apologized for the delay/ }).getByRole("cell")).toHaveText(["Yes", "No", "100"]);
+  await expect(page.getByRole("row", { name: /^Apologized for the delay/ }).getByRole("cell")).toHaveText([
+    "Yes",
+    "No",
+    "100",
+  ]);
   await expectAccessible(page, "quality-calibration");
 });

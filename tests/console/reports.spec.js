@@ -10,7 +10,11 @@ import { logInAgent, openWidget, send, transcript } from "./support/widget.js";
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 const tile = (page, name) => page.getByRole("group", { name, exact: true });
 
-test("a conversation that has just ended is in the report, and a drill-down opens it", async ({ page, cluster, team }) => {
+test("a conversation that has just ended is in the report, and a drill-down opens it", async ({
+  page,
+  cluster,
+  team,
+}) => {
   const agent = await logInAgent(cluster, team, page);
   await signIn(page, cluster.url, team.supervisor, `/reports?queue=${team.queue}`);
   await expect(button(tile(page, "Answered"), "0")).toBeVisible();
@@ -20,7 +24,11 @@ test("a conversation that has just ended is in the report, and a drill-down open
   await api("ConversationService/Close", { requestId: newId(), conversationId });
   await agent.finishWrapUp();
   const query = { filters: [{ property: "REPORT_GROUPING_QUEUE", values: [team.queue] }] };
-  await expect.poll(async () => (await cluster.api("ReportService/RunReport", { query })).total.values.answered, { timeout: 5_000 }).toBe(1);
+  await expect
+    .poll(async () => (await cluster.api("ReportService/RunReport", { query })).total.values.answered, {
+      timeout: 5_000,
+    })
+    .toBe(1);
   await button(page, "Refresh").click();
   await expect(button(tile(page, "Answered"), "1")).toBeVisible();
 
@@ -32,7 +40,9 @@ test("a conversation that has just ended is in the report, and a drill-down open
   });
 
   await test.step("a number leads to the transcript, and back", async () => {
-    await button(page.getByRole("row", { name: "Ada Lovelace" }), "1").first().click();
+    await button(page.getByRole("row", { name: "Ada Lovelace" }), "1")
+      .first()
+      .click();
     await page.getByRole("dialog").getByRole("link", { name: conversationId }).click();
     await expect(page.getByRole("log")).toContainText("It is on its way.");
     await page.goBack();
@@ -98,7 +108,9 @@ test("a region's profile reaches a waiting customer and their agent", async ({ p
   // The test may cross midnight.
   for (const day of [0, 1]) {
     await button(page, "Add holiday").click();
-    await page.getByLabel(`Date ${day + 1}`, { exact: true }).fill(new Date(Date.now() + day * 86_400_000).toISOString().slice(0, 10));
+    await page
+      .getByLabel(`Date ${day + 1}`, { exact: true })
+      .fill(new Date(Date.now() + day * 86_400_000).toISOString().slice(0, 10));
     await page.getByLabel(`Holiday ${day + 1}`, { exact: true }).fill("Harvest Festival");
   }
   await page.getByLabel("Time zone").selectOption("UTC");

@@ -7,15 +7,23 @@ const button = (scope, name) => scope.getByRole("button", { name, exact: true })
 
 /** Four weeks in which one agent is needed from 09:00 to 13:00 on every day. */
 function history() {
-  const days = Array.from({ length: 28 }, (_, at) => new Date(Date.now() - (at + 2) * DAY_MS).toISOString().slice(0, 10));
+  const days = Array.from({ length: 28 }, (_, at) =>
+    new Date(Date.now() - (at + 2) * DAY_MS).toISOString().slice(0, 10),
+  );
   const times = ["09", "10", "11", "12"].flatMap((hour) => [`${hour}:00`, `${hour}:30`]);
-  return ["time,contacts,handle_seconds", ...days.flatMap((day) => times.map((time) => `${day}T${time},2,60`))].join("\n");
+  return ["time,contacts,handle_seconds", ...days.flatMap((day) => times.map((time) => `${day}T${time},2,60`))].join(
+    "\n",
+  );
 }
 
 test("from a forecast to an agent's shifts", async ({ page: sue, cluster, team, newPerson }) => {
   await cluster.api("ForecastService/ImportForecastHistory", { requestId: newId(), queue: team.queue, csv: history() });
   await signIn(sue, cluster.url, team.supervisor, "/schedule?site=fra");
-  const [dialog, gaps, roster] = [sue.getByRole("dialog"), sue.getByRole("region", { name: "Gaps this week" }), sue.getByRole("region", { name: "Roster" })];
+  const [dialog, gaps, roster] = [
+    sue.getByRole("dialog"),
+    sue.getByRole("region", { name: "Gaps this week" }),
+    sue.getByRole("region", { name: "Roster" }),
+  ];
   async function setShift(day, shift) {
     await roster.getByRole("button", { name: `Ada Lovelace, ${day}` }).click();
     await dialog.getByRole("combobox", { name: "Shift" }).selectOption(shift);
@@ -27,7 +35,10 @@ test("from a forecast to an agent's shifts", async ({ page: sue, cluster, team, 
     await button(sue, "Next week").click();
     await expect(gaps.getByRole("listitem")).toHaveCount(7);
     await expect(sue.getByRole("region", { name: "Outlook for Monday" })).toContainText("0%expected service level");
-    await gaps.getByRole("button", { name: /^Apply/ }).first().click();
+    await gaps
+      .getByRole("button", { name: /^Apply/ })
+      .first()
+      .click();
     await expect(sue.getByText("1 unpublished change")).toBeVisible();
     await expectAccessible(sue, "schedule-gaps");
   });
@@ -55,7 +66,9 @@ test("from a forecast to an agent's shifts", async ({ page: sue, cluster, team, 
   await test.step("the agent sees the published shifts", async () => {
     const [ada, monday] = [await newPerson(), new URL(sue.url()).searchParams.get("week")];
     await signIn(ada, cluster.url, team.agent, "/schedule");
-    await expect(ada.getByRole("listitem").filter({ has: ada.locator(`[datetime="${monday}"]`) })).toContainText(/late/i);
+    await expect(ada.getByRole("listitem").filter({ has: ada.locator(`[datetime="${monday}"]`) })).toContainText(
+      /late/i,
+    );
     await expect(button(ada, "Publish week")).toHaveCount(0);
   });
 

@@ -10,18 +10,43 @@ async function search(page, text) {
   await page.keyboard.press("Enter");
 }
 
-test("one search finds articles, tickets, customers and conversations, within the user's access", async ({ page, cluster, team, newPerson }) => {
+test("one search finds articles, tickets, customers and conversations, within the user's access", async ({
+  page,
+  cluster,
+  team,
+  newPerson,
+}) => {
   const { api, url } = cluster;
   const own = await team.openConversation(`我的行李遺失了 ${HOSTILE}`, "Yutong Chen");
   await signIn(page, url, team.agent, "/desk");
   await goReady(page);
   await acceptOffer(page);
-  const other = await api("ConversationService/Open", { requestId: newId(), account: "web-de", customer: "jm", displayName: HOSTILE, language: "de", text: `行李 ${"x".repeat(300)} Meine Flüge` });
-  const { ticket } = await api("TicketService/CreateTicket", { requestId: newId(), conversationId: own.conversationId, subject: `行李赔偿 ${HOSTILE}` });
+  const other = await api("ConversationService/Open", {
+    requestId: newId(),
+    account: "web-de",
+    customer: "jm",
+    displayName: HOSTILE,
+    language: "de",
+    text: `行李 ${"x".repeat(300)} Meine Flüge`,
+  });
+  const { ticket } = await api("TicketService/CreateTicket", {
+    requestId: newId(),
+    conversationId: own.conversationId,
+    subject: `行李赔偿 ${HOSTILE}`,
+  });
   const content = { title: "行李遗失怎么办", body: "请在机场柜台登记遗失的行李。", category: "行李" };
-  await api("KnowledgeService/SaveArticle", { requestId: newId(), language: "zh-Hans", content, action: "ARTICLE_ACTION_PUBLISH" });
+  await api("KnowledgeService/SaveArticle", {
+    requestId: newId(),
+    language: "zh-Hans",
+    content,
+    action: "ARTICLE_ACTION_PUBLISH",
+  });
   const identities = [{ account: team.account, address: "jm" }];
-  await api("CustomerService/CreateCustomer", { requestId: newId(), details: { name: "Jürgen Müller", tags: ["行李遺失"] }, identities });
+  await api("CustomerService/CreateCustomer", {
+    requestId: newId(),
+    details: { name: "Jürgen Müller", tags: ["行李遺失"] },
+    identities,
+  });
 
   await page.getByRole("navigation", { name: "Main" }).getByRole("link", { name: "Search" }).click();
   await expect(page.getByRole("searchbox")).toBeFocused();
@@ -43,7 +68,9 @@ test("one search finds articles, tickets, customers and conversations, within th
   await expect(group(admin, "Conversations").getByRole("link")).toHaveCount(2);
   await expect(group(admin, "Tickets").getByRole("link")).toHaveAttribute("href", `/tickets/${ticket.ticketId}`);
   await expectAccessible(admin, "search-results");
-  expect(await admin.locator("main > .content").evaluate((element) => element.scrollWidth - element.clientWidth)).toBe(0);
+  expect(await admin.locator("main > .content").evaluate((element) => element.scrollWidth - element.clientWidth)).toBe(
+    0,
+  );
   await search(admin, "mueller");
   await expect(group(admin, "Customers").getByRole("link")).toContainText("Müller");
   await search(admin, "Flug");

@@ -11,7 +11,8 @@ const PIXEL = "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mP8z8BQD
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 const input = (scope, label) => scope.getByLabel(label, { exact: true });
-const open = (page, name) => page.getByRole("navigation", { name: "Settings" }).getByRole("link", { name, exact: true }).click();
+const open = (page, name) =>
+  page.getByRole("navigation", { name: "Settings" }).getByRole("link", { name, exact: true }).click();
 
 async function rowAction(page, row, action) {
   await page.getByRole("button", { name: `Actions for ${row}` }).click();
@@ -38,8 +39,15 @@ async function activeRouting({ api }) {
 /** Changes one key as another admin would. */
 async function changeElsewhere({ api }, path, value) {
   const { version, toml } = await api("ClusterService/GetRoutingConfig");
-  const edited = await api("ConfigEditorService/EditRoutingConfig", { toml, edits: [{ path, valueJson: JSON.stringify(value) }] });
-  const { errors } = await api("ClusterService/ApplyRoutingConfig", { requestId: newId(), toml: edited.toml, expectedVersion: version });
+  const edited = await api("ConfigEditorService/EditRoutingConfig", {
+    toml,
+    edits: [{ path, valueJson: JSON.stringify(value) }],
+  });
+  const { errors } = await api("ClusterService/ApplyRoutingConfig", {
+    requestId: newId(),
+    toml: edited.toml,
+    expectedVersion: version,
+  });
   expect(errors).toEqual([]);
 }
 
@@ -49,10 +57,14 @@ async function expectNoOverflow(page) {
 
 /** Returns the current RFC 6238 code for a Base32 secret. */
 function totp(secret) {
-  const bits = [...secret].map((letter) => "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567".indexOf(letter).toString(2).padStart(5, "0")).join("");
+  const bits = [...secret]
+    .map((letter) => "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567".indexOf(letter).toString(2).padStart(5, "0"))
+    .join("");
   const counter = Buffer.alloc(8);
   counter.writeBigUInt64BE(BigInt(Math.floor(Date.now() / 30_000)));
-  const hash = createHmac("sha1", Buffer.from(bits.match(/.{8}/g).map((byte) => parseInt(byte, 2)))).update(counter).digest();
+  const hash = createHmac("sha1", Buffer.from(bits.match(/.{8}/g).map((byte) => parseInt(byte, 2))))
+    .update(counter)
+    .digest();
   return String((hash.readUInt32BE(hash.at(-1) & 15) & 0x7fffffff) % 1e6).padStart(6, "0");
 }
 
@@ -60,16 +72,24 @@ test("line diffs are minimal, and merges keep both edits or mark the conflict", 
   const text = (letters) => [...letters].map((letter) => `${letter}\n`).join("");
   const labels = { mine: "mine", theirs: "theirs" };
   const common = (a, b) =>
-    (!a || !b ? 0 : a[0] === b[0] ? 1 + common(a.slice(1), b.slice(1)) : Math.max(common(a.slice(1), b), common(a, b.slice(1))));
+    !a || !b
+      ? 0
+      : a[0] === b[0]
+        ? 1 + common(a.slice(1), b.slice(1))
+        : Math.max(common(a.slice(1), b), common(a, b.slice(1)));
   const words = Array.from({ length: 100 }, (_, number) => number.toString(3).slice(1));
-  const wrong = words.flatMap((a) => words.map((b) => [a, b])).filter(([a, b]) => {
-    const edits = diffRows(text(a), text(b)).filter(({ kind }) => kind === "added" || kind === "removed");
-    const merges = [merge(text(a), text(b), text(a), labels), merge(text(a), text(a), text(b), labels)];
-    return edits.length !== a.length + b.length - 2 * common(a, b) || merges.some((merged) => merged !== text(b));
-  });
+  const wrong = words
+    .flatMap((a) => words.map((b) => [a, b]))
+    .filter(([a, b]) => {
+      const edits = diffRows(text(a), text(b)).filter(({ kind }) => kind === "added" || kind === "removed");
+      const merges = [merge(text(a), text(b), text(a), labels), merge(text(a), text(a), text(b), labels)];
+      return edits.length !== a.length + b.length - 2 * common(a, b) || merges.some((merged) => merged !== text(b));
+    });
   expect(wrong).toEqual([]);
   expect(merge(text("abcde"), text("Xbcde"), text("abcdYZ"), labels)).toBe(text("XbcdYZ"));
-  expect(merge(text("abc"), text("aXc"), text("aYc"), labels)).toBe("a\n<<<<<<< mine\nX\n=======\nY\n>>>>>>> theirs\nc\n");
+  expect(merge(text("abc"), text("aXc"), text("aYc"), labels)).toBe(
+    "a\n<<<<<<< mine\nX\n=======\nY\n>>>>>>> theirs\nc\n",
+  );
 });
 
 test("a form changes only its own keys, and a concurrent edit is a conflict", async ({ page, cluster }) => {
@@ -107,13 +127,23 @@ test("a form changes only its own keys, and a concurrent edit is a conflict", as
   await button(page, "Review changes").click();
   await submit(page, "Apply");
   expect((await activeRouting(cluster)).config.queue[queue]).toMatchObject({
-    waiting_max: 75, boost_max: "2m", strategy: "round-robin", skills: { travel: 3 },
-    texts: { greeting: HOSTILE }, overflow: [{ after: "5m" }],
+    waiting_max: 75,
+    boost_max: "2m",
+    strategy: "round-robin",
+    skills: { travel: 3 },
+    texts: { greeting: HOSTILE },
+    overflow: [{ after: "5m" }],
   });
 
   const additions = [
     ["Skills", "Add a skill", "skill", { Description: HOSTILE + "x".repeat(100) }, {}],
-    ["Opening hours", "Add opening hours", "hours", { "Open times": "mon-fri 08:00-17:00\nsat closed" }, { "Time zone": "Asia/Tokyo" }],
+    [
+      "Opening hours",
+      "Add opening hours",
+      "hours",
+      { "Open times": "mon-fri 08:00-17:00\nsat closed" },
+      { "Time zone": "Asia/Tokyo" },
+    ],
     ["Agents", "Add an agent", "agent", { "Name that customers see": HOSTILE }, { Site: "fra", travel: "5" }],
     ["Channel accounts", "Add a channel account", "channel_account", {}, { Channel: "web", Site: "fra", Queue: queue }],
   ];
@@ -129,7 +159,10 @@ test("a form changes only its own keys, and a concurrent edit is a conflict", as
   }
   const { config } = await activeRouting(cluster);
   expect(additions.map(([, , section]) => config[section][queue])).toMatchObject([
-    expect.stringContaining(HOSTILE), { time_zone: "Asia/Tokyo" }, { name: HOSTILE, skills: { travel: 5 } }, { site: "fra", queue },
+    expect.stringContaining(HOSTILE),
+    { time_zone: "Asia/Tokyo" },
+    { name: HOSTILE, skills: { travel: 5 } },
+    { site: "fra", queue },
   ]);
   await rowAction(page, queue, "Remove");
   await submit(page, "Apply");
@@ -137,7 +170,10 @@ test("a form changes only its own keys, and a concurrent edit is a conflict", as
   expect((await activeRouting(cluster)).config.channel_account[queue]).toBeUndefined();
 });
 
-test("the text editor locates errors, keeps unsaved text and merges, and history restores", async ({ page, cluster }) => {
+test("the text editor locates errors, keeps unsaved text and merges, and history restores", async ({
+  page,
+  cluster,
+}) => {
   const queue = `text-${newId().slice(0, 6)}`;
   const before = await activeRouting(cluster);
   await signIn(page, cluster.url, "admin", "/settings/editor");
@@ -178,7 +214,8 @@ test("the text editor locates errors, keeps unsaved text and merges, and history
 test("comments survive the text editor and a form", async ({ page, cluster }) => {
   const queue = `notes-${newId().slice(0, 6)}`;
   const { toml } = await activeRouting(cluster);
-  const withLimit = (limit) => `\n# Ask Mia before you change this.\n[queue.${queue}]\nwaiting_max = ${limit} # per contract\n`;
+  const withLimit = (limit) =>
+    `\n# Ask Mia before you change this.\n[queue.${queue}]\nwaiting_max = ${limit} # per contract\n`;
   await signIn(page, cluster.url, "admin", "/settings/editor");
   await append(page, withLimit(5));
   await button(page, "Review changes").click();
@@ -196,7 +233,11 @@ test("an admin manages users, keys and webhooks, and finds it in the audit log",
   const signInAs = (password) => apiClient(cluster.url)("AuthService/SignIn", { name, password });
   await signIn(page, cluster.url, "admin", "/settings/users");
   await button(page, "Add a user").click();
-  for (const [label, value] of [["User name", name], ["Full name", HOSTILE], ["Password", PASSWORD]]) {
+  for (const [label, value] of [
+    ["User name", name],
+    ["Full name", HOSTILE],
+    ["Password", PASSWORD],
+  ]) {
     await input(dialog, label).fill(value);
   }
   await input(dialog, "Role").selectOption("Supervisor");
@@ -256,10 +297,17 @@ test("an admin manages users, keys and webhooks, and finds it in the audit log",
   await page.reload();
   const methods = ["EnableUser", "DisableUser", "ResetPassword", "SetUserRole", "AddUser"];
   const actions = methods.map((method) => `UserService.${method}`);
-  await expect(page.getByRole("cell", { name: "UserService" })).toHaveText(methods.map((method) => `${method} UserService`));
+  await expect(page.getByRole("cell", { name: "UserService" })).toHaveText(
+    methods.map((method) => `${method} UserService`),
+  );
   await expectAccessible(page, "settings-audit");
   const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Export as JSON lines").click()]);
-  expect((await readFile(await download.path(), "utf8")).trim().split("\n").map((line) => JSON.parse(line).action)).toEqual(actions);
+  expect(
+    (await readFile(await download.path(), "utf8"))
+      .trim()
+      .split("\n")
+      .map((line) => JSON.parse(line).action),
+  ).toEqual(actions);
 });
 
 test("an admin customizes a widget and the desk's lists", async ({ page, cluster, team }) => {
@@ -267,40 +315,70 @@ test("an admin customizes a widget and the desk's lists", async ({ page, cluster
   const stored = () => cluster.api("WidgetService/GetWidgetSettings", { account });
   await signIn(page, cluster.url, "admin", "/settings/widget");
   await page.getByRole("link", { name: account }).click();
-  await expect(page.getByRole("code")).toHaveText(`<script src="${cluster.url}/widget.js" data-account="${account}" async></script>`);
+  await expect(page.getByRole("code")).toHaveText(
+    `<script src="${cluster.url}/widget.js" data-account="${account}" async></script>`,
+  );
   await input(page, "Allowed origins").fill("https://shop.example\n");
   await input(page, "Color").fill("#0e7490");
-  await input(page, "Choose an image").setInputFiles({ name: "logo.png", mimeType: "image/png", buffer: Buffer.from(PIXEL, "base64") });
+  await input(page, "Choose an image").setInputFiles({
+    name: "logo.png",
+    mimeType: "image/png",
+    buffer: Buffer.from(PIXEL, "base64"),
+  });
   await expect(page.getByRole("img", { name: "Logo" })).toBeVisible();
   await expectAccessible(page, "settings-widget");
   await page.getByRole("region", { name: "Texts: Deutsch" }).getByLabel("Title").fill("Hilfe");
   const settings = { enabled: true, allowedOrigins: ["https://other.example"], appearance: { askEmail: true } };
-  await cluster.api("WidgetService/SetWidgetSettings", { requestId: newId(), account, revision: (await stored()).revision, settings });
+  await cluster.api("WidgetService/SetWidgetSettings", {
+    requestId: newId(),
+    account,
+    revision: (await stored()).revision,
+    settings,
+  });
   await button(page, "Save").click();
-  await expect(page.getByRole("alert")).toContainText(/Another person changed these settings.* You both changed: Availability\./);
+  await expect(page.getByRole("alert")).toContainText(
+    /Another person changed these settings.* You both changed: Availability\./,
+  );
   await button(page, "Save").click();
   await expect(page.getByText("No unsaved changes")).toBeVisible();
   expect((await stored()).settings).toMatchObject({
     allowedOrigins: ["https://shop.example"],
-    appearance: { color: "#0e7490", logo: expect.stringMatching(/^data:image/), askEmail: true, texts: { de: { title: "Hilfe" } } },
+    appearance: {
+      color: "#0e7490",
+      logo: expect.stringMatching(/^data:image/),
+      askEmail: true,
+      texts: { de: { title: "Hilfe" } },
+    },
   });
 
   await open(page, "Desk lists");
   const dispositions = page.getByRole("region", { name: "Dispositions" });
   await button(dispositions, "Add").click();
-  await dispositions.getByLabel(/^Code \d/).last().fill(account);
-  await dispositions.getByLabel(/^Label \d/).last().fill("Upgraded");
+  await dispositions
+    .getByLabel(/^Code \d/)
+    .last()
+    .fill(account);
+  await dispositions
+    .getByLabel(/^Label \d/)
+    .last()
+    .fill("Upgraded");
   await expectAccessible(page, "settings-desk");
   await button(page, "Save").click();
   await expect(page.getByText("No unsaved changes")).toBeVisible();
-  expect((await cluster.api("DeskService/GetDeskSettings")).settings.dispositions.at(-1)).toEqual({ code: account, label: "Upgraded" });
+  expect((await cluster.api("DeskService/GetDeskSettings")).settings.dispositions.at(-1)).toEqual({
+    code: account,
+    label: "Upgraded",
+  });
 });
 
 test("an agent has only personal settings", async ({ page, cluster, team }) => {
   const dialog = page.getByRole("dialog");
   await signIn(page, cluster.url, team.agent, "/settings/users");
   await expect(page.getByText("This screen needs the role Admin.")).toBeVisible();
-  await expect(page.getByRole("navigation", { name: "Settings" }).getByRole("link")).toHaveText(["Preferences", "Canned replies"]);
+  await expect(page.getByRole("navigation", { name: "Settings" }).getByRole("link")).toHaveText([
+    "Preferences",
+    "Canned replies",
+  ]);
 
   await open(page, "Canned replies");
   await button(page, "Add a reply").click();

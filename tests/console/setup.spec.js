@@ -29,7 +29,10 @@ test("a new admin gets from an empty cluster to a first answered chat", async ({
   await page.getByRole("button", { name: "Apply" }).click();
   await expect(page.getByText("4 of 5 done")).toBeVisible();
 
-  const [customer] = await Promise.all([page.context().waitForEvent("page"), page.getByRole("link", { name: "Try the widget" }).click()]);
+  const [customer] = await Promise.all([
+    page.context().waitForEvent("page"),
+    page.getByRole("link", { name: "Try the widget" }).click(),
+  ]);
   await expect(customer.getByText("Acme Travel").first()).toBeVisible();
   await send(customer, "Is this thing on?");
 

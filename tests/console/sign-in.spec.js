@@ -13,7 +13,13 @@ test("an agent signs in, sees only their own screens, and signs out", async ({ p
   await page.getByLabel("Password").fill(PASSWORD);
   await page.keyboard.press("Enter");
   await expect(page.getByText("This screen needs the role Admin.")).toBeVisible();
-  await expect(page.getByRole("navigation", { name: "Main" }).getByRole("link")).toHaveText(["Desk", "Team", "Customers", "Incidents", "Settings"]);
+  await expect(page.getByRole("navigation", { name: "Main" }).getByRole("link")).toHaveText([
+    "Desk",
+    "Team",
+    "Customers",
+    "Incidents",
+    "Settings",
+  ]);
 
   const otherTab = await context.newPage();
   await otherTab.goto(`${cluster.url}/team`);
@@ -24,14 +30,23 @@ test("an agent signs in, sees only their own screens, and signs out", async ({ p
   await expect(page.getByRole("menuitem", { name: "Preferences" })).toBeFocused();
   await page.keyboard.press("ArrowDown");
   await page.keyboard.press("Enter");
-  for (const tab of [page, otherTab]) await expect(tab.getByRole("heading", { name: "Sign in to Antiphon" })).toBeVisible();
+  for (const tab of [page, otherTab])
+    await expect(tab.getByRole("heading", { name: "Sign in to Antiphon" })).toBeVisible();
   await expect(otherTab).toHaveURL(`${cluster.url}/sign-in`);
-  const identity = () => page.request.post(`${cluster.url}/antiphon.auth.v1.AuthService/GetIdentity`, { data: {}, headers: { authorization: `Bearer ${token}` } });
+  const identity = () =>
+    page.request.post(`${cluster.url}/antiphon.auth.v1.AuthService/GetIdentity`, {
+      data: {},
+      headers: { authorization: `Bearer ${token}` },
+    });
   await expect.poll(async () => (await identity()).status()).toBe(401);
 });
 
 test("the browser's language selects the console's language", async ({ newPerson, cluster }) => {
-  for (const [locale, lang, heading] of [["de-AT", "de", "Bei Antiphon anmelden"], ["zh-CN", "zh-Hans", "登录 Antiphon"], ["zh-TW", "zh-Hant", "登入 Antiphon"]]) {
+  for (const [locale, lang, heading] of [
+    ["de-AT", "de", "Bei Antiphon anmelden"],
+    ["zh-CN", "zh-Hans", "登录 Antiphon"],
+    ["zh-TW", "zh-Hant", "登入 Antiphon"],
+  ]) {
     const page = await newPerson({ locale });
     await page.goto(`${cluster.url}/sign-in`);
     await expect(page.getByRole("heading")).toHaveText(heading);

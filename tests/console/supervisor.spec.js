@@ -28,22 +28,32 @@ async function chooseFromMenu(page, action) {
 
 async function confirm(page, action, reason) {
   const dialog = page.getByRole("dialog");
-  await expect(dialog.getByLabel("Reason, for the audit log")).toHaveAccessibleDescription(/agents also see the reason/);
+  await expect(dialog.getByLabel("Reason, for the audit log")).toHaveAccessibleDescription(
+    /agents also see the reason/,
+  );
   await dialog.getByLabel("Reason, for the audit log").fill(reason);
   await button(dialog, action).click();
   await expect(dialog).toBeHidden();
 }
 
 async function expectNoOverflow(page) {
-  const tooWide = (all) => all.filter((element) => element.scrollWidth > element.clientWidth).map((element) => element.className);
+  const tooWide = (all) =>
+    all.filter((element) => element.scrollWidth > element.clientWidth).map((element) => element.className);
   expect(await page.locator("html, main, main .scroll").evaluateAll(tooWide)).toEqual([]);
 }
 
-test("a supervisor monitors, whispers and barges in, and only the barge reaches the customer", async ({ page, cluster, team, ended }) => {
+test("a supervisor monitors, whispers and barges in, and only the barge reaches the customer", async ({
+  page,
+  cluster,
+  team,
+  ended,
+}) => {
   const agentStream = await startAgent(cluster.url, team.agent, ended);
   const { conversationId, api: customer } = await team.openConversation("My booking is missing", HOSTILE);
   const [customerStream, request] = [[], { start: { conversationId } }];
-  void follow(cluster.url, "ConversationService/StreamConversation", request, { token: "dev", signal: ended }, (it) => customerStream.push(it));
+  void follow(cluster.url, "ConversationService/StreamConversation", request, { token: "dev", signal: ended }, (it) =>
+    customerStream.push(it),
+  );
   const visitor = { email: "casey@example.com", timeZone: "Asia/Shanghai", pageUrl: "https://example.com/help" };
   await customer("WidgetService/SetVisitorDetails", { requestId: newId(), conversationId, details: visitor });
 
@@ -82,17 +92,29 @@ test("a supervisor monitors, whispers and barges in, and only the barge reaches 
   await expect(barge).toHaveValue("x".repeat(70_000));
   await barge.fill("Your refund is approved");
   await barge.press("Enter");
-  await expect(transcript(page)).toContainText(/Sue Tanaka.*Waive the fee.*Sue Tanaka, supervisor.*Your refund is approved/s);
+  await expect(transcript(page)).toContainText(
+    /Sue Tanaka.*Waive the fee.*Sue Tanaka, supervisor.*Your refund is approved/s,
+  );
   await expectAccessible(page, "supervisor-barge");
 
   await expect.poll(() => JSON.stringify(customerStream)).toContain("Your refund is approved");
-  const customerView = JSON.stringify([customerStream, await customer("ConversationService/GetTranscript", { conversationId })]);
+  const customerView = JSON.stringify([
+    customerStream,
+    await customer("ConversationService/GetTranscript", { conversationId }),
+  ]);
   expect(customerView).not.toContain("Waive");
   expect(await whereIs(cluster, conversationId)).toBe(`ACTIVE ${team.queue} ${team.agent}`);
-  await expect.poll(() => auditedActions(cluster, team.supervisor, conversationId)).toEqual(expect.arrayContaining(["GetTranscript", "Whisper", "Barge"]));
+  await expect
+    .poll(() => auditedActions(cluster, team.supervisor, conversationId))
+    .toEqual(expect.arrayContaining(["GetTranscript", "Whisper", "Barge"]));
 });
 
-test("a supervisor assigns, transfers, requeues and closes, and each action is audited", async ({ page, cluster, team, ended }) => {
+test("a supervisor assigns, transfers, requeues and closes, and each action is audited", async ({
+  page,
+  cluster,
+  team,
+  ended,
+}) => {
   const other = await createTeam(cluster);
   const { conversationId } = await team.openConversation();
   const expectAt = (place) => expect.poll(() => whereIs(cluster, conversationId)).toBe(place);
@@ -155,22 +177,49 @@ test("a supervisor assigns, transfers, requeues and closes, and each action is a
   await expect(header(page).getByRole("button")).toHaveCount(0);
   await expect(page.getByRole("textbox", { name: "Whisper" })).toBeHidden();
 
-  const writes = async () => (await auditedActions(cluster, team.supervisor, conversationId)).filter((name) => !/^(Get|Explain|List)/.test(name));
+  const writes = async () =>
+    (await auditedActions(cluster, team.supervisor, conversationId)).filter(
+      (name) => !/^(Get|Explain|List)/.test(name),
+    );
   const transfers = Array(3).fill("TransferConversation");
   await expect.poll(writes).toEqual(["EndConversation", ...transfers, "AssignConversation", "RequeueConversation"]);
 });
 
 test("a supervisor finds past conversations, reads earlier ones and tags them", async ({ page, cluster, team }) => {
   const first = await team.openConversation("Where is my parcel?");
-  await cluster.api("DeskService/SetDisposition", { requestId: newId(), conversationId: first.conversationId, disposition: "resolved", summary: "Call back" });
-  await cluster.api("SupervisorService/EndConversation", { requestId: newId(), conversationId: first.conversationId, reason: "Done" });
-  await first.api("ConversationService/Rate", { requestId: newId(), conversationId: first.conversationId, score: 4, comment: "Quick help. ".repeat(40) });
-  const { conversationId } = await first.api("ConversationService/Open", { requestId: newId(), text: "It is still missing", displayName: "Casey Customer" });
+  await cluster.api("DeskService/SetDisposition", {
+    requestId: newId(),
+    conversationId: first.conversationId,
+    disposition: "resolved",
+    summary: "Call back",
+  });
+  await cluster.api("SupervisorService/EndConversation", {
+    requestId: newId(),
+    conversationId: first.conversationId,
+    reason: "Done",
+  });
+  await first.api("ConversationService/Rate", {
+    requestId: newId(),
+    conversationId: first.conversationId,
+    score: 4,
+    comment: "Quick help. ".repeat(40),
+  });
+  const { conversationId } = await first.api("ConversationService/Open", {
+    requestId: newId(),
+    text: "It is still missing",
+    displayName: "Casey Customer",
+  });
   const { account, queue } = team;
-  await Promise.all(Array.from({ length: 51 }, (_, at) => cluster.api("ConversationService/Open", { requestId: newId(), account, queue, customer: `customer-${at}` })));
+  await Promise.all(
+    Array.from({ length: 51 }, (_, at) =>
+      cluster.api("ConversationService/Open", { requestId: newId(), account, queue, customer: `customer-${at}` }),
+    ),
+  );
 
   // A part of the panel that fails blocks nothing else.
-  await page.route("**/GetVisitorDetails", (route) => route.fulfill({ status: 500, json: { code: "internal", reason: "INTERNAL", message: "broken" } }));
+  await page.route("**/GetVisitorDetails", (route) =>
+    route.fulfill({ status: 500, json: { code: "internal", reason: "INTERNAL", message: "broken" } }),
+  );
   await signIn(page, cluster.url, team.supervisor, `/conversations?queue=${team.queue}`);
   const rows = page.getByRole("tabpanel", { name: /Waiting|Ended/ }).getByRole("link");
   await expect(rows).toHaveCount(50);
@@ -201,7 +250,9 @@ test("a supervisor finds past conversations, reads earlier ones and tags them", 
   }
   await button(tags, "Remove tag refund").click();
   await expect(tags.getByRole("listitem")).toHaveText(["<img src=x onerror=alert(1)>"]);
-  expect((await cluster.api("DeskService/GetAnnotations", { conversationId })).tags).toEqual(["<img src=x onerror=alert(1)>"]);
+  expect((await cluster.api("DeskService/GetAnnotations", { conversationId })).tags).toEqual([
+    "<img src=x onerror=alert(1)>",
+  ]);
 
   const earlier = details(page).getByRole("group", { name: "Earlier conversations" });
   await earlier.getByRole("button", { name: "Rated 4 of 5" }).click();
@@ -227,7 +278,11 @@ test("a supervisor finds past conversations, reads earlier ones and tags them", 
   await expect(rows).toHaveCount(1);
 });
 
-test("an agent consults and mentions a colleague, and a supervisor takes over", async ({ page, newPerson, cluster }) => {
+test("an agent consults and mentions a colleague, and a supervisor takes over", async ({
+  page,
+  newPerson,
+  cluster,
+}) => {
   const team = await createTeam(cluster, { queueOptions: 'wrap_up = "time-boxed"' });
   const [ada, ben] = [await newPerson(), page];
   await signIn(ada, cluster.url, team.agent, "/desk");
@@ -276,11 +331,16 @@ test("an agent consults and mentions a colleague, and a supervisor takes over", 
   await expect(ada.getByText("returned to its queue")).toBeHidden();
   await reply(sue, "I have changed your flight");
   expect(await whereIs(cluster, conversationId)).toBe(`ACTIVE ${team.queue} ${team.supervisor}`);
-  const customerView = async () => JSON.stringify(await customer("ConversationService/GetTranscript", { conversationId }));
+  const customerView = async () =>
+    JSON.stringify(await customer("ConversationService/GetTranscript", { conversationId }));
   await expect.poll(customerView).toContain("I have changed your flight");
   expect(await customerView()).not.toMatch(/flexible|without a fee|thanks for|manager/);
 
   expect(await auditedActions(cluster, team.supervisor, conversationId)).toContain("TakeOver");
-  expect(await auditedActions(cluster, team.agent, conversationId)).toEqual(expect.arrayContaining(["StartConsultation", "MentionColleagues"]));
-  expect(await auditedActions(cluster, team.colleague, conversationId)).toEqual(expect.arrayContaining(["Whisper", "EndConsultation"]));
+  expect(await auditedActions(cluster, team.agent, conversationId)).toEqual(
+    expect.arrayContaining(["StartConsultation", "MentionColleagues"]),
+  );
+  expect(await auditedActions(cluster, team.colleague, conversationId)).toEqual(
+    expect.arrayContaining(["Whisper", "EndConsultation"]),
+  );
 });

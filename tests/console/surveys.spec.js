@@ -5,7 +5,8 @@ import { connectChannels } from "./support/simulator.js";
 import { logInAgent, openWidget, send } from "./support/widget.js";
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
-const choose = (scope, question, name) => scope.getByRole("radiogroup", { name: question }).getByRole("radio", { name, exact: true }).check();
+const choose = (scope, question, name) =>
+  scope.getByRole("radiogroup", { name: question }).getByRole("radio", { name, exact: true }).check();
 
 test("a bad score reaching the supervisor", async ({ page, cluster, team, newPerson }) => {
   const [agent, sue] = [await logInAgent(cluster, team, page), await newPerson()];
@@ -22,7 +23,9 @@ test("a bad score reaching the supervisor", async ({ page, cluster, team, newPer
   await test.step("the score alone creates a follow-up within 5 s", async () => {
     await choose(widget, "How was your chat with Ada Lovelace?", "Bad");
     await button(widget, "Send rating").click();
-    const followUp = async () => (await cluster.api("SurveyService/ListSurveys", { filter: { surveyId: conversationId } })).surveys[0]?.followUpTicketId;
+    const followUp = async () =>
+      (await cluster.api("SurveyService/ListSurveys", { filter: { surveyId: conversationId } })).surveys[0]
+        ?.followUpTicketId;
     await expect.poll(followUp, { timeout: 5_000 }).toBeTruthy();
     await expect(widget.getByText("A supervisor will look into it.")).toBeVisible();
     await expect(answer.getByRole("img", { name: "1 out of 5" })).toBeVisible();
@@ -55,7 +58,12 @@ test("a bad score reaching the supervisor", async ({ page, cluster, team, newPer
   });
 });
 
-test("a WeChat customer receives a link, answers it and receives thanks", async ({ page, cluster, team, newPerson }) => {
+test("a WeChat customer receives a link, answers it and receives thanks", async ({
+  page,
+  cluster,
+  team,
+  newPerson,
+}) => {
   const [channels, agent] = [await connectChannels(cluster, team), await logInAgent(cluster, team, page)];
   await signIn(page, cluster.url, "admin", "/settings/surveys");
   await page.getByRole("link", { name: channels.wechat }).click();
@@ -65,7 +73,11 @@ test("a WeChat customer receives a link, answers it and receives thanks", async 
   await expectAccessible(page, "survey-settings");
 
   const details = { name: "Li Wei", language: "zh" };
-  await cluster.api("CustomerService/CreateCustomer", { requestId: newId(), details, identities: [{ account: channels.wechat, address: "li-wei", verified: true }] });
+  await cluster.api("CustomerService/CreateCustomer", {
+    requestId: newId(),
+    details,
+    identities: [{ account: channels.wechat, address: "li-wei", verified: true }],
+  });
   const phone = channels.phone(channels.wechat, "li-wei", "Li Wei");
   await phone.write("Where is my boarding pass?");
   await cluster.api("ConversationService/Close", { requestId: newId(), conversationId: await agent.accept() });
@@ -86,7 +98,8 @@ test("a WeChat customer receives a link, answers it and receives thanks", async 
 test("a supervisor adds a note and a tag to an ended conversation", async ({ page, cluster, team }) => {
   const { conversationId, api } = await team.openConversation();
   await api("ConversationService/Close", { requestId: newId(), conversationId });
-  for (const answers of [{ score: 3 }, { comment: "I gave up waiting." }]) await api("SurveyService/AnswerSurvey", { requestId: newId(), surveyId: conversationId, answers });
+  for (const answers of [{ score: 3 }, { comment: "I gave up waiting." }])
+    await api("SurveyService/AnswerSurvey", { requestId: newId(), surveyId: conversationId, answers });
   await signIn(page, cluster.url, team.supervisor, `/conversations/${conversationId}`);
   await expect(page.getByRole("group", { name: "Rating" })).toContainText("I gave up waiting.");
   await page.getByLabel("Add a tag").fill("callback");
@@ -96,6 +109,9 @@ test("a supervisor adds a note and a tag to an ended conversation", async ({ pag
   await button(notes, "Save note").click();
   await expect(notes.getByRole("listitem")).toContainText("Sue Tanaka");
   await expect(notes.getByRole("textbox")).toHaveValue("");
-  expect(await cluster.api("DeskService/GetAnnotations", { conversationId })).toMatchObject({ tags: ["callback"], lateNotes: [{ author: team.supervisor }] });
+  expect(await cluster.api("DeskService/GetAnnotations", { conversationId })).toMatchObject({
+    tags: ["callback"],
+    lateNotes: [{ author: team.supervisor }],
+  });
   await expectAccessible(page, "late-notes");
 });

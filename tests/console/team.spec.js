@@ -20,7 +20,12 @@ async function apiUser(url, name) {
   return { api, post: (room, text) => api("TeamChatService/PostTeamMessage", { requestId: newId(), room, text }) };
 }
 
-test("an agent asks for help, and a supervisor answers and makes an announcement", async ({ page: ada, newPerson, cluster, team }) => {
+test("an agent asks for help, and a supervisor answers and makes an announcement", async ({
+  page: ada,
+  newPerson,
+  cluster,
+  team,
+}) => {
   const sue = await newPerson();
   await signIn(sue, cluster.url, team.supervisor, "/settings/preferences");
   await signIn(ada, cluster.url, team.agent, "/team");
@@ -29,7 +34,9 @@ test("an agent asks for help, and a supervisor answers and makes an announcement
 
   await ada.getByRole("button", { name: "New message" }).click();
   await ada.getByLabel("Search by name").fill(team.supervisor);
-  await expect(ada.getByRole("list", { name: "Colleagues" }).getByRole("link")).toHaveText([/Sue Tanaka.*Supervisor.*Offline/]);
+  await expect(ada.getByRole("list", { name: "Colleagues" }).getByRole("link")).toHaveText([
+    /Sue Tanaka.*Supervisor.*Offline/,
+  ]);
   await expectAccessible(ada, "team-directory");
   await ada.keyboard.press("Enter");
   await expect(ada).toHaveURL(`${cluster.url}/team/user:${team.supervisor}`);

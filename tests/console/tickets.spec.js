@@ -36,9 +36,16 @@ async function download(page, file) {
   return readFile(await saved.path(), "utf8");
 }
 
-test("a question goes from the bot to an agent, a ticket, its resolution and a survey", async ({ page, newPerson, cluster, team }) => {
+test("a question goes from the bot to an agent, a ticket, its resolution and a survey", async ({
+  page,
+  newPerson,
+  cluster,
+  team,
+}) => {
   await cluster.api("BotService/SetBot", { requestId: newId(), account: team.account, bot: { enabled: true } });
-  await expect.poll(async () => (await cluster.api("WidgetService/GetWidget", { account: team.account })).botAvailable).toBe(true);
+  await expect
+    .poll(async () => (await cluster.api("WidgetService/GetWidget", { account: team.account })).botAvailable)
+    .toBe(true);
   const shop = await newPerson();
   const widget = await openWidget(shop, cluster, team.account, { name: "Alex Rivera" });
 
@@ -51,7 +58,12 @@ test("a question goes from the bot to an agent, a ticket, its resolution and a s
     await acceptOffer(page);
     await expect(page.getByRole("log", { name: "Transcript" })).toContainText("My suitcase did not arrive in Lisbon");
     await button(page, "Create ticket").click();
-    await submit(page, "Create", { Subject: "Missing suitcase", Description: "Traced by the handler", Priority: "High", Assignee: team.agent });
+    await submit(page, "Create", {
+      Subject: "Missing suitcase",
+      Description: "Traced by the handler",
+      Priority: "High",
+      Assignee: team.agent,
+    });
     await reply(page, "I have opened a ticket for you.");
     await expect(transcript(widget)).toContainText("I have opened a ticket for you.");
     await expect(group(page, "Tickets")).toContainText("Missing suitcase");
@@ -66,7 +78,9 @@ test("a question goes from the bot to an agent, a ticket, its resolution and a s
     await button(page, "Send and wait").click();
     await expect(group(page, "Overview")).toContainText(/First response\s*Met\s*Resolution\s*Paused/);
     await button(widget, "Back").click();
-    await group(widget, "Your requests").getByRole("button", { name: /Missing suitcase.*Waiting for you/ }).click();
+    await group(widget, "Your requests")
+      .getByRole("button", { name: /Missing suitcase.*Waiting for you/ })
+      .click();
     await expect(transcript(widget)).toContainText("Is this your baggage tag? <img src=x");
     await expect(transcript(widget)).not.toContainText("Traced by the handler");
     expect(await download(shop, button(widget, "tag.txt"))).toBe("LIS 4471");
@@ -97,7 +111,9 @@ test("a question goes from the bot to an agent, a ticket, its resolution and a s
     await expect(group(widget, "Your requests")).toContainText("Resolved");
     await expectAccessible(shop, "widget-tickets");
     await group(page, "Overview").getByRole("link", { name: "Alex Rivera" }).click();
-    await expect(page.getByRole("region", { name: "Profile" }).getByRole("group", { name: "Tickets" })).toContainText(/Missing suitcase\s*Resolved/);
+    await expect(page.getByRole("region", { name: "Profile" }).getByRole("group", { name: "Tickets" })).toContainText(
+      /Missing suitcase\s*Resolved/,
+    );
   });
 });
 
@@ -108,13 +124,25 @@ test("the settings decide where a complaint by phone goes", async ({ page, clust
     await submit(page, "Save", { Name: "Billing", Key: "billing" });
     await page.getByRole("link", { name: "Types and fields" }).click();
     await button(page, "Add a field").click();
-    await submit(page, "Save", { Name: "Cabin", Key: "cabin", Values: "One of some options", Options: "Economy\nBusiness" });
+    await submit(page, "Save", {
+      Name: "Cabin",
+      Key: "cabin",
+      Values: "One of some options",
+      Options: "Economy\nBusiness",
+    });
     await page.getByRole("link", { name: "Ticket rules" }).click();
     await button(page, "Add a dispatch rule").click();
-    await fill(page, { Name: HOSTILE.slice(0, 28), Complaint: true, "Set: Department": "Billing", "Set: Priority": "Urgent" });
+    await fill(page, {
+      Name: HOSTILE.slice(0, 28),
+      Complaint: true,
+      "Set: Department": "Billing",
+      "Set: Priority": "Urgent",
+    });
     await expectAccessible(page, "settings-ticket-rule");
     await submit(page, "Save");
-    await expect(page.getByRole("row", { name: "<img src=x" })).toContainText(/Type: Complaint.*Priority: Urgent · Department: Billing/);
+    await expect(page.getByRole("row", { name: "<img src=x" })).toContainText(
+      /Type: Complaint.*Priority: Urgent · Department: Billing/,
+    );
     await page.getByRole("link", { name: "SLA policies" }).click();
     await button(page, "Actions for Urgent").click();
     await page.getByRole("menuitem", { name: "Edit" }).click();
@@ -130,8 +158,13 @@ test("the settings decide where a complaint by phone goes", async ({ page, clust
     await page.getByRole("navigation", { name: "Main" }).getByRole("link", { name: "Tickets" }).click();
     await button(page, "New ticket").click();
     await submit(page, "Create", {
-      "Channel account": team.account, "Phone number or address": "+4930123456", "Customer name": "Greta Vogel",
-      Subject: "Charged twice for an upgrade", Description: HOSTILE, Type: "Complaint", Cabin: "Business",
+      "Channel account": team.account,
+      "Phone number or address": "+4930123456",
+      "Customer name": "Greta Vogel",
+      Subject: "Charged twice for an upgrade",
+      Description: HOSTILE,
+      Type: "Complaint",
+      Cabin: "Business",
     });
     await expect(input(properties(page), "Department")).toHaveValue("billing");
     await expect(group(page, "Overview")).toContainText(/First response\s*(29|30) min left/);
@@ -142,8 +175,18 @@ test("the settings decide where a complaint by phone goes", async ({ page, clust
   });
 });
 
-test("colleagues share a ticket, and a supervisor approves its compensation", async ({ page, newPerson, cluster, team }) => {
-  const request = { account: team.account, customer: "+4930654321", subject: "Wrong seat", changes: { priority: "TICKET_PRIORITY_URGENT" } };
+test("colleagues share a ticket, and a supervisor approves its compensation", async ({
+  page,
+  newPerson,
+  cluster,
+  team,
+}) => {
+  const request = {
+    account: team.account,
+    customer: "+4930654321",
+    subject: "Wrong seat",
+    changes: { priority: "TICKET_PRIORITY_URGENT" },
+  };
   const { ticket } = await cluster.api("TicketService/CreateTicket", { requestId: newId(), ...request });
   const other = await newPerson();
 
@@ -162,7 +205,10 @@ test("colleagues share a ticket, and a supervisor approves its compensation", as
     await input(properties(page), "Tags").fill("refund");
     await input(page, "Internal comment").fill("The bank has confirmed it.");
     await signIn(other, cluster.url, team.supervisor, "/tickets/notifications");
-    const badge = other.getByRole("navigation", { name: "Main" }).getByRole("link", { name: "Tickets" }).locator(".count");
+    const badge = other
+      .getByRole("navigation", { name: "Main" })
+      .getByRole("link", { name: "Tickets" })
+      .locator(".count");
     await expect(badge).toHaveText("1");
     await other.getByRole("link", { name: "You were mentioned" }).click();
     await expect(badge).toHaveCount(0);
@@ -181,12 +227,18 @@ test("colleagues share a ticket, and a supervisor approves its compensation", as
 
   await test.step("a compensation above the limit needs approval", async () => {
     await button(page, "Escalate").click();
-    await submit(page, "Escalate", { "Escalate to": "Supervisors, as a complaint", Reason: "Second complaint this month" });
+    await submit(page, "Escalate", {
+      "Escalate to": "Supervisors, as a complaint",
+      Reason: "Second complaint this month",
+    });
     await button(page, "Record a compensation").click();
     await submit(page, "Save", { "Amount in USD": "60.10", Reason: "Voucher" });
     await expect(group(page, "Compensation")).toContainText(/\$60\.10\s*Needs approval/);
     await button(page, "Schedule a follow-up").click();
-    await submit(page, "Save", { "Date and time": new Date(Date.now() + 2 * 86_400_000).toISOString().slice(0, 16), Note: "Has the refund arrived?" });
+    await submit(page, "Save", {
+      "Date and time": new Date(Date.now() + 2 * 86_400_000).toISOString().slice(0, 16),
+      Note: "Has the refund arrived?",
+    });
     await button(page, "Cancel follow-up").click();
     await expect(group(page, "Follow-ups")).toContainText("Canceled");
     await view(other, "Awaiting approval").click();
@@ -199,8 +251,20 @@ test("colleagues share a ticket, and a supervisor approves its compensation", as
 
 test("tickets are found, linked to a problem in bulk, and resolved with it", async ({ page, cluster, team }) => {
   const create = async (subject, customer) =>
-    (await cluster.api("TicketService/CreateTicket", { requestId: newId(), account: team.account, customer, customerName: customer, subject })).ticket;
-  const [first] = await Promise.all([create("Checkout is frozen", "Ines"), create(`Checkout ${HOSTILE} ${"W".repeat(120)}`, "Omar"), create("行李丢失", "王芳")]);
+    (
+      await cluster.api("TicketService/CreateTicket", {
+        requestId: newId(),
+        account: team.account,
+        customer,
+        customerName: customer,
+        subject,
+      })
+    ).ticket;
+  const [first] = await Promise.all([
+    create("Checkout is frozen", "Ines"),
+    create(`Checkout ${HOSTILE} ${"W".repeat(120)}`, "Omar"),
+    create("行李丢失", "王芳"),
+  ]);
   const rows = page.locator("tbody tr");
   await signIn(page, cluster.url, team.supervisor, "/tickets");
   await button(page, "New ticket").click();
@@ -219,7 +283,12 @@ test("tickets are found, linked to a problem in bulk, and resolved with it", asy
   await input(page, "Select all tickets on this page").check();
   await expectAccessible(page, "tickets");
   const changes = { priority: "TICKET_PRIORITY_URGENT" };
-  await cluster.api("TicketService/UpdateTicket", { requestId: newId(), ticketId: first.ticketId, revision: first.revision, changes });
+  await cluster.api("TicketService/UpdateTicket", {
+    requestId: newId(),
+    ticketId: first.ticketId,
+    revision: first.revision,
+    changes,
+  });
   await button(page, "Edit").click();
   await fill(page, { Problem: problemId });
   await button(page, "Save").click();

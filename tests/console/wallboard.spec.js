@@ -2,14 +2,28 @@
 
 import { startAgent } from "./support/agent.js";
 import { extendRoutingConfig } from "./support/cluster.js";
-import { HOSTILE, PASSWORD, createTeam, expect, expectAccessible, newId, signIn, test as base } from "./support/fixtures.js";
+import {
+  HOSTILE,
+  PASSWORD,
+  createTeam,
+  expect,
+  expectAccessible,
+  newId,
+  signIn,
+  test as base,
+} from "./support/fixtures.js";
 import { SAMPLE_ROUTING, startProcesses } from "./support/processes.js";
 
 const test = base.extend({
   /** A cluster of three processes for this test alone. */
   processes: async ({}, use) => {
     const cluster = await startProcesses({ sites: ["sha", "fra", "iad"], routing: SAMPLE_ROUTING });
-    await cluster.api("UserService/AddUser", { requestId: newId(), name: "root", role: "ROLE_ADMIN", password: PASSWORD });
+    await cluster.api("UserService/AddUser", {
+      requestId: newId(),
+      name: "root",
+      role: "ROLE_ADMIN",
+      password: PASSWORD,
+    });
     await use(cluster);
     await cluster.stop();
   },
@@ -21,7 +35,8 @@ const tile = (page, name) => region(page, name).locator(".value");
 const rowOf = (page, panel, text) => region(page, panel).getByRole("row").filter({ hasText: text });
 const alertOf = (page, text) => region(page, "Alerts").getByRole("listitem").filter({ hasText: text });
 
-const percent = (points, digits) => (points / 10_000).toLocaleString("en", { style: "percent", maximumFractionDigits: digits });
+const percent = (points, digits) =>
+  (points / 10_000).toLocaleString("en", { style: "percent", maximumFractionDigits: digits });
 const stopwatch = (ms) => `${Math.floor(ms / 60_000)}:${String(Math.floor(ms / 1000) % 60).padStart(2, "0")}`;
 const seconds = (text) => text.split(":").reduce((sum, part) => sum * 60 + Number(part), 0);
 
@@ -39,7 +54,10 @@ async function chooseAction(page, name, action) {
 }
 
 async function expectNoOverflow(page) {
-  const tooWide = (all) => all.filter((element) => element.scrollWidth > element.clientWidth).map((element) => element.parentElement?.className);
+  const tooWide = (all) =>
+    all
+      .filter((element) => element.scrollWidth > element.clientWidth)
+      .map((element) => element.parentElement?.className);
   expect(await page.locator("html, main .content, main .scroll, dialog .body").evaluateAll(tooWide)).toEqual([]);
 }
 
@@ -84,19 +102,39 @@ test("the figures equal the API's, and a supervisor acts on the alerts", async (
     await expect(async () => {
       const [{ total }, { recent, longestWaitMs }] = [await api("WallboardService/GetWallboard"), await queueView()];
       const csat = (total.csatHundredths / 100).toLocaleString("en", { minimumFractionDigits: 1 });
-      const expected = [String(total.waiting), percent(total.serviceLevelBasisPoints, 1), stopwatch(total.asaMs), percent(total.abandonmentBasisPoints, 1), `${csat} / 5`];
-      const shown = await Promise.all(["Waiting", "Service level", "ASA", "Abandonment", "CSAT"].map((name) => tile(page, name).textContent()));
+      const expected = [
+        String(total.waiting),
+        percent(total.serviceLevelBasisPoints, 1),
+        stopwatch(total.asaMs),
+        percent(total.abandonmentBasisPoints, 1),
+        `${csat} / 5`,
+      ];
+      const shown = await Promise.all(
+        ["Waiting", "Service level", "ASA", "Abandonment", "CSAT"].map((name) => tile(page, name).textContent()),
+      );
       expect(shown).toEqual(expected);
-      expect(Math.abs(seconds(await tile(page, "Longest wait").textContent()) - total.longestWaitMs / 1000)).toBeLessThan(5);
+      expect(
+        Math.abs(seconds(await tile(page, "Longest wait").textContent()) - total.longestWaitMs / 1000),
+      ).toBeLessThan(5);
       const [status, waiting, , longest, ...others] = await queueRow.getByRole("cell").allTextContents();
-      expect([status, waiting, ...others]).toEqual(["Critical", "2", percent(recent.serviceLevel.basisPoints, 1), stopwatch(recent.waitMsMean), "33.3%", "0", ""]);
+      expect([status, waiting, ...others]).toEqual([
+        "Critical",
+        "2",
+        percent(recent.serviceLevel.basisPoints, 1),
+        stopwatch(recent.waitMsMean),
+        "33.3%",
+        "0",
+        "",
+      ]);
       expect(Math.abs(seconds(longest) - longestWaitMs / 1000)).toBeLessThan(5);
     }).toPass({ timeout: 20_000 });
     await expect(region(page, "Queues").getByRole("row").nth(1)).toContainText("Critical");
     await expect(queueRow.getByRole("link")).toHaveAttribute("href", `/conversations?queue=${team.queue}`);
     const { overflow } = await api("WallboardService/GetWallboard");
     const { conversations } = overflow.find(({ fromSite, toSite }) => fromSite === "sha" && toSite === "fra");
-    await expect(page.getByRole("img", { name: `Shanghai to Frankfurt: ${conversations} conversations` })).toBeVisible();
+    await expect(
+      page.getByRole("img", { name: `Shanghai to Frankfurt: ${conversations} conversations` }),
+    ).toBeVisible();
   });
 
   await test.step("set the thresholds", async () => {
@@ -158,7 +196,10 @@ test("the figures equal the API's, and a supervisor acts on the alerts", async (
     expect([(await ada()).session, (await queueView()).waiting]).toEqual(["0", 2]);
   });
 
-  const { entries } = await api("AuditService/ListAuditEntries", { principal: `user:${team.supervisor}`, outcome: "OK" });
+  const { entries } = await api("AuditService/ListAuditEntries", {
+    principal: `user:${team.supervisor}`,
+    outcome: "OK",
+  });
   const audited = ["SetAgentStatus", "SetThresholds", "PauseQueue", "ResumeQueue", "ReassignAgent", "SignOutAgent"];
   expect(entries.map(({ action }) => action.split(".")[1])).toEqual(expect.arrayContaining(audited));
   for (const { conversationId } of (await api("SupervisorService/GetQueue", { queue: team.queue })).waiting) {
@@ -168,7 +209,13 @@ test("the figures equal the API's, and a supervisor acts on the alerts", async (
 
 test("a supervisor who is limited to a queue sees only that queue", async ({ page, cluster, team }) => {
   const name = `limited-${team.supervisor}`;
-  await cluster.api("UserService/AddUser", { requestId: newId(), name, role: "ROLE_SUPERVISOR", password: PASSWORD, queues: [team.queue] });
+  await cluster.api("UserService/AddUser", {
+    requestId: newId(),
+    name,
+    role: "ROLE_SUPERVISOR",
+    password: PASSWORD,
+    queues: [team.queue],
+  });
   await signIn(page, cluster.url, name, "/wallboard?state=offline");
   await expect(button(page, `Key figures for: ${team.queue}`)).toBeVisible();
   await expect(tile(page, "Waiting")).toHaveText("0");
@@ -183,7 +230,8 @@ test("a supervisor who is limited to a queue sees only that queue", async ({ pag
 test("trends survive a reload and the loss of the page's site, with 1,000 agents", async ({ page, processes }) => {
   const team = await createTeam(processes, { site: "iad" });
   await Promise.all([team.openConversation(), team.openConversation(), team.openConversation()]);
-  const agent = (_, at) => `[agent.many-${1000 + at}]\nname = "Agent ${1000 + at}"\nsite = "${at % 2 ? "iad" : "sha"}"\nteam = "many"\nskills = { travel = 1 }\n`;
+  const agent = (_, at) =>
+    `[agent.many-${1000 + at}]\nname = "Agent ${1000 + at}"\nsite = "${at % 2 ? "iad" : "sha"}"\nteam = "many"\nskills = { travel = 1 }\n`;
   await extendRoutingConfig(processes.api, Array.from({ length: 1000 }, agent).join("\n"));
   await signIn(page, processes.urls.fra, team.supervisor, "/wallboard?team=many&state=offline");
 
@@ -196,7 +244,8 @@ test("trends survive a reload and the loss of the page's site, with 1,000 agents
   await agents.getByRole("searchbox").fill("1999");
   await expect(agents.getByRole("rowheader")).toHaveText([/Agent 1999/]);
 
-  const sampled = async () => (await processes.api("WallboardService/GetTrend")).points.filter(({ figures }) => figures.waiting === 3).length;
+  const sampled = async () =>
+    (await processes.api("WallboardService/GetTrend")).points.filter(({ figures }) => figures.waiting === 3).length;
   await expect.poll(sampled, { timeout: 30_000 }).toBeGreaterThan(0);
   await page.goto(`${processes.urls.fra}/wallboard`);
   await button(page, "Trends as a table").click();
@@ -207,7 +256,10 @@ test("trends survive a reload and the loss of the page's site, with 1,000 agents
   await button(page.getByRole("dialog"), "Close").click();
 
   await processes.kill("fra");
-  await expect(page.getByRole("alert")).toHaveText(/Frankfurt has been down since .+ Virginia and Shanghai are serving its customers\./, { timeout: 40_000 });
+  await expect(page.getByRole("alert")).toHaveText(
+    /Frankfurt has been down since .+ Virginia and Shanghai are serving its customers\./,
+    { timeout: 40_000 },
+  );
   await expect(page.getByRole("group", { name: "Frankfurt" })).toContainText("Down");
   await expect(alertOf(page, "Frankfurt is unreachable")).toBeVisible();
   await team.openConversation();
@@ -223,7 +275,9 @@ test("trends survive a reload and the loss of the page's site, with 1,000 agents
   await button(page, "Exit full screen").click();
 
   // Changing the period loads the trend again, now from another site.
-  await expect.poll(async () => (await processes.api("WallboardService/GetTrend")).points.at(-1).figures.waiting).toBe(4);
+  await expect
+    .poll(async () => (await processes.api("WallboardService/GetTrend")).points.at(-1).figures.waiting)
+    .toBe(4);
   await button(page, "15 min").click();
   await button(page, "Trends as a table").click();
   await expect(samples.first().getByRole("cell").first()).toHaveText("4");

@@ -15,7 +15,10 @@ const openIn = async ({ api }, queue) => (await api("SupervisorService/ListConve
 /** Adds a simulated channel account to a team's queue, and returns its name. */
 async function addChannel({ api }, team, kind, settings) {
   const account = `${kind}-${team.account}`;
-  await extendRoutingConfig(api, `[channel_account.${account}]\nchannel = "app"\nsite = "fra"\nqueue = "${team.queue}"`);
+  await extendRoutingConfig(
+    api,
+    `[channel_account.${account}]\nchannel = "app"\nsite = "fra"\nqueue = "${team.queue}"`,
+  );
   const request = { requestId: newId(), account, settings: { adapter: "simulated", options: { kind }, ...settings } };
   // The configuration reaches each site shortly after it is applied.
   await expect(() => api("ChannelService/SetChannel", request)).toPass({ timeout: 10_000 });
@@ -30,18 +33,22 @@ async function offerCallbacks(cluster, team) {
 
 /** Pastes or drops a text file. */
 function transfer(widget, type, name) {
-  return widget.locator("textarea").evaluate((field, [type, name]) => {
-    const data = new DataTransfer();
-    data.items.add(new File([`The text of ${name}`], name));
-    const init = { bubbles: true, cancelable: true, clipboardData: data, dataTransfer: data };
-    field.dispatchEvent(type === "paste" ? new ClipboardEvent(type, init) : new DragEvent(type, init));
-  }, [type, name]);
+  return widget.locator("textarea").evaluate(
+    (field, [type, name]) => {
+      const data = new DataTransfer();
+      data.items.add(new File([`The text of ${name}`], name));
+      const init = { bubbles: true, cancelable: true, clipboardData: data, dataTransfer: data };
+      field.dispatchEvent(type === "paste" ? new ClipboardEvent(type, init) : new DragEvent(type, init));
+    },
+    [type, name],
+  );
 }
 
 test("a customer attaches, pastes and drops files, also while a site fails", async ({ page, cluster, team }) => {
   const widget = await openWidget(page, cluster, team.account);
   const photo = await page.screenshot();
-  const row = (name) => widget.getByRole("list", { name: "Files to send" }).getByRole("listitem").filter({ hasText: name });
+  const row = (name) =>
+    widget.getByRole("list", { name: "Files to send" }).getByRole("listitem").filter({ hasText: name });
   async function attach(...files) {
     const [chooser] = await Promise.all([page.waitForEvent("filechooser"), button(widget, "Attach files").click()]);
     await chooser.setFiles(files);
@@ -89,15 +96,29 @@ test("a customer attaches, pastes and drops files, also while a site fails", asy
   const conversationId = await agent.accept();
   const { items } = await cluster.api("ConversationService/GetTranscript", { conversationId });
   const messages = items.flatMap((item) => item.message ?? []);
-  expect(messages.map(({ text, attachments }) => [text, attachments.length])).toEqual([["", 1], ["My documents", 2]]);
+  expect(messages.map(({ text, attachments }) => [text, attachments.length])).toEqual([
+    ["", 1],
+    ["My documents", 2],
+  ]);
   await agent.reply("Is this the one?", [{ ...messages[1].attachments[1], name: "itinerary.txt" }]);
-  const [download] = await Promise.all([page.waitForEvent("download"), widget.getByRole("button", { name: /^Download itinerary/ }).click()]);
-  expect([download.suggestedFilename(), await readFile(await download.path(), "utf8")]).toEqual(["itinerary.txt", "The text of dropped.txt"]);
+  const [download] = await Promise.all([
+    page.waitForEvent("download"),
+    widget.getByRole("button", { name: /^Download itinerary/ }).click(),
+  ]);
+  expect([download.suggestedFilename(), await readFile(await download.path(), "utf8")]).toEqual([
+    "itinerary.txt",
+    "The text of dropped.txt",
+  ]);
   expect(await widget.locator(".thread").evaluate((thread) => thread.scrollWidth)).toBeLessThanOrEqual(380);
   await expectAccessible(page, "widget-files");
 });
 
-test("a notice follows the customer, who asks for a call and keeps their place", async ({ page, newPerson, cluster, team }) => {
+test("a notice follows the customer, who asks for a call and keeps their place", async ({
+  page,
+  newPerson,
+  cluster,
+  team,
+}) => {
   await offerCallbacks(cluster, team);
   await team.openConversation("I was here first");
   const [widget, chinese] = [await openWidget(page, cluster, team.account, { name: "Alex" }), await newPerson()];
@@ -109,10 +130,17 @@ test("a notice follows the customer, who asks for a call and keeps their place",
 
   const playbook = { name: team.account, offerCallbacks: true, askToReturnLater: true };
   await cluster.api("IncidentService/SetPlaybook", { requestId: newId(), playbook });
-  const notice = { texts: { en: `Bookings are delayed. ${HOSTILE} ${"w".repeat(600)}`, "zh-Hans": "预订确认有所延迟。" }, hotline: "+49 69 1234567" };
+  const notice = {
+    texts: { en: `Bookings are delayed. ${HOSTILE} ${"w".repeat(600)}`, "zh-Hans": "预订确认有所延迟。" },
+    hotline: "+49 69 1234567",
+  };
   const details = {
-    title: "Secret title", kind: "INCIDENT_KIND_TECHNICAL_FAULT", severity: "SEVERITY_MAJOR",
-    scope: { accounts: [team.account] }, notice, playbook: playbook.name,
+    title: "Secret title",
+    kind: "INCIDENT_KIND_TECHNICAL_FAULT",
+    severity: "SEVERITY_MAJOR",
+    scope: { accounts: [team.account] },
+    notice,
+    playbook: playbook.name,
   };
   const { incidentId } = await cluster.api("IncidentService/OpenIncident", { requestId: newId(), details });
 
@@ -141,7 +169,9 @@ test("a notice follows the customer, who asks for a call and keeps their place",
     await page.reload();
     await expect(widget.getByText("You keep your place in line, even if")).toBeVisible();
     await expect(widget.getByRole("definition").first()).toHaveText("2");
-    expect((await openIn(cluster, team.queue)).find((it) => it.customerDisplayName === "Alex")).toMatchObject({ asynchronous: true });
+    expect((await openIn(cluster, team.queue)).find((it) => it.customerDisplayName === "Alex")).toMatchObject({
+      asynchronous: true,
+    });
   });
 
   await expect(widget.getByText("Bookings are delayed.")).toBeVisible();
@@ -152,7 +182,10 @@ test("a notice follows the customer, who asks for a call and keeps their place",
 });
 
 test("outside opening hours, a customer leaves a message", async ({ page, cluster }) => {
-  const [hours, day] = [`hours-${newId().slice(0, 6)}`, new Date(Date.now() + 3 * 86_400_000).toISOString().slice(0, 10)];
+  const [hours, day] = [
+    `hours-${newId().slice(0, 6)}`,
+    new Date(Date.now() + 3 * 86_400_000).toISOString().slice(0, 10),
+  ];
   await extendRoutingConfig(cluster.api, `[hours.${hours}]\ntime_zone = "UTC"\nopen = ["${day} 01:30-05:00"]`);
   const team = await createTeam(cluster, { queueOptions: `hours = "${hours}"` });
   const mailbox = await offerCallbacks(cluster, team);
@@ -173,10 +206,21 @@ test("outside opening hours, a customer leaves a message", async ({ page, cluste
 
 /** Opens a conversation on a simulated messenger that falls back to the team's widget, and has the agent accept it. */
 async function startOnMessenger(cluster, team, page) {
-  const account = await addChannel(cluster, team, "messenger", { displayName: "WeChat", fallbackAccounts: [team.account] });
-  const identities = [{ account, address: "jo-wx", verified: true }, { account: team.account, address: "Jo", verified: true }];
+  const account = await addChannel(cluster, team, "messenger", {
+    displayName: "WeChat",
+    fallbackAccounts: [team.account],
+  });
+  const identities = [
+    { account, address: "jo-wx", verified: true },
+    { account: team.account, address: "Jo", verified: true },
+  ];
   await cluster.api("CustomerService/CreateCustomer", { requestId: newId(), details: { name: "Jo" }, identities });
-  await cluster.api("SimulatorService/SendSimulatedMessage", { requestId: newId(), account, address: "jo-wx", text: "Hello from WeChat" });
+  await cluster.api("SimulatorService/SendSimulatedMessage", {
+    requestId: newId(),
+    account,
+    address: "jo-wx",
+    text: "Hello from WeChat",
+  });
   const agent = await logInAgent(cluster, team, page);
   return { account, agent, conversationId: await agent.accept() };
 }
@@ -186,7 +230,9 @@ test("a resume link works in one browser, on a phone", async ({ page, newPerson,
   const { url } = await cluster.api("DeliveryService/CreateResumeLink", { requestId: newId(), conversationId });
   const phone = await newPerson(PHONE);
   // The server redeems the link, but its answer is lost.
-  await phone.route("**/*.DeliveryService/RedeemResumeLink", (route) => route.fetch().then(() => route.abort()), { times: 1 });
+  await phone.route("**/*.DeliveryService/RedeemResumeLink", (route) => route.fetch().then(() => route.abort()), {
+    times: 1,
+  });
   await phone.goto(url);
   await expect(texts(phone)).toHaveText(["Hello from WeChat"]);
   expect(phone.url()).toBe(url.split("#")[0]);
@@ -212,7 +258,8 @@ test("a resume link works in one browser, on a phone", async ({ page, newPerson,
     await expect(page.getByRole("heading")).toHaveText("This link was already used or is not valid");
     await expectAccessible(page, "resume-used");
     await page.route("**/*.DeliveryService/RedeemResumeLink", (route) =>
-      route.fulfill({ status: 401, json: { code: "unauthenticated", reason: "TOKEN_EXPIRED" } }));
+      route.fulfill({ status: 401, json: { code: "unauthenticated", reason: "TOKEN_EXPIRED" } }),
+    );
     await page.reload();
     await expect(page.getByRole("heading")).toHaveText("This link has expired");
   });
@@ -224,11 +271,21 @@ test("a resume link works in one browser, on a phone", async ({ page, newPerson,
   await expect(phone.getByRole("button", { name: /new chat|Back/ })).toHaveCount(0);
 });
 
-test("a signed-in customer continues the conversation that has moved to the widget", async ({ page, cluster, team }) => {
+test("a signed-in customer continues the conversation that has moved to the widget", async ({
+  page,
+  cluster,
+  team,
+}) => {
   const jwt = await identitySigner(cluster, team.account);
-  const identify = (identity) => page.locator("script").evaluate((script, value) => (script.dataset.identity = value), identity);
+  const identify = (identity) =>
+    page.locator("script").evaluate((script, value) => (script.dataset.identity = value), identity);
   const { account, agent, conversationId } = await startOnMessenger(cluster, team, page);
-  await cluster.api("DeliveryService/MoveConversation", { requestId: newId(), conversationId, account: team.account, address: "Jo" });
+  await cluster.api("DeliveryService/MoveConversation", {
+    requestId: newId(),
+    conversationId,
+    account: team.account,
+    address: "Jo",
+  });
   const widget = await openWidget(page, cluster, team.account, { identity: jwt("Jo") });
   await expect(widget.getByText("Your WeChat conversation has moved to this chat.")).toBeVisible();
   await expectAccessible(page, "widget-moved");
@@ -255,5 +312,7 @@ test("a signed-in customer continues the conversation that has moved to the widg
   await button(widget, "Start a new chat").click();
   await send(widget, "Something else");
   await expect(texts(widget)).toHaveText(["Something else"]);
-  await expect.poll(async () => (await openIn(cluster, team.queue)).map((it) => it.account)).toEqual([account, team.account]);
+  await expect
+    .poll(async () => (await openIn(cluster, team.queue)).map((it) => it.account))
+    .toEqual([account, team.account]);
 });

@@ -5,7 +5,15 @@ import { gzipSync } from "node:zlib";
 import { accentTokens } from "../../crates/apps/console/ui/widget/color.js";
 import { extendRoutingConfig } from "./support/cluster.js";
 import { HOSTILE, createTeam, expect, expectAccessible, newId, test } from "./support/fixtures.js";
-import { identitySigner, logInAgent, openWidget, publishHostPage, send, transcript, widgetOf } from "./support/widget.js";
+import {
+  identitySigner,
+  logInAgent,
+  openWidget,
+  publishHostPage,
+  send,
+  transcript,
+  widgetOf,
+} from "./support/widget.js";
 
 const texts = (widget) => transcript(widget).locator(".message-text");
 const button = (widget, name) => widget.getByRole("button", { name, exact: true });
@@ -42,11 +50,18 @@ test("a customer waits, chats in two tabs, ends the chat and rates it", async ({
     await expect(widget.getByText("Delivered")).toBeVisible();
     await expect(widget.getByRole("status")).toHaveText("You are number 2 in line.");
     await expectAccessible(page, "widget-waiting");
-    const [first] = (await cluster.api("SupervisorService/ListConversations", { queue: team.queue })).conversations
-      .filter((it) => it.customerDisplayName !== "Alex");
-    await cluster.api("SupervisorService/EndConversation", { conversationId: first.conversationId, requestId: newId(), reason: "Test" });
+    const [first] = (
+      await cluster.api("SupervisorService/ListConversations", { queue: team.queue })
+    ).conversations.filter((it) => it.customerDisplayName !== "Alex");
+    await cluster.api("SupervisorService/EndConversation", {
+      conversationId: first.conversationId,
+      requestId: newId(),
+      reason: "Test",
+    });
     await expect(widget.getByRole("definition").first()).toHaveText("1");
-    expect(await widget.getByRole("status").textContent(), "announced at most every 15 s").toBe("You are number 2 in line.");
+    expect(await widget.getByRole("status").textContent(), "announced at most every 15 s").toBe(
+      "You are number 2 in line.",
+    );
   });
 
   const agent = await logInAgent(cluster, team, page);
@@ -64,7 +79,11 @@ test("a customer waits, chats in two tabs, ends the chat and rates it", async ({
     await page.keyboard.press("Escape");
     await expect(button(widget, "Open chat")).toBeFocused();
     await agent.reply("Done, Alex. See https://example.com/trips/42.");
-    await cluster.api("SupervisorService/Barge", { conversationId, requestId: newId(), text: "There is no change fee." });
+    await cluster.api("SupervisorService/Barge", {
+      conversationId,
+      requestId: newId(),
+      text: "There is no change fee.",
+    });
     await expect(button(widget, "Open chat, 2 unread messages")).toBeVisible();
     await expect.poll(async () => (await page.locator("iframe").boundingBox()).width).toBeLessThan(100);
     await expectAccessible(page, "widget-launcher");
@@ -134,8 +153,16 @@ test("messages survive lost answers, a dead site and a reload, in order and once
 
   await test.step("a failed message is retried with its request ID", async () => {
     const ids = [];
-    page.on("request", (request) => request.url().endsWith("/Send") && request.method() === "POST" && ids.push(request.postDataJSON().requestId));
-    const fault = { status: 500, json: { code: "internal", reason: "INTERNAL" }, headers: { "access-control-allow-origin": "*" } };
+    page.on(
+      "request",
+      (request) =>
+        request.url().endsWith("/Send") && request.method() === "POST" && ids.push(request.postDataJSON().requestId),
+    );
+    const fault = {
+      status: 500,
+      json: { code: "internal", reason: "INTERNAL" },
+      headers: { "access-control-allow-origin": "*" },
+    };
     await page.route("**/*.ConversationService/Send", (route) => route.fulfill(fault));
     await send(widget, "four");
     await expect(widget.getByText("Not sent", { exact: true })).toBeVisible();
@@ -150,7 +177,9 @@ test("messages survive lost answers, a dead site and a reload, in order and once
 
   const { conversations } = await cluster.api("SupervisorService/ListConversations", { queue: team.queue });
   expect(conversations).toHaveLength(1);
-  const { items } = await cluster.api("ConversationService/GetTranscript", { conversationId: conversations[0].conversationId });
+  const { items } = await cluster.api("ConversationService/GetTranscript", {
+    conversationId: conversations[0].conversationId,
+  });
   expect(items.flatMap((item) => item.message?.text ?? [])).toEqual(["one", "two", "three", "four"]);
 });
 
@@ -192,7 +221,8 @@ test("hostile text is harmless on a phone and in a web view", async ({ page, clu
 
 test("a customer never sees the previous person's conversation", async ({ page, cluster, team }) => {
   const jwt = await identitySigner(cluster, team.account);
-  const identify = (identity) => page.locator("script").evaluate((script, value) => (script.dataset.identity = value), identity);
+  const identify = (identity) =>
+    page.locator("script").evaluate((script, value) => (script.dataset.identity = value), identity);
   const urls = [];
   page.on("request", (request) => urls.push(request.url()));
 
@@ -220,9 +250,17 @@ test("a customer never sees the previous person's conversation", async ({ page, 
   expect(urls.filter((url) => url.includes(identity.split(".")[2]))).toEqual([]);
 });
 
-test("on another domain, a visitor keeps their history and renews their token", async ({ playwright, launchOptions, cluster, team }) => {
+test("on another domain, a visitor keeps their history and renews their token", async ({
+  playwright,
+  launchOptions,
+  cluster,
+  team,
+}) => {
   // Playwright turns storage partitioning off, which leaves a cross-site frame without storage. This replaces its list.
-  const browser = await playwright.chromium.launch({ ...launchOptions, args: [...launchOptions.args, "--disable-features=Translate"] });
+  const browser = await playwright.chromium.launch({
+    ...launchOptions,
+    args: [...launchOptions.args, "--disable-features=Translate"],
+  });
   const page = await browser.newPage();
   const widget = await openWidget(page, cluster, team.account, { hostname: "localhost" });
   await send(widget, "Before");
@@ -230,7 +268,9 @@ test("on another domain, a visitor keeps their history and renews their token", 
   await widget.locator("body").evaluate((_, key) => {
     localStorage.setItem(key, JSON.stringify({ ...JSON.parse(localStorage.getItem(key)), renewMs: 1 }));
   }, `antiphon.widget.${team.account}.anonymous.token`);
-  const renewal = page.waitForRequest((request) => request.url().endsWith("/CreateVisitorToken") && request.method() === "POST");
+  const renewal = page.waitForRequest(
+    (request) => request.url().endsWith("/CreateVisitorToken") && request.method() === "POST",
+  );
   await page.reload();
   expect((await renewal).postDataJSON().previousToken).not.toBe("");
   await send(widget, "After");
@@ -238,12 +278,20 @@ test("on another domain, a visitor keeps their history and renews their token", 
   await browser.close();
 });
 
-test("the home view follows the queue, and names the opening time in the customer's zone", async ({ newPerson, cluster }) => {
+test("the home view follows the queue, and names the opening time in the customer's zone", async ({
+  newPerson,
+  cluster,
+}) => {
   const page = await newPerson({ timezoneId: "Asia/Tokyo", locale: "en-US" });
-  const [hours, day] = [`hours-${newId().slice(0, 6)}`, new Date(Date.now() + 3 * 86_400_000).toISOString().slice(0, 10)];
+  const [hours, day] = [
+    `hours-${newId().slice(0, 6)}`,
+    new Date(Date.now() + 3 * 86_400_000).toISOString().slice(0, 10),
+  ];
   await extendRoutingConfig(cluster.api, `[hours.${hours}]\ntime_zone = "UTC"\nopen = ["${day} 01:30-05:00"]`);
   const closed = await createTeam(cluster, { queueOptions: `hours = "${hours}"` });
-  let widget = await openWidget(page, cluster, closed.account, { appearance: { texts: { en: { closed: "Gone fishing." } } } });
+  let widget = await openWidget(page, cluster, closed.account, {
+    appearance: { texts: { en: { closed: "Gone fishing." } } },
+  });
   await expect(widget.getByText(/We open again on .*10:30\sAM GMT\+9/)).toBeVisible();
   await expect(widget.getByText("Gone fishing.")).toBeVisible();
   await expect(button(widget, "Start a conversation")).toHaveCount(0);
@@ -264,9 +312,13 @@ test("the home view follows the queue, and names the opening time in the custome
 
 test("the widget is small, and loads only on allowed origins", async ({ page, cluster, team }) => {
   const download = async (url) => Buffer.from(await (await fetch(url)).arrayBuffer());
-  const gzipped = async (urls) => (await Promise.all(urls.map(download))).reduce((sum, body) => sum + gzipSync(body).length, 0);
+  const gzipped = async (urls) =>
+    (await Promise.all(urls.map(download))).reduce((sum, body) => sum + gzipSync(body).length, 0);
   const [files, held, isLater] = [new Set(), [], (url) => /\/extras\/(index\.js|extras\.css)$/.test(String(url))];
-  page.on("request", (request) => request.method() === "GET" && request.url().startsWith(cluster.url) && files.add(request.url()));
+  page.on(
+    "request",
+    (request) => request.method() === "GET" && request.url().startsWith(cluster.url) && files.add(request.url()),
+  );
   // The first load is everything that a chat needs while the later parts are held back.
   await page.route(isLater, (route) => held.push(route));
   await page.goto(await publishHostPage(cluster, team.account), { waitUntil: "commit" });
@@ -279,7 +331,9 @@ test("the widget is small, and loads only on allowed origins", async ({ page, cl
   await Promise.all(held.map((route) => route.continue()));
   await expect(button(widget, "Attach files")).toBeVisible();
   const [firstBytes, allBytes] = [await gzipped(first), await gzipped([...files])];
-  console.log(`The widget loads ${first.length} files with ${firstBytes} gzipped bytes first, and ${files.size} with ${allBytes} in all.`);
+  console.log(
+    `The widget loads ${first.length} files with ${firstBytes} gzipped bytes first, and ${files.size} with ${allBytes} in all.`,
+  );
   expect(first.length).toBeGreaterThan(20);
   expect(firstBytes).toBeLessThan(60_000);
   expect(allBytes).toBeLessThan(90_000);
@@ -298,14 +352,27 @@ test("the widget is small, and loads only on allowed origins", async ({ page, cl
 test("text has AA contrast with every accent color", () => {
   const colors = (css) => [...css.matchAll(/rgb\((.*?)\)/g)].map((match) => match[1].split(" ").map(Number));
   const linear = (part) => (part / 255 <= 0.04045 ? part / 255 / 12.92 : ((part / 255 + 0.055) / 1.055) ** 2.4);
-  const luminance = ([red, green, blue]) => 0.2126 * linear(red) + 0.7152 * linear(green) + 0.0722 * linear(blue) + 0.05;
+  const luminance = ([red, green, blue]) =>
+    0.2126 * linear(red) + 0.7152 * linear(green) + 0.0722 * linear(blue) + 0.05;
   const failures = [];
   for (let color = 0; color < 0x1000; color++) {
     const hex = `#${color.toString(16).padStart(3, "0").replace(/./g, "$&$&")}`;
     const tokens = accentTokens(hex);
-    const [[accent], [hover], [on], text, soft] = ["accent", "accent-hover", "on-accent", "accent-text", "accent-soft"]
-      .map((name) => colors(tokens[`--${name}`]));
-    const pairs = [[on, accent], [on, hover], [text[0], soft[0]], [text[1], soft[1]], [text[0], [238, 240, 245]], [text[1], [34, 39, 53]]];
+    const [[accent], [hover], [on], text, soft] = [
+      "accent",
+      "accent-hover",
+      "on-accent",
+      "accent-text",
+      "accent-soft",
+    ].map((name) => colors(tokens[`--${name}`]));
+    const pairs = [
+      [on, accent],
+      [on, hover],
+      [text[0], soft[0]],
+      [text[1], soft[1]],
+      [text[0], [238, 240, 245]],
+      [text[1], [34, 39, 53]],
+    ];
     const ratios = pairs.map(([one, other]) => luminance(one) / luminance(other));
     if (ratios.some((ratio) => Math.max(ratio, 1 / ratio) < 4.5)) failures.push(hex);
   }

@@ -31,7 +31,10 @@ export async function startAgent(url, agent, signal) {
   const api = apiClient(url, token);
   const hello = { agent, requestId: newId(), deviceId: newId(), status: { ready: true } };
   const { session, heartbeatMs } = await api("AgentService/LogIn", hello);
-  const heartbeats = setInterval(() => api("AgentService/Heartbeat", { agent, session }).catch(() => {}), Number(heartbeatMs));
+  const heartbeats = setInterval(
+    () => api("AgentService/Heartbeat", { agent, session }).catch(() => {}),
+    Number(heartbeatMs),
+  );
   const responses = [];
   async function onResponse(response) {
     responses.push(response);
@@ -40,6 +43,8 @@ export async function startAgent(url, agent, signal) {
   }
   const request = { hello: { ...hello, requestId: newId(), session } };
   // A test notices a failure by the conversation that is not accepted.
-  void follow(url, "AgentService/AgentSession", request, { token, signal }, onResponse).catch(() => {}).finally(() => clearInterval(heartbeats));
+  void follow(url, "AgentService/AgentSession", request, { token, signal }, onResponse)
+    .catch(() => {})
+    .finally(() => clearInterval(heartbeats));
   return responses;
 }

@@ -10,7 +10,8 @@ import { extendRoutingConfig } from "./cluster.js";
 /** Adds channel accounts without adapters to a team's queue. `channels` maps a prefix to a channel. Returns their names. */
 export async function addAccounts({ api }, { queue }, channels) {
   const name = (prefix) => queue.replace("queue", prefix);
-  const section = ([prefix, channel]) => `[channel_account.${name(prefix)}]\nchannel = "${channel}"\nsite = "fra"\nqueue = "${queue}"\n`;
+  const section = ([prefix, channel]) =>
+    `[channel_account.${name(prefix)}]\nchannel = "${channel}"\nsite = "fra"\nqueue = "${queue}"\n`;
   await extendRoutingConfig(api, Object.entries(channels).map(section).join("\n"));
   return Object.keys(channels).map(name);
 }
@@ -28,9 +29,12 @@ export function signature(secret, id, timestamp, body) {
 export async function startPeer(signal, respond) {
   const server = createServer(async (request, response) => {
     const [body, { headers }] = [await text(request).catch(() => ""), request];
-    const isSignedWith = (secret) => headers["webhook-signature"] === signature(secret, headers["webhook-id"], headers["webhook-timestamp"], body);
+    const isSignedWith = (secret) =>
+      headers["webhook-signature"] === signature(secret, headers["webhook-id"], headers["webhook-timestamp"], body);
     const result = await respond(isSignedWith);
-    response.writeHead(typeof result === "number" ? result : 200, { "content-type": "application/json" }).end(JSON.stringify(result));
+    response
+      .writeHead(typeof result === "number" ? result : 200, { "content-type": "application/json" })
+      .end(JSON.stringify(result));
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   signal.addEventListener("abort", () => (server.close(), server.closeAllConnections()));

@@ -16,7 +16,8 @@ export function apiClient(url, token) {
     const headers = { "content-type": "application/json", ...(token && { authorization: `Bearer ${token}` }) };
     const response = await fetch(url + methodPath(method), { method: "POST", headers, body: JSON.stringify(request) });
     const body = await response.json();
-    if (!response.ok) throw Object.assign(new Error(`${method}: ${body.reason}: ${body.message}`), { reason: body.reason });
+    if (!response.ok)
+      throw Object.assign(new Error(`${method}: ${body.reason}: ${body.message}`), { reason: body.reason });
     return body;
   };
 }
@@ -33,7 +34,9 @@ export async function startDevCluster({ demo = false } = {}) {
   const flags = ["dev", "--headless", "--port", "0", ...(demo ? [] : ["--no-demo"])];
   const child = spawn(BINARY, flags, { stdio: ["ignore", "pipe", "inherit"] });
   for await (const line of createInterface(child.stdout)) {
-    const urls = Object.fromEntries([...line.matchAll(/(\S+) \((\w+)\)/g)].map(([, address, site]) => [site, `http://${address}`]));
+    const urls = Object.fromEntries(
+      [...line.matchAll(/(\S+) \((\w+)\)/g)].map(([, address, site]) => [site, `http://${address}`]),
+    );
     if (urls.sha) return { urls, url: urls.sha, api: apiClient(urls.sha, "dev"), stop: () => kill(child) };
   }
   throw new Error("antiphon dev exited before it was ready");

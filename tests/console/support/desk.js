@@ -37,12 +37,17 @@ export const textFile = (name, text = name) => ({ name, mimeType: "text/plain", 
 
 /** Chooses files with the composer's button. */
 export async function chooseFiles(page, files) {
-  const [chooser] = await Promise.all([page.waitForEvent("filechooser"), page.getByRole("button", { name: "Attach files" }).click()]);
+  const [chooser] = await Promise.all([
+    page.waitForEvent("filechooser"),
+    page.getByRole("button", { name: "Attach files" }).click(),
+  ]);
   await chooser.setFiles(files);
 }
 
 /** Adds a file to the reply, and waits until it is uploaded. */
 export async function attach(page, file) {
   await chooseFiles(page, [file]);
-  await expect(page.getByRole("list", { name: "Attached files" }).getByRole("listitem").filter({ hasText: file.name })).toContainText(/\d [kM]B/);
+  await expect(
+    page.getByRole("list", { name: "Attached files" }).getByRole("listitem").filter({ hasText: file.name }),
+  ).toContainText(/\d [kM]B/);
 }

@@ -12,7 +12,7 @@ export const PASSWORD = "correct horse battery staple";
 export const newId = () => randomUUID();
 
 /** Text that must be shown literally, without running or breaking the layout. */
-export const HOSTILE = '<img src=x onerror=alert(1)><script>alert(1)</script> javascript:alert(1) \u202Egpj.exe';
+export const HOSTILE = "<img src=x onerror=alert(1)><script>alert(1)</script> javascript:alert(1) \u202Egpj.exe";
 
 /**
  * Adds a queue, a channel account with a widget, two agents and a supervisor, all with unique names, so that tests
@@ -20,24 +20,47 @@ export const HOSTILE = '<img src=x onerror=alert(1)><script>alert(1)</script> ja
  */
 export async function createTeam({ api, url }, { site = "fra", queueOptions = 'wrap_up = "mandatory"' } = {}) {
   const id = newId().slice(0, 6);
-  const team = { queue: `queue-${id}`, account: `web-${id}`, team: `team-${id}`, agent: `ada-${id}`, colleague: `ben-${id}`, supervisor: `sue-${id}` };
-  const people = [[team.agent, "Ada Lovelace", "ROLE_AGENT"], [team.colleague, "Ben Okafor", "ROLE_AGENT"], [team.supervisor, "Sue Tanaka", "ROLE_SUPERVISOR"]];
+  const team = {
+    queue: `queue-${id}`,
+    account: `web-${id}`,
+    team: `team-${id}`,
+    agent: `ada-${id}`,
+    colleague: `ben-${id}`,
+    supervisor: `sue-${id}`,
+  };
+  const people = [
+    [team.agent, "Ada Lovelace", "ROLE_AGENT"],
+    [team.colleague, "Ben Okafor", "ROLE_AGENT"],
+    [team.supervisor, "Sue Tanaka", "ROLE_SUPERVISOR"],
+  ];
   // A queue must overflow to every agent who speaks its language, so only a private language keeps teams apart.
   const languages = `languages = { x-${id} = 1 }\n`;
-  const agent = ([name, displayName]) => `[agent.${name}]\nname = "${displayName}"\nsite = "${site}"\nteam = "${team.team}"\nskills = { skill-${id} = 5 }\n${languages}`;
+  const agent = ([name, displayName]) =>
+    `[agent.${name}]\nname = "${displayName}"\nsite = "${site}"\nteam = "${team.team}"\nskills = { skill-${id} = 5 }\n${languages}`;
   const { version, toml } = await api("ClusterService/GetRoutingConfig");
-  const edits = [{ path: ["skill", `skill-${id}`], valueJson: '"A test skill"' }, { path: ["language", `x-${id}`], valueJson: '"A test language"' }, { path: ["intake"] }];
+  const edits = [
+    { path: ["skill", `skill-${id}`], valueJson: '"A test skill"' },
+    { path: ["language", `x-${id}`], valueJson: '"A test language"' },
+    { path: ["intake"] },
+  ];
   const withSkill = (await api("ConfigEditorService/EditRoutingConfig", { toml, edits })).toml;
   await api("ClusterService/ApplyRoutingConfig", { requestId: newId(), toml: withSkill, expectedVersion: version });
-  await extendRoutingConfig(api, [
-    `[queue.${team.queue}]\nskills = { skill-${id} = 1 }\n${languages}${queueOptions}\n`,
-    `[channel_account.${team.account}]\nchannel = "web"\nsite = "${site}"\nqueue = "${team.queue}"\n`,
-    ...people.map(agent),
-  ].join("\n"));
+  await extendRoutingConfig(
+    api,
+    [
+      `[queue.${team.queue}]\nskills = { skill-${id} = 1 }\n${languages}${queueOptions}\n`,
+      `[channel_account.${team.account}]\nchannel = "web"\nsite = "${site}"\nqueue = "${team.queue}"\n`,
+      ...people.map(agent),
+    ].join("\n"),
+  );
   for (const [name, displayName, role] of people) {
     await api("UserService/AddUser", { requestId: newId(), name, displayName, role, password: PASSWORD, agent: name });
   }
-  await api("WidgetService/SetWidgetSettings", { requestId: newId(), account: team.account, settings: { enabled: true } });
+  await api("WidgetService/SetWidgetSettings", {
+    requestId: newId(),
+    account: team.account,
+    settings: { enabled: true },
+  });
 
   /** Opens a conversation as a new visitor. The result's `api` calls as that visitor. */
   async function openConversation(text = "Hello", displayName = "Casey Customer") {
@@ -64,7 +87,9 @@ export async function expectAccessible(page, name) {
     await page.emulateMedia({ colorScheme, reducedMotion: "reduce" });
     if (process.env.SCREENSHOTS) await page.screenshot({ path: `screenshots/${name}-${colorScheme}.png` });
     const { violations } = await new AxeBuilder({ page }).analyze();
-    const found = violations.flatMap(({ id, nodes }) => nodes.map((node) => `${id}: ${node.html} ${node.failureSummary}`));
+    const found = violations.flatMap(({ id, nodes }) =>
+      nodes.map((node) => `${id}: ${node.html} ${node.failureSummary}`),
+    );
     expect(found, `${name}, ${colorScheme}`).toEqual([]);
   }
 }

@@ -34,7 +34,20 @@ async function freeAddress() {
 async function planNode(directory, site) {
   const [api, peer, admin] = [await freeAddress(), await freeAddress(), await freeAddress()];
   const [config, data] = [join(directory, `${site}.toml`), join(directory, site)];
-  const flags = ["--config", config, "--data", data, "--site", site, "--api", api, "--peer", peer, "--set", `listen.admin=${admin}`];
+  const flags = [
+    "--config",
+    config,
+    "--data",
+    data,
+    "--site",
+    site,
+    "--api",
+    api,
+    "--peer",
+    peer,
+    "--set",
+    `listen.admin=${admin}`,
+  ];
   return { site, url: `http://${api}`, peer, config, data, flags, log: "" };
 }
 
@@ -62,7 +75,14 @@ export async function startProcesses({ sites = ["fra", "sha", "iad"], routing, c
     const { stderr } = await (create ?? init)(first.flags);
     const token = (await run("token", "admin", "--data", first.data)).stdout.trim();
     const api = (method, request) => apiClient(nodes.find(({ child }) => !child.killed).url, token)(method, request);
-    const health = (node) => apiClient(node.url, token)("ClusterService/GetStatus").then((status) => status.health, () => undefined);
+    const health = (node) =>
+      apiClient(
+        node.url,
+        token,
+      )("ClusterService/GetStatus").then(
+        (status) => status.health,
+        () => undefined,
+      );
     async function launch(node, ...flags) {
       node.child = spawn(BINARY, flags, { stdio: ["ignore", "ignore", "pipe"] });
       node.child.stderr.on("data", (chunk) => (node.log = (node.log + chunk).slice(-4_000)));
@@ -86,6 +106,8 @@ export async function startProcesses({ sites = ["fra", "sha", "iad"], routing, c
     };
   } catch (cause) {
     await stop();
-    throw new Error(`the cluster did not start\n${nodes.map(({ site, log }) => `--- ${site}\n${log}`).join("\n")}`, { cause });
+    throw new Error(`the cluster did not start\n${nodes.map(({ site, log }) => `--- ${site}\n${log}`).join("\n")}`, {
+      cause,
+    });
   }
 }

@@ -17,7 +17,9 @@ function hostPort() {
     const server = createServer((request, response) => {
       const { body, policy } = pages.get(request.url.split("?")[0]) ?? {};
       if (!body) return response.writeHead(204).end();
-      return response.writeHead(200, { "content-type": "text/html; charset=utf-8", "content-security-policy": policy }).end(body);
+      return response
+        .writeHead(200, { "content-type": "text/html; charset=utf-8", "content-security-policy": policy })
+        .end(body);
     });
     await once(server.listen(0, "127.0.0.1").unref(), "listening");
     return server.address().port;
@@ -30,14 +32,20 @@ function hostPort() {
  * `url` selects the node that serves the widget, `hostname` is the page's, and `appearance` replaces the account's. Any
  * other option, such as `name`, `email`, `language`, `theme` or `identity`, becomes a data attribute.
  */
-export async function publishHostPage(cluster, account, { url = cluster.url, hostname = "127.0.0.1", appearance, ...data } = {}) {
+export async function publishHostPage(
+  cluster,
+  account,
+  { url = cluster.url, hostname = "127.0.0.1", appearance, ...data } = {},
+) {
   const origin = `http://${hostname}:${await hostPort()}`;
   const { settings, revision } = await cluster.api("WidgetService/GetWidgetSettings", { account });
   if (appearance || !settings?.allowedOrigins.includes(origin)) {
     const allowed = { enabled: true, allowedOrigins: [origin], appearance: appearance ?? settings?.appearance };
     await cluster.api("WidgetService/SetWidgetSettings", { requestId: newId(), account, revision, settings: allowed });
   }
-  await expect.poll(async () => (await fetch(`${url}/widget?account=${account}`)).headers.get("content-security-policy") ?? "").toContain(origin);
+  await expect
+    .poll(async () => (await fetch(`${url}/widget?account=${account}`)).headers.get("content-security-policy") ?? "")
+    .toContain(origin);
 
   const escape = (value) => value.replace(/[&"<]/g, (character) => `&#${character.charCodeAt(0)};`);
   const attributes = Object.entries({ account, ...data }).map(([name, value]) => `data-${name}="${escape(value)}"`);

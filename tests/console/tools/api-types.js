@@ -12,7 +12,8 @@ const isPublic = (file) => /^antiphon\.(?!raft|store|hook)\w+\.v1$/.test(file.pa
 const files = JSON.parse(image).file.filter(isPublic);
 
 /** Turns `.antiphon.api.v1.Author.Kind` into `api.Author_Kind`. */
-const typeName = (full) => full.replace(/^\.antiphon\.(\w+)\.v1\.(.*)/, (_, space, name) => `${space}.${name.replaceAll(".", "_")}`);
+const typeName = (full) =>
+  full.replace(/^\.antiphon\.(\w+)\.v1\.(.*)/, (_, space, name) => `${space}.${name.replaceAll(".", "_")}`);
 
 function elementType(field) {
   if (field.typeName) return field.typeName.startsWith(".antiphon") ? typeName(field.typeName) : "any";
@@ -41,7 +42,11 @@ function declarations(enums = [], messages = [], prefix = "") {
 const lines = ["type Int64 = `${number}`;"];
 const methods = { Calls: [], Streams: [] };
 for (const file of files) {
-  lines.push(`declare namespace ${file.package.split(".")[1]} {`, ...declarations(file.enumType, file.messageType), "}");
+  lines.push(
+    `declare namespace ${file.package.split(".")[1]} {`,
+    ...declarations(file.enumType, file.messageType),
+    "}",
+  );
   for (const service of file.service ?? []) {
     for (const { name, inputType, outputType, serverStreaming } of service.method) {
       const line = `"${service.name}/${name}": { request: ${typeName(inputType)}; response: ${typeName(outputType)} };`;

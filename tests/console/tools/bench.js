@@ -56,9 +56,11 @@ async function repeat(count, measure) {
 /** Calls `action` with each index, several at a time. */
 async function inParallel(count, action) {
   let next = 0;
-  await Promise.all(Array.from({ length: 16 }, async () => {
-    while (next < count) await action(next++);
-  }));
+  await Promise.all(
+    Array.from({ length: 16 }, async () => {
+      while (next < count) await action(next++);
+    }),
+  );
 }
 
 /** Runs in each page and frame before its own scripts. Times are on the system clock, so two pages can be compared. */
@@ -80,10 +82,14 @@ function installProbe() {
       setTimeout(() => reject(new Error(`"${text}" did not appear in ${selector}`)), 30_000);
     });
   };
-  addEventListener("keydown", (event) => {
-    probe.pressed = performance.timeOrigin + event.timeStamp;
-    probe.keyLatency = afterNextFrame().then((drawn) => drawn - probe.pressed);
-  }, { capture: true });
+  addEventListener(
+    "keydown",
+    (event) => {
+      probe.pressed = performance.timeOrigin + event.timeStamp;
+      probe.keyLatency = afterNextFrame().then((drawn) => drawn - probe.pressed);
+    },
+    { capture: true },
+  );
   new PerformanceObserver((list) => {
     probe.longestTaskMs = Math.max(probe.longestTaskMs, ...list.getEntries().map(({ duration }) => duration));
   }).observe({ type: "longtask" });
@@ -158,8 +164,14 @@ async function messages({ cluster, newPage }) {
     return inDom - (await from.evaluate(() => probe.pressed));
   }
   const customer = widget.locator("textarea");
-  reportLatency("Message from widget to desk", await repeat(MESSAGES, (at) => timeMessage(customer, composer, `Question ${at}.`)));
-  reportLatency("Message from desk to widget", await repeat(MESSAGES, (at) => timeMessage(composer, customer, `Answer ${at}.`)));
+  reportLatency(
+    "Message from widget to desk",
+    await repeat(MESSAGES, (at) => timeMessage(customer, composer, `Question ${at}.`)),
+  );
+  reportLatency(
+    "Message from desk to widget",
+    await repeat(MESSAGES, (at) => timeMessage(composer, customer, `Answer ${at}.`)),
+  );
 }
 
 async function transcript({ cluster, newPage }) {
@@ -167,20 +179,29 @@ async function transcript({ cluster, newPage }) {
   const { conversationId } = await team.openConversation();
   await acceptOffer(desk);
   const say = (text) => cluster.api("ConversationService/Send", { requestId: newId(), conversationId, text });
-  await inParallel(TRANSCRIPT_MESSAGES - 1, (at) => say(`Message ${at}: my flight was moved, and I would like to take an earlier one.`));
+  await inParallel(TRANSCRIPT_MESSAGES - 1, (at) =>
+    say(`Message ${at}: my flight was moved, and I would like to take an earlier one.`),
+  );
   await say("The last message.");
 
   const label = `${TRANSCRIPT_MESSAGES.toLocaleString("en")} messages`;
-  report(`${label}: load the desk`, await timeLoad(desk, desk.url(), LAST_MESSAGE, "The last message."), LOAD_TARGET_MS);
+  report(
+    `${label}: load the desk`,
+    await timeLoad(desk, desk.url(), LAST_MESSAGE, "The last message."),
+    LOAD_TARGET_MS,
+  );
   await reportLongestTask(`${label}: longest task while loading`, desk);
   await desk.evaluate(() => (probe.longestTaskMs = 0));
   reportLatency(`${label}: keystroke to frame`, await timeKeys(composer, [..."I can move you to the flight at noon."]));
-  reportLatency(`${label}: new message to frame`, await repeat(40, async (at) => {
-    await desk.evaluate((awaited) => probe.watch(...awaited), [LAST_MESSAGE, `New ${at}.`]);
-    const sent = performance.timeOrigin + performance.now();
-    await say(`New ${at}.`);
-    return (await desk.evaluate(() => probe.seen)).drawn - sent;
-  }));
+  reportLatency(
+    `${label}: new message to frame`,
+    await repeat(40, async (at) => {
+      await desk.evaluate((awaited) => probe.watch(...awaited), [LAST_MESSAGE, `New ${at}.`]);
+      const sent = performance.timeOrigin + performance.now();
+      await say(`New ${at}.`);
+      return (await desk.evaluate(() => probe.seen)).drawn - sent;
+    }),
+  );
   await reportLongestTask(`${label}: longest task in use`, desk);
 }
 
@@ -188,14 +209,19 @@ async function transcript({ cluster, newPage }) {
 async function logInAgents({ api, urls }) {
   const { version, toml } = await api("ClusterService/GetRoutingConfig");
   const timeouts = { agent_suspect_timeout: "1h", agent_lost_timeout: "2h" };
-  const edits = Object.entries(timeouts).map(([key, value]) => ({ path: ["policy", key], valueJson: JSON.stringify(value) }));
+  const edits = Object.entries(timeouts).map(([key, value]) => ({
+    path: ["policy", key],
+    valueJson: JSON.stringify(value),
+  }));
   const edited = await api("ConfigEditorService/EditRoutingConfig", { toml, edits });
   await api("ClusterService/ApplyRoutingConfig", { requestId: newId(), toml: edited.toml, expectedVersion: version });
 
   const sites = Object.keys(urls);
-  const profile = (_, at) => `[agent.many-${at}]\nname = "Agent ${at}"\nsite = "${sites[at % sites.length]}"\nskills = { travel = 1 }\n`;
+  const profile = (_, at) =>
+    `[agent.many-${at}]\nname = "Agent ${at}"\nsite = "${sites[at % sites.length]}"\nskills = { travel = 1 }\n`;
   await extendRoutingConfig(api, Array.from({ length: AGENTS }, profile).join("\n"));
-  const logIn = (at) => api("AgentService/LogIn", { agent: `many-${at}`, requestId: newId(), deviceId: newId(), status: { ready: true } });
+  const logIn = (at) =>
+    api("AgentService/LogIn", { agent: `many-${at}`, requestId: newId(), deviceId: newId(), status: { ready: true } });
   // The configuration reaches each site shortly after it is applied.
   await sleep(2_000);
   await inParallel(AGENTS, logIn);
@@ -209,13 +235,20 @@ async function wallboard({ cluster, newPage }) {
 
   const count = AGENTS.toLocaleString("en");
   const label = `${count} agents`;
-  report(`${label}: load the wallboard`, await timeLoad(page, page.url(), ".agents footer", `of ${count}`), LOAD_TARGET_MS);
+  report(
+    `${label}: load the wallboard`,
+    await timeLoad(page, page.url(), ".agents footer", `of ${count}`),
+    LOAD_TARGET_MS,
+  );
   await reportLongestTask(`${label}: longest task while loading`, page);
   await page.evaluate(() => (probe.longestTaskMs = 0));
   await sleep(WATCH_MS);
   await reportLongestTask(`${label}: longest task in ${WATCH_MS / 1_000} s`, page);
   const search = [..."agent 512", ...Array(9).fill("Backspace")];
-  reportLatency(`${label}: filter keystroke to frame`, await timeKeys(page.getByRole("searchbox"), [...search, ...search]));
+  reportLatency(
+    `${label}: filter keystroke to frame`,
+    await timeKeys(page.getByRole("searchbox"), [...search, ...search]),
+  );
 }
 
 /** Times a notice from the start of the call that opens its incident. The widgets are spread over the sites. */
@@ -229,8 +262,11 @@ async function notice({ cluster, newPage }) {
   await sleep(1_000);
 
   const details = {
-    title: "Benchmark", kind: "INCIDENT_KIND_TECHNICAL_FAULT", severity: "SEVERITY_MAJOR",
-    scope: { accounts: [account] }, notice: { texts: { en: text } },
+    title: "Benchmark",
+    kind: "INCIDENT_KIND_TECHNICAL_FAULT",
+    severity: "SEVERITY_MAJOR",
+    scope: { accounts: [account] },
+    notice: { texts: { en: text } },
   };
   const opened = performance.timeOrigin + performance.now();
   await cluster.api("IncidentService/OpenIncident", { requestId: newId(), details });
@@ -238,7 +274,11 @@ async function notice({ cluster, newPage }) {
   const label = `Notice to ${WIDGETS.toLocaleString("en")} long polls`;
   report(`${label}, p50`, percentile(samples, 50), NOTICE_TARGET_MS);
   report(`${label}, last`, percentile(samples, 100), NOTICE_TARGET_MS);
-  report(`${label}: drawn in a widget`, (await widget.locator(".notices").evaluate(() => probe.seen)).drawn - opened, NOTICE_TARGET_MS);
+  report(
+    `${label}: drawn in a widget`,
+    (await widget.locator(".notices").evaluate(() => probe.seen)).drawn - opened,
+    NOTICE_TARGET_MS,
+  );
 }
 
 await runParts({ start, messages, transcript, wallboard, notice });

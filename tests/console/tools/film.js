@@ -56,7 +56,17 @@ export class Film {
         await writeFile(join(directory, `${side}.txt`), lines.join("\n"));
         inputs.push("-f", "concat", "-i", join(directory, `${side}.txt`));
       }
-      await promisify(execFile)("ffmpeg", ["-v", "error", "-y", ...inputs, "-filter_complex", FILTERS.join(";"), "-vsync", "vfr", path]);
+      await promisify(execFile)("ffmpeg", [
+        "-v",
+        "error",
+        "-y",
+        ...inputs,
+        "-filter_complex",
+        FILTERS.join(";"),
+        "-vsync",
+        "vfr",
+        path,
+      ]);
     } finally {
       await rm(directory, { recursive: true });
     }

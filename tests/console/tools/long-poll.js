@@ -18,7 +18,9 @@ export async function watchNotices(url, account, text) {
   async function poll(version) {
     if (Date.now() > deadline) throw new Error(`the notice did not arrive within ${PATIENCE_MS} ms`);
     const options = { agent, method: "POST", headers: { "content-type": "application/json" } };
-    const call = request(url + methodPath("IncidentService/WatchNotices"), options).end(JSON.stringify({ account, language: "en", version }));
+    const call = request(url + methodPath("IncidentService/WatchNotices"), options).end(
+      JSON.stringify({ account, language: "en", version }),
+    );
     const [response] = await once(call, "response");
     const body = await json(response);
     if (response.statusCode === 200) return body;

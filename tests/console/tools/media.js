@@ -25,12 +25,19 @@ const CONVERSATIONS = [
   {
     customer: { displayName: "陈雨桐", language: "zh" },
     tags: ["hotel"],
-    turns: [["customer", "慕尼黑的酒店已经扣款了，但一直没收到确认单。"], ["agent", "陈女士您好，我马上帮您联系酒店。"], ["customer", "好的，我明天晚上入住。"]],
+    turns: [
+      ["customer", "慕尼黑的酒店已经扣款了，但一直没收到确认单。"],
+      ["agent", "陈女士您好，我马上帮您联系酒店。"],
+      ["customer", "好的，我明天晚上入住。"],
+    ],
   },
   {
     customer: { displayName: "Jonas Keller", language: "de" },
     tags: ["baggage"],
-    turns: [["customer", "Mein Koffer ist nicht in Lissabon angekommen."], ["agent", "Er wird heute Abend in Ihr Hotel geliefert."]],
+    turns: [
+      ["customer", "Mein Koffer ist nicht in Lissabon angekommen."],
+      ["agent", "Er wird heute Abend in Ihr Hotel geliefert."],
+    ],
   },
   {
     customer: { displayName: "Hannah Moore", language: "en" },
@@ -69,7 +76,10 @@ async function openConversation(url, request, details) {
   const api = patient(apiClient(url, token));
   const { conversationId } = await api("ConversationService/Open", { requestId: newId(), ...request });
   if (details) await api("WidgetService/SetVisitorDetails", { requestId: newId(), conversationId, details });
-  return { conversationId, say: (text) => api("ConversationService/Send", { requestId: newId(), conversationId, text }) };
+  return {
+    conversationId,
+    say: (text) => api("ConversationService/Send", { requestId: newId(), conversationId, text }),
+  };
 }
 
 async function addNote(page, text) {
@@ -84,7 +94,12 @@ async function desk({ cluster, newPage }) {
   await signIn(page, cluster.urls.fra, "mia", "/desk", DEMO_PASSWORD);
   await goReady(page);
   const later = [];
-  for (const { customer, details, tags, turns: [[, opening], ...turns] } of CONVERSATIONS) {
+  for (const {
+    customer,
+    details,
+    tags,
+    turns: [[, opening], ...turns],
+  } of CONVERSATIONS) {
     const { conversationId, say } = await openConversation(cluster.urls.fra, { ...customer, text: opening }, details);
     await cluster.api("DeskService/TagConversation", { requestId: newId(), conversationId, add: tags });
     await acceptOffer(page);
@@ -108,7 +123,8 @@ async function wallboard({ cluster, newPage }) {
   await sleep(TREND_SECONDS * 1_000);
   const page = await newPage();
   await signIn(page, cluster.urls.fra, "supervisor", "/wallboard?minutes=15", DEMO_PASSWORD);
-  for (const name of ["Queues", "Agents"]) await page.getByRole("region", { name, exact: true }).getByRole("rowheader").first().waitFor();
+  for (const name of ["Queues", "Agents"])
+    await page.getByRole("region", { name, exact: true }).getByRole("rowheader").first().waitFor();
   await page.locator(".spark .last").first().waitFor({ state: "attached" });
   await saveScreenshot(page, "wallboard.png");
 }
@@ -122,7 +138,11 @@ async function cluster({ cluster: { urls }, newPage }) {
   await dialog.getByLabel("Duration").selectOption("30 seconds");
   await dialog.getByLabel("Type Frankfurt to confirm").fill("Frankfurt");
   await button(dialog, "Cut off Frankfurt").click();
-  await page.getByRole("region", { name: "Failover drill" }).getByRole("status").getByText("Recovered").waitFor({ timeout: 90_000 });
+  await page
+    .getByRole("region", { name: "Failover drill" })
+    .getByRole("status")
+    .getByText("Recovered")
+    .waitFor({ timeout: 90_000 });
   await page.getByRole("status", { name: "Summary" }).getByText("Frankfurt is back").waitFor();
   await saveScreenshot(page, "cluster.png");
 }
@@ -138,10 +158,13 @@ async function failover({ cluster, newPage }) {
   await widget.getByLabel("Your name").fill("Alex Carter");
   await send(widget, "Can I move my flight to Lisbon?");
   await acceptOffer(desk);
-  await widgetTranscript(widget).getByText(/Mia.*joined/).waitFor();
+  await widgetTranscript(widget)
+    .getByText(/Mia.*joined/)
+    .waitFor();
   // The list of conversations is cropped out, so that the text is legible in the README.
   await desk.locator(".sidebar").evaluate((sidebar) => (sidebar.style.display = "none"));
-  for (const page of [desk, widget]) await page.getByText(/Reconnecting|Connected through/).waitFor({ state: "hidden" });
+  for (const page of [desk, widget])
+    await page.getByText(/Reconnecting|Connected through/).waitFor({ state: "hidden" });
 
   const film = new Film(demo, desk);
   /** Types a message word by word, and records in real time until the other side shows it. */
@@ -160,7 +183,9 @@ async function failover({ cluster, newPage }) {
   await film.hold(1_500);
   await asAgent("Of course. To which day?");
   const takeDown = button(demo, "Take Frankfurt down");
-  await takeDown.evaluate((element) => Object.assign(element.style, { outline: "3px solid white", outlineOffset: "3px" }));
+  await takeDown.evaluate((element) =>
+    Object.assign(element.style, { outline: "3px solid white", outlineOffset: "3px" }),
+  );
   await film.hold(1_200);
   await takeDown.evaluate((element) => element.removeAttribute("style"));
   await takeDown.click();

@@ -27,21 +27,29 @@ for (const [file, specifier, name, source] of MODULES) {
 /** Returns an icon's shapes as a list of tags with their attributes. */
 function icon(name) {
   const shapes = read(`node_modules/lucide-static/icons/${name}.svg`).matchAll(/<(\w+) ([^>]*)\/>/g);
-  const attributes = (text) => Object.fromEntries([...text.matchAll(/([\w-]+)="([^"]*)"/g)].map((match) => match.slice(1)));
+  const attributes = (text) =>
+    Object.fromEntries([...text.matchAll(/([\w-]+)="([^"]*)"/g)].map((match) => match.slice(1)));
   return `  "${name}": ${JSON.stringify([...shapes].map(([, tag, text]) => [tag, attributes(text)]))},\n`;
 }
 // The widget has a size limit, and so lists of its own: one for its first view, and one for the parts that load later.
 for (const list of ["icons", "widget-icons", "widget-extra-icons"]) {
   const icons = read(`tools/${list}.txt`).trim().split("\n").map(icon).join("");
-  files.set(`${list}.js`, `// lucide-static ${version("lucide-static")}. See LICENSES.txt.\nexport const ICONS = {\n${icons}};\n`);
+  files.set(
+    `${list}.js`,
+    `// lucide-static ${version("lucide-static")}. See LICENSES.txt.\nexport const ICONS = {\n${icons}};\n`,
+  );
 }
 
 const packages = [...new Set(MODULES.map((module) => module[2])), "lucide-static"];
-const license = (name) => `==== ${name} ====\n\n${read(`node_modules/${name}/LICENSE`).replace(/[ \t\r]+$/gm, "").trim()}\n`;
+const license = (name) =>
+  `==== ${name} ====\n\n${read(`node_modules/${name}/LICENSE`)
+    .replace(/[ \t\r]+$/gm, "")
+    .trim()}\n`;
 files.set("LICENSES.txt", packages.map(license).join("\n"));
 
 for (const [name, text] of files) {
   const path = new URL(`../../../crates/apps/console/ui/vendor/${name}`, import.meta.url);
   if (!process.argv.includes("--check")) writeFileSync(path, text);
-  else if (readFileSync(path, "utf8") !== text) throw new Error(`vendor/${name} is out of date; run \`npm run vendor\``);
+  else if (readFileSync(path, "utf8") !== text)
+    throw new Error(`vendor/${name} is out of date; run \`npm run vendor\``);
 }

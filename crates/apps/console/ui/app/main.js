@@ -16,6 +16,8 @@ function App() {
 
 if (!isSignInLink()) restoreSession();
 // The screen's modules load while the connection starts. `loadScreens` reports a failure.
-SCREENS.find(({ name, role }) => name === route.value.segments[0] && hasRole(role))?.load().catch(() => {});
+SCREENS.find(({ name, role }) => name === route.value.segments[0] && hasRole(role))
+  ?.load()
+  .catch(() => {});
 await connection.start();
 render(html`<${App} />`, document.body);

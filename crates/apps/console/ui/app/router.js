@@ -11,7 +11,10 @@ function decode(segment) {
   }
 }
 
-const read = () => ({ segments: location.pathname.split("/").filter(Boolean).map(decode), query: new URLSearchParams(location.search) });
+const read = () => ({
+  segments: location.pathname.split("/").filter(Boolean).map(decode),
+  query: new URLSearchParams(location.search),
+});
 
 /** For `/desk/c1-7?tab=all`, `segments` is `["desk", "c1-7"]`. */
 export const route = signal(read());
@@ -36,7 +39,8 @@ addEventListener("popstate", () => (route.value = read()));
 addEventListener("click", (event) => {
   const link = event.target instanceof Element ? event.target.closest("a") : null;
   const isPlainClick = !(event.defaultPrevented || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey);
-  if (!link || !isPlainClick || link.target || link.download || !/^\/[a-z]/.test(link.getAttribute("href") ?? "")) return;
+  if (!link || !isPlainClick || link.target || link.download || !/^\/[a-z]/.test(link.getAttribute("href") ?? ""))
+    return;
   event.preventDefault();
   navigate(link.pathname + link.search);
 });

@@ -26,7 +26,12 @@ export const SCREENS = [
   { name: "team", icon: "users", role: "ROLE_AGENT", load: () => import("../team/index.js") },
   { name: "customers", icon: "contact", role: "ROLE_AGENT", load: () => import("../customers/index.js") },
   { name: "knowledge", icon: "book-open", role: "ROLE_AGENT", load: () => import("../knowledge/index.js") },
-  { name: "conversations", icon: "messages-square", role: "ROLE_SUPERVISOR", load: () => import("../conversations/index.js") },
+  {
+    name: "conversations",
+    icon: "messages-square",
+    role: "ROLE_SUPERVISOR",
+    load: () => import("../conversations/index.js"),
+  },
   { name: "wallboard", icon: "layout-dashboard", role: "ROLE_SUPERVISOR", load: () => import("../wallboard/index.js") },
   { name: "reports", icon: "chart-column", role: "ROLE_SUPERVISOR", load: () => import("../reports/index.js") },
   { name: "forecast", icon: "trending-up", role: "ROLE_SUPERVISOR", load: () => import("../forecast/index.js") },

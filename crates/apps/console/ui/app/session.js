@@ -54,7 +54,10 @@ export function restoreSession() {
   save("session", session, "sessionStorage");
   connection.token = session.token;
   principal.value = session.principal;
-  connection.call("AuthService/GetIdentity", {}).then((identity) => (principal.value = identity.principal), () => {});
+  connection.call("AuthService/GetIdentity", {}).then(
+    (identity) => (principal.value = identity.principal),
+    () => {},
+  );
 }
 
 /** Revokes the token and returns to the sign-in page. */
@@ -85,5 +88,6 @@ connection.renewToken = () => {
 // Signing in again in one tab also renews the same user's other tabs.
 addEventListener("storage", () => {
   const latest = load("session", NONE);
-  if (expired.peek() && latest.token !== connection.token && latest.principal?.name === principal.peek()?.name) startSession(latest);
+  if (expired.peek() && latest.token !== connection.token && latest.principal?.name === principal.peek()?.name)
+    startSession(latest);
 });

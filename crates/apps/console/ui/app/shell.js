@@ -31,16 +31,27 @@ function ConnectionBanner() {
   const site = connection.endpoint.value?.siteName ?? location.host;
   const lastUpdate = time(connection.lastContactMs, { second: "2-digit" });
   return html`<div class="connection" role="status" aria-label=${t("connection")}>
-    ${isReconnecting && html`<div class="banner warn">${icon("wifi-off")}
-      <p><strong>${t("reconnecting", { site })}</strong> ${t("reconnectingText", { time: lastUpdate })}</p></div>`}
-    ${hasRecovered && !isReconnecting && html`<div class="banner ok">${icon("circle-check")}
-      <p><strong>${t("reconnected", { site })}</strong> ${t("reconnectedText")}</p></div>`}
+    ${
+      isReconnecting &&
+      html`<div class="banner warn">${icon("wifi-off")}
+        <p><strong>${t("reconnecting", { site })}</strong> ${t("reconnectingText", { time: lastUpdate })}</p></div>`
+    }
+    ${
+      hasRecovered &&
+      !isReconnecting &&
+      html`<div class="banner ok">${icon("circle-check")}
+        <p><strong>${t("reconnected", { site })}</strong> ${t("reconnectedText")}</p></div>`
+    }
   </div>`;
 }
 
 /** @param {{current: import("./screens.js").Screen}} props */
 function Rail({ current }) {
-  const screens = SCREENS.filter((screen) => hasRole(screen.role) && (screen.name !== "desk" || me().agent || screen === current || !hasRole("ROLE_SUPERVISOR")));
+  const screens = SCREENS.filter(
+    (screen) =>
+      hasRole(screen.role) &&
+      (screen.name !== "desk" || me().agent || screen === current || !hasRole("ROLE_SUPERVISOR")),
+  );
   const count = (/** @type {string} */ name) => modules.value[name]?.badge?.value ?? 0;
   const total = screens.reduce((sum, screen) => sum + count(screen.name), 0);
   const title = `${total > 0 ? `(${total}) ` : ""}${t(current.name)} · Antiphon`;
@@ -52,10 +63,12 @@ function Rail({ current }) {
   ];
   return html`<nav class="rail" aria-label=${t("main")}>
     <img class="logo" src="/assets/favicon.svg" alt="Antiphon" />
-    ${screens.map((screen) => html`<a key=${screen.name} href="/${screen.name}" class=${screen.name === "settings" ? "foot" : ""}
-      aria-current=${screen === current ? "page" : undefined}>
-      ${icon(screen.icon)}${t(screen.name)}${count(screen.name) > 0 && html`<span class="count">${count(screen.name)}</span>`}
-    </a>`)}
+    ${screens.map(
+      (screen) => html`<a key=${screen.name} href="/${screen.name}" class=${screen.name === "settings" ? "foot" : ""}
+        aria-current=${screen === current ? "page" : undefined}>
+        ${icon(screen.icon)}${t(screen.name)}${count(screen.name) > 0 && html`<span class="count">${count(screen.name)}</span>`}
+      </a>`,
+    )}
     <${Menu} class="account" label=${t("account", { name })} items=${items}><${Avatar} name=${name} /><//>
   </nav>`;
 }
@@ -73,15 +86,18 @@ function CurrentScreen({ screen }) {
   if (module) return html`<${module.Screen} />`;
   return html`<main class="page">
     <header class="bar"><h1>${t(screen.name)}</h1></header>
-    ${hasRole(screen.role)
-      ? html`<${module === null ? NotLoaded : Loading} />`
-      : html`<${Empty} icon="lock" tone="neutral" title=${common("notPermitted")} text=${t("needsRole", { role: t(screen.role) })} />`}
+    ${
+      hasRole(screen.role)
+        ? html`<${module === null ? NotLoaded : Loading} />`
+        : html`<${Empty} icon="lock" tone="neutral" title=${common("notPermitted")} text=${t("needsRole", { role: t(screen.role) })} />`
+    }
   </main>`;
 }
 
 export function Shell() {
   const named = SCREENS.find(({ name }) => name === route.value.segments[0]);
-  const screen = named ?? /** @type {import("./screens.js").Screen} */ (SCREENS.find(({ name }) => name === homeScreen()));
+  const screen =
+    named ?? /** @type {import("./screens.js").Screen} */ (SCREENS.find(({ name }) => name === homeScreen()));
   useEffect(() => void (named || navigate(`/${screen.name}`, { replace: true })), [named]);
   useEffect(() => void loadScreens(screen.name), []);
   return html`<div class="app">

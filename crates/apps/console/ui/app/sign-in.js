@@ -23,7 +23,11 @@ async function signIn({ name, password, totpCode }) {
 }
 
 async function startSso() {
-  const { authorizationUrl, attempt } = await connection.call("AuthService/StartSso", { redirectUri: `${location.origin}/sign-in` }, OPTIONS);
+  const { authorizationUrl, attempt } = await connection.call(
+    "AuthService/StartSso",
+    { redirectUri: `${location.origin}/sign-in` },
+    OPTIONS,
+  );
   save("sso", { attempt, next: location.pathname + location.search }, "sessionStorage");
   location.assign(authorizationUrl);
 }
@@ -107,14 +111,19 @@ export function SignInPage() {
       <img src="/assets/favicon.svg" alt="" width="40" height="40" />
       <h1>${t(isSetup ? "setupTitle" : "signInTitle")}</h1>
       ${isSetup ? html`<${SetupForm} />` : html`<${SignInForm} />`}
-      ${info?.needsFirstAdmin && html`<button type="button" class="btn ghost" onClick=${() => setPrefersSetup(!isSetup)}>
-        ${t(isSetup ? "haveAccount" : "setUpInstead")}
-      </button>`}
+      ${
+        info?.needsFirstAdmin &&
+        html`<button type="button" class="btn ghost" onClick=${() => setPrefersSetup(!isSetup)}>
+          ${t(isSetup ? "haveAccount" : "setUpInstead")}
+        </button>`
+      }
       ${info?.dev && html`<p class="muted sm">${t("devHint")}</p>`}
     </div>
     <div class="segments" role="group" aria-label=${t("language")}>
-      ${Object.entries(LANGUAGES).map(([tag, name]) => html`<button type="button" lang=${tag} aria-pressed=${tag === language.value}
-        onClick=${() => (preferences.language.value = tag)}>${name}</button>`)}
+      ${Object.entries(LANGUAGES).map(
+        ([tag, name]) => html`<button type="button" lang=${tag} aria-pressed=${tag === language.value}
+          onClick=${() => (preferences.language.value = tag)}>${name}</button>`,
+      )}
     </div>
   </main>`;
 }

@@ -24,23 +24,35 @@ export function useSuggestedReply(id, draft, onText) {
   useEffect(() => () => void (latest.current = undefined), []);
   useEffect(() => void (draft === "" && !isWaiting && setSuggestion(undefined)), [draft === ""]);
   const insert = (/** @type {string} */ text) => (setWaiting(false), onText(stripBidiControls(text)));
-  const suggest = () => action.run(async () => {
-    // A reply that is translated later is drafted in a language that the agent can check.
-    const response = await connection.call("AssistService/SuggestReply", { conversationId: id, language: translationOf(id)?.staff }, MODEL_CALL);
-    // An agent who is typing could press Enter before seeing the added text.
-    if (latest.current === draft) insert(response.text);
-    else setWaiting(true);
-    setSuggestion(response);
-  });
-  const button = optionsOf(id)?.features?.suggestions && html`<button type="button" class="btn small ghost" aria-label=${t("suggest")}
-    aria-busy=${action.busy} onClick=${suggest}>${icon("sparkles")}<span class="label">${t("suggest")}</span></button>`;
+  const suggest = () =>
+    action.run(async () => {
+      // A reply that is translated later is drafted in a language that the agent can check.
+      const response = await connection.call(
+        "AssistService/SuggestReply",
+        { conversationId: id, language: translationOf(id)?.staff },
+        MODEL_CALL,
+      );
+      // An agent who is typing could press Enter before seeing the added text.
+      if (latest.current === draft) insert(response.text);
+      else setWaiting(true);
+      setSuggestion(response);
+    });
+  const button =
+    optionsOf(id)?.features?.suggestions &&
+    html`<button type="button" class="btn small ghost" aria-label=${t("suggest")}
+      aria-busy=${action.busy} onClick=${suggest}>${icon("sparkles")}<span class="label">${t("suggest")}</span></button>`;
   const notice = html`<${ErrorBanner} error=${action.error} />
-    ${suggestion && html`<p class="suggestion-notice muted sm wrap" role="status">
-      ${t("checkDraft")} ${suggestion.truncated && t("cutOff")} ${t(suggestion.sources.length > 0 ? "sources" : "noSources")}
-      ${suggestion.sources.map(({ articleId, title }) =>
-        html`${" "}<a class="link" href="/knowledge/${encodeURIComponent(articleId)}">${plain(title)}</a>`)}
-      ${isWaiting && html`${" "}<button type="button" class="btn small" onClick=${() => insert(suggestion.text)}>${t("insert")}</button>`}
-    </p>`}`;
+    ${
+      suggestion &&
+      html`<p class="suggestion-notice muted sm wrap" role="status">
+        ${t("checkDraft")} ${suggestion.truncated && t("cutOff")} ${t(suggestion.sources.length > 0 ? "sources" : "noSources")}
+        ${suggestion.sources.map(
+          ({ articleId, title }) =>
+            html`${" "}<a class="link" href="/knowledge/${encodeURIComponent(articleId)}">${plain(title)}</a>`,
+        )}
+        ${isWaiting && html`${" "}<button type="button" class="btn small" onClick=${() => insert(suggestion.text)}>${t("insert")}</button>`}
+      </p>`
+    }`;
   return { button, notice };
 }
 
@@ -49,12 +61,13 @@ export function SummaryButton({ id, onText }) {
   const [action, options] = [useAction(), optionsOf(id)];
   const [notice, setNotice] = useState("");
   if (!options?.features?.summaries) return null;
-  const summarize = () => action.run(async () => {
-    const request = { conversationId: id, language: options.staffLanguage };
-    const { text, truncated } = await connection.call("AssistService/SummarizeConversation", request, MODEL_CALL);
-    onText(stripBidiControls(text));
-    setNotice(`${t("checkDraft")} ${truncated ? t("cutOff") : ""}`);
-  });
+  const summarize = () =>
+    action.run(async () => {
+      const request = { conversationId: id, language: options.staffLanguage };
+      const { text, truncated } = await connection.call("AssistService/SummarizeConversation", request, MODEL_CALL);
+      onText(stripBidiControls(text));
+      setNotice(`${t("checkDraft")} ${truncated ? t("cutOff") : ""}`);
+    });
   return html`<div class="row">
       <button type="button" class="btn small" aria-busy=${action.busy} onClick=${summarize}>${icon("sparkles")}${t("summarize")}</button>
       <p class="grow muted sm" aria-live="polite">${notice}</p>

@@ -38,7 +38,10 @@ export function setTranslation(id, choice) {
 /** Loads the options of the open conversation, and turns translation on if the agent needs it. @param {string} id */
 export function useOptions(id) {
   const request = { conversationId: id, language: language.value };
-  const { data, error, reload } = useQuery((signal) => connection.call("AssistService/GetAssistOptions", request, { signal }), [request]);
+  const { data, error, reload } = useQuery(
+    (signal) => connection.call("AssistService/GetAssistOptions", request, { signal }),
+    [request],
+  );
   useEffect(() => {
     const timer = error && setTimeout(reload, RETRY_MS);
     return () => clearTimeout(timer);

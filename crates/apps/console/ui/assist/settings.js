@@ -28,12 +28,18 @@ async function load(signal) {
     allPages((pageToken) => connection.call("SecretService/ListSecrets", { pageToken }, { signal })),
     loadRouting(),
   ]);
-  return { ...settings, secretNames: secrets.flatMap((page) => page.secrets).map(({ name }) => name), sites: namesIn(routing.config, "site") };
+  return {
+    ...settings,
+    secretNames: secrets.flatMap((page) => page.secrets).map(({ name }) => name),
+    sites: namesIn(routing.config, "site"),
+  };
 }
 
 /** @param {Stored} stored @param {Partial<assist.GetAssistSettingsResponse>} change */
 function save({ endpoints, features, revision, reload }, change) {
-  return connection.call("AssistService/SetAssistSettings", { requestId: newId(), endpoints, features, revision, ...change }).finally(reload);
+  return connection
+    .call("AssistService/SetAssistSettings", { requestId: newId(), endpoints, features, revision, ...change })
+    .finally(reload);
 }
 
 /** Edits the endpoint at an index, or adds one after the last. @param {Stored} stored @param {number} at */
@@ -45,12 +51,25 @@ function editEndpoint(stored, at) {
     initial: { ...blank, ...existing, key: "" },
     fields: [
       field("name", shared("name"), { attributes: { required: true, pattern: "[A-Za-z0-9_\\-]{1,64}" } }),
-      field("url", t("baseUrl"), { attributes: { type: "url", required: true, placeholder: "https://llm.example.com/v1" } }),
-      field("key", t("apiKey"), { hint: t("apiKeyHint"), attributes: { type: "password", autocomplete: "new-password" } }),
+      field("url", t("baseUrl"), {
+        attributes: { type: "url", required: true, placeholder: "https://llm.example.com/v1" },
+      }),
+      field("key", t("apiKey"), {
+        hint: t("apiKeyHint"),
+        attributes: { type: "password", autocomplete: "new-password" },
+      }),
       field("chatModel", t("chatModel"), { hint: t("chatModelHint") }),
       field("embeddingModel", t("embeddingModel"), { hint: t("embeddingModelHint") }),
-      field("replyTokensMax", t("replyTokens"), { kind: "number", hint: t("replyTokensHint"), attributes: { min: 0, max: 100_000 } }),
-      field("sites", t("sites"), { kind: "checks", hint: t("sitesHint"), options: named([...new Set([...stored.sites, ...(existing?.sites ?? [])])]) }),
+      field("replyTokensMax", t("replyTokens"), {
+        kind: "number",
+        hint: t("replyTokensHint"),
+        attributes: { min: 0, max: 100_000 },
+      }),
+      field("sites", t("sites"), {
+        kind: "checks",
+        hint: t("sitesHint"),
+        options: named([...new Set([...stored.sites, ...(existing?.sites ?? [])])]),
+      }),
     ],
     async submit({ key = "", ...endpoint }) {
       const value = key.trim();
@@ -58,18 +77,27 @@ function editEndpoint(stored, at) {
       if (value) endpoint.secretName ||= `model-${endpoint.name}`;
       await save(stored, { endpoints: stored.endpoints.toSpliced(at, 1, endpoint) });
       if (!value) return;
-      await connection.call("SecretService/SetSecret", { requestId: newId(), name: endpoint.secretName, value }).then(stored.reload, toastError);
+      await connection
+        .call("SecretService/SetSecret", { requestId: newId(), name: endpoint.secretName, value })
+        .then(stored.reload, toastError);
     },
   });
 }
 
 /** @param {{name: string, onClose: () => void}} props */
 function TestDialog({ name, onClose }) {
-  const query = useQuery((signal) => connection.call("AssistService/TestModelEndpoint", { name }, { ...MODEL_CALL, signal }), [name]);
+  const query = useQuery(
+    (signal) => connection.call("AssistService/TestModelEndpoint", { name }, { ...MODEL_CALL, signal }),
+    [name],
+  );
   return html`<${Dialog} title=${t("testOf", { name })} onClose=${onClose}>
-    ${whenLoaded(query, ({ results }) => results.map(({ model, durationMs, error }) => html`<div class="banner ${error ? "bad" : "ok"}" role="status">
-      ${icon(error ? "circle-alert" : "circle-check")}<p class="grow wrap">${t(error ? "testFailed" : "testPassed", { model, durationMs, error })}</p>
-    </div>`))}
+    ${whenLoaded(query, ({ results }) =>
+      results.map(
+        ({ model, durationMs, error }) => html`<div class="banner ${error ? "bad" : "ok"}" role="status">
+          ${icon(error ? "circle-alert" : "circle-check")}<p class="grow wrap">${t(error ? "testFailed" : "testPassed", { model, durationMs, error })}</p>
+        </div>`,
+      ),
+    )}
   <//>`;
 }
 
@@ -77,10 +105,13 @@ function TestDialog({ name, onClose }) {
 function endpointList(stored) {
   const { endpoints, secretNames } = stored;
   /** @param {number} at @param {string} name */
-  const remove = (at, name) => confirmAction(shared("removeQuestion", { name }), t("removeText"), shared("remove"), () =>
-    save(stored, { endpoints: endpoints.toSpliced(at, 1) }));
+  const remove = (at, name) =>
+    confirmAction(shared("removeQuestion", { name }), t("removeText"), shared("remove"), () =>
+      save(stored, { endpoints: endpoints.toSpliced(at, 1) }),
+    );
   /** @param {number} at @param {assist.ModelEndpoint} endpoint */
-  const moveUp = (at, endpoint) => save(stored, { endpoints: endpoints.toSpliced(at, 1).toSpliced(at - 1, 0, endpoint) }).catch(toastError);
+  const moveUp = (at, endpoint) =>
+    save(stored, { endpoints: endpoints.toSpliced(at, 1).toSpliced(at - 1, 0, endpoint) }).catch(toastError);
   return list({
     label: t("endpoints"),
     rows: endpoints.map((endpoint, at) => ({ endpoint, at, ...endpoint })),
@@ -90,10 +121,18 @@ function endpointList(stored) {
       [t("baseUrl"), ({ url }) => url],
       [t("models"), ({ chatModel, embeddingModel }) => [chatModel, embeddingModel].filter(Boolean).join(", ")],
       [t("sites"), ({ sites }) => sites.join(", ")],
-      [t("apiKey"), ({ secretName: name }) => name && (secretNames.includes(name) ? badge(t("keyStored"), "ok") : badge(t("keyMissing"), "bad"))],
+      [
+        t("apiKey"),
+        ({ secretName: name }) =>
+          name && (secretNames.includes(name) ? badge(t("keyStored"), "ok") : badge(t("keyMissing"), "bad")),
+      ],
     ],
     actions: ({ endpoint, at, name }) => [
-      { label: t("test"), icon: "flask-conical", onSelect: () => showDialog((onClose) => html`<${TestDialog} name=${name} onClose=${onClose} />`) },
+      {
+        label: t("test"),
+        icon: "flask-conical",
+        onSelect: () => showDialog((onClose) => html`<${TestDialog} name=${name} onClose=${onClose} />`),
+      },
       { label: shared("edit"), icon: "pencil", onSelect: () => editEndpoint(stored, at) },
       at > 0 && { label: t("tryEarlier"), icon: "arrow-up", onSelect: () => moveUp(at, endpoint) },
       { label: shared("remove"), icon: "trash-2", onSelect: () => remove(at, name) },
@@ -109,7 +148,12 @@ function Features({ stored }) {
   /** The box changes once the cluster has stored the change. @param {typeof FEATURES[number]} name */
   const toggle = (name) => (/** @type {Event} */ event) => {
     event.preventDefault();
-    void action.run(() => save(stored, { features: { ...features, [name]: !features[name] } }).then(() => toast(shared("saved")), toastError));
+    void action.run(() =>
+      save(stored, { features: { ...features, [name]: !features[name] } }).then(
+        () => toast(shared("saved")),
+        toastError,
+      ),
+    );
   };
   return html`<${Panel} title=${t("assist")} text=${t("assistText")}>
     ${FEATURES.map((name) => html`<${Checkbox} key=${name} label=${t(name)} checked=${features[name]} onClick=${toggle(name)} />`)}
@@ -119,7 +163,9 @@ function Features({ stored }) {
 export function Models() {
   const query = useQuery(load, []);
   const stored = query.data && { ...query.data, reload: query.reload };
-  const add = stored && html`<${AddButton} label=${t("addEndpoint")} onClick=${() => editEndpoint(stored, stored.endpoints.length)} />`;
+  const add =
+    stored &&
+    html`<${AddButton} label=${t("addEndpoint")} onClick=${() => editEndpoint(stored, stored.endpoints.length)} />`;
   return html`<${Page} title=${t("title")} text=${t("intro")} actions=${add}>
     ${whenLoaded(query, () => stored && html`<div class="stack">${endpointList(stored)}<${Features} stored=${stored} /></div>`)}
   <//>`;

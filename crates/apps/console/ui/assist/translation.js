@@ -27,7 +27,8 @@ export async function translateReply(request) {
 
 /** @param {string} conversationId @param {AbortSignal} signal */
 async function loadStored(conversationId, signal) {
-  const load = (/** @type {string} */ pageToken) => connection.call("AssistService/ListTranslations", { conversationId, pageToken }, { signal });
+  const load = (/** @type {string} */ pageToken) =>
+    connection.call("AssistService/ListTranslations", { conversationId, pageToken }, { signal });
   let page = await load("");
   const { translations, enabled } = page;
   while (page.nextPageToken) translations.push(...(page = await load(page.nextPageToken)).translations);
@@ -44,9 +45,14 @@ function readingsOf(items, translations) {
   /** @type {Map<Int64, import("../components/transcript-rows.js").Reading>} */
   const readings = new Map();
   for (const { sequence, message } of byKey.size > 0 ? items : []) {
-    const [translated, reply] = [byKey.get(sequence), message?.author?.kind === "KIND_AGENT" && byKey.get(`reply ${message.requestId}`)];
-    if (translated) readings.set(sequence, { text: translated.text, lang: translated.language, caption: t("original") });
-    else if (reply && reply.text === message?.text) readings.set(sequence, { text: reply.original, lang: "", caption: t("sentAs") });
+    const [translated, reply] = [
+      byKey.get(sequence),
+      message?.author?.kind === "KIND_AGENT" && byKey.get(`reply ${message.requestId}`),
+    ];
+    if (translated)
+      readings.set(sequence, { text: translated.text, lang: translated.language, caption: t("original") });
+    else if (reply && reply.text === message?.text)
+      readings.set(sequence, { text: reply.original, lang: "", caption: t("sentAs") });
   }
   return readings;
 }
@@ -66,7 +72,10 @@ function useStored({ conversation: { conversationId }, items }) {
 /** A transcript with the translations that its agents saw and what they typed. @param {TranscriptProps} props */
 export function TranslatedTranscript(props) {
   const translations = useStored(props).data?.translations;
-  const readings = useMemo(() => readingsOf(props.items, translations ?? []), [props.items, translations, language.value]);
+  const readings = useMemo(
+    () => readingsOf(props.items, translations ?? []),
+    [props.items, translations, language.value],
+  );
   return html`<${Transcript} ...${props} readings=${readings} />`;
 }
 
@@ -81,19 +90,31 @@ function useLiveTranslation({ conversation: { conversationId }, items }, stored,
   const [failure, setFailure] = useState(/** @type {{error: ApiError, count: number} | undefined} */ (undefined));
   const [isBusy, setBusy] = useState(false);
   // A message can have translations in several languages. The agent's goes last, so that it takes precedence.
-  const all = useMemo(() => [...(stored ?? []), ...added].sort((a, b) => Number(a.language === into) - Number(b.language === into)), [stored, added, into]);
+  const all = useMemo(
+    () => [...(stored ?? []), ...added].sort((a, b) => Number(a.language === into) - Number(b.language === into)),
+    [stored, added, into],
+  );
   const error = into && failure?.count === items.length ? failure.error : undefined;
   const isWanted = (/** @type {api.TranscriptItem} */ { sequence, message }) =>
-    (message?.author?.kind === "KIND_CUSTOMER" || message?.author?.kind === "KIND_BOT") && message.text.trim() &&
-    !skipped.includes(sequence) && !all.some((it) => it.sequence === sequence && it.language === into);
-  const sequence = into && stored && !error && !isBusy ? items.slice(-MESSAGES_MAX).findLast(isWanted)?.sequence : undefined;
+    (message?.author?.kind === "KIND_CUSTOMER" || message?.author?.kind === "KIND_BOT") &&
+    message.text.trim() &&
+    !skipped.includes(sequence) &&
+    !all.some((it) => it.sequence === sequence && it.language === into);
+  const sequence =
+    into && stored && !error && !isBusy ? items.slice(-MESSAGES_MAX).findLast(isWanted)?.sequence : undefined;
   useEffect(() => {
     if (!sequence) return;
     setBusy(true);
-    connection.call("AssistService/TranslateMessage", { conversationId, sequence, language: into }, MODEL_CALL).then(
-      ({ translation }) => setAdded((old) => old.concat(translation ?? [])),
-      (error) => (error.reason === "MESSAGE_TOO_LARGE" ? setSkipped((old) => [...old, sequence]) : setFailure({ error, count: items.length })),
-    ).finally(() => setBusy(false));
+    connection
+      .call("AssistService/TranslateMessage", { conversationId, sequence, language: into }, MODEL_CALL)
+      .then(
+        ({ translation }) => setAdded((old) => old.concat(translation ?? [])),
+        (error) =>
+          error.reason === "MESSAGE_TOO_LARGE"
+            ? setSkipped((old) => [...old, sequence])
+            : setFailure({ error, count: items.length }),
+      )
+      .finally(() => setBusy(false));
   }, [sequence, into]);
   return { all, isBusy, error, hasSkipped: skipped.length > 0, retry: () => setFailure(undefined) };
 }
@@ -111,24 +132,39 @@ function languageName(tag) {
 function TranslationBar({ id, live }) {
   const [options, active] = [optionsOf(id), translationOf(id)];
   if (!active && !options?.features?.translation) {
-    return options?.needsTranslation ? html`<p class="translation-bar toned warn" role="status">${icon("languages")}${t("unavailable")}</p>` : null;
+    return options?.needsTranslation
+      ? html`<p class="translation-bar toned warn" role="status">${icon("languages")}${t("unavailable")}</p>`
+      : null;
   }
   const staff = options?.staffLanguage || active?.staff || language.value;
-  const tags = [...new Set([options?.customerLanguage, ...(options?.languages ?? []), active?.customer])].flatMap((tag) => tag || []);
-  const turnOn = (customer = options?.customerLanguage || tags.find((tag) => !staff.startsWith(tag)) || staff) => setTranslation(id, { staff, customer });
-  const problem = live.error ? t("messagesFailed", { reason: errorText(live.error) }) : active && live.hasSkipped ? t("tooLong") : "";
+  const tags = [...new Set([options?.customerLanguage, ...(options?.languages ?? []), active?.customer])].flatMap(
+    (tag) => tag || [],
+  );
+  const turnOn = (customer = options?.customerLanguage || tags.find((tag) => !staff.startsWith(tag)) || staff) =>
+    setTranslation(id, { staff, customer });
+  const problem = live.error
+    ? t("messagesFailed", { reason: errorText(live.error) })
+    : active && live.hasSkipped
+      ? t("tooLong")
+      : "";
   return html`<div class="translation-bar" role="group" aria-label=${t("translation")}>
     ${icon("languages")}
     <${Checkbox} label=${t("translate")} checked=${!!active} onChange=${() => (active ? setTranslation(id, "off") : turnOn())} />
-    ${active && html`<label class="row muted">${t("repliesIn")}<span class="input">
-      <select value=${active.customer} onChange=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => turnOn(event.currentTarget.value)}>
-        ${tags.map((tag) => html`<option key=${tag} value=${tag}>${languageName(tag)}</option>`)}
-      </select>
-    </span></label>`}
+    ${
+      active &&
+      html`<label class="row muted">${t("repliesIn")}<span class="input">
+        <select value=${active.customer} onChange=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => turnOn(event.currentTarget.value)}>
+          ${tags.map((tag) => html`<option key=${tag} value=${tag}>${languageName(tag)}</option>`)}
+        </select>
+      </span></label>`
+    }
     ${live.isBusy && html`<span class="muted">${t("translating")}</span>`}
-    ${problem && html`<p class="problem wrap toned bad" role="alert">${problem}${" "}
-      ${live.error && html`<button type="button" class="btn small" onClick=${live.retry}>${t("retry")}</button>`}
-    </p>`}
+    ${
+      problem &&
+      html`<p class="problem wrap toned bad" role="alert">${problem}${" "}
+        ${live.error && html`<button type="button" class="btn small" onClick=${live.retry}>${t("retry")}</button>`}
+      </p>`
+    }
   </div>`;
 }
 

@@ -32,7 +32,8 @@ export function closeDialog() {
 const targetName = (target) => target.node ?? siteName(target.site ?? "");
 
 /** @param {Status} status @param {api.DrainTarget} target */
-const nodesOf = (status, target) => status.nodes.filter(({ node, site }) => node === target.node || site === target.site);
+const nodesOf = (status, target) =>
+  status.nodes.filter(({ node, site }) => node === target.node || site === target.site);
 
 /** @param {{lines: (string | false)[]}} props */
 function Consequences({ lines }) {
@@ -54,13 +55,17 @@ function DrainDialog({ status, target, requestId }) {
     <${Consequences} lines=${[
       t("drainClients", { count: nodes.reduce((sum, node) => sum + node.streams, 0) }),
       led.length > 0 && t("drainLeaders", { groups: list(led.map(groupName)) }),
-      stopped.length > 0 ? t("drainKeepRunning", { name, groups: list(stopped.map(groupName)) }) : t("drainMaySwitchOff", { name }),
+      stopped.length > 0
+        ? t("drainKeepRunning", { name, groups: list(stopped.map(groupName)) })
+        : t("drainMaySwitchOff", { name }),
     ]} />
     <${ReasonField} />
     <${Field} as="select" label=${t("drainSpread")} name="spreadMs">
-      ${DRAIN_SPREADS_MS.map((ms) => html`<option value=${ms} defaultSelected=${ms === 30_000}>
-        ${ms === 0 ? t("immediately") : t("overDuration", { duration: duration(ms, "long") })}
-      </option>`)}
+      ${DRAIN_SPREADS_MS.map(
+        (ms) => html`<option value=${ms} defaultSelected=${ms === 30_000}>
+          ${ms === 0 ? t("immediately") : t("overDuration", { duration: duration(ms, "long") })}
+        </option>`,
+      )}
     <//>
   <//>`;
 }
@@ -114,6 +119,8 @@ function DrillDialog({ status }) {
 /** Shows the dialog that `ask` opened, if any. @param {{status: Status}} props */
 export function ActionDialog({ status }) {
   if (!request.value) return null;
-  const Form = { drain: DrainDialog, resume: ResumeDialog, failBack: ResumeDialog, drill: DrillDialog }[request.value.kind];
+  const Form = { drain: DrainDialog, resume: ResumeDialog, failBack: ResumeDialog, drill: DrillDialog }[
+    request.value.kind
+  ];
   return html`<${Form} ...${request.value} status=${status} />`;
 }

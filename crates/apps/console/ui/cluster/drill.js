@@ -17,12 +17,22 @@ import { STEPS } from "./timeline.js";
 
 const OUTCOME_TONES = { running: "warn", recovered: "ok", notRecovered: "bad", unobserved: "neutral" };
 /** @type {Record<Step, string>} */
-const STEP_TONES = { cutOff: "bad", detected: "warn", leadersMoved: "warn", serving: "ok", reconnected: "ok", caughtUp: "ok" };
+const STEP_TONES = {
+  cutOff: "bad",
+  detected: "warn",
+  leadersMoved: "warn",
+  serving: "ok",
+  reconnected: "ok",
+  caughtUp: "ok",
+};
 
 /** @param {Drill["steps"][Step]} time */
 function seconds(time) {
   if (!time) return UNKNOWN;
-  return (time.isUpperBound ? "≤ " : "") + number(time.ms / 1000, { style: "unit", unit: "second", maximumFractionDigits: 1 });
+  return (
+    (time.isUpperBound ? "≤ " : "") +
+    number(time.ms / 1000, { style: "unit", unit: "second", maximumFractionDigits: 1 })
+  );
 }
 
 /** @param {{drill: Drill}} props */
@@ -34,7 +44,10 @@ function Results({ drill: { groups, steps, report, plannedMs, observedMs, outcom
     outcome || reconnected
       ? [t("cutOffFor"), seconds(report ? { ms: Number(report.durationMs) } : reconnected)]
       : [t("timeLeft"), stopwatch(plannedMs - observedMs)],
-    [t("caughtUpIn"), seconds(caughtUp && reconnected && { ms: caughtUp.ms - reconnected.ms, isUpperBound: caughtUp.isUpperBound })],
+    [
+      t("caughtUpIn"),
+      seconds(caughtUp && reconnected && { ms: caughtUp.ms - reconnected.ms, isUpperBound: caughtUp.isUpperBound }),
+    ],
   ];
   return html`<dl class="results">${results.map(([label, value]) => html`<div><dt>${label}</dt><dd class="num">${value}</dd></div>`)}</dl>`;
 }
@@ -51,8 +64,15 @@ function Chart({ drill: { site, groups, steps, plannedMs, observedMs, outcome } 
       <span class="lane">${phases.map(([tone], at) => html`<span class=${tone} style=${{ inlineSize: width(at) }} />`)}</span>`;
   }
   return html`<div class="lanes" aria-hidden="true">
-    ${lane(siteName(site), [["bad", steps.reconnected?.ms], ["warn", steps.caughtUp?.ms], ["ok", endMs]])}
-    ${lane(t("service"), [[steps.serving?.isUpperBound ? "neutral" : "bad", groups.length > 0 ? steps.serving?.ms : 0], ["ok", endMs]])}
+    ${lane(siteName(site), [
+      ["bad", steps.reconnected?.ms],
+      ["warn", steps.caughtUp?.ms],
+      ["ok", endMs],
+    ])}
+    ${lane(t("service"), [
+      [steps.serving?.isUpperBound ? "neutral" : "bad", groups.length > 0 ? steps.serving?.ms : 0],
+      ["ok", endMs],
+    ])}
   </div>`;
 }
 
@@ -60,11 +80,13 @@ function Chart({ drill: { site, groups, steps, plannedMs, observedMs, outcome } 
 function Steps({ drill: { groups, steps, outcome, report } }) {
   const relevant = STEPS.filter((step) => groups.length > 0 || (step !== "leadersMoved" && step !== "serving"));
   return html`<ol class="steps" aria-label=${t("timeline")}>
-    ${relevant.map((step, at) => html`<li key=${step}>
-      <span class="tile ${steps[step] ? `reached ${STEP_TONES[step]}` : "neutral"}" aria-hidden="true">${at + 1}</span>
-      <b>${t(step)}</b>
-      <span class="muted num">${steps[step] ? seconds(steps[step]) : t(outcome ? "notObserved" : "waiting")}</span>
-    </li>`)}
+    ${relevant.map(
+      (step, at) => html`<li key=${step}>
+        <span class="tile ${steps[step] ? `reached ${STEP_TONES[step]}` : "neutral"}" aria-hidden="true">${at + 1}</span>
+        <b>${t(step)}</b>
+        <span class="muted num">${steps[step] ? seconds(steps[step]) : t(outcome ? "notObserved" : "waiting")}</span>
+      </li>`,
+    )}
   </ol>
   ${report?.earlyEndReason && html`<p class="early soft sm wrap">${t("endedEarly", { reason: report.earlyEndReason })}</p>`}`;
 }
@@ -89,16 +111,20 @@ export function DrillCard({ status }) {
     <header>
       <h2>${t(drill && !running ? "lastDrill" : "drill")}</h2>
       ${drill && html`<${Caption} drill=${drill} />`}
-      ${running
-        ? html`<button type="button" class="btn end" aria-busy=${isEnding} onClick=${() => isEnding || ending.run(() => endDrill(running.site))}>
+      ${
+        running
+          ? html`<button type="button" class="btn end" aria-busy=${isEnding} onClick=${() => isEnding || ending.run(() => endDrill(running.site))}>
             ${icon("x")}${t(isEnding ? "endingDrill" : "endDrill")}
           </button>`
-        : html`<button type="button" class="btn primary end" disabled=${!canStart} onClick=${() => ask("drill")}>${icon("play")}${t("runDrill")}</button>`}
+          : html`<button type="button" class="btn primary end" disabled=${!canStart} onClick=${() => ask("drill")}>${icon("play")}${t("runDrill")}</button>`
+      }
     </header>
     ${running && html`<${ErrorBanner} error=${ending.error} />`}
-    ${drill
-      ? html`<${Results} drill=${drill} /><${Chart} drill=${drill} /><${Steps} drill=${drill} />`
-      : html`<${Empty} icon="flask-conical" title=${t("noDrill")} text=${t("noDrillText")} />`}
+    ${
+      drill
+        ? html`<${Results} drill=${drill} /><${Chart} drill=${drill} /><${Steps} drill=${drill} />`
+        : html`<${Empty} icon="flask-conical" title=${t("noDrill")} text=${t("noDrillText")} />`
+    }
     <footer class="soft">${icon("info", "s")}<p>
       ${drill && t(drill.isJoined ? "joinedDrill" : "observedTimes")}${" "}
       ${!running && (!drill || !canStart) && t(hasSites ? "drillNeedsHealth" : "drillNeedsSites")}

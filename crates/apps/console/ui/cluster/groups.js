@@ -28,9 +28,11 @@ export function Groups({ status }) {
   const row = (group) => html`<tr key=${group.group}>
     <th scope="row">
       <b class="clip">${groupTitle(group.group)}</b>
-      ${isLed(status, group)
-        ? html`<span class="clip xs muted">${t("ledFrom", { name: siteName(findNode(status, group.leader)?.site ?? ""), term: number(group.term) })}</span>`
-        : html`<span class="clip xs toned bad">${t("noLeader")}</span>`}
+      ${
+        isLed(status, group)
+          ? html`<span class="clip xs muted">${t("ledFrom", { name: siteName(findNode(status, group.leader)?.site ?? ""), term: number(group.term) })}</span>`
+          : html`<span class="clip xs toned bad">${t("noLeader")}</span>`
+      }
     </th>
     <td class="n">${number(group.committed)}</td>
     ${nodes.map((node, at) => html`<td key=${node.node} class=${column(at)}><${Vote} group=${group} node=${node} /></td>`)}

@@ -18,7 +18,13 @@ export function isForming(status) {
 
 /** @param {api.MemberView} member */
 export function isCaughtUp(member) {
-  return member.reachable && !member.unavailable && !member.halted && member.lag !== undefined && Number(member.lag) <= LAG_MAX;
+  return (
+    member.reachable &&
+    !member.unavailable &&
+    !member.halted &&
+    member.lag !== undefined &&
+    Number(member.lag) <= LAG_MAX
+  );
 }
 
 /** @param {Status} status @param {string} name */
@@ -53,7 +59,16 @@ export function sitesOf(status) {
   return [...new Set(status.nodes.map(({ site }) => site))].map((id) => {
     const nodes = status.nodes.filter(({ site }) => site === id);
     const view = status.stats?.sites.find(({ site }) => site === id);
-    return { id, nodes, view, condition: conditionOf(nodes, view), leads: groupsLedBy(status, nodes.filter((node) => node.reachable)).length };
+    return {
+      id,
+      nodes,
+      view,
+      condition: conditionOf(nodes, view),
+      leads: groupsLedBy(
+        status,
+        nodes.filter((node) => node.reachable),
+      ).length,
+    };
   });
 }
 
@@ -62,7 +77,9 @@ export function groupsWithoutQuorum(status, failed) {
   /** @param {api.MemberView} member */
   function canVote(member) {
     const node = findNode(status, member.node);
-    const isRefused = node?.identityConflict === "IDENTITY_CONFLICT_ROLLED_BACK" || node?.identityConflict === "IDENTITY_CONFLICT_DIVERGED";
+    const isRefused =
+      node?.identityConflict === "IDENTITY_CONFLICT_ROLLED_BACK" ||
+      node?.identityConflict === "IDENTITY_CONFLICT_DIVERGED";
     return !member.unavailable && (node ? node.reachable && !isRefused && !failed.includes(node) : member.reachable);
   }
   /** @param {api.GroupView} group */
@@ -82,10 +99,16 @@ export function groupsWithoutQuorum(status, failed) {
 export function nextFailures(status) {
   const sites = sitesOf(status).filter(({ condition }) => condition !== "down");
   const pairs = sites.flatMap((first, at) => sites.slice(at + 1).map((second) => [...first.nodes, ...second.nodes]));
-  const stoppedByAny = (/** @type {api.NodeView[][]} */ cases) => [...new Set(cases.flatMap((nodes) => groupsWithoutQuorum(status, nodes)))];
+  const stoppedByAny = (/** @type {api.NodeView[][]} */ cases) => [
+    ...new Set(cases.flatMap((nodes) => groupsWithoutQuorum(status, nodes))),
+  ];
   return [
     { kind: "node", stops: stoppedByAny(status.nodes.map((node) => [node])) },
-    ...sites.map(({ id, nodes }) => ({ kind: /** @type {const} */ ("site"), site: id, stops: groupsWithoutQuorum(status, nodes) })),
+    ...sites.map(({ id, nodes }) => ({
+      kind: /** @type {const} */ ("site"),
+      site: id,
+      stops: groupsWithoutQuorum(status, nodes),
+    })),
     ...(pairs.length > 0 ? [{ kind: /** @type {const} */ ("twoSites"), stops: stoppedByAny(pairs) }] : []),
   ];
 }
@@ -103,11 +126,15 @@ export function nextFailures(status) {
 /** @param {Status} status @returns {Situation} */
 export function situationOf(status) {
   const allSites = sitesOf(status);
-  const sites = (/** @type {Condition} */ wanted) => allSites.filter(({ condition }) => condition === wanted).map(({ id }) => id);
-  const nodes = (/** @type {(node: api.NodeView) => unknown} */ test) => status.nodes.filter(test).map(({ node }) => node);
+  const sites = (/** @type {Condition} */ wanted) =>
+    allSites.filter(({ condition }) => condition === wanted).map(({ id }) => id);
+  const nodes = (/** @type {(node: api.NodeView) => unknown} */ test) =>
+    status.nodes.filter(test).map(({ node }) => node);
   const stopped = groupsWithoutQuorum(status, []);
   const leaderless = status.groups.filter((group) => !isLed(status, group)).map(({ group }) => group);
-  const halted = status.groups.filter(({ members }) => members.some((member) => member.halted)).map(({ group }) => group);
+  const halted = status.groups
+    .filter(({ members }) => members.some((member) => member.halted))
+    .map(({ group }) => group);
   const cells = (/** @type {string[]} */ groups) => groups.filter((group) => group !== CONTROL);
   if (isForming(status)) return { kind: "forming" };
   /** Worst first. @type {Situation[]} */

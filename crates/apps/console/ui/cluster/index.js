@@ -58,19 +58,25 @@ export function Screen() {
   useEffect(() => closeDialog, []);
   return html`<main class="page cluster">
     <header class="bar"><h1>${t("cluster")}</h1>${query.data && html`<${Overview} status=${query.data} isStale=${isStale} />`}</header>
-    ${whenLoaded(query, (status) => html`<div class="content">
+    ${whenLoaded(
+      query,
+      (status) => html`<div class="content">
         <div class="column">
           <${ErrorBanner} error=${query.error} /><${RestoredBanner} query=${backups} /><${ClockBanner} status=${status} />
           <${Headline} status=${status} /><${Sites} status=${status} /><${Groups} status=${status} /><${DrillCard} status=${status} />
         </div>
         <div class="column aside">
           <${Survivability} status=${status} /><${Warnings} status=${status} />
-          ${backups.data && html`<${BackupSummary} data=${backups.data}>
-            <a class="btn small square" href=${BACKUPS_PATH} aria-label=${backupText("open")} title=${backupText("open")}>${icon("chevron-right")}</a>
-          <//>`}
+          ${
+            backups.data &&
+            html`<${BackupSummary} data=${backups.data}>
+              <a class="btn small square" href=${BACKUPS_PATH} aria-label=${backupText("open")} title=${backupText("open")}>${icon("chevron-right")}</a>
+            <//>`
+          }
           <${UpgradeCard} /><${Facts} status=${status} />
         </div>
       </div>
-      <${ActionDialog} status=${status} />`)}
+      <${ActionDialog} status=${status} />`,
+    )}
   </main>`;
 }

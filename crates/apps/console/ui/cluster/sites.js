@@ -14,7 +14,15 @@ import { endDrill } from "./status.js";
 /** @typedef {import("./health.js").Site} Site */
 
 /** @type {Record<Site["condition"], string>} */
-const TONES = { healthy: "ok", degraded: "warn", down: "bad", isolated: "bad", recovering: "warn", drained: "warn", failedOver: "warn" };
+const TONES = {
+  healthy: "ok",
+  degraded: "warn",
+  down: "bad",
+  isolated: "bad",
+  recovering: "warn",
+  drained: "warn",
+  failedOver: "warn",
+};
 
 /** @param {api.DrainTarget} target @param {string} name @param {boolean} isDrained @returns {import("../components/menu.js").MenuItem} */
 function drainItem(target, name, isDrained) {
@@ -27,9 +35,18 @@ function drainItem(target, name, isDrained) {
 function SiteMenu({ site: { id, condition, nodes, view } }) {
   const name = siteName(id);
   const items = [
-    view?.failedOver && condition !== "down" && { label: t("failBackName", { name }), icon: "rotate-ccw", onSelect: () => ask("failBack", { site: id }) },
+    view?.failedOver &&
+      condition !== "down" && {
+        label: t("failBackName", { name }),
+        icon: "rotate-ccw",
+        onSelect: () => ask("failBack", { site: id }),
+      },
     // The status does not tell a drill from a real outage, and the drill may have been started elsewhere.
-    condition === "down" && { label: t("endAnyDrill"), icon: "x", onSelect: () => endDrill(id).then(() => toast(t("endRequested", { name })), toastError) },
+    condition === "down" && {
+      label: t("endAnyDrill"),
+      icon: "x",
+      onSelect: () => endDrill(id).then(() => toast(t("endRequested", { name })), toastError),
+    },
     drainItem({ site: id }, name, !!view?.drained),
     ...nodes.map(({ node, drained }) => drainItem({ node }, node, !!drained)),
   ];
@@ -48,7 +65,11 @@ function nodeState(node) {
 /** @param {{node: api.NodeView, isResponder: boolean}} props */
 function NodeRow({ node, isResponder }) {
   const [tone, state] = nodeState(node);
-  const roundTrip = number(Number(node.roundTripUs) / 1000, { style: "unit", unit: "millisecond", maximumFractionDigits: 0 });
+  const roundTrip = number(Number(node.roundTripUs) / 1000, {
+    style: "unit",
+    unit: "millisecond",
+    maximumFractionDigits: 0,
+  });
   return html`<tr>
     <th scope="row">
       <span class="row"><span class="dot ${tone}" /><b class="clip">${node.node}</b></span>
@@ -74,9 +95,13 @@ function SiteCard({ site, answeredBy, isOnlyNode }) {
       <tbody>${site.nodes.map((node) => html`<${NodeRow} key=${node.node} node=${node} isResponder=${node.node === answeredBy} />`)}</tbody>
     </table>
     <footer class="soft wrap"><p>
-      ${drained
-        ? t("drainedBy", { user: drained.requestedBy, time: dateTime(drained.sinceWallMs), reason: drained.reason })
-        : site.leads > 0 ? t("leads", { count: site.leads }) : t("leadsNone")}
+      ${
+        drained
+          ? t("drainedBy", { user: drained.requestedBy, time: dateTime(drained.sinceWallMs), reason: drained.reason })
+          : site.leads > 0
+            ? t("leads", { count: site.leads })
+            : t("leadsNone")
+      }
     </p></footer>
   </section>`;
 }
@@ -84,7 +109,9 @@ function SiteCard({ site, answeredBy, isOnlyNode }) {
 /** @param {{status: import("./health.js").Status}} props */
 export function Sites({ status }) {
   return html`<div class="sites">
-    ${sitesOf(status).map((site) => html`<${SiteCard} key=${site.id} site=${site} answeredBy=${status.answeredBy}
-      isOnlyNode=${status.nodes.length === 1} />`)}
+    ${sitesOf(status).map(
+      (site) => html`<${SiteCard} key=${site.id} site=${site} answeredBy=${status.answeredBy}
+        isOnlyNode=${status.nodes.length === 1} />`,
+    )}
   </div>`;
 }

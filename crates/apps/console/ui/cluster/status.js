@@ -16,7 +16,10 @@ const SEARCH_INTERVAL_MS = 5_000;
 
 const latest = signal(/** @type {{data?: api.GetStatusResponse, error?: ApiError}} */ ({}));
 /** The last drill that this browser followed. */
-export const lastDrill = storedSignal("cluster.drill", /** @type {import("./timeline.js").Drill | undefined} */ (undefined));
+export const lastDrill = storedSignal(
+  "cluster.drill",
+  /** @type {import("./timeline.js").Drill | undefined} */ (undefined),
+);
 
 let isScreenOpen = false;
 let isSupplementing = false;
@@ -37,13 +40,19 @@ function runningDrill() {
 async function getStatus(signal) {
   const status = await connection.call("ClusterService/GetStatus", {}, { signal, avoidSite: runningDrill()?.site });
   const avoidSite = sitesOf(status).find(({ condition }) => condition === "isolated")?.id;
-  return avoidSite ? connection.call("ClusterService/GetStatus", {}, { signal, avoidSite, patienceMs: 0 }).catch(() => status) : status;
+  return avoidSite
+    ? connection.call("ClusterService/GetStatus", {}, { signal, avoidSite, patienceMs: 0 }).catch(() => status)
+    : status;
 }
 
 /** Learns the home site of each new cell. @param {api.GetStatusResponse} status */
 async function learnHomes(status) {
   if (status.groups.every(({ cell, group }) => cell === 0 || cellHomes.peek().has(group))) return;
-  const { cells } = await connection.call("ClusterService/GetLayout", {}, { avoidSite: downSite(status)?.id, patienceMs: 0 });
+  const { cells } = await connection.call(
+    "ClusterService/GetLayout",
+    {},
+    { avoidSite: downSite(status)?.id, patienceMs: 0 },
+  );
   cellHomes.value = new Map(cells.map(({ cell, home }) => [cell, home]));
 }
 
@@ -59,11 +68,24 @@ function downSite(status) {
 async function findDrill(status, receivedMs) {
   const site = downSite(status);
   if (!site || runningDrill() || receivedMs - searchedMs < SEARCH_INTERVAL_MS) return;
-  const filter = { action: "ClusterService", target: site.id, outcome: "OK", fromMs: Number(status.wallMs) - DRILL_MAX_MS };
-  const { entries } = await connection.call("AuditService/ListAuditEntries", filter, { avoidSite: site.id, patienceMs: 0 });
+  const filter = {
+    action: "ClusterService",
+    target: site.id,
+    outcome: "OK",
+    fromMs: Number(status.wallMs) - DRILL_MAX_MS,
+  };
+  const { entries } = await connection.call("AuditService/ListAuditEntries", filter, {
+    avoidSite: site.id,
+    patienceMs: 0,
+  });
   searchedMs = receivedMs;
   const cells = [...cellHomes.peek()].filter(([, home]) => home === site.id).map(([cell]) => cell);
-  const drill = joinDrill(status, entries.find(({ action }) => action.endsWith("Drill")), cells, receivedMs);
+  const drill = joinDrill(
+    status,
+    entries.find(({ action }) => action.endsWith("Drill")),
+    cells,
+    receivedMs,
+  );
   if (drill && !runningDrill()) lastDrill.value = advanceDrill(drill, status, receivedMs);
 }
 
@@ -130,7 +152,8 @@ export async function startDrill(before, site, durationMs) {
     await connection.call("ClusterService/StartDrill", { site, durationMs }, { avoidSite: site, patienceMs: 0 });
   } catch (error) {
     // A drill that may have started must not run unattended.
-    if (error instanceof ApiError && ["NETWORK", "OUTCOME_UNKNOWN"].includes(error.reason)) endDrill(site).catch(() => {});
+    if (error instanceof ApiError && ["NETWORK", "OUTCOME_UNKNOWN"].includes(error.reason))
+      endDrill(site).catch(() => {});
     throw error;
   }
   lastDrill.value = beginDrill(before, site, durationMs, Date.now());

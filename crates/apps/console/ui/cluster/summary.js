@@ -64,7 +64,10 @@ export function Survivability({ status }) {
   function row({ kind, site = "", stops }) {
     // Three sites are not expected to survive the loss of two.
     const tone = stops.length === 0 ? "ok" : kind === "twoSites" ? "neutral" : "warn";
-    const effect = stops.length === status.groups.length ? t("allWouldStop") : t("wouldStop", { groups: list(stops.map(groupName)) });
+    const effect =
+      stops.length === status.groups.length
+        ? t("allWouldStop")
+        : t("wouldStop", { groups: list(stops.map(groupName)) });
     return html`<li key=${kind + site} class=${tone}>
       ${icon(stops.length === 0 ? "shield-check" : "shield-off")}
       <span class="medium clip">${kind === "site" ? siteName(site) : t(kind === "node" ? "anyNode" : "twoSites")}</span>
@@ -91,9 +94,11 @@ export function Warnings({ status: { problems, abandonedCells, nextSteps } }) {
     <header><h2 id="cluster-warnings">${t("warnings")}</h2>${count > 0 && html`<span class="badge warn">${count}</span>`}</header>
     <ul class="rows problems wrap">
       ${problems.map((problem) => html`<li class="warn" lang="en">${icon("triangle-alert")}<p>${plain(problem)}</p></li>`)}
-      ${abandonedCells.map(({ cell, wallMs }) => html`<li class="bad">
-        ${icon("circle-x")}<p>${t("abandoned", { cell, time: dateTime(wallMs, { year: "numeric", timeZoneName: "short" }) })}</p>
-      </li>`)}
+      ${abandonedCells.map(
+        ({ cell, wallMs }) => html`<li class="bad">
+          ${icon("circle-x")}<p>${t("abandoned", { cell, time: dateTime(wallMs, { year: "numeric", timeZoneName: "short" }) })}</p>
+        </li>`,
+      )}
       ${count === 0 && html`<li class="ok">${icon("circle-check")}<p class="soft">${t("noWarnings")}</p></li>`}
     </ul>
     ${nextSteps.length > 0 && html`<div class="commands wrap"><h3 class="sm">${t("nextSteps")}</h3><ul>${nextSteps.map(nextStep)}</ul></div>`}

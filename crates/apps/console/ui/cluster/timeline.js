@@ -4,7 +4,14 @@
 
 import { groupsLedBy, isCaughtUp, isLed } from "./health.js";
 
-export const STEPS = /** @type {const} */ (["cutOff", "detected", "leadersMoved", "serving", "reconnected", "caughtUp"]);
+export const STEPS = /** @type {const} */ ([
+  "cutOff",
+  "detected",
+  "leadersMoved",
+  "serving",
+  "reconnected",
+  "caughtUp",
+]);
 /** A step that is first seen after a longer pause between two statuses may have happened much earlier. */
 const GAP_MS = 4_000;
 /** How long after its planned end a drill is still followed. */
@@ -68,7 +75,8 @@ export function advanceDrill(drill, status, nowMs) {
 
   const nodes = status.nodes.filter(({ site }) => site === drill.site);
   const isAtSite = (/** @type {string} */ name) => nodes.some(({ node }) => node === name);
-  const report = drill.report ?? nodes.find((node) => node.drill && !drill.earlierDrills.includes(node.drill.startedWallMs))?.drill;
+  const report =
+    drill.report ?? nodes.find((node) => node.drill && !drill.earlierDrills.includes(node.drill.startedWallMs))?.drill;
   // A node that is cut off sees itself as reachable, and all others as lost.
   if (isAtSite(status.answeredBy) && !report) return drill;
 
@@ -76,8 +84,13 @@ export function advanceDrill(drill, status, nowMs) {
   const isBack = !!(report ?? drill.steps.detected) && nodes.every((node) => node.reachable);
   const affected = status.groups.filter(({ group }) => drill.groups.includes(group));
   const haveMoved = affected.length > 0 && affected.every((group) => isLed(status, group) && !isAtSite(group.leader));
-  const isServing = status.health !== "HEALTH_DOWN" && status.stats?.missingCells.length === 0 && status.groups.every((group) => isLed(status, group));
-  const replicas = status.groups.flatMap(({ members, leader }) => members.filter(({ node }) => isAtSite(node) && node !== leader));
+  const isServing =
+    status.health !== "HEALTH_DOWN" &&
+    status.stats?.missingCells.length === 0 &&
+    status.groups.every((group) => isLed(status, group));
+  const replicas = status.groups.flatMap(({ members, leader }) =>
+    members.filter(({ node }) => isAtSite(node) && node !== leader),
+  );
   const seen = {
     cutOff: true,
     detected: isCutOff,

@@ -35,8 +35,11 @@ export function ClockBanner({ status }) {
       ${icon("triangle-alert")}<p class="grow wrap">${t("clockJumped", { time: machineTime })}</p>
       <button type="button" class="btn small" onClick=${() => setAsking(true)}>${t("confirmClock")}</button>
     </div>
-    ${isAsking && html`<${Dialog} title=${t("confirmClockTitle", { time: machineTime })} description=${t("confirmClockText")}
-      submitLabel=${t("confirmClock")} danger onSubmit=${confirm} onClose=${() => setAsking(false)} />`}`;
+    ${
+      isAsking &&
+      html`<${Dialog} title=${t("confirmClockTitle", { time: machineTime })} description=${t("confirmClockText")}
+        submitLabel=${t("confirmClock")} danger onSubmit=${confirm} onClose=${() => setAsking(false)} />`
+    }`;
 }
 
 /** @param {{status: Status}} props */
@@ -49,10 +52,13 @@ export function ChangeProfile({ status }) {
     refresh();
   }
   return html`<button type="button" class="btn small end" onClick=${() => setRequestId(newId())}>${t("changeProfile")}</button>
-    ${requestId && html`<${Dialog} title=${t("changeProfile")} description=${t("changeProfileText")} submitLabel=${t("changeProfile")}
-      onSubmit=${change} onClose=${() => setRequestId("")}>
-      <${Field} as="select" label=${t("profile")} name="profile">
-        ${PROFILES.map(([name, text]) => html`<option value=${name} defaultSelected=${name === status.profile}>${name}: ${t(text)}</option>`)}
-      <//>
-    <//>`}`;
+    ${
+      requestId &&
+      html`<${Dialog} title=${t("changeProfile")} description=${t("changeProfileText")} submitLabel=${t("changeProfile")}
+        onSubmit=${change} onClose=${() => setRequestId("")}>
+        <${Field} as="select" label=${t("profile")} name="profile">
+          ${PROFILES.map(([name, text]) => html`<option value=${name} defaultSelected=${name === status.profile}>${name}: ${t(text)}</option>`)}
+        <//>
+      <//>`
+    }`;
 }

@@ -28,12 +28,15 @@ function Finalize({ upgrade, reload }) {
     reload();
   }
   return html`<button type="button" class="btn small primary" onClick=${() => setRequestId(newId())}>${t("finalize")}</button>
-    ${requestId && html`<${Dialog} title=${t("finalizeTitle")} description=${t("finalizeText")} submitLabel=${t("finalize")} danger
-      onSubmit=${finalize} onClose=${() => setRequestId("")}>
-      <div class="banner warn">
-        ${icon("triangle-alert")}<p class="grow wrap">${t("finalizeWarning", { version: upgrade.oldestSoftwareVersion })}</p>
-      </div>
-    <//>`}`;
+    ${
+      requestId &&
+      html`<${Dialog} title=${t("finalizeTitle")} description=${t("finalizeText")} submitLabel=${t("finalize")} danger
+        onSubmit=${finalize} onClose=${() => setRequestId("")}>
+        <div class="banner warn">
+          ${icon("triangle-alert")}<p class="grow wrap">${t("finalizeWarning", { version: upgrade.oldestSoftwareVersion })}</p>
+        </div>
+      <//>`
+    }`;
 }
 
 export function UpgradeCard() {
@@ -41,17 +44,22 @@ export function UpgradeCard() {
   const state = query.data && STATES[query.data.state];
   return html`<section class="card versions" aria-labelledby="cluster-versions">
     <header><h2 id="cluster-versions">${t("versions")}</h2>${state && html`<span class="badge end ${state[1]}">${t(state[0])}</span>`}</header>
-    ${whenLoaded(query, (upgrade) => html`<table class="table">
+    ${whenLoaded(
+      query,
+      (upgrade) => html`<table class="table">
         <thead><tr><th scope="col">${t("node")}</th><th scope="col">${t("version")}</th><th scope="col" class="n">${t("newestFormat")}</th></tr></thead>
-        <tbody>${upgrade.nodes.map(({ node, softwareVersion, machineVersion }) => html`<tr key=${node}>
-          <th scope="row" class="clip">${plain(node)}</th>
-          <td class="clip">${plain(softwareVersion || UNKNOWN)}</td>
-          <td class="n">${number(machineVersion)}</td>
-        </tr>`)}</tbody>
+        <tbody>${upgrade.nodes.map(
+          ({ node, softwareVersion, machineVersion }) => html`<tr key=${node}>
+            <th scope="row" class="clip">${plain(node)}</th>
+            <td class="clip">${plain(softwareVersion || UNKNOWN)}</td>
+            <td class="n">${number(machineVersion)}</td>
+          </tr>`,
+        )}</tbody>
       </table>
       <footer>
         <p class="grow soft">${state && t(`${state[0]}Text`, { format: upgrade.machineVersion, version: upgrade.oldestSoftwareVersion })}</p>
         ${upgrade.state === "UPGRADE_STATE_READY_TO_FINALIZE" && html`<${Finalize} upgrade=${upgrade} reload=${query.reload} />`}
-      </footer>`)}
+      </footer>`,
+    )}
   </section>`;
 }

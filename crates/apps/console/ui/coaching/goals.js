@@ -8,7 +8,14 @@ import { field } from "../settings/kit/draft.js";
 import { RevisionForm } from "../settings/kit/page.js";
 import { t } from "./messages.js";
 
-export const MEASURES = /** @type {const} */ (["firstReply", "handleTime", "resolution", "csat", "quality", "adherence"]);
+export const MEASURES = /** @type {const} */ ([
+  "firstReply",
+  "handleTime",
+  "resolution",
+  "csat",
+  "quality",
+  "adherence",
+]);
 /** @typedef {typeof MEASURES[number]} Measure */
 
 /** Returns true for a measure in seconds. The others are in percent. @param {Measure} measure */
@@ -22,21 +29,34 @@ export function numberField(path, label, max, attributes = {}) {
 function groups() {
   const goals = MEASURES.flatMap((measure) => [
     numberField(`${measure}.weight`, t("weightOf", { measure: t(measure) }), 100),
-    numberField(`${measure}.target`, t("targetOf", { measure: t(measure), unit: isTime(measure) ? "s" : "%" }), isTime(measure) ? 86_400 : 100, { step: "any" }),
+    numberField(
+      `${measure}.target`,
+      t("targetOf", { measure: t(measure), unit: isTime(measure) ? "s" : "%" }),
+      isTime(measure) ? 86_400 : 100,
+      { step: "any" },
+    ),
   ]);
   return [
     { title: t("goals"), text: t("goalsText"), fields: goals },
-    { title: t("board"), text: t("boardText"), fields: [
-      numberField("boardPlaces", t("boardPlaces"), 100),
-      numberField("rankedFromHandled", t("rankedFrom"), 100_000),
-      field("timeZone", t("timeZone"), { attributes: { required: true } }),
-    ] },
+    {
+      title: t("board"),
+      text: t("boardText"),
+      fields: [
+        numberField("boardPlaces", t("boardPlaces"), 100),
+        numberField("rankedFromHandled", t("rankedFrom"), 100_000),
+        field("timeZone", t("timeZone"), { attributes: { required: true } }),
+      ],
+    },
   ];
 }
 
 export function Goals() {
   const load = () => connection.call("CoachingService/GetCoachingSettings", {});
   /** @param {coaching.CoachingSettings} settings @param {Int64} revision */
-  const save = (settings, revision) => connection.call("CoachingService/SetCoachingSettings", { requestId: newId(), settings, revision });
-  return whenLoaded(useQuery(load, []), (initial) => html`<${RevisionForm} initial=${initial} load=${load} save=${save} groups=${groups()} />`);
+  const save = (settings, revision) =>
+    connection.call("CoachingService/SetCoachingSettings", { requestId: newId(), settings, revision });
+  return whenLoaded(
+    useQuery(load, []),
+    (initial) => html`<${RevisionForm} initial=${initial} load=${load} save=${save} groups=${groups()} />`,
+  );
 }

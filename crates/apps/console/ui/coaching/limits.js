@@ -17,7 +17,11 @@ const DAY_MS = 86_400_000;
 
 /** @param {coaching.DevelopmentPlan} plan @param {() => void} reload */
 function showEdit({ agent, displayName, concurrentMax, dailyMax, onboardingUntilWallMs, earnedSkills }, reload) {
-  const daysLeft = Math.max(0, Math.round((Number(onboardingUntilWallMs) - connection.now()) / DAY_MS), Number(onboardingUntilWallMs) ? 1 : 0);
+  const daysLeft = Math.max(
+    0,
+    Math.round((Number(onboardingUntilWallMs) - connection.now()) / DAY_MS),
+    Number(onboardingUntilWallMs) ? 1 : 0,
+  );
   const earned = earnedSkills.map(({ skill }) => skill);
   showForm({
     title: t("limitsOf", { name: displayName }),
@@ -27,32 +31,50 @@ function showEdit({ agent, displayName, concurrentMax, dailyMax, onboardingUntil
       numberField("concurrentMax", t("concurrent"), 64),
       numberField("days", t("onboardingDays"), 365),
       numberField("dailyMax", t("daily"), 10_000),
-      field("kept", t("earned"), { kind: "checks", options: earnedSkills.map((it) => [it.skill, skillText(it)]), when: () => earned.length > 0 }),
+      field("kept", t("earned"), {
+        kind: "checks",
+        options: earnedSkills.map((it) => [it.skill, skillText(it)]),
+        when: () => earned.length > 0,
+      }),
     ],
-    submit: ({ days, kept, ...limits }) => connection.call("CoachingService/UpdateDevelopmentPlan", {
-      ...limits, agent, requestId: newId(), onboardingDays: days === daysLeft ? undefined : days,
-      withdrawSkills: earned.filter((skill) => !kept.includes(skill)),
-    }).then(reload),
+    submit: ({ days, kept, ...limits }) =>
+      connection
+        .call("CoachingService/UpdateDevelopmentPlan", {
+          ...limits,
+          agent,
+          requestId: newId(),
+          onboardingDays: days === daysLeft ? undefined : days,
+          withdrawSkills: earned.filter((skill) => !kept.includes(skill)),
+        })
+        .then(reload),
   });
 }
 
 /** @param {coaching.DevelopmentPlan} plan */
-const isSet = (plan) => Number(plan.concurrentMax + plan.dailyMax + Number(plan.onboardingUntilWallMs) + plan.earnedSkills.length > 0);
+const isSet = (plan) =>
+  Number(plan.concurrentMax + plan.dailyMax + Number(plan.onboardingUntilWallMs) + plan.earnedSkills.length > 0);
 
 export function Limits() {
   const query = useQuery((signal) => connection.call("CoachingService/ListDevelopmentPlans", {}, { signal }), []);
-  return html`<p class="soft intro">${t("limitsText")}</p>${whenLoaded(query, ({ plans }) => list({
-    label: t("limits"),
-    rows: plans.toSorted((a, b) => isSet(b) - isSet(a)),
-    name: (plan) => plan.agent,
-    columns: [
-      [t("agent"), (plan) => plan.displayName],
-      [t("concurrent"), ({ concurrentMax }) => (concurrentMax ? number(concurrentMax) : "")],
-      [t("onboardingUntil"), ({ onboardingUntilWallMs }) => (Number(onboardingUntilWallMs) ? dateTime(onboardingUntilWallMs) : "")],
-      [t("daily"), ({ dailyMax }) => (dailyMax ? number(dailyMax) : "")],
-      [t("earned"), ({ earnedSkills }) => earnedSkills.map(skillText).join(", ")],
-    ],
-    actions: hasRole("ROLE_SUPERVISOR") ? (plan) => [{ label: t("editLimits"), icon: "pencil", onSelect: () => showEdit(plan, query.reload) }] : undefined,
-    empty: { icon: "gauge", title: t("noAgents") },
-  }))}`;
+  return html`<p class="soft intro">${t("limitsText")}</p>${whenLoaded(query, ({ plans }) =>
+    list({
+      label: t("limits"),
+      rows: plans.toSorted((a, b) => isSet(b) - isSet(a)),
+      name: (plan) => plan.agent,
+      columns: [
+        [t("agent"), (plan) => plan.displayName],
+        [t("concurrent"), ({ concurrentMax }) => (concurrentMax ? number(concurrentMax) : "")],
+        [
+          t("onboardingUntil"),
+          ({ onboardingUntilWallMs }) => (Number(onboardingUntilWallMs) ? dateTime(onboardingUntilWallMs) : ""),
+        ],
+        [t("daily"), ({ dailyMax }) => (dailyMax ? number(dailyMax) : "")],
+        [t("earned"), ({ earnedSkills }) => earnedSkills.map(skillText).join(", ")],
+      ],
+      actions: hasRole("ROLE_SUPERVISOR")
+        ? (plan) => [{ label: t("editLimits"), icon: "pencil", onSelect: () => showEdit(plan, query.reload) }]
+        : undefined,
+      empty: { icon: "gauge", title: t("noAgents") },
+    }),
+  )}`;
 }

@@ -24,7 +24,8 @@ const POINTS_MAX = 120;
 const MONTHS = 13;
 
 /** @param {Measure} measure @param {number} [value] */
-const format = (measure, value) => (value === undefined ? UNKNOWN : isTime(measure) ? stopwatch(value * 1000) : percent(value / 100));
+const format = (measure, value) =>
+  value === undefined ? UNKNOWN : isTime(measure) ? stopwatch(value * 1000) : percent(value / 100);
 /** @param {number} [score] */
 const formatScore = (score) => number(score, { minimumFractionDigits: 1, maximumFractionDigits: 1 });
 /** @param {number} points */
@@ -44,23 +45,30 @@ function months() {
 function Board({ board }) {
   return html`<section class="card" aria-label=${t("board")}>
     <header>${icon("trophy")}<h2>${t("board")}</h2></header>
-    <ol class="board">${board.map((place) => html`<li key=${place.agent}>
-      <span class="tile num ${place.rank === 1 ? "warn" : "accent"}">${place.rank}</span>
-      <div><b class="clip">${plain(place.displayName)}</b><span class="muted sm">${connection.siteName(place.site)}</span></div>
-    </li>`)}</ol>
+    <ol class="board">${board.map(
+      (place) => html`<li key=${place.agent}>
+        <span class="tile num ${place.rank === 1 ? "warn" : "accent"}">${place.rank}</span>
+        <div><b class="clip">${plain(place.displayName)}</b><span class="muted sm">${connection.siteName(place.site)}</span></div>
+      </li>`,
+    )}</ol>
   </section>`;
 }
 
 /** @param {{card: coaching.AgentScorecard, settings?: coaching.CoachingSettings}} props */
 function OwnScorecard({ card, settings }) {
-  const rank = card.rank ? t("yourRank", { rank: card.rank }) : t("notRanked", { needed: settings?.rankedFromHandled ?? 0 });
+  const rank = card.rank
+    ? t("yourRank", { rank: card.rank })
+    : t("notRanked", { needed: settings?.rankedFromHandled ?? 0 });
   return html`<section class="card" aria-label=${t("yourScorecard")}>
     <header><h2>${t("yourScorecard")}</h2></header>
     <dl class="measures">
       <div><dt>${t("score")}</dt><dd class="figure num">${formatScore(card.score)}</dd><dd class="muted sm">${rank}</dd></div>
       ${MEASURES.map((measure) => {
         const [result, goal] = [card[measure], settings?.[measure]];
-        const style = { "--value": `${(100 * (result?.points ?? 0)) / POINTS_MAX}%`, "--goal": `${10_000 / POINTS_MAX}%` };
+        const style = {
+          "--value": `${(100 * (result?.points ?? 0)) / POINTS_MAX}%`,
+          "--goal": `${10_000 / POINTS_MAX}%`,
+        };
         return html`<div key=${measure}>
           <dt>${t(measure)}</dt><dd class="figure num">${format(measure, result?.value)}</dd>
           <dd class="meter goal ${toneOf(result?.points ?? 0)}" style=${style} />
@@ -74,8 +82,11 @@ function OwnScorecard({ card, settings }) {
 /** @param {coaching.AgentScorecard[]} rows */
 function table(rows) {
   /** @param {Measure} measure @returns {import("../settings/kit/list.js").Column<coaching.AgentScorecard>} */
-  const column = (measure) => [t(measure), ({ [measure]: result }) =>
-    html`<span class="num" title=${result && t("points", { points: formatScore(result.points) })}>${format(measure, result?.value)}</span>`];
+  const column = (measure) => [
+    t(measure),
+    ({ [measure]: result }) =>
+      html`<span class="num" title=${result && t("points", { points: formatScore(result.points) })}>${format(measure, result?.value)}</span>`,
+  ];
   return list({
     label: t("scorecards"),
     rows,
@@ -96,8 +107,10 @@ export function Scorecards() {
   const month = route.value.query.get("month") ?? "";
   const query = useQuery((signal) => connection.call("CoachingService/GetScorecards", { month }, { signal }), [month]);
   const isSupervisor = hasRole("ROLE_SUPERVISOR");
-  const download = () => connection.call("CoachingService/GetScorecards", { month, csv: true })
-    .then((found) => saveCsv(found.csv, `scorecards-${found.month}.csv`), toastError);
+  const download = () =>
+    connection
+      .call("CoachingService/GetScorecards", { month, csv: true })
+      .then((found) => saveCsv(found.csv, `scorecards-${found.month}.csv`), toastError);
   return html`<div class="toolbar">
       <${Field} as="select" label=${t("month")} value=${month}
         onInput=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => setQuery({ month: event.currentTarget.value })}>

@@ -42,9 +42,15 @@ function showAssign({ plans, skills }, reload) {
       field("skill", t("raises"), { options: [["", t("none")], ...named(skills)] }),
       { ...numberField("level", t("level"), 5, { min: 1 }), when: (values) => !!Object(values).skill },
     ],
-    submit: ({ due, skill, level, ...rest }) => connection.call("CoachingService/AssignTraining", {
-      ...rest, requestId, dueWallMs: due ? new Date(`${due}T23:59`).getTime() : 0, raises: skill ? { skill, level } : undefined,
-    }).then(reload),
+    submit: ({ due, skill, level, ...rest }) =>
+      connection
+        .call("CoachingService/AssignTraining", {
+          ...rest,
+          requestId,
+          dueWallMs: due ? new Date(`${due}T23:59`).getTime() : 0,
+          raises: skill ? { skill, level } : undefined,
+        })
+        .then(reload),
   });
 }
 
@@ -52,9 +58,12 @@ function showAssign({ plans, skills }, reload) {
 function buttons({ trainingId, agent, title, state, raises }, reload) {
   const [isOpen, isOwn] = [state === "TRAINING_STATE_OPEN", agent === me().agent];
   if (!isOpen && state !== "TRAINING_STATE_AWAITING_CONFIRMATION") return null;
-  const complete = () => connection.call("CoachingService/CompleteTraining", { requestId: newId(), trainingId }).then(reload, toastError);
-  const cancel = () => confirmAction(t("cancelTitle"), title, t("cancelTraining"), () =>
-    connection.call("CoachingService/CancelTraining", { requestId: newId(), trainingId }).then(reload));
+  const complete = () =>
+    connection.call("CoachingService/CompleteTraining", { requestId: newId(), trainingId }).then(reload, toastError);
+  const cancel = () =>
+    confirmAction(t("cancelTitle"), title, t("cancelTraining"), () =>
+      connection.call("CoachingService/CancelTraining", { requestId: newId(), trainingId }).then(reload),
+    );
   return html`<div class="row">
     ${(isOpen || !isOwn) && html`<button type="button" class="btn small" onClick=${complete}>${t(raises && !isOwn ? "confirm" : "markDone")}</button>`}
     ${hasRole("ROLE_SUPERVISOR") && html`<button type="button" class="btn small ghost" onClick=${cancel}>${t("cancelTraining")}</button>`}
@@ -69,10 +78,15 @@ function stateBadge({ state, dueWallMs }) {
 }
 
 export function Training() {
-  const query = useQuery((signal) => Promise.all([
-    connection.call("CoachingService/ListTraining", {}, { signal }),
-    connection.call("CoachingService/ListDevelopmentPlans", {}, { signal }),
-  ]), [], POLL_MS);
+  const query = useQuery(
+    (signal) =>
+      Promise.all([
+        connection.call("CoachingService/ListTraining", {}, { signal }),
+        connection.call("CoachingService/ListDevelopmentPlans", {}, { signal }),
+      ]),
+    [],
+    POLL_MS,
+  );
   return whenLoaded(query, ([{ assignments, truncated }, known]) => {
     const names = new Map(known.plans.map((plan) => [plan.agent, plan.displayName]));
     const screen = hasRole("ROLE_SUPERVISOR") ? "conversations" : "desk";
@@ -86,8 +100,13 @@ export function Training() {
         rows: assignments,
         name: (row) => row.trainingId,
         columns: [
-          [t("topic"), ({ title, conversationId }) =>
-            (conversationId ? html`<a class="link cell" href="/${screen}/${encodeURIComponent(conversationId)}">${plain(title)}</a>` : title)],
+          [
+            t("topic"),
+            ({ title, conversationId }) =>
+              conversationId
+                ? html`<a class="link cell" href="/${screen}/${encodeURIComponent(conversationId)}">${plain(title)}</a>`
+                : title,
+          ],
           [t("agent"), ({ agent }) => names.get(agent) ?? agent],
           [t("state"), stateBadge],
           [t("length"), ({ minutes }) => (minutes % 60 ? t("minuteCount", { minutes }) : duration(minutes * 60_000))],

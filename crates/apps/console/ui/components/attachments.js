@@ -23,7 +23,10 @@ function usePreview({ conversationId, file }, element) {
       observer.disconnect();
       fetchAttachment(conversationId, file.id, controller.signal).then(
         // The type in a message is the sender's claim. The response has the detected one.
-        (content) => setPreview(isImage({ contentType: content.type }) ? { url: URL.createObjectURL(content) } : { problem: "broken" }),
+        (content) =>
+          setPreview(
+            isImage({ contentType: content.type }) ? { url: URL.createObjectURL(content) } : { problem: "broken" },
+          ),
         (error) => setPreview({ problem: error.reason === "NOT_FOUND" ? "expired" : "broken" }),
       );
     });
@@ -38,7 +41,10 @@ function usePreview({ conversationId, file }, element) {
 function FileButton({ conversationId, file, isGone }) {
   const [action, [wasRefused, setRefused]] = [useAction(), useState(false)];
   const isExpired = isGone || wasRefused;
-  const save = () => saveAttachment(conversationId, file).catch((error) => (error.reason === "NOT_FOUND" ? setRefused(true) : toastError(error)));
+  const save = () =>
+    saveAttachment(conversationId, file).catch((error) =>
+      error.reason === "NOT_FOUND" ? setRefused(true) : toastError(error),
+    );
   return html`<button type="button" class="file" title=${isExpired ? undefined : t("downloadFile", { name: file.name })}
     aria-busy=${action.busy} aria-disabled=${isExpired} onClick=${() => isExpired || action.run(save)}>
     <span class="tile ${isExpired ? "neutral" : "accent"}">${icon(isExpired ? "circle-x" : "file-text")}</span>
@@ -56,15 +62,20 @@ function ImagePreview(props) {
   const { url, problem, onError } = usePreview(props, frame);
   const name = stripBidiControls(file.name);
   return html`<div ref=${frame} class="preview">
-    ${problem
-      ? html`<${FileButton} ...${props} isGone=${problem === "expired"} />`
-      : html`<button type="button" class="picture" aria-label=${t("viewImage", { name })} aria-busy=${!url} onClick=${() => setEnlarged(!!url)}>
+    ${
+      problem
+        ? html`<${FileButton} ...${props} isGone=${problem === "expired"} />`
+        : html`<button type="button" class="picture" aria-label=${t("viewImage", { name })} aria-busy=${!url} onClick=${() => setEnlarged(!!url)}>
           ${url ? html`<img src=${url} alt="" onError=${onError} />` : icon("image")}
-        </button>`}
-    ${isEnlarged && html`<${Dialog} wide title=${name} description=${fileSize(file.sizeBytes)} submitLabel=${t("download")}
-      onSubmit=${() => saveAttachment(conversationId, file)} onClose=${() => setEnlarged(false)}>
-      <img class="enlarged" src=${url} alt=${name} />
-    <//>`}
+        </button>`
+    }
+    ${
+      isEnlarged &&
+      html`<${Dialog} wide title=${name} description=${fileSize(file.sizeBytes)} submitLabel=${t("download")}
+        onSubmit=${() => saveAttachment(conversationId, file)} onClose=${() => setEnlarged(false)}>
+        <img class="enlarged" src=${url} alt=${name} />
+      <//>`
+    }
   </div>`;
 }
 

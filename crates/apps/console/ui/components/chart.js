@@ -45,7 +45,8 @@ function gridValues(top) {
 }
 
 /** Returns the height of the stacked bars at a category. @param {Series[]} series @param {number} index */
-const stacked = (series, index) => series.reduce((sum, { kind, values }) => sum + (kind === "bar" ? (values[index] ?? 0) : 0), 0);
+const stacked = (series, index) =>
+  series.reduce((sum, { kind, values }) => sum + (kind === "bar" ? (values[index] ?? 0) : 0), 0);
 
 /** Returns the runs of consecutive categories that have a value. @param {Series["values"]} values */
 function runsOf(values) {
@@ -60,14 +61,25 @@ function runsOf(values) {
 
 /** Returns the SVG path of a series. @param {Series} series @param {Series[]} below The series before it. @param {Scale} scale */
 function pathOf({ kind, values, lows = [] }, below, { x, y, slot }) {
-  const points = (/** @type {number[]} */ run, /** @type {Series["values"]} */ edge) => run.map((at) => `${x(at).toFixed(1)},${y(edge[at] ?? 0).toFixed(1)}`).join(" ");
-  if (kind === "band") return runsOf(values).map((run) => `M${points(run, values)} ${points([...run].reverse(), lows)}Z`).join("");
-  if (kind !== "bar") return runsOf(values).map((run) => `M${points(run, values)}${run.length === 1 ? "m-1,0h2" : ""}`).join("");
+  const points = (/** @type {number[]} */ run, /** @type {Series["values"]} */ edge) =>
+    run.map((at) => `${x(at).toFixed(1)},${y(edge[at] ?? 0).toFixed(1)}`).join(" ");
+  if (kind === "band")
+    return runsOf(values)
+      .map((run) => `M${points(run, values)} ${points([...run].reverse(), lows)}Z`)
+      .join("");
+  if (kind !== "bar")
+    return runsOf(values)
+      .map((run) => `M${points(run, values)}${run.length === 1 ? "m-1,0h2" : ""}`)
+      .join("");
   const width = Math.min(48, slot * 0.78);
-  return values.map((value, at) => {
-    const base = stacked(below, at);
-    return value ? `M${(x(at) - width / 2).toFixed(1)},${y(base).toFixed(1)}V${y(base + value).toFixed(1)}h${width.toFixed(1)}V${y(base).toFixed(1)}Z` : "";
-  }).join("");
+  return values
+    .map((value, at) => {
+      const base = stacked(below, at);
+      return value
+        ? `M${(x(at) - width / 2).toFixed(1)},${y(base).toFixed(1)}V${y(base + value).toFixed(1)}h${width.toFixed(1)}V${y(base).toFixed(1)}Z`
+        : "";
+    })
+    .join("");
 }
 
 /** @param {Series} series */
@@ -82,7 +94,9 @@ function valueText({ values, lows }, index, format) {
 /** Returns the categories whose axis labels fit. @param {string[]} ticks @param {number} slot */
 function shownTicks(ticks, slot) {
   const named = ticks.flatMap((tick, at) => (tick ? [at] : []));
-  const needed = (Math.max(0, ...ticks.map((tick) => tick.length)) * CHARACTER_PX + 24) / ((slot * ticks.length) / Math.max(1, named.length));
+  const needed =
+    (Math.max(0, ...ticks.map((tick) => tick.length)) * CHARACTER_PX + 24) /
+    ((slot * ticks.length) / Math.max(1, named.length));
   const stride = STRIDES.find((candidate) => candidate >= needed) ?? Math.ceil(needed);
   return named.filter((_, at) => at % stride === 0);
 }
@@ -112,12 +126,19 @@ function Plot({ label, labels, series, ticks = labels, format, height, max, mark
   const left = Math.max(...grid.map((value) => format(value).length)) * CHARACTER_PX + 10;
   const slot = Math.max(1, width - left - RIGHT) / Math.max(1, labels.length);
   const x = (/** @type {number} */ index) => left + slot * (index + 0.5);
-  const y = (/** @type {number} */ value) => TOP + (height - TOP - BOTTOM) * (1 - Math.min(1, value / (grid.at(-1) ?? 1)));
+  const y = (/** @type {number} */ value) =>
+    TOP + (height - TOP - BOTTOM) * (1 - Math.min(1, value / (grid.at(-1) ?? 1)));
   const clamp = (/** @type {number} */ index) => Math.max(0, Math.min(labels.length - 1, index));
-  const indexAt = (/** @type {MouseEvent} */ event) => clamp(Math.floor((event.clientX - (ref.current?.getBoundingClientRect().left ?? 0) - left) / slot));
+  const indexAt = (/** @type {MouseEvent} */ event) =>
+    clamp(Math.floor((event.clientX - (ref.current?.getBoundingClientRect().left ?? 0) - left) / slot));
   /** @param {KeyboardEvent} event */
   function onKeyDown(event) {
-    const next = { ArrowLeft: (active ?? labels.length) - 1, ArrowRight: (active ?? -1) + 1, Home: 0, End: labels.length }[event.key];
+    const next = {
+      ArrowLeft: (active ?? labels.length) - 1,
+      ArrowRight: (active ?? -1) + 1,
+      Home: 0,
+      End: labels.length,
+    }[event.key];
     if (next !== undefined) setPointed(clamp(next));
     else if (event.key === "Enter" && active !== undefined) onSelect?.(active);
     else if (event.key === "Escape" && active !== undefined) setPointed(undefined);
@@ -131,22 +152,37 @@ function Plot({ label, labels, series, ticks = labels, format, height, max, mark
     aria-roledescription=${t("chart")} aria-label=${label} aria-description=${t("chartKeys")} onKeyDown=${onKeyDown}
     onPointerMove=${(/** @type {PointerEvent} */ event) => setPointed(indexAt(event))} onPointerLeave=${() => setPointed(undefined)}
     onBlur=${() => setPointed(undefined)} onClick=${(/** @type {MouseEvent} */ event) => labels.length > 0 && onSelect?.(indexAt(event))}>
-    ${width > 0 && html`<svg width=${width} height=${height} aria-hidden="true">
-      ${grid.map((value) => html`<path class="chart-grid" d="M${left},${Math.round(y(value)) + 0.5}H${width}" />
-        ${labelled.includes(value) && html`<text x=${left - 8} y=${y(value) + 4} text-anchor="end">${format(value)}</text>`}`)}
-      ${shownTicks(ticks, slot).map((at) => html`<text x=${Math.min(x(at), width - ((ticks[at] ?? "").length * CHARACTER_PX) / 2)} y=${height - 4} text-anchor="middle">${ticks[at]}</text>`)}
-      ${layers.map((one) => html`<path class=${classOf(one)} d=${pathOf(one, series.slice(0, series.indexOf(one)), { x, y, slot })} />`)}
-      ${marker !== undefined && html`<path class="chart-marker" d=${rule(marker)} />`}
-      ${active !== undefined && html`<path class="chart-cursor" d=${rule(active)} />
-        ${series.map(({ kind, values, tone = "accent" }) => kind === "line" && values[active] !== undefined
-          && html`<circle class=${tone} cx=${x(active)} cy=${y(values[active])} r="4" />`)}`}
-    </svg>`}
-    <div aria-live="polite">${active !== undefined && html`<div class="chart-tip"
-      style=${x(active) < width / 2 ? { left: `${x(active) + 12}px` } : { right: `${width - x(active) + 12}px` }}>
-      <b>${labels[active]}</b>
-      ${series.map((one) => html`<p><i class="chart-key ${classOf(one)}" />${one.name}<span class="end num medium">${valueText(one, active, format)}</span></p>`)}
-      ${extra && html`<p class="muted">${extra}</p>`}
-    </div>`}</div>
+    ${
+      width > 0 &&
+      html`<svg width=${width} height=${height} aria-hidden="true">
+        ${grid.map(
+          (value) => html`<path class="chart-grid" d="M${left},${Math.round(y(value)) + 0.5}H${width}" />
+            ${labelled.includes(value) && html`<text x=${left - 8} y=${y(value) + 4} text-anchor="end">${format(value)}</text>`}`,
+        )}
+        ${shownTicks(ticks, slot).map((at) => html`<text x=${Math.min(x(at), width - ((ticks[at] ?? "").length * CHARACTER_PX) / 2)} y=${height - 4} text-anchor="middle">${ticks[at]}</text>`)}
+        ${layers.map((one) => html`<path class=${classOf(one)} d=${pathOf(one, series.slice(0, series.indexOf(one)), { x, y, slot })} />`)}
+        ${marker !== undefined && html`<path class="chart-marker" d=${rule(marker)} />`}
+        ${
+          active !== undefined &&
+          html`<path class="chart-cursor" d=${rule(active)} />
+            ${series.map(
+              ({ kind, values, tone = "accent" }) =>
+                kind === "line" &&
+                values[active] !== undefined &&
+                html`<circle class=${tone} cx=${x(active)} cy=${y(values[active])} r="4" />`,
+            )}`
+        }
+      </svg>`
+    }
+    <div aria-live="polite">${
+      active !== undefined &&
+      html`<div class="chart-tip"
+        style=${x(active) < width / 2 ? { left: `${x(active) + 12}px` } : { right: `${width - x(active) + 12}px` }}>
+        <b>${labels[active]}</b>
+        ${series.map((one) => html`<p><i class="chart-key ${classOf(one)}" />${one.name}<span class="end num medium">${valueText(one, active, format)}</span></p>`)}
+        ${extra && html`<p class="muted">${extra}</p>`}
+      </div>`
+    }</div>
   </div>`;
 }
 
@@ -155,10 +191,12 @@ function Table({ label, labels, series, format, height, onSelect }) {
   return html`<div class="chart-table" style=${{ blockSize: `${height}px` }} tabindex="0" role="group" aria-label=${label}>
     <table class="table">
       <thead><tr><th scope="col">${label}</th>${series.map(({ name }) => html`<th scope="col" class="n">${name}</th>`)}</tr></thead>
-      <tbody>${labels.map((name, at) => html`<tr>
-        <th scope="row">${onSelect ? html`<button type="button" class="link" onClick=${() => onSelect(at)}>${name}</button>` : name}</th>
-        ${series.map((one) => html`<td class="n">${valueText(one, at, format)}</td>`)}
-      </tr>`)}</tbody>
+      <tbody>${labels.map(
+        (name, at) => html`<tr>
+          <th scope="row">${onSelect ? html`<button type="button" class="link" onClick=${() => onSelect(at)}>${name}</button>` : name}</th>
+          ${series.map((one) => html`<td class="n">${valueText(one, at, format)}</td>`)}
+        </tr>`,
+      )}</tbody>
     </table>
   </div>`;
 }

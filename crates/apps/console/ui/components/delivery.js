@@ -17,7 +17,10 @@ const STATES = {
 };
 
 /** The translations of the cluster's own reasons for a failure, by their first words. Other reasons are the provider's. */
-const FAILURES = /** @type {const} */ ([["the reply window is closed", "windowClosed"], ["the reply quota is used up", "quotaUsed"]]);
+const FAILURES = /** @type {const} */ ([
+  ["the reply window is closed", "windowClosed"],
+  ["the reply quota is used up", "quotaUsed"],
+]);
 
 /** Returns the route if replies go through a provider, and undefined otherwise. @param {channels.GetDeliveryResponse} [delivery] */
 export function externalRoute(delivery) {
@@ -32,15 +35,18 @@ export function externalRoute(delivery) {
  */
 export function statusOf({ sequence, message }, delivery, readSequence) {
   const status = delivery?.statuses.find((it) => it.sequence === sequence);
-  if (status) return { state: STATES[status.state], failure: status.state === "DELIVERY_STATE_FAILED" ? status.reason : "" };
-  if (delivery && externalRoute(delivery)) return { state: Number(sequence) > Number(delivery.sentThrough) ? "pending" : "sent" };
+  if (status)
+    return { state: STATES[status.state], failure: status.state === "DELIVERY_STATE_FAILED" ? status.reason : "" };
+  if (delivery && externalRoute(delivery))
+    return { state: Number(sequence) > Number(delivery.sentThrough) ? "pending" : "sent" };
   if (!message || readSequence === undefined) return {};
   return { state: Number(sequence) <= readSequence ? "read" : "sent" };
 }
 
 /** Counts the replies from staff that the provider does not have yet. @param {api.TranscriptItem[]} items @param {channels.GetDeliveryResponse} delivery */
 export function pendingReplies(items, { sentThrough }) {
-  const isReply = (/** @type {api.TranscriptItem} */ { message }) => ["KIND_AGENT", "KIND_SUPERVISOR"].includes(message?.author?.kind ?? "");
+  const isReply = (/** @type {api.TranscriptItem} */ { message }) =>
+    ["KIND_AGENT", "KIND_SUPERVISOR"].includes(message?.author?.kind ?? "");
   return items.filter((item) => Number(item.sequence) > Number(sentThrough) && isReply(item)).length;
 }
 
@@ -68,6 +74,11 @@ export function routeChangeText({ from, to, cause, by }) {
     ROUTE_CHANGE_CAUSE_STAFF: t("movedBy", { name: by }),
     ROUTE_CHANGE_CAUSE_CUSTOMER: t("movedByCustomer"),
   }[cause];
-  const where = !to || to.isWidget ? t("continuesInChat") : isMail(to) ? t("continuesByEmail") : t("continuesOn", { channel: routeName(to) });
+  const where =
+    !to || to.isWidget
+      ? t("continuesInChat")
+      : isMail(to)
+        ? t("continuesByEmail")
+        : t("continuesOn", { channel: routeName(to) });
   return t("sentences", { first: why, second: where }).trim();
 }

@@ -21,7 +21,8 @@ export function Dialog({ title, description, submitLabel, danger, wide, disabled
   useLayoutEffect(() => {
     const opener = document.activeElement;
     dialog.current?.showModal();
-    return () => queueMicrotask(() => opener instanceof HTMLElement && document.activeElement === document.body && opener.focus());
+    return () =>
+      queueMicrotask(() => opener instanceof HTMLElement && document.activeElement === document.body && opener.focus());
   }, []);
   /** @param {SubmitEvent} event */
   async function submit(event) {

@@ -30,7 +30,10 @@ export function Menu({ label, class: classes = "btn", items, children }) {
     if (!first || !menu.current || !button.current || menu.current.contains(document.activeElement)) return;
     const [anchor, size] = [button.current.getBoundingClientRect(), menu.current.getBoundingClientRect()];
     const top = anchor.bottom + size.height + 8 < innerHeight ? anchor.bottom + 4 : anchor.top - size.height - 4;
-    Object.assign(menu.current.style, { left: `${Math.max(8, anchor.right - size.width)}px`, top: `${Math.max(8, top)}px` });
+    Object.assign(menu.current.style, {
+      left: `${Math.max(8, anchor.right - size.width)}px`,
+      top: `${Math.max(8, top)}px`,
+    });
     first.focus();
   }
   /** @param {MenuItem} item @param {number} at */
@@ -51,9 +54,11 @@ export function Menu({ label, class: classes = "btn", items, children }) {
 export function Tabs({ label, tabs, selected, onSelect }) {
   return html`<div class="tabs" role="tablist" aria-label=${label}
     onKeyDown=${(/** @type {KeyboardEvent} */ event) => moveFocus(event, "ArrowLeft", "ArrowRight")?.click()}>
-    ${tabs.map((tab) => html`<button type="button" key=${tab.id} role="tab" aria-selected=${tab.id === selected}
-      tabindex=${tab.id === selected ? 0 : -1} onClick=${() => onSelect(tab.id)}>
-      ${tab.label}${!!tab.count && html` <small>${tab.count}</small>`}
-    </button>`)}
+    ${tabs.map(
+      (tab) => html`<button type="button" key=${tab.id} role="tab" aria-selected=${tab.id === selected}
+        tabindex=${tab.id === selected ? 0 : -1} onClick=${() => onSelect(tab.id)}>
+        ${tab.label}${!!tab.count && html` <small>${tab.count}</small>`}
+      </button>`,
+    )}
   </div>`;
 }

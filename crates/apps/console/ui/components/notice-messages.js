@@ -21,10 +21,25 @@ export const t = translator({
     "zh-Hans": "{channel} 暂时无法使用",
     "zh-Hant": "{channel} 暫時無法使用",
   },
-  fault: { en: "We have a technical problem", de: "Wir haben eine technische Störung", "zh-Hans": "我们遇到了技术故障", "zh-Hant": "我們遇到技術問題" },
-  hotline: { en: "Hotline: {number}", de: "Hotline: {number}", "zh-Hans": "客服热线：{number}", "zh-Hant": "客服專線：{number}" },
+  fault: {
+    en: "We have a technical problem",
+    de: "Wir haben eine technische Störung",
+    "zh-Hans": "我们遇到了技术故障",
+    "zh-Hant": "我們遇到技術問題",
+  },
+  hotline: {
+    en: "Hotline: {number}",
+    de: "Hotline: {number}",
+    "zh-Hans": "客服热线：{number}",
+    "zh-Hant": "客服專線：{number}",
+  },
   notice: { en: "Service notice", de: "Aktueller Hinweis", "zh-Hans": "服务公告", "zh-Hant": "服務公告" },
-  peak: { en: "We are busier than usual", de: "Wir erhalten gerade sehr viele Anfragen", "zh-Hans": "当前咨询量较大", "zh-Hant": "目前詢問人數較多" },
+  peak: {
+    en: "We are busier than usual",
+    de: "Wir erhalten gerade sehr viele Anfragen",
+    "zh-Hans": "当前咨询量较大",
+    "zh-Hant": "目前詢問人數較多",
+  },
   peakText: {
     en: "Replies may take longer. Thank you for your patience.",
     de: "Antworten können länger dauern. Vielen Dank für Ihre Geduld.",

@@ -15,7 +15,11 @@ function headline({ kind, downChannel, resolvedWallMs }, lang) {
   const isResolved = Number(resolvedWallMs) > 0;
   if (downChannel) return t(isResolved ? "channelBack" : "channelDown", { channel: downChannel }, lang);
   if (isResolved) return t("resolved", {}, lang);
-  return t(kind === "INCIDENT_KIND_PLANNED_PEAK" ? "peak" : kind === "INCIDENT_KIND_TECHNICAL_FAULT" ? "fault" : "notice", {}, lang);
+  return t(
+    kind === "INCIDENT_KIND_PLANNED_PEAK" ? "peak" : kind === "INCIDENT_KIND_TECHNICAL_FAULT" ? "fault" : "notice",
+    {},
+    lang,
+  );
 }
 
 /**
@@ -33,8 +37,10 @@ function recovery(wallMs, lang) {
  * @param {incidents.CustomerNotice} notice @param {Language} lang
  */
 function advice({ workaround, alternatives, askToReturnLater, hotline, expectedRecoveryWallMs }, lang) {
-  const names = alternatives.map(({ displayName, publicAddress }) =>
-    (displayName || t("webChat", {}, lang)) + (publicAddress && ` (${publicAddress})`));
+  const names = alternatives.map(
+    ({ displayName, publicAddress }) =>
+      (displayName || t("webChat", {}, lang)) + (publicAddress && ` (${publicAddress})`),
+  );
   const channels = new Intl.ListFormat(lang, { type: "disjunction" }).format(new Set(names));
   const expected = recovery(Number(expectedRecoveryWallMs), lang);
   return html`
@@ -52,7 +58,9 @@ function advice({ workaround, alternatives, askToReturnLater, hotline, expectedR
 export function Notice({ notice, lang = language.value, children }) {
   const isResolved = Number(notice.resolvedWallMs) > 0;
   const tone = isResolved ? "ok" : notice.severity === "SEVERITY_CRITICAL" ? "bad" : "warn";
-  const text = notice.text || (isResolved ? "" : t(notice.kind === "INCIDENT_KIND_PLANNED_PEAK" ? "peakText" : "standardText", {}, lang));
+  const text =
+    notice.text ||
+    (isResolved ? "" : t(notice.kind === "INCIDENT_KIND_PLANNED_PEAK" ? "peakText" : "standardText", {}, lang));
   // The widget does not load the console's larger set of icons.
   const shapes = /** @type {[string, object][]} */ (ICONS[isResolved ? "circle-check" : "circle-alert"]);
   return html`<div class="banner customer-notice ${tone}" lang=${lang}>

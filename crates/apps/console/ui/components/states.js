@@ -55,7 +55,9 @@ export function Loading({ lines = 3 }) {
 
 /** Shows why an action failed, or nothing. @param {{error?: ApiError}} props */
 export function ErrorBanner({ error }) {
-  return error ? html`<div class="banner bad" role="alert">${icon("circle-alert")}<p class="grow wrap">${errorText(error)}</p></div>` : null;
+  return error
+    ? html`<div class="banner bad" role="alert">${icon("circle-alert")}<p class="grow wrap">${errorText(error)}</p></div>`
+    : null;
 }
 
 /**
@@ -65,7 +67,8 @@ export function ErrorBanner({ error }) {
 export function whenLoaded({ data, error, reload }, render) {
   if (data !== undefined) return render(data);
   if (!error) return html`<${Loading} />`;
-  if (error.reason === "PERMISSION_DENIED") return html`<${Empty} icon="lock" tone="neutral" title=${t("notPermitted")} text=${errorText(error)} />`;
+  if (error.reason === "PERMISSION_DENIED")
+    return html`<${Empty} icon="lock" tone="neutral" title=${t("notPermitted")} text=${errorText(error)} />`;
   return html`<${Empty} icon="unplug" tone="bad" title=${t("loadFailed")} text=${errorText(error)}>
     <button type="button" class="btn" onClick=${reload}>${t("retry")}</button>
   <//>`;

@@ -31,7 +31,9 @@ function link(url) {
  * @param {{text: string, lang?: string, decorate?: (part: string) => import("../lib/preact.js").Children}} props
  */
 export function MessageText({ text, lang = "", decorate = (part) => part }) {
-  const parts = stripBidiControls(text).split(LINK).map((part, at) => (at % 2 ? link(part) : decorate(part)));
+  const parts = stripBidiControls(text)
+    .split(LINK)
+    .map((part, at) => (at % 2 ? link(part) : decorate(part)));
   return html`<span class="message-text" dir="auto" lang=${languageOf(text, lang)}>${parts}</span>`;
 }
 
@@ -40,7 +42,13 @@ export function splitQuote(text) {
   const lines = text.trimEnd().split("\n");
   const start = lines.findLastIndex((line) => !/^>( |$)/.test(line)) + 1;
   if (start === 0 || start === lines.length) return { own: text, quote: "" };
-  return { own: lines.slice(0, start).join("\n").trimEnd(), quote: lines.slice(start).map((line) => line.slice(2)).join("\n") };
+  return {
+    own: lines.slice(0, start).join("\n").trimEnd(),
+    quote: lines
+      .slice(start)
+      .map((line) => line.slice(2))
+      .join("\n"),
+  };
 }
 
 /** A person's initials on a color that depends on the name. @param {{name: string, size?: "" | "s" | "m" | "l", children?: import("../lib/preact.js").Children}} props */

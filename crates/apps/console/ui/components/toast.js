@@ -27,10 +27,12 @@ export function toastError(error) {
 
 export function Toasts() {
   return html`<div class="toasts" role="status">
-    ${toasts.value.map((entry) => html`<div key=${entry} class="toast ${entry.tone}">
-      ${icon(entry.tone === "bad" ? "circle-alert" : entry.tone === "ok" ? "circle-check" : "info")}
-      <p class="grow wrap">${entry.text}</p>
-      <button type="button" class="btn small square ghost" aria-label=${t("close")} onClick=${() => dismiss(entry)}>${icon("x")}</button>
-    </div>`)}
+    ${toasts.value.map(
+      (entry) => html`<div key=${entry} class="toast ${entry.tone}">
+        ${icon(entry.tone === "bad" ? "circle-alert" : entry.tone === "ok" ? "circle-check" : "info")}
+        <p class="grow wrap">${entry.text}</p>
+        <button type="button" class="btn small square ghost" aria-label=${t("close")} onClick=${() => dismiss(entry)}>${icon("x")}</button>
+      </div>`,
+    )}
   </div>`;
 }

@@ -44,15 +44,17 @@ const EVENT_ICONS = /** @type {const} */ ({
 });
 
 /** The translations of the reasons that the cluster gives for a hold or a requeue. */
-const REASONS = new Map(/** @type {const} */ ([
-  ["agent busy", "agentBusy"],
-  ["agent disconnected", "agentDisconnected"],
-  ["agent logged out", "agentLoggedOut"],
-  ["by a supervisor", "bySupervisor"],
-  ["by the agent", "byAgent"],
-  ["customer idle", "customerIdle"],
-  ["no first response", "noFirstReply"],
-]).map(([text, key]) => [String(text), key]));
+const REASONS = new Map(
+  /** @type {const} */ ([
+    ["agent busy", "agentBusy"],
+    ["agent disconnected", "agentDisconnected"],
+    ["agent logged out", "agentLoggedOut"],
+    ["by a supervisor", "bySupervisor"],
+    ["by the agent", "byAgent"],
+    ["customer idle", "customerIdle"],
+    ["no first response", "noFirstReply"],
+  ]).map(([text, key]) => [String(text), key]),
+);
 
 /** @param {api.Author | undefined} author */
 function nameOf(author) {
@@ -108,9 +110,25 @@ function Quote({ text, lang }) {
  *   files?: api.Attachment[], foldsQuotes?: boolean, state?: import("./delivery.js").State, failure?: string, reading?: Reading,
  * }} props
  */
-function MessageRow({ name, text, lang, kind, wallMs, conversationId, files = [], foldsQuotes, state, failure, reading }) {
+function MessageRow({
+  name,
+  text,
+  lang,
+  kind,
+  wallMs,
+  conversationId,
+  files = [],
+  foldsQuotes,
+  state,
+  failure,
+  reading,
+}) {
   const isAutomatic = kind === "KIND_SYSTEM" || kind === "KIND_BOT";
-  const caption = isAutomatic ? t(kind === "KIND_BOT" ? "bot" : "automatic") : kind === "KIND_SUPERVISOR" ? supervisorCaption(name) : "";
+  const caption = isAutomatic
+    ? t(kind === "KIND_BOT" ? "bot" : "automatic")
+    : kind === "KIND_SUPERVISOR"
+      ? supervisorCaption(name)
+      : "";
   const { own, quote } = foldsQuotes ? splitQuote(text) : { own: text, quote: "" };
   const classes = [kind !== "KIND_CUSTOMER" && "out", isAutomatic && "automatic", state === "failed" && "failed"];
   return html`<div class="msg ${classes.filter(Boolean).join(" ")}">
@@ -145,7 +163,10 @@ function NoteRow({ name, text, lang, kind, wallMs }) {
 function EventRow({ change: { kind, by, text }, wallMs }) {
   if (kind === "KIND_UNSPECIFIED" || kind === "KIND_NOTICE") return null;
   const reason = REASONS.get(text);
-  const details = [kind !== "KIND_JOINED" && by && by.kind !== "KIND_SYSTEM" ? nameOf(by) : "", reason ? t(reason) : text].filter(Boolean);
+  const details = [
+    kind !== "KIND_JOINED" && by && by.kind !== "KIND_SYSTEM" ? nameOf(by) : "",
+    reason ? t(reason) : text,
+  ].filter(Boolean);
   return html`<p class="event">
     ${icon(EVENT_ICONS[kind], "s")}
     <span class="clip"><b>${t(kind, { name: nameOf(by) })}</b>${details.map((detail) => [" · ", plain(detail)])} </span>${timestamp(wallMs)}

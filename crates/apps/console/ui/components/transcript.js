@@ -17,7 +17,8 @@ const FOLLOW_PX = 48;
 
 /** Puts each note and each change of the channel after the item that it followed. @param {Entry[]} entries */
 function interleave(entries) {
-  const position = (/** @type {Entry} */ entry) => ("sequence" in entry ? Number(entry.sequence) : Number(entry.afterSequence) + 0.5);
+  const position = (/** @type {Entry} */ entry) =>
+    "sequence" in entry ? Number(entry.sequence) : Number(entry.afterSequence) + 0.5;
   return entries.toSorted((a, b) => position(a) - position(b) || Number(a.wallMs) - Number(b.wallMs));
 }
 
@@ -31,8 +32,21 @@ function interleave(entries) {
  * }} props `readSequence` is how far the customer has read, and `typing` names the participant who is typing. `annotate` renders
  * something below each message.
  */
-export function Transcript({ conversation, items, notes, unsent = [], readSequence, typing, delivery, readings, annotate }) {
-  const entries = useMemo(() => interleave([...items, ...notes, ...(delivery?.changes ?? [])]), [items, notes, delivery]);
+export function Transcript({
+  conversation,
+  items,
+  notes,
+  unsent = [],
+  readSequence,
+  typing,
+  delivery,
+  readings,
+  annotate,
+}) {
+  const entries = useMemo(
+    () => interleave([...items, ...notes, ...(delivery?.changes ?? [])]),
+    [items, notes, delivery],
+  );
   const log = useRef(/** @type {HTMLElement | null} */ (null));
   // While the reader has scrolled up, this is the index of the first rendered entry, which then stays in place.
   const [heldStart, setHeldStart] = useState(/** @type {number | undefined} */ (undefined));
@@ -54,7 +68,8 @@ export function Transcript({ conversation, items, notes, unsent = [], readSequen
     // A scroll event can arrive after the transcript is unmounted.
     if (!log.current) return;
     const { scrollTop, scrollHeight, clientHeight } = log.current;
-    view.isFollowing = scrollHeight - scrollTop - clientHeight < FOLLOW_PX || (view.isFollowing && scrollTop >= view.top);
+    view.isFollowing =
+      scrollHeight - scrollTop - clientHeight < FOLLOW_PX || (view.isFollowing && scrollTop >= view.top);
     view.top = scrollTop;
     setHeldStart(view.isFollowing ? undefined : start);
   }
@@ -82,16 +97,23 @@ export function Transcript({ conversation, items, notes, unsent = [], readSequen
   const read = readSequence === undefined ? undefined : Math.max(readSequence, answered);
   const { conversationId, language: lang, asynchronous: foldsQuotes } = conversation;
   const context = { conversationId, lang, foldsQuotes, readSequence: read, delivery, readings };
-  const annotation = (/** @type {Entry} */ entry) => (annotate && "sequence" in entry && entry.message ? [annotate(entry)] : []);
-  const rows = [...entries.slice(start).flatMap((entry) => [row(entry, context), ...annotation(entry)]), ...unsent.map((it) => unsentRow(it, context))];
+  const annotation = (/** @type {Entry} */ entry) =>
+    annotate && "sequence" in entry && entry.message ? [annotate(entry)] : [];
+  const rows = [
+    ...entries.slice(start).flatMap((entry) => [row(entry, context), ...annotation(entry)]),
+    ...unsent.map((it) => unsentRow(it, context)),
+  ];
   return html`<div class="transcript">
     <div ref=${log} class="scroll" role="log" aria-label=${t("transcript")} tabindex="0" onScroll=${onScroll}>
       ${start > 0 && html`<button type="button" class="btn small earlier" onClick=${showEarlier}>${t("showEarlier")}</button>`}
       ${rows}
     </div>
     <p class="typing clip muted xs">${typing && t("typing", { name: typing })}</p>
-    ${heldStart !== undefined && html`<button type="button" class="btn small latest" onClick=${() => (log.current?.focus(), follow())}>
-      ${icon("arrow-down")}${t("latest")}
-    </button>`}
+    ${
+      heldStart !== undefined &&
+      html`<button type="button" class="btn small latest" onClick=${() => (log.current?.focus(), follow())}>
+        ${icon("arrow-down")}${t("latest")}
+      </button>`
+    }
   </div>`;
 }

@@ -50,7 +50,8 @@ const ACTIONS = [
     icon: "user-plus",
     applies: (conversation) => isMovable(conversation) && isWaiting(conversation),
     kinds: ["agent"],
-    run: (request, { agent, wait }) => connection.call("SupervisorService/AssignConversation", { ...request, agent, wait }),
+    run: (request, { agent, wait }) =>
+      connection.call("SupervisorService/AssignConversation", { ...request, agent, wait }),
   },
   {
     name: "takeOver",
@@ -64,7 +65,13 @@ const ACTIONS = [
     applies: isMovable,
     kinds: ["queue", "agent", "site"],
     run: (request, { queue, agent, site, wait }) =>
-      connection.call("SupervisorService/TransferConversation", { ...request, toQueue: queue, toAgent: agent, toSite: site, wait }),
+      connection.call("SupervisorService/TransferConversation", {
+        ...request,
+        toQueue: queue,
+        toAgent: agent,
+        toSite: site,
+        wait,
+      }),
   },
   {
     name: "requeue",
@@ -83,12 +90,16 @@ const ACTIONS = [
 /** @param {{action: Action, conversation: api.ConversationSummary, onDone: () => void, onClose: () => void}} props */
 function ActionDialog({ action: { name, kinds, run }, conversation, onDone, onClose }) {
   const { conversationId, queue } = conversation;
-  const [destination, setDestination] = useState(/** @type {import("./targets.js").Destination} */ ({ kind: kinds?.[0] ?? "queue" }));
+  const [destination, setDestination] = useState(
+    /** @type {import("./targets.js").Destination} */ ({ kind: kinds?.[0] ?? "queue" }),
+  );
   /** @param {Record<string, string>} values */
   async function submit({ reason = "", wait }) {
     const to = { [destination.kind]: destination.target?.id, wait: !!wait };
     const site = destination.kind === "site" ? destination.target : undefined;
-    await run({ conversationId, requestId: newId(), reason }, to).catch((error) => Promise.reject(explainedForSite(explained(error), site)));
+    await run({ conversationId, requestId: newId(), reason }, to).catch((error) =>
+      Promise.reject(explainedForSite(explained(error), site)),
+    );
     toast(t(`${name}Done`));
     onDone();
   }

@@ -26,28 +26,40 @@ function Tags({ conversationId, tags, suggested, onChange }) {
   function change(edit) {
     // The button that was pressed is about to disappear.
     input.current?.focus();
-    return action.run(() => connection.call("DeskService/TagConversation", { requestId: newId(), conversationId, ...edit }).then(onChange));
+    return action.run(() =>
+      connection.call("DeskService/TagConversation", { requestId: newId(), conversationId, ...edit }).then(onChange),
+    );
   }
   /** @param {KeyboardEvent & {currentTarget: HTMLInputElement}} event */
   async function addTyped(event) {
     const [field, text] = [event.currentTarget, event.currentTarget.value];
     if (isSendKey(event) && text.trim() && (await change({ add: [text] })) && field.value === text) field.value = "";
   }
-  return html`${tags.length > 0 && html`<ul class="chips">
-      ${tags.map((tag) => html`<li key=${tag} class="chip accent"><span class="clip">${plain(tag)}</span>
-        <button type="button" aria-label=${t("removeTag", { tag })} onClick=${() => change({ remove: [tag] })}>${icon("x", "xs")}</button>
-      </li>`)}
-    </ul>`}
+  return html`${
+    tags.length > 0 &&
+    html`<ul class="chips">
+      ${tags.map(
+        (tag) => html`<li key=${tag} class="chip accent"><span class="clip">${plain(tag)}</span>
+          <button type="button" aria-label=${t("removeTag", { tag })} onClick=${() => change({ remove: [tag] })}>${icon("x", "xs")}</button>
+        </li>`,
+      )}
+    </ul>`
+  }
     <label class="input">${icon("tag", "s")}
       <input ref=${input} list=${listId} maxlength="64" enterkeyhint="done" aria-label=${t("addTag")} placeholder=${t("addTag")} onKeyDown=${addTyped} />
     </label>
     <datalist id=${listId}>${unused.map((tag) => html`<option key=${tag} value=${tag} />`)}</datalist>
-    ${unused.length > 0 && html`<div class="chips">
-      ${unused.slice(0, SUGGESTIONS_SHOWN).map((tag) => html`<button type="button" key=${tag} class="chip suggested"
-        aria-label=${t("addSuggestedTag", { tag })} onClick=${() => change({ add: [tag] })}>
-        ${icon("plus", "xs")}<span class="clip">${plain(tag)}</span>
-      </button>`)}
-    </div>`}
+    ${
+      unused.length > 0 &&
+      html`<div class="chips">
+        ${unused.slice(0, SUGGESTIONS_SHOWN).map(
+          (tag) => html`<button type="button" key=${tag} class="chip suggested"
+            aria-label=${t("addSuggestedTag", { tag })} onClick=${() => change({ add: [tag] })}>
+            ${icon("plus", "xs")}<span class="clip">${plain(tag)}</span>
+          </button>`,
+        )}
+      </div>`
+    }
     <${ErrorBanner} error=${action.error} />`;
 }
 
@@ -59,17 +71,31 @@ function readOnlyTags(tags) {
 /** @param {{conversation: api.ConversationSummary}} props */
 export function Annotations({ conversation }) {
   const { conversationId, agent, state } = conversation;
-  const mayTag = hasRole("ROLE_SUPERVISOR") || (!!agent && agent === me().agent && state !== "CONVERSATION_STATE_OFFERED");
-  const load = (/** @type {AbortSignal} */ signal) => connection.call("DeskService/GetAnnotations", { conversationId }, { signal });
+  const mayTag =
+    hasRole("ROLE_SUPERVISOR") || (!!agent && agent === me().agent && state !== "CONVERSATION_STATE_OFFERED");
+  const load = (/** @type {AbortSignal} */ signal) =>
+    connection.call("DeskService/GetAnnotations", { conversationId }, { signal });
   const query = useQuery(load, [conversationId], hasEnded(conversation) ? 0 : POLL_MS);
   const { disposition = "", summary = "", tags = [], lateNotes = [] } = query.data ?? {};
-  const label = choiceLabel(settings.value?.dispositions.find(({ code }) => code === disposition) ?? { code: disposition, label: "" });
-  return html`${disposition && html`<${Section} title=${t("disposition")} aside=${html`<span class="chip"><span class="clip">${plain(label)}</span></span>`}>
+  const label = choiceLabel(
+    settings.value?.dispositions.find(({ code }) => code === disposition) ?? { code: disposition, label: "" },
+  );
+  return html`${
+    disposition &&
+    html`<${Section} title=${t("disposition")} aside=${html`<span class="chip"><span class="clip">${plain(label)}</span></span>`}>
       ${summary && html`<p class="soft"><${MessageText} text=${summary} /></p>`}
-    <//>`}
-    ${(mayTag || tags.length > 0) && html`<${Section} key="tags" title=${t("tags")}>
-      ${sectionBody(query, () => mayTag ? html`<${Tags} conversationId=${conversationId} tags=${tags}
-        suggested=${settings.value?.suggestedTags ?? []} onChange=${query.reload} />` : readOnlyTags(tags))}
-    <//>`}
+    <//>`
+  }
+    ${
+      (mayTag || tags.length > 0) &&
+      html`<${Section} key="tags" title=${t("tags")}>
+        ${sectionBody(query, () =>
+          mayTag
+            ? html`<${Tags} conversationId=${conversationId} tags=${tags}
+              suggested=${settings.value?.suggestedTags ?? []} onChange=${query.reload} />`
+            : readOnlyTags(tags),
+        )}
+      <//>`
+    }
     <${LateNotes} conversationId=${conversationId} notes=${lateNotes} mayAdd=${mayTag && hasEnded(conversation)} onChange=${query.reload} />`;
 }

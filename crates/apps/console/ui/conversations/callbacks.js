@@ -36,12 +36,23 @@ export function CallbackList({ selected }) {
   const rows = (shown.current = isInUse ? holdStill(shown.current, latest) : latest);
   return html`<div ref=${element} class="scroll" role="tabpanel" aria-label=${t("callbacks")}
     onPointerEnter=${() => setPointedAt(true)} onPointerLeave=${() => setPointedAt(false)}>
-    ${whenLoaded(query, ({ missingCells }) => html`<${ErrorBanner} error=${query.error} /><${PartialBanner} cells=${missingCells} />
-      ${rows.length === 0 ? html`<${Empty} icon="phone" title=${t("callbacksEmpty")} text=${t("callbacksEmptyText")} />` : html`<p class="order">
-          <span>${t("callbackCount", { count: latest.length })}</span>
-          <span class="row tight">${t("oldestFirst")}${icon("arrow-down", "xs")}</span>
-        </p>
-        <ul>${rows.map((row) => html`<${Row} key=${row.conversationId} callback=${row} isSelected=${row.conversationId === selected}
-          hasLeft=${!latest.includes(row)} />`)}</ul>`}`)}
+    ${whenLoaded(
+      query,
+      ({ missingCells }) => html`<${ErrorBanner} error=${query.error} /><${PartialBanner} cells=${missingCells} />
+        ${
+          rows.length === 0
+            ? html`<${Empty} icon="phone" title=${t("callbacksEmpty")} text=${t("callbacksEmptyText")} />`
+            : html`<p class="order">
+              <span>${t("callbackCount", { count: latest.length })}</span>
+              <span class="row tight">${t("oldestFirst")}${icon("arrow-down", "xs")}</span>
+            </p>
+            <ul>${rows.map(
+              (
+                row,
+              ) => html`<${Row} key=${row.conversationId} callback=${row} isSelected=${row.conversationId === selected}
+                hasLeft=${!latest.includes(row)} />`,
+            )}</ul>`
+        }`,
+    )}
   </div>`;
 }

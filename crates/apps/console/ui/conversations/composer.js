@@ -26,12 +26,17 @@ export function Composer({ conversation, onSent }) {
   // Each mode has its own draft, so that switching modes never shows a whisper to the customer.
   const key = `${me().name}/${conversationId}/${mode}`;
   const draft = readDraft(key);
-  if (hasEnded(conversation) && !draft.text) return html`<p class="observed-ended muted sm">${icon("lock", "s")}${t("endedReadOnly")}</p>`;
+  if (hasEnded(conversation) && !draft.text)
+    return html`<p class="observed-ended muted sm">${icon("lock", "s")}${t("endedReadOnly")}</p>`;
 
   async function send() {
     const { text, requestId } = readDraft(key);
     input.current?.focus();
-    if (!text.trim() || !(await action.run(() => connection.call(MODES[mode].method, { conversationId, requestId, text })))) return;
+    if (
+      !text.trim() ||
+      !(await action.run(() => connection.call(MODES[mode].method, { conversationId, requestId, text })))
+    )
+      return;
     removeSent(key, text);
     onSent();
   }
@@ -42,7 +47,9 @@ export function Composer({ conversation, onSent }) {
     void send();
   }
   /** @param {Mode} name */
-  const modeButton = (name) => html`<button type="button" aria-pressed=${name === mode} onClick=${() => (setMode(name), input.current?.focus())}>
+  const modeButton = (
+    name,
+  ) => html`<button type="button" aria-pressed=${name === mode} onClick=${() => (setMode(name), input.current?.focus())}>
     ${icon(MODES[name].icon, "xs")}${t(name)}
   </button>`;
   const hasChoice = hasRole("ROLE_SUPERVISOR") && (isLive(conversation) || mode === "barge");

@@ -35,9 +35,13 @@ const tab = signal("customer");
 /** @param {{conversation: api.ConversationSummary, profile?: customers.Customer}} props */
 function Identity({ conversation, profile }) {
   const details = profile?.details;
-  const [name, isIdentified] = [conversation.customerDisplayName || details?.name || customerName(conversation), !isAnonymous(conversation)];
+  const [name, isIdentified] = [
+    conversation.customerDisplayName || details?.name || customerName(conversation),
+    !isAnonymous(conversation),
+  ];
   const labels = { level: [details?.level], tag: details?.tags };
-  const isLabel = (/** @type {api.CustomerAttribute} */ { name, value }) => (name === "level" || name === "tag") && labels[name]?.includes(value);
+  const isLabel = (/** @type {api.CustomerAttribute} */ { name, value }) =>
+    (name === "level" || name === "tag") && labels[name]?.includes(value);
   useTick(10_000);
   return html`<div class="part">
     <div class="row wide">
@@ -49,8 +53,11 @@ function Identity({ conversation, profile }) {
           ${t(isIdentified ? "identified" : "anonymous")}
         </p>
       </div>
-      ${profile && html`<a class="btn small square ghost" href=${profilePath(profile.customerId)} aria-label=${customers("openProfile")}
-        title=${customers("openProfile")}>${icon("contact")}</a>`}
+      ${
+        profile &&
+        html`<a class="btn small square ghost" href=${profilePath(profile.customerId)} aria-label=${customers("openProfile")}
+          title=${customers("openProfile")}>${icon("contact")}</a>`
+      }
     </div>
     <${Labels} details=${details} />
     <dl class="facts">
@@ -72,32 +79,41 @@ function Identity({ conversation, profile }) {
 /** What the widget reported, or nothing for a conversation from another channel. @param {{conversation: api.ConversationSummary}} props */
 function Visitor({ conversation }) {
   const { conversationId } = conversation;
-  const load = (/** @type {AbortSignal} */ signal) => connection.call("WidgetService/GetVisitorDetails", { conversationId }, { signal });
+  const load = (/** @type {AbortSignal} */ signal) =>
+    connection.call("WidgetService/GetVisitorDetails", { conversationId }, { signal });
   const query = useQuery(load, [conversationId], hasEnded(conversation) ? 0 : VISITOR_POLL_MS);
   useTick(10_000);
   if (query.data ? !query.data.details : !query.error) return null;
   return html`<${Section} title=${t("fromWidget")} aside=${html`<span class="badge outline">${t("unverified")}</span>`}>
-    ${sectionBody(query, ({ details }) => details && html`<dl class="facts">
-      ${fact(t("email"), details.email)}
-      ${fact(t("localTime"), localTime(details.timeZone))}
-      ${fact(t("page"), details.pageUrl, html`<${MessageText} text=${details.pageUrl} />`)}
-    </dl>`)}
+    ${sectionBody(
+      query,
+      ({ details }) =>
+        details &&
+        html`<dl class="facts">
+          ${fact(t("email"), details.email)}
+          ${fact(t("localTime"), localTime(details.timeZone))}
+          ${fact(t("page"), details.pageUrl, html`<${MessageText} text=${details.pageUrl} />`)}
+        </dl>`,
+    )}
   <//>`;
 }
 
 /** @param {{conversation: api.ConversationSummary}} props */
 function Customer({ conversation }) {
   const { conversationId } = conversation;
-  const load = (/** @type {AbortSignal} */ signal) => connection.call("CustomerService/GetCustomer", { conversationId }, { signal });
+  const load = (/** @type {AbortSignal} */ signal) =>
+    connection.call("CustomerService/GetCustomer", { conversationId }, { signal });
   const query = useQuery(load, [conversationId], hasEnded(conversation) ? 0 : PROFILE_POLL_MS);
   const profile = query.data?.customer;
   return html`<${Identity} conversation=${conversation} profile=${profile} />
     <${RegionCard} account=${conversation.account} />
     <${CustomerTickets} conversationId=${conversationId} />
     <${Visitor} conversation=${conversation} />
-    ${profile
-      ? html`<${Identities} customer=${profile} conversations=${[conversation]} onChange=${query.reload} />`
-      : html`<${Section} title=${customers("identities")}>${sectionBody(query, () => null)}<//>`}
+    ${
+      profile
+        ? html`<${Identities} customer=${profile} conversations=${[conversation]} onChange=${query.reload} />`
+        : html`<${Section} title=${customers("identities")}>${sectionBody(query, () => null)}<//>`
+    }
     ${profile && html`<${CrmRecords} customer=${profile} limit=${2} />`}
     <${Rating} conversation=${conversation} />
     <${Annotations} conversation=${conversation} />

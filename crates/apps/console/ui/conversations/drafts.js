@@ -18,7 +18,9 @@ export function readDraft(key) {
 /** @param {string} key @param {string} text */
 export function writeDraft(key, text) {
   const entries = Object.entries({ ...drafts.peek(), [key]: { text, requestId: newId(), savedMs: Date.now() } });
-  drafts.value = Object.fromEntries(entries.filter(([, draft]) => draft.text && draft.savedMs > Date.now() - RETENTION_MS));
+  drafts.value = Object.fromEntries(
+    entries.filter(([, draft]) => draft.text && draft.savedMs > Date.now() - RETENTION_MS),
+  );
 }
 
 /** Removes a sent text from its draft, and keeps what the user typed in the meantime. @param {string} key @param {string} sent */

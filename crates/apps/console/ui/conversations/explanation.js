@@ -27,7 +27,14 @@ const siteNames = (sites) => sites.map((site) => connection.siteName(site.trim()
 
 /** @param {api.WaitCause} cause @param {NameOf} nameOf */
 export function causeText({ kind, agent, supervisor, reason, durationMs, ahead, sites }, nameOf) {
-  const values = { agent: nameOf(agent), supervisor, reason, duration: duration(durationMs), count: Number(ahead), sites: siteNames(sites) };
+  const values = {
+    agent: nameOf(agent),
+    supervisor,
+    reason,
+    duration: duration(durationMs),
+    count: Number(ahead),
+    sites: siteNames(sites),
+  };
   return translated(`cause:${kind}`, kind, values);
 }
 
@@ -50,16 +57,22 @@ export function decisionTitle({ decision, agent, toQueue, rule }, nameOf) {
 }
 
 /** Says why it was decided, in short lines. @param {api.RoutingDecision} decision @param {NameOf} nameOf */
-export function decisionLines({ decision, rule, candidates, by, reason, declineReason, overflowLevel, cells, excluded, excludedOmitted }, nameOf) {
+export function decisionLines(
+  { decision, rule, candidates, by, reason, declineReason, overflowLevel, cells, excluded, excludedOmitted },
+  nameOf,
+) {
   const author = by?.name && nameOf(by.name);
-  const skipped = excluded.map((one) => `${nameOf(one.agent)} (${translated(`agent:${EXCLUSIONS[one.reason]}`, one.reason)})`);
+  const skipped = excluded.map(
+    (one) => `${nameOf(one.agent)} (${translated(`agent:${EXCLUSIONS[one.reason]}`, one.reason)})`,
+  );
   const lines = [
     decision === "offered" && translated(`rule:${rule}`, rule),
     decision === "offered" && candidates > 0 && t("candidates", { count: candidates }),
     author && (reason ? t("decidedByWithReason", { name: author, reason }) : t("decidedBy", { name: author })),
     overflowLevel > 0 && t("overflowLevel", { level: overflowLevel }),
     ...cells.filter(({ requested }) => requested).map(({ cell }) => t("overflowCell", { cell })),
-    skipped.length > 0 && t("skipped", { agents: [...skipped, ...(excludedOmitted > 0 ? [`+${excludedOmitted}`] : [])].join(", ") }),
+    skipped.length > 0 &&
+      t("skipped", { agents: [...skipped, ...(excludedOmitted > 0 ? [`+${excludedOmitted}`] : [])].join(", ") }),
     declineReason && t("declineReason", { reason: declineReason }),
   ];
   return lines.filter((line) => !!line);

@@ -42,10 +42,12 @@ export function FilterDialog({ filters, directory, onClose }) {
   const bind = (name) => ({
     name,
     value: values[name],
-    onInput: (/** @type {{currentTarget: HTMLInputElement}} */ event) => setValues({ ...values, [name]: event.currentTarget.value }),
+    onInput: (/** @type {{currentTarget: HTMLInputElement}} */ event) =>
+      setValues({ ...values, [name]: event.currentTarget.value }),
   });
   const queues = new Set([filters.queue, ...(directory?.queues ?? []).map(({ queue }) => queue)].filter(Boolean));
-  const apply = async () => setQuery(Object.fromEntries(FILTERS[filters.view].map((name) => [name, values[name].trim()])));
+  const apply = async () =>
+    setQuery(Object.fromEntries(FILTERS[filters.view].map((name) => [name, values[name].trim()])));
   return html`<${Dialog} title=${t("filters")} submitLabel=${t("applyFilters")} onSubmit=${apply} onClose=${onClose}>
     <${Field} as="select" label=${t("queue")} ...${bind("queue")}>
       <option value="">${t("allQueues")}</option>
@@ -55,11 +57,14 @@ export function FilterDialog({ filters, directory, onClose }) {
     <datalist id=${agentsId}>
       ${directory?.colleagues.map(({ agent, displayName }) => agent && html`<option key=${agent} value=${agent} label=${displayName} />`)}
     </datalist>
-    ${filters.view === "ended" && html`<div class="pair">
-      <${Field} label=${t("customerId")} required=${!!values.account} ...${bind("customer")} />
-      <${Field} label=${t("account")} required=${!!values.customer} ...${bind("account")} />
-      <${Field} label=${t("from")} type="date" max=${values.to} ...${bind("from")} />
-      <${Field} label=${t("to")} type="date" min=${values.from} ...${bind("to")} />
-    </div>`}
+    ${
+      filters.view === "ended" &&
+      html`<div class="pair">
+        <${Field} label=${t("customerId")} required=${!!values.account} ...${bind("customer")} />
+        <${Field} label=${t("account")} required=${!!values.customer} ...${bind("account")} />
+        <${Field} label=${t("from")} type="date" max=${values.to} ...${bind("from")} />
+        <${Field} label=${t("to")} type="date" min=${values.from} ...${bind("to")} />
+      </div>`
+    }
   <//>`;
 }

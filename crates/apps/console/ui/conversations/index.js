@@ -26,12 +26,16 @@ function jump(event) {
 }
 
 export function Screen() {
-  const { segments: [, selected], query } = route.value;
+  const {
+    segments: [, selected],
+    query,
+  } = route.value;
   const filters = readFilters(query);
   const showsCallbacks = query.get("view") === "callbacks";
   const [isFiltering, setFiltering] = useState(false);
   const directory = useQuery((signal) => connection.call("DeskService/GetDirectory", {}, { signal }), []).data;
-  const nameOf = (/** @type {string} */ id) => directory?.colleagues.find(({ agent }) => agent === id)?.displayName || id;
+  const nameOf = (/** @type {string} */ id) =>
+    directory?.colleagues.find(({ agent }) => agent === id)?.displayName || id;
   // The default view depends on the filters, and must not change when the user edits them.
   useEffect(() => void (query.has("view") || setQuery({ view: filters.view })), [query]);
   return html`<main class="conversations ${selected ? "has-selection" : ""}">
@@ -47,15 +51,19 @@ export function Screen() {
       </form>
       <${Tabs} label=${t("conversations")} tabs=${VIEWS.map((id) => ({ id, label: t(id) }))}
         selected=${showsCallbacks ? "callbacks" : filters.view} onSelect=${(/** @type {string} */ view) => setQuery({ view })} />
-      ${showsCallbacks
-        ? html`<${CallbackList} selected=${selected} />`
-        : html`<${FilterChips} filters=${filters} nameOf=${nameOf} />
-            <${List} key=${JSON.stringify(filters)} filters=${filters} selected=${selected} nameOf=${nameOf} />`}
+      ${
+        showsCallbacks
+          ? html`<${CallbackList} selected=${selected} />`
+          : html`<${FilterChips} filters=${filters} nameOf=${nameOf} />
+            <${List} key=${JSON.stringify(filters)} filters=${filters} selected=${selected} nameOf=${nameOf} />`
+      }
     </div>
     ${selected && html`<a class="back row link" href="/conversations${location.search}">${icon("arrow-left")}${t("conversations")}</a>`}
-    ${selected
-      ? html`<${ObservedConversation} id=${selected} />`
-      : html`<${Empty} icon="eye" title=${t("selectTitle")} text=${t("selectText")} />`}
+    ${
+      selected
+        ? html`<${ObservedConversation} id=${selected} />`
+        : html`<${Empty} icon="eye" title=${t("selectTitle")} text=${t("selectText")} />`
+    }
     ${isFiltering && html`<${FilterDialog} filters=${filters} directory=${directory} onClose=${() => setFiltering(false)} />`}
   </main>`;
 }

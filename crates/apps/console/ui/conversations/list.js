@@ -46,7 +46,8 @@ function Row({ conversation, isSelected, hasLeft, nameOf }) {
 
 /** @param {{filters: Props["filters"]}} props */
 function NoRows({ filters }) {
-  if (activeFilters(filters).length === 0) return html`<${Empty} icon="inbox" title=${t(`${filters.view}Empty`)} text=${t("emptyText")} />`;
+  if (activeFilters(filters).length === 0)
+    return html`<${Empty} icon="inbox" title=${t(`${filters.view}Empty`)} text=${t("emptyText")} />`;
   return html`<${Empty} icon="search" tone="neutral" title=${t("noMatches")}>
     <button type="button" class="btn" onClick=${clearFilters}>${t("clearFilters")}</button>
   <//>`;
@@ -55,7 +56,11 @@ function NoRows({ filters }) {
 /** Use one instance per set of filters. @param {Props} props */
 export function List({ filters, selected, nameOf }) {
   const limit = useRef(STEP);
-  const query = useQuery((signal) => loadListing(filters, limit.current, signal), [], filters.view === "ended" ? ENDED_POLL_MS : OPEN_POLL_MS);
+  const query = useQuery(
+    (signal) => loadListing(filters, limit.current, signal),
+    [],
+    filters.view === "ended" ? ENDED_POLL_MS : OPEN_POLL_MS,
+  );
   const [isPointedAt, setPointedAt] = useState(false);
   const element = useRef(/** @type {HTMLElement | null} */ (null));
   const shown = useRef(/** @type {api.ConversationSummary[]} */ ([]));
@@ -68,13 +73,27 @@ export function List({ filters, selected, nameOf }) {
   }
   return html`<div ref=${element} class="scroll" role="tabpanel" aria-label=${t(filters.view)}
     onPointerEnter=${() => setPointedAt(true)} onPointerLeave=${() => setPointedAt(false)}>
-    ${whenLoaded(query, ({ hasMore, missingCells }) => html`<${ErrorBanner} error=${query.error} /><${PartialBanner} cells=${missingCells} />
-      ${rows.length === 0 ? html`<${NoRows} filters=${filters} />` : html`<p class="order">
-          <span>${t(hasMore ? "firstConversations" : "conversationCount", { count: latest.length })}</span>
-          <span class="row tight">${t(filters.view === "ended" ? "newestFirst" : "oldestFirst")}${icon("arrow-down", "xs")}</span>
-        </p>
-        <ul>${rows.map((row) => html`<${Row} key=${row.conversationId} conversation=${row} isSelected=${row.conversationId === selected}
-          hasLeft=${!latest.includes(row)} nameOf=${nameOf} />`)}</ul>`}
-      ${hasMore && html`<button type="button" class="btn more" onClick=${showMore}>${t("showMore")}</button>`}`)}
+    ${whenLoaded(
+      query,
+      ({
+        hasMore,
+        missingCells,
+      }) => html`<${ErrorBanner} error=${query.error} /><${PartialBanner} cells=${missingCells} />
+        ${
+          rows.length === 0
+            ? html`<${NoRows} filters=${filters} />`
+            : html`<p class="order">
+              <span>${t(hasMore ? "firstConversations" : "conversationCount", { count: latest.length })}</span>
+              <span class="row tight">${t(filters.view === "ended" ? "newestFirst" : "oldestFirst")}${icon("arrow-down", "xs")}</span>
+            </p>
+            <ul>${rows.map(
+              (
+                row,
+              ) => html`<${Row} key=${row.conversationId} conversation=${row} isSelected=${row.conversationId === selected}
+                hasLeft=${!latest.includes(row)} nameOf=${nameOf} />`,
+            )}</ul>`
+        }
+        ${hasMore && html`<button type="button" class="btn more" onClick=${showMore}>${t("showMore")}</button>`}`,
+    )}
   </div>`;
 }

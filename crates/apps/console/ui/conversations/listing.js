@@ -16,7 +16,12 @@ export const FILTERS = /** @type {const} */ ({
 /** @type {Record<View, api.ConversationState[]>} */
 const STATES = {
   waiting: ["CONVERSATION_STATE_QUEUED", "CONVERSATION_STATE_OFFERED"],
-  active: ["CONVERSATION_STATE_BOT", "CONVERSATION_STATE_ACTIVE", "CONVERSATION_STATE_ON_HOLD", "CONVERSATION_STATE_WRAP_UP"],
+  active: [
+    "CONVERSATION_STATE_BOT",
+    "CONVERSATION_STATE_ACTIVE",
+    "CONVERSATION_STATE_ON_HOLD",
+    "CONVERSATION_STATE_WRAP_UP",
+  ],
   ended: ["CONVERSATION_STATE_CLOSED", "CONVERSATION_STATE_ABANDONED"],
 };
 /** How many rows the list shows at first, and adds each time that the user asks for more. */
@@ -43,22 +48,40 @@ function midnight(date, days = 0) {
 /** Returns the paged lists whose union is the view. @param {Filters} filters @param {number} pageSize @param {AbortSignal} signal */
 function sources({ view, queue, agent, customer, account, from, to }, pageSize, signal) {
   if (view !== "ended" || (queue && !(agent || customer || from || to))) {
-    return STATES[view].map((state) => (/** @type {string} */ pageToken) =>
-      connection.call("SupervisorService/ListConversations", { state, queue, agent, pageSize, pageToken }, { signal }));
+    return STATES[view].map(
+      (state) => (/** @type {string} */ pageToken) =>
+        connection.call(
+          "SupervisorService/ListConversations",
+          { state, queue, agent, pageSize, pageToken },
+          { signal },
+        ),
+    );
   }
   // The archive has no index by queue, and searches by customer or by agent, but not by both.
-  const request = { ...(customer ? { customer, account } : { agent }), fromMs: midnight(from), toMs: midnight(to, 1), pageSize };
-  const matches = (/** @type {api.ConversationSummary} */ found) => (!queue || found.queue === queue) && (!customer || !agent || found.agent === agent);
-  return [async (/** @type {string} */ pageToken) => {
-    const page = await connection.call("SupervisorService/SearchArchive", { ...request, pageToken }, { signal });
-    return { ...page, conversations: page.conversations.filter(matches) };
-  }];
+  const request = {
+    ...(customer ? { customer, account } : { agent }),
+    fromMs: midnight(from),
+    toMs: midnight(to, 1),
+    pageSize,
+  };
+  const matches = (/** @type {api.ConversationSummary} */ found) =>
+    (!queue || found.queue === queue) && (!customer || !agent || found.agent === agent);
+  return [
+    async (/** @type {string} */ pageToken) => {
+      const page = await connection.call("SupervisorService/SearchArchive", { ...request, pageToken }, { signal });
+      return { ...page, conversations: page.conversations.filter(matches) };
+    },
+  ];
 }
 
 /** Joins pages until there are `limit` conversations. @param {(pageToken: string) => Promise<Page>} source @param {number} limit */
 async function readPages(source, limit) {
   const all = await source("");
-  for (let pages = 1; all.nextPageToken && all.conversations.length < limit && pages < (limit / STEP) * PAGES_PER_STEP; pages++) {
+  for (
+    let pages = 1;
+    all.nextPageToken && all.conversations.length < limit && pages < (limit / STEP) * PAGES_PER_STEP;
+    pages++
+  ) {
     const page = await source(all.nextPageToken);
     all.conversations.push(...page.conversations);
     all.missingCells.push(...page.missingCells);
@@ -72,10 +95,15 @@ async function readPages(source, limit) {
  * @param {Filters} filters @param {number} limit @param {AbortSignal} signal @returns {Promise<Listing>}
  */
 export async function loadListing(filters, limit, signal) {
-  const lists = await Promise.all(sources(filters, Math.min(limit, PAGE_SIZE_MAX), signal).map((source) => readPages(source, limit)));
+  const lists = await Promise.all(
+    sources(filters, Math.min(limit, PAGE_SIZE_MAX), signal).map((source) => readPages(source, limit)),
+  );
   // A conversation that changes its state between two calls is in both lists.
-  const byId = new Map(lists.flatMap(({ conversations }) => conversations).map((found) => [found.conversationId, found]));
-  const rank = (/** @type {api.ConversationSummary} */ found) => (filters.view === "ended" ? -Number(found.endedWallMs) : Number(found.openedWallMs));
+  const byId = new Map(
+    lists.flatMap(({ conversations }) => conversations).map((found) => [found.conversationId, found]),
+  );
+  const rank = (/** @type {api.ConversationSummary} */ found) =>
+    filters.view === "ended" ? -Number(found.endedWallMs) : Number(found.openedWallMs);
   return {
     conversations: [...byId.values()].sort((a, b) => rank(a) - rank(b)).slice(0, limit),
     hasMore: byId.size > limit || lists.some(({ nextPageToken }) => nextPageToken),

@@ -26,7 +26,13 @@ import { StateBadge, agentName, customerName, hasEnded, isLive } from "./summary
 function Header({ reading: { conversation, items }, delivery, onChange }) {
   const { agent, queue, site, ageMs } = conversation;
   const age = t(hasEnded(conversation) ? "lasted" : "openFor", { duration: duration(ageMs) });
-  const facts = [currentChannel(conversation, delivery), agent && agentName(agent, items), queue, connection.siteName(site), age].filter(Boolean);
+  const facts = [
+    currentChannel(conversation, delivery),
+    agent && agentName(agent, items),
+    queue,
+    connection.siteName(site),
+    age,
+  ].filter(Boolean);
   return html`<header class="bar">
     <div class="grow">
       <div class="row"><h2 class="clip">${plain(customerName(conversation))}</h2><${StateBadge} conversation=${conversation} /></div>
@@ -43,7 +49,8 @@ function Panes({ reading, error, onChange }) {
   const query = useDelivery(conversation, items);
   const delivery = query.data;
   const transcript = useMemo(
-    () => html`<${TranslatedTranscript} conversation=${conversation} items=${items} notes=${notes} delivery=${delivery} />`,
+    () =>
+      html`<${TranslatedTranscript} conversation=${conversation} items=${items} notes=${notes} delivery=${delivery} />`,
     [items, notes, language, asynchronous, delivery],
   );
   // An agent's access ends with the consultation.
@@ -70,7 +77,10 @@ function Observed({ id }) {
     const text = query.error.reason === "FIELD_INVALID" ? t("idFormat") : errorText(query.error);
     return html`<${Empty} icon="search" tone="neutral" title=${t("notAvailable")} text=${text} />`;
   }
-  return whenLoaded(query, (reading) => html`<${Panes} reading=${reading} error=${query.error} onChange=${query.reload} />`);
+  return whenLoaded(
+    query,
+    (reading) => html`<${Panes} reading=${reading} error=${query.error} onChange=${query.reload} />`,
+  );
 }
 
 /** The middle and right panes of a screen. @param {{id: string}} props */

@@ -18,11 +18,17 @@ export function Rating({ conversation }) {
   const { conversationId: surveyId, score, ratingComment: comment, language } = conversation;
   const hasSurvey = hasRole("ROLE_SUPERVISOR") && !isLive(conversation);
   const load = async (/** @type {AbortSignal} */ signal) =>
-    (hasSurvey ? (await connection.call("SurveyService/ListSurveys", { filter: { surveyId } }, { signal })).surveys[0] : undefined);
-  const survey = useQuery(load, [surveyId, hasSurvey, score]).data ?? (score > 0 && { answers: { score, comment }, language });
-  return survey && html`<${Section} title=${t("rating")} aside=${html`<${Score} score=${survey.answers?.score} />`}>
-    <${AnswerDetails} survey=${survey} />
-  <//>`;
+    hasSurvey
+      ? (await connection.call("SurveyService/ListSurveys", { filter: { surveyId } }, { signal })).surveys[0]
+      : undefined;
+  const survey =
+    useQuery(load, [surveyId, hasSurvey, score]).data ?? (score > 0 && { answers: { score, comment }, language });
+  return (
+    survey &&
+    html`<${Section} title=${t("rating")} aside=${html`<${Score} score=${survey.answers?.score} />`}>
+      <${AnswerDetails} survey=${survey} />
+    <//>`
+  );
 }
 
 /** @param {{conversationId: string, notes: desk.LateNote[], mayAdd: boolean, onChange: () => void}} props */
@@ -38,15 +44,23 @@ export function LateNotes({ conversationId, notes, mayAdd, onChange }) {
   }
   if (!mayAdd && notes.length === 0) return null;
   return html`<${Section} title=${t("lateNotes")}>
-    ${notes.length > 0 && html`<ul class="lines">${notes.map(({ authorDisplayName, text, wallMs }) => html`<li>
-      <p class="row sm"><b class="clip">${plain(authorDisplayName)}</b><time class="end muted">${dateTime(wallMs)}</time></p>
-      <p class="soft"><${MessageText} text=${text} /></p>
-    </li>`)}</ul>`}
-    ${mayAdd && html`<form class="field" onSubmit=${add}>
-      <${Field} as="textarea" label=${t("lateNote")} rows="2" maxlength="1300" dir="auto" required value=${draft.text}
-        onInput=${(/** @type {{currentTarget: HTMLTextAreaElement}} */ event) => setDraft({ text: event.currentTarget.value, requestId: newId() })} />
-      <${ErrorBanner} error=${action.error} />
-      <button class="btn small end" aria-busy=${action.busy}>${t("saveLateNote")}</button>
-    </form>`}
+    ${
+      notes.length > 0 &&
+      html`<ul class="lines">${notes.map(
+        ({ authorDisplayName, text, wallMs }) => html`<li>
+          <p class="row sm"><b class="clip">${plain(authorDisplayName)}</b><time class="end muted">${dateTime(wallMs)}</time></p>
+          <p class="soft"><${MessageText} text=${text} /></p>
+        </li>`,
+      )}</ul>`
+    }
+    ${
+      mayAdd &&
+      html`<form class="field" onSubmit=${add}>
+        <${Field} as="textarea" label=${t("lateNote")} rows="2" maxlength="1300" dir="auto" required value=${draft.text}
+          onInput=${(/** @type {{currentTarget: HTMLTextAreaElement}} */ event) => setDraft({ text: event.currentTarget.value, requestId: newId() })} />
+        <${ErrorBanner} error=${action.error} />
+        <button class="btn small end" aria-busy=${action.busy}>${t("saveLateNote")}</button>
+      </form>`
+    }
   <//>`;
 }

@@ -17,7 +17,11 @@ const append = (old, added) => (added.length > 0 ? [...old, ...added] : old);
 
 /** Reads what follows `known`, and returns both. @param {string} id @param {Reading | undefined} known @param {AbortSignal} signal */
 export function readOn(id, known, signal) {
-  return readPages((cursor) => connection.call("SupervisorService/GetTranscript", { conversationId: id, pageSize: 1000, ...cursor }, { signal }), known);
+  return readPages(
+    (cursor) =>
+      connection.call("SupervisorService/GetTranscript", { conversationId: id, pageSize: 1000, ...cursor }, { signal }),
+    known,
+  );
 }
 
 /**
@@ -51,7 +55,10 @@ export function useTranscript(id) {
     void (async () => {
       while (!signal.aborted) {
         /** @type {State} */
-        const { data, error } = await readOn(id, known.current, signal).then((data) => ({ data }), (error) => ({ error: toApiError(error) }));
+        const { data, error } = await readOn(id, known.current, signal).then(
+          (data) => ({ data }),
+          (error) => ({ error: toApiError(error) }),
+        );
         if (signal.aborted) return;
         const isRefused = NO_ACCESS.has(error?.reason ?? "");
         known.current = isRefused ? undefined : (data ?? known.current);

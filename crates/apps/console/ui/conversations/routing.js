@@ -25,16 +25,22 @@ function Overview({ explanation, conversation, nameOf }) {
   const { queue, site, position, waitEstimate } = conversation;
   const isQueued = conversation.state === "CONVERSATION_STATE_QUEUED";
   return html`<${Section} title=${t(causes.length > 0 ? "whyWaiting" : "status")} aside=${html`<${StateBadge} conversation=${conversation} />`}>
-    ${causes.length > 0 && html`<div class="banner warn causes">${icon("info")}
-      <ul class="grow wrap">${causes.map((cause) => html`<li>${causeText(cause, nameOf)}</li>`)}</ul>
-    </div>`}
+    ${
+      causes.length > 0 &&
+      html`<div class="banner warn causes">${icon("info")}
+        <ul class="grow wrap">${causes.map((cause) => html`<li>${causeText(cause, nameOf)}</li>`)}</ul>
+      </div>`
+    }
     <dl class="facts">
       <dt>${t("queue")}</dt><dd>${plain(queue)}</dd>
       <dt>${t("site")}</dt><dd>${plain(connection.siteName(site))}</dd>
-      ${isQueued && html`
-        ${position > 0 && html`<dt>${t("position")}</dt><dd>${t("countOf", { part: position, whole: Number(queueDepth) })}</dd>`}
-        <dt>${t("estimatedWait")}</dt><dd>${duration(waitEstimate?.p50Ms)}</dd>
-        <dt>${t("signedIn")}</dt><dd>${t("countOf", { part: loggedIn, whole: eligible })}</dd>`}
+      ${
+        isQueued &&
+        html`
+          ${position > 0 && html`<dt>${t("position")}</dt><dd>${t("countOf", { part: position, whole: Number(queueDepth) })}</dd>`}
+          <dt>${t("estimatedWait")}</dt><dd>${duration(waitEstimate?.p50Ms)}</dd>
+          <dt>${t("signedIn")}</dt><dd>${t("countOf", { part: loggedIn, whole: eligible })}</dd>`
+      }
     </dl>
     ${cells.some(({ staffed }) => staffed) && html`<p class="sm soft">${t("onlyThisCell", { cell })}</p>`}
     ${Number(nextOverflowInMs) > 0 && html`<p class="row top sm soft">${icon("route")}${t("nextOverflow", { time: stopwatch(nextOverflowInMs) })}</p>`}
@@ -44,20 +50,29 @@ function Overview({ explanation, conversation, nameOf }) {
 /** @param {Props} props */
 function Supply({ explanation: { requires, agents, agentsOmitted, cells }, nameOf }) {
   const more = Math.max(0, agents.length - AGENTS_SHOWN) + agentsOmitted;
-  return html`${requires.length > 0 && html`<${Section} title=${t("requirements")}>
+  return html`${
+    requires.length > 0 &&
+    html`<${Section} title=${t("requirements")}>
       <ul class="lines sm soft">${requires.map((requirement) => html`<li>${requirementText(requirement)}</li>`)}</ul>
-    <//>`}
-    ${agents.length > 0 && html`<${Section} title=${t("eligibleAgents")} aside=${more > 0 && html`<span class="muted sm">+${number(more)}</span>`}>
-      ${agents.slice(0, AGENTS_SHOWN).map((eligibility) => {
-        const name = nameOf(eligibility.agent?.agent ?? "");
-        return html`<div class="row wide"><${Avatar} name=${name} size="s" />
-          <div class="grow"><p class="clip medium">${plain(name)}</p><p class="muted sm">${eligibilityText(eligibility)}</p></div>
-        </div>`;
-      })}
-    <//>`}
-    ${cells.length > 0 && html`<${Section} title=${t("otherCells")}>
-      <dl class="facts">${cells.map((cell) => html`<dt>${plain(cell.cell)}</dt><dd>${cellText(cell)}</dd>`)}</dl>
-    <//>`}`;
+    <//>`
+  }
+    ${
+      agents.length > 0 &&
+      html`<${Section} title=${t("eligibleAgents")} aside=${more > 0 && html`<span class="muted sm">+${number(more)}</span>`}>
+        ${agents.slice(0, AGENTS_SHOWN).map((eligibility) => {
+          const name = nameOf(eligibility.agent?.agent ?? "");
+          return html`<div class="row wide"><${Avatar} name=${name} size="s" />
+            <div class="grow"><p class="clip medium">${plain(name)}</p><p class="muted sm">${eligibilityText(eligibility)}</p></div>
+          </div>`;
+        })}
+      <//>`
+    }
+    ${
+      cells.length > 0 &&
+      html`<${Section} title=${t("otherCells")}>
+        <dl class="facts">${cells.map((cell) => html`<dt>${plain(cell.cell)}</dt><dd>${cellText(cell)}</dd>`)}</dl>
+      <//>`
+    }`;
 }
 
 /** @param {Props} props */
@@ -69,9 +84,12 @@ function Decisions({ explanation: { routingDecisions }, nameOf }) {
     <div class="wrap">
       <p class="medium">${decisionTitle(decision, nameOf)}</p>
       ${decisionLines(decision, nameOf).map((line) => html`<p class="muted sm">${line}</p>`)}
-      ${decision.outcome && html`<span class="badge ${OUTCOME_TONES[decision.outcome] ?? ""}">
-        ${translated(`outcome:${decision.outcome}`, decision.outcome)}
-      </span>`}
+      ${
+        decision.outcome &&
+        html`<span class="badge ${OUTCOME_TONES[decision.outcome] ?? ""}">
+          ${translated(`outcome:${decision.outcome}`, decision.outcome)}
+        </span>`
+      }
     </div>
   </li>`;
   return html`<${Section} title=${t("decisions")}>
@@ -83,13 +101,18 @@ function Decisions({ explanation: { routingDecisions }, nameOf }) {
 /** @param {{conversation: api.ConversationSummary}} props */
 export function Routing({ conversation }) {
   const { conversationId, state, ownerEpoch } = conversation;
-  const load = (/** @type {AbortSignal} */ signal) => connection.call("SupervisorService/ExplainConversation", { conversationId }, { signal });
+  const load = (/** @type {AbortSignal} */ signal) =>
+    connection.call("SupervisorService/ExplainConversation", { conversationId }, { signal });
   // Only a waiting conversation's explanation changes without a change of its state or owner.
-  const inputs = isWaiting(conversation) ? [conversationId] : [conversationId, hasEnded(conversation) ? state : ownerEpoch];
+  const inputs = isWaiting(conversation)
+    ? [conversationId]
+    : [conversationId, hasEnded(conversation) ? state : ownerEpoch];
   const query = useQuery(load, inputs, isWaiting(conversation) ? WAITING_POLL_MS : 0);
   return whenLoaded(query, (explanation) => {
     /** @param {string} id */
-    const nameOf = (id) => explanation.agents.find(({ agent }) => agent?.agent === id)?.agent?.displayName || agentName(id, explanation.changes);
+    const nameOf = (id) =>
+      explanation.agents.find(({ agent }) => agent?.agent === id)?.agent?.displayName ||
+      agentName(id, explanation.changes);
     const props = { explanation, nameOf };
     const current = isWaiting(conversation) ? (explanation.conversation ?? conversation) : conversation;
     return html`<${Overview} ...${props} conversation=${current} /><${Decisions} ...${props} /><${Supply} ...${props} />`;

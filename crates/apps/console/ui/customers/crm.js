@@ -9,7 +9,11 @@ import { useQuery } from "../lib/hooks.js";
 import { html, useEffect, useState } from "../lib/preact.js";
 import { t } from "./messages.js";
 
-const KINDS = /** @type {const} */ ([["orders", "package"], ["warranties", "shield-check"], ["returns", "undo-2"]]);
+const KINDS = /** @type {const} */ ([
+  ["orders", "package"],
+  ["warranties", "shield-check"],
+  ["returns", "undo-2"],
+]);
 /** Longer than the longest deadline of a CRM, so that a slow CRM is not mistaken for a failed node. */
 const CALL_MS = 10_000;
 /** Without a CRM, the answer comes sooner than this, and no placeholder appears. */
@@ -22,9 +26,11 @@ function CrmRecord({ record: { id, title, status, date, amount, url }, symbol })
     <span class="tile neutral">${icon(symbol)}</span>
     <div class="grow">
       <p class="heading">
-        ${/^https?:\/\//i.test(url)
-          ? html`<a class="link" href=${url} target="_blank" rel="noopener noreferrer">${name}</a>`
-          : html`<span class="medium">${name}</span>`}
+        ${
+          /^https?:\/\//i.test(url)
+            ? html`<a class="link" href=${url} target="_blank" rel="noopener noreferrer">${name}</a>`
+            : html`<span class="medium">${name}</span>`
+        }
         ${amount && html`<b class="clip num">${plain(amount)}</b>`}
       </p>
       <p class="clip muted sm">${plain([title && id, date].filter(Boolean).join(" · "))}</p>
@@ -36,8 +42,10 @@ function CrmRecord({ record: { id, title, status, date, amount, url }, symbol })
 /** @param {{kind: (typeof KINDS)[number], records: customers.CrmRecord[], limit: number}} props */
 function Records({ kind: [name, symbol], records, limit }) {
   const [showsAll, setShowsAll] = useState(false);
-  const toggle = records.length > limit && html`<button type="button" class="link sm" aria-expanded=${showsAll}
-    onClick=${() => setShowsAll(!showsAll)}>${showsAll ? t("showFewer") : t("allOf", { count: records.length })}</button>`;
+  const toggle =
+    records.length > limit &&
+    html`<button type="button" class="link sm" aria-expanded=${showsAll}
+      onClick=${() => setShowsAll(!showsAll)}>${showsAll ? t("showFewer") : t("allOf", { count: records.length })}</button>`;
   return html`<${Section} title=${t(name)} aside=${toggle}>
     <ul class="profile-records">
       ${records.slice(0, showsAll ? undefined : limit).map((record) => html`<${CrmRecord} record=${record} symbol=${symbol} />`)}
@@ -61,12 +69,16 @@ export function CrmRecords({ customer: { customerId, details, identities }, limi
   if (data ? !data.configured : !query.error && !isSlow) return null;
   const kinds = KINDS.filter(([name]) => data?.[name].length);
   if (data && kinds.length > 0) {
-    return kinds.map((kind) => html`<${Records} key=${kind[0]} kind=${kind} records=${data[kind[0]]} limit=${limit} />`);
+    return kinds.map(
+      (kind) => html`<${Records} key=${kind[0]} kind=${kind} records=${data[kind[0]]} limit=${limit} />`,
+    );
   }
-  return html`<${Section} title=${t("orders")}>${sectionBody(query, ({ error }) => (error
-    ? html`<div class="row top">
+  return html`<${Section} title=${t("orders")}>${sectionBody(query, ({ error }) =>
+    error
+      ? html`<div class="row top">
         <p class="grow wrap sm"><span class="toned warn medium">${t("crmFailed")}</span> <span class="muted">${plain(error)}</span></p>
         <button type="button" class="btn small" onClick=${() => setAttempt(attempt + 1)}>${common("retry")}</button>
       </div>`
-    : html`<p class="muted sm">${t("noCrmRecords")}</p>`))}<//>`;
+      : html`<p class="muted sm">${t("noCrmRecords")}</p>`,
+  )}<//>`;
 }

@@ -45,7 +45,9 @@ export function splitCsv(file) {
     batch.csv += text;
     batch.lines.set(nextLine, line);
     [bytes, nextLine] = [bytes + new TextEncoder().encode(text).length, nextLine + lineCount(text)];
-    const identities = header.cells.flatMap((column, at) => (column.startsWith("identity.") && cells[at] ? [`${at}:${cells[at]}`] : []));
+    const identities = header.cells.flatMap((column, at) =>
+      column.startsWith("identity.") && cells[at] ? [`${at}:${cells[at]}`] : [],
+    );
     const earlier = identities.map((identity) => seen.get(identity)).find((other) => other && other.batch !== batch);
     if (earlier) repeats.push({ line, earlier: earlier.line });
     for (const identity of identities) seen.set(identity, { line, batch });

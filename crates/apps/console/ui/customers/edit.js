@@ -39,7 +39,15 @@ function detailFields(details) {
     field("tags", t("tags"), {
       hint: t("tagsHint"),
       read: () => details?.tags.join(", "),
-      write: (text) => [{ path: ["tags"], value: String(text ?? "").split(/[,，、]/).map((tag) => tag.trim()).filter(Boolean) }],
+      write: (text) => [
+        {
+          path: ["tags"],
+          value: String(text ?? "")
+            .split(/[,，、]/)
+            .map((tag) => tag.trim())
+            .filter(Boolean),
+        },
+      ],
     }),
     field("level", t("level"), restricted),
     field("externalId", t("externalId"), restricted),
@@ -57,7 +65,12 @@ export function EditDialog({ customer, onChange, onClose }) {
   const draft = useDraft(toForm(details), fields);
   async function submit() {
     try {
-      await connection.call("CustomerService/UpdateCustomer", { requestId: newId(), customerId, revision, details: fromForm(draft.values) });
+      await connection.call("CustomerService/UpdateCustomer", {
+        requestId: newId(),
+        customerId,
+        revision,
+        details: fromForm(draft.values),
+      });
     } catch (error) {
       if (!(error instanceof ApiError && error.reason === "CONFLICT")) throw error;
       const latest = await connection.call("CustomerService/GetCustomer", { customerId });

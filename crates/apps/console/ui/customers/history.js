@@ -37,24 +37,33 @@ export function useHistory({ customerId, identities }) {
 
 /** @param {PastProps} props */
 function FullTranscript({ past }) {
-  return whenLoaded(useTranscript(past.conversationId), ({ items, notes }) =>
-    html`<${TranslatedTranscript} conversation=${past} items=${items} notes=${notes} />`);
+  return whenLoaded(
+    useTranscript(past.conversationId),
+    ({ items, notes }) => html`<${TranslatedTranscript} conversation=${past} items=${items} notes=${notes} />`,
+  );
 }
 
 /** What an agent may read of another identity's conversation: the messages, without internal notes. @param {PastProps} props */
 function SharedTranscript({ customer: { customerId }, current, past }) {
   const { conversationId } = past;
-  const query = useQuery(async (signal) => {
-    const request = { customerId, conversationId, currentConversationId: current?.conversationId };
-    const items = /** @type {api.TranscriptItem[]} */ ([]);
-    for (let hasMore = true; hasMore; ) {
-      const afterSequence = items.at(-1)?.sequence ?? 0;
-      const page = await connection.call("CustomerService/GetCustomerTranscript", { ...request, afterSequence }, { signal });
-      items.push(...page.items);
-      hasMore = page.hasMore;
-    }
-    return items;
-  }, [conversationId]);
+  const query = useQuery(
+    async (signal) => {
+      const request = { customerId, conversationId, currentConversationId: current?.conversationId };
+      const items = /** @type {api.TranscriptItem[]} */ ([]);
+      for (let hasMore = true; hasMore; ) {
+        const afterSequence = items.at(-1)?.sequence ?? 0;
+        const page = await connection.call(
+          "CustomerService/GetCustomerTranscript",
+          { ...request, afterSequence },
+          { signal },
+        );
+        items.push(...page.items);
+        hasMore = page.hasMore;
+      }
+      return items;
+    },
+    [conversationId],
+  );
   return query.error?.reason === "PERMISSION_DENIED"
     ? html`<${Locked} />`
     : whenLoaded(query, (items) => html`<${Transcript} conversation=${past} items=${items} notes=${[]} />`);
@@ -69,7 +78,9 @@ function PastDialog({ onClose, ...props }) {
   const { past, current } = props;
   const isSameIdentity = past.account === current?.account && past.customer === current.customer;
   const View = hasRole("ROLE_SUPERVISOR") || isSameIdentity ? FullTranscript : current ? SharedTranscript : Locked;
-  const description = [channelName(past.account), past.conversationId, past.queue, past.agent].filter(Boolean).join(" · ");
+  const description = [channelName(past.account), past.conversationId, past.queue, past.agent]
+    .filter(Boolean)
+    .join(" · ");
   return html`<${Dialog} wide title=${conversations("conversationOf", { date: openedAt(past) })} description=${description}
     onClose=${onClose}>
     <div class="profile-transcript"><${View} ...${props} /></div>
@@ -81,7 +92,12 @@ export function HistoryList({ rows, ...context }) {
   const [opened, setOpened] = useState(/** @type {api.ConversationSummary | undefined} */ (undefined));
   /** @param {api.ConversationSummary} past */
   function row(past) {
-    const facts = [channelName(past.account) || past.account, past.topics[0], past.agent, connection.siteName(past.site)];
+    const facts = [
+      channelName(past.account) || past.account,
+      past.topics[0],
+      past.agent,
+      connection.siteName(past.site),
+    ];
     return html`<li key=${past.conversationId}><button type="button" class="row" onClick=${() => setOpened(past)}>
       ${channelTile(past.account)}
       <span class="grow">
@@ -98,13 +114,20 @@ export function HistoryList({ rows, ...context }) {
 /** The latest conversations apart from the current one. @param {Required<Context>} props */
 export function EarlierConversations({ customer, current }) {
   const query = useHistory(customer);
-  const rows = query.data?.conversations.filter(({ conversationId }) => conversationId !== current.conversationId) ?? [];
-  const all = rows.length > 0
-    && html`<a class="link sm" href=${profilePath(customer.customerId)}>${t("allOf", { count: rows.length })}</a>`;
+  const rows =
+    query.data?.conversations.filter(({ conversationId }) => conversationId !== current.conversationId) ?? [];
+  const all =
+    rows.length > 0 &&
+    html`<a class="link sm" href=${profilePath(customer.customerId)}>${t("allOf", { count: rows.length })}</a>`;
   return html`<${Section} title=${conversations("earlier")} aside=${all}>
-    ${sectionBody(query, ({ missingCells }) => html`<${PartialBanner} cells=${missingCells} />
-      ${rows.length > 0
-        ? html`<${HistoryList} rows=${rows.slice(0, PANEL_ROWS)} customer=${customer} current=${current} />`
-        : missingCells.length === 0 && html`<p class="muted sm">${conversations("noEarlier")}</p>`}`)}
+    ${sectionBody(
+      query,
+      ({ missingCells }) => html`<${PartialBanner} cells=${missingCells} />
+        ${
+          rows.length > 0
+            ? html`<${HistoryList} rows=${rows.slice(0, PANEL_ROWS)} customer=${customer} current=${current} />`
+            : missingCells.length === 0 && html`<p class="muted sm">${conversations("noEarlier")}</p>`
+        }`,
+    )}
   <//>`;
 }

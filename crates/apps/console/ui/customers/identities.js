@@ -21,7 +21,9 @@ import { accountLabel, addressText, hasAdapter, isIdentityOf } from "./summary.j
  * @param {customers.Identity} identity @param {api.ConversationSummary} conversation
  */
 function canWitness(identity, conversation) {
-  const isMail = accounts.value.some(({ account, channel }) => account === conversation.account && channel.includes("mail"));
+  const isMail = accounts.value.some(
+    ({ account, channel }) => account === conversation.account && channel.includes("mail"),
+  );
   const mayRead = hasRole("ROLE_SUPERVISOR") || conversation.agent === me().agent;
   return mayRead && !isMail && !hasEnded(conversation) && !isIdentityOf(identity, conversation);
 }
@@ -45,19 +47,32 @@ export function IdentityRow({ identity, children }) {
 
 /** @param {{customer: customers.Customer, conversations: api.ConversationSummary[], onChange: () => void}} props */
 export function Identities({ customer, conversations, onChange }) {
-  const [dialog, setDialog] = useState(/** @type {{View: Function, identity?: customers.Identity} | undefined} */ (undefined));
+  const [dialog, setDialog] = useState(
+    /** @type {{View: Function, identity?: customers.Identity} | undefined} */ (undefined),
+  );
   /** @param {customers.Identity} identity */
   function menu(identity) {
     const open = (/** @type {Function} */ View) => () => setDialog({ View, identity });
-    const [isReachable, isOpen] = [hasAdapter(identity.account), conversations.some((it) => isIdentityOf(identity, it) && !hasEnded(it))];
-    const items = [
-      isReachable && !isOpen && !!me().agent && { label: t("startConversation"), icon: "send-horizontal", onSelect: open(StartDialog) },
-      isReachable && !identity.verified && { label: t("verifyByCode"), icon: "key-round", onSelect: open(VerifyDialog) },
-      hasRole("ROLE_ADMIN") && !identity.verified && { label: t("markVerified"), icon: "badge-check", onSelect: open(VouchDialog) },
-      hasRole("ROLE_SUPERVISOR") && customer.identities.length > 1 && { label: t("remove"), icon: "trash-2", onSelect: open(RemoveDialog) },
+    const [isReachable, isOpen] = [
+      hasAdapter(identity.account),
+      conversations.some((it) => isIdentityOf(identity, it) && !hasEnded(it)),
     ];
-    return items.some(Boolean) && html`<${Menu} class="btn small square ghost" label=${t("actionsFor", { name: addressText(identity) })}
-      items=${items}>${icon("ellipsis")}<//>`;
+    const items = [
+      isReachable &&
+        !isOpen &&
+        !!me().agent && { label: t("startConversation"), icon: "send-horizontal", onSelect: open(StartDialog) },
+      isReachable &&
+        !identity.verified && { label: t("verifyByCode"), icon: "key-round", onSelect: open(VerifyDialog) },
+      hasRole("ROLE_ADMIN") &&
+        !identity.verified && { label: t("markVerified"), icon: "badge-check", onSelect: open(VouchDialog) },
+      hasRole("ROLE_SUPERVISOR") &&
+        customer.identities.length > 1 && { label: t("remove"), icon: "trash-2", onSelect: open(RemoveDialog) },
+    ];
+    return (
+      items.some(Boolean) &&
+      html`<${Menu} class="btn small square ghost" label=${t("actionsFor", { name: addressText(identity) })}
+        items=${items}>${icon("ellipsis")}<//>`
+    );
   }
   const add = html`<button type="button" class="link sm" aria-label=${t("addIdentity")} onClick=${() => setDialog({ View: AddDialog })}>
     ${t("add")}
@@ -67,8 +82,11 @@ export function Identities({ customer, conversations, onChange }) {
     <ul class="profile-list">
       ${customer.identities.map((it) => html`<${IdentityRow} key="${it.account}:${it.address}" identity=${it}>${menu(it)}<//>`)}
     </ul>
-    ${dialog && html`<${dialog.View} customer=${customer} identity=${identity} onChange=${onChange} onClose=${() => setDialog(undefined)}
-      witnesses=${conversations.filter((conversation) => identity && canWitness(identity, conversation))} />`}
+    ${
+      dialog &&
+      html`<${dialog.View} customer=${customer} identity=${identity} onChange=${onChange} onClose=${() => setDialog(undefined)}
+        witnesses=${conversations.filter((conversation) => identity && canWitness(identity, conversation))} />`
+    }
   <//>`;
 }
 

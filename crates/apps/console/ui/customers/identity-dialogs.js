@@ -54,7 +54,8 @@ export function AddDialog({ customer: { customerId }, onChange, onClose }) {
   const owner = useOwner(onClose);
   /** @param {Record<string, string>} form */
   const submit = (form) =>
-    connection.call("CustomerService/AddIdentity", { requestId: newId(), customerId, identity: readIdentity(form) })
+    connection
+      .call("CustomerService/AddIdentity", { requestId: newId(), customerId, identity: readIdentity(form) })
       .then(onChange, owner.explain);
   return html`<${Dialog} title=${t("addIdentity")} description=${t("addIdentityText")} submitLabel=${t("add")} onSubmit=${submit}
     onClose=${onClose}><${IdentityFields} />${owner.link}<//>`;
@@ -63,7 +64,9 @@ export function AddDialog({ customer: { customerId }, onChange, onClose }) {
 /** @param {IdentityProps} props */
 export function RemoveDialog({ customer: { customerId }, identity: { account, address }, onChange, onClose }) {
   const submit = () =>
-    connection.call("CustomerService/RemoveIdentity", { requestId: newId(), customerId, identity: { account, address } }).then(onChange);
+    connection
+      .call("CustomerService/RemoveIdentity", { requestId: newId(), customerId, identity: { account, address } })
+      .then(onChange);
   return html`<${Dialog} danger title=${t("removeQuestion", { name: addressText({ address }) })} description=${t("removeText")}
     submitLabel=${t("remove")} onSubmit=${submit} onClose=${onClose} />`;
 }
@@ -71,7 +74,12 @@ export function RemoveDialog({ customer: { customerId }, identity: { account, ad
 /** @param {IdentityProps} props */
 export function VouchDialog({ customer: { customerId }, identity, onChange, onClose }) {
   const submit = () =>
-    connection.call("CustomerService/AddIdentity", { requestId: newId(), customerId, identity: { ...identity, verified: true } })
+    connection
+      .call("CustomerService/AddIdentity", {
+        requestId: newId(),
+        customerId,
+        identity: { ...identity, verified: true },
+      })
       .then(onChange);
   return html`<${Dialog} title=${t("verifyTitle", { name: addressText(identity) })} description=${t("vouchText")}
     submitLabel=${t("markVerified")} onSubmit=${submit} onClose=${onClose} />`;
@@ -80,18 +88,28 @@ export function VouchDialog({ customer: { customerId }, identity, onChange, onCl
 /** Translates the refusals that an agent can expect. @param {ApiError} error */
 function explainCode(error) {
   if (error.metadata.field === "code") throw new ApiError({ message: t("wrongCode") });
-  throw error.reason === "NOT_ALLOWED" && error.message.includes("not written") ? new ApiError({ message: t("codeNotWritten") }) : error;
+  throw error.reason === "NOT_ALLOWED" && error.message.includes("not written")
+    ? new ApiError({ message: t("codeNotWritten") })
+    : error;
 }
 
 /**
  * The field for the code is always there, because the agent closes the dialog to read the customer's answer.
  * @param {IdentityProps & {witnesses: api.ConversationSummary[]}} props `witnesses` are the conversations in which the code can be given.
  */
-export function VerifyDialog({ customer: { customerId }, identity: { account, address }, witnesses, onChange, onClose }) {
+export function VerifyDialog({
+  customer: { customerId },
+  identity: { account, address },
+  witnesses,
+  onChange,
+  onClose,
+}) {
   const [sending, [isSent, setSent]] = [useAction(), useState(false)];
   const [title, target] = [t("verifyTitle", { name: address }), { customerId, identity: { account, address } }];
-  if (witnesses.length === 0) return html`<${Dialog} title=${title} description=${t("noWitness")} onClose=${onClose} />`;
-  const send = () => connection.call("CustomerService/SendVerificationCode", { requestId: newId(), ...target }, { timeoutMs: 20_000 });
+  if (witnesses.length === 0)
+    return html`<${Dialog} title=${title} description=${t("noWitness")} onClose=${onClose} />`;
+  const send = () =>
+    connection.call("CustomerService/SendVerificationCode", { requestId: newId(), ...target }, { timeoutMs: 20_000 });
   /** @param {Record<string, string>} form */
   async function submit({ code, conversationId = witnesses[0]?.conversationId }) {
     const request = { requestId: newId(), ...target, code, conversationId };
@@ -108,8 +126,11 @@ export function VerifyDialog({ customer: { customerId }, identity: { account, ad
     </div>
     <${ErrorBanner} error=${sending.error} />
     <${Field} label=${t("code")} name="code" required inputmode="numeric" pattern="\\s*\\d{6}\\s*" hint=${t("codeHint")} autocomplete="off" />
-    ${witnesses.length > 1 && html`<${Field} as="select" label=${t("givenIn")} name="conversationId">
-      ${witnesses.map(({ conversationId: id, account }) => html`<option key=${id} value=${id}>${accountLabel(account)} · ${id}</option>`)}
-    <//>`}
+    ${
+      witnesses.length > 1 &&
+      html`<${Field} as="select" label=${t("givenIn")} name="conversationId">
+        ${witnesses.map(({ conversationId: id, account }) => html`<option key=${id} value=${id}>${accountLabel(account)} · ${id}</option>`)}
+      <//>`
+    }
   <//>`;
 }

@@ -28,7 +28,10 @@ async function send({ batches, rowCount }, { dryRun, signal, onProgress }) {
   for (const batch of batches) {
     onProgress({ done, total: rowCount });
     const request = { requestId: newId(), csv: batch.csv, dryRun };
-    const { created, updated, errors } = await connection.call("CustomerService/ImportCustomers", request, { signal, timeoutMs: CALL_MS });
+    const { created, updated, errors } = await connection.call("CustomerService/ImportCustomers", request, {
+      signal,
+      timeoutMs: CALL_MS,
+    });
     outcome.created += created;
     outcome.updated += updated;
     outcome.errors.push(...errors.map((error) => locate(batch, error)));
@@ -55,7 +58,11 @@ async function check(chosen, options) {
   if (file.rowCount === 0) throw new ApiError({ message: t("noRows") });
   const outcome = await send(file, options);
   const repeats = file.repeats.map(({ line, earlier }) => ({ line, message: t("repeats", { line: String(earlier) }) }));
-  return { ...outcome, file, errors: [...outcome.errors, ...repeats].sort((a, b) => a.line - b.line).slice(0, ERRORS_MAX) };
+  return {
+    ...outcome,
+    file,
+    errors: [...outcome.errors, ...repeats].sort((a, b) => a.line - b.line).slice(0, ERRORS_MAX),
+  };
 }
 
 /** @param {{outcome: Outcome}} props */
@@ -77,7 +84,10 @@ export function ImportDialog({ onChange, onClose }) {
   const [isImporting, setImporting] = useState(false);
   const closed = useMemo(() => new AbortController(), []);
   useEffect(() => () => closed.abort(), []);
-  const { data, error } = useQuery(async (signal) => chosen && check(chosen.file, { dryRun: true, signal, onProgress }), [chosen?.id]);
+  const { data, error } = useQuery(
+    async (signal) => chosen && check(chosen.file, { dryRun: true, signal, onProgress }),
+    [chosen?.id],
+  );
   /** @param {{currentTarget: HTMLInputElement}} event */
   function choose({ currentTarget: input }) {
     if (input.files?.[0]) setChosen({ file: input.files[0], id: newId() });
@@ -87,9 +97,15 @@ export function ImportDialog({ onChange, onClose }) {
   async function submit() {
     if (!data) return;
     setImporting(true);
-    const { created, updated, errors: [first] } = await send(data.file, { dryRun: false, signal: closed.signal, onProgress })
-      .finally(() => (setImporting(false), onChange()));
-    if (first) throw new ApiError({ message: t("importStopped", { line: String(first.line), problem: first.message }) });
+    const {
+      created,
+      updated,
+      errors: [first],
+    } = await send(data.file, { dryRun: false, signal: closed.signal, onProgress }).finally(
+      () => (setImporting(false), onChange()),
+    );
+    if (first)
+      throw new ApiError({ message: t("importStopped", { line: String(first.line), problem: first.message }) });
     toast(t("importDone", { created, updated }));
   }
   const account = accounts.value[0]?.account ?? "ACCOUNT";
@@ -104,9 +120,11 @@ export function ImportDialog({ onChange, onClose }) {
       <span class="clip soft">${plain(chosen?.file.name ?? "")}</span>
     </div>
     <${ErrorBanner} error=${error} />
-    ${isImporting || (chosen && !data && !error)
-      ? html`<p class="soft" role="status">${t(isImporting ? "importing" : "checking", progress)}</p>
+    ${
+      isImporting || (chosen && !data && !error)
+        ? html`<p class="soft" role="status">${t(isImporting ? "importing" : "checking", progress)}</p>
           <span class="meter accent" style=${{ "--value": `${(100 * progress.done) / Math.max(1, progress.total)}%` }} />`
-      : data && html`<${Verdict} outcome=${data} />`}
+        : data && html`<${Verdict} outcome=${data} />`
+    }
   <//>`;
 }

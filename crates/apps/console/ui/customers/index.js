@@ -17,27 +17,42 @@ import { profilePath } from "./summary.js";
 
 /** @param {{search: ReturnType<typeof useSearch>, isFiltered: boolean, selected?: string}} props */
 function Results({ search, isFiltered, selected }) {
-  return whenLoaded(search, ({ customers, missingCells, hasMore }) => html`<${PartialBanner} cells=${missingCells} />
-    <p class="order" role="status">${isFiltered ? t(hasMore ? "firstMatches" : "matches", { count: customers.length }) : t("recent")}</p>
-    ${customers.length === 0 && (isFiltered
-      ? html`<${Empty} icon="search" tone="neutral" title=${t("noMatches")} text=${t("noMatchesText")} />`
-      : html`<${Empty} icon="contact" title=${t("noCustomers")} text=${t("noCustomersText")} />`)}
-    <ul aria-label=${app("customers")}>${customers.map((customer) => html`<li key=${customer.customerId}>
-      <a class="match" href=${profilePath(customer.customerId) + location.search}
-        aria-current=${customer.customerId === selected ? "page" : undefined}><${Match} customer=${customer} /></a>
-    </li>`)}</ul>
-    ${hasMore && html`<button type="button" class="btn small more" onClick=${search.showMore}>${t("showMore")}</button>`}`);
+  return whenLoaded(
+    search,
+    ({ customers, missingCells, hasMore }) => html`<${PartialBanner} cells=${missingCells} />
+      <p class="order" role="status">${isFiltered ? t(hasMore ? "firstMatches" : "matches", { count: customers.length }) : t("recent")}</p>
+      ${
+        customers.length === 0 &&
+        (isFiltered
+          ? html`<${Empty} icon="search" tone="neutral" title=${t("noMatches")} text=${t("noMatchesText")} />`
+          : html`<${Empty} icon="contact" title=${t("noCustomers")} text=${t("noCustomersText")} />`)
+      }
+      <ul aria-label=${app("customers")}>${customers.map(
+        (customer) => html`<li key=${customer.customerId}>
+          <a class="match" href=${profilePath(customer.customerId) + location.search}
+            aria-current=${customer.customerId === selected ? "page" : undefined}><${Match} customer=${customer} /></a>
+        </li>`,
+      )}</ul>
+      ${hasMore && html`<button type="button" class="btn small more" onClick=${search.showMore}>${t("showMore")}</button>`}`,
+  );
 }
 
 export function Screen() {
-  const { segments: [, selected], query } = route.value;
+  const {
+    segments: [, selected],
+    query,
+  } = route.value;
   const text = query.get("q") ?? "";
   const search = useSearch(text);
   const [dialog, setDialog] = useState(/** @type {{View: Function} | undefined} */ (undefined));
   useQuery(refreshAccounts, []);
   useEffect(() => setDialog(undefined), [selected]);
   /** @param {Function} View @param {import("../components/icon.js").IconName} symbol @param {string} label */
-  const opener = (View, symbol, label) => html`<button type="button" class="btn square ghost" aria-label=${label} title=${label}
+  const opener = (
+    View,
+    symbol,
+    label,
+  ) => html`<button type="button" class="btn square ghost" aria-label=${label} title=${label}
     onClick=${() => setDialog({ View })}>${icon(symbol)}</button>`;
   return html`<main class="customers ${selected ? "has-selection" : ""}">
     <div class="finder">
@@ -50,11 +65,13 @@ export function Screen() {
       <div class="scroll"><${Results} search=${search} isFiltered=${!!text.trim()} selected=${selected} /></div>
     </div>
     ${selected && html`<a class="back row link" href="/customers${location.search}">${icon("arrow-left")}${app("customers")}</a>`}
-    ${selected
-      ? html`<${Profile} key=${selected} id=${selected} onChange=${search.reload} />`
-      : html`<${Empty} icon="contact" title=${t("selectTitle")} text=${t("selectText")}>
+    ${
+      selected
+        ? html`<${Profile} key=${selected} id=${selected} onChange=${search.reload} />`
+        : html`<${Empty} icon="contact" title=${t("selectTitle")} text=${t("selectText")}>
           <button type="button" class="btn" onClick=${() => setDialog({ View: CreateDialog })}>${icon("plus")}${t("createProfile")}</button>
-        <//>`}
+        <//>`
+    }
     ${dialog && html`<${dialog.View} onChange=${search.reload} onClose=${() => setDialog(undefined)} />`}
   </main>`;
 }

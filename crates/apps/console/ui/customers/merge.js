@@ -28,9 +28,11 @@ function Picker({ exceptId, onPick }) {
       const others = customers.filter(({ customerId }) => customerId !== exceptId);
       return html`<${PartialBanner} cells=${missingCells} />
         ${others.length === 0 && html`<${Empty} icon="search" tone="neutral" title=${t("noMatches")} text=${t("noMatchesText")} />`}
-        <ul>${others.map((other) => html`<li key=${other.customerId}>
-          <button type="button" class="match" onClick=${() => onPick(other)}><${Match} customer=${other} /></button>
-        </li>`)}</ul>`;
+        <ul>${others.map(
+          (other) => html`<li key=${other.customerId}>
+            <button type="button" class="match" onClick=${() => onPick(other)}><${Match} customer=${other} /></button>
+          </li>`,
+        )}</ul>`;
     })}</div>`;
 }
 
@@ -75,9 +77,11 @@ export function MergeDialog({ customer, onChange, onClose }) {
   }
   return html`<${Dialog} wide title=${t("mergeTitle")} description=${t(pair ? "mergeCheck" : "mergePick")} submitLabel=${t("merge")}
     disabled=${!pair} onSubmit=${submit} onClose=${onClose}>
-    ${pair
-      ? html`<${Comparison} pair=${pair} onChange=${setPair} />`
-      : html`<${Picker} exceptId=${customer.customerId} onPick=${(/** @type {customers.Customer} */ other) => setPair([customer, other])} />`}
+    ${
+      pair
+        ? html`<${Comparison} pair=${pair} onChange=${setPair} />`
+        : html`<${Picker} exceptId=${customer.customerId} onPick=${(/** @type {customers.Customer} */ other) => setPair([customer, other])} />`
+    }
   <//>`;
 }
 
@@ -86,20 +90,28 @@ export function MergedProfiles({ customer, onChange }) {
   const [chosen, setChosen] = useState(/** @type {customers.MergedCustomer | undefined} */ (undefined));
   if (customer.merged.length === 0) return null;
   async function unmerge() {
-    await connection.call("CustomerService/UnmergeCustomer", { requestId: newId(), mergedCustomerId: chosen?.customerId });
+    await connection.call("CustomerService/UnmergeCustomer", {
+      requestId: newId(),
+      mergedCustomerId: chosen?.customerId,
+    });
     toast(t("unmergeDone"));
     onChange();
   }
   return html`<${Section} title=${t("mergedProfiles")}>
-    <ul class="profile-list">${customer.merged.map((merged) => html`<li key=${merged.customerId} class="row">
-      <span class="tile neutral">${icon("merge")}</span>
-      <div class="grow">
-        <p class="clip medium">${plain(merged.name || merged.customerId)}</p>
-        <p class="muted sm">${dateTime(merged.mergedWallMs, { year: "numeric" })}</p>
-      </div>
-      ${hasRole("ROLE_SUPERVISOR") && html`<button type="button" class="btn small" onClick=${() => setChosen(merged)}>${t("unmerge")}</button>`}
-    </li>`)}</ul>
-    ${chosen && html`<${Dialog} title=${t("unmergeQuestion", { name: chosen.name || chosen.customerId })} description=${t("unmergeText")}
-      submitLabel=${t("unmerge")} onSubmit=${unmerge} onClose=${() => setChosen(undefined)} />`}
+    <ul class="profile-list">${customer.merged.map(
+      (merged) => html`<li key=${merged.customerId} class="row">
+        <span class="tile neutral">${icon("merge")}</span>
+        <div class="grow">
+          <p class="clip medium">${plain(merged.name || merged.customerId)}</p>
+          <p class="muted sm">${dateTime(merged.mergedWallMs, { year: "numeric" })}</p>
+        </div>
+        ${hasRole("ROLE_SUPERVISOR") && html`<button type="button" class="btn small" onClick=${() => setChosen(merged)}>${t("unmerge")}</button>`}
+      </li>`,
+    )}</ul>
+    ${
+      chosen &&
+      html`<${Dialog} title=${t("unmergeQuestion", { name: chosen.name || chosen.customerId })} description=${t("unmergeText")}
+        submitLabel=${t("unmerge")} onSubmit=${unmerge} onClose=${() => setChosen(undefined)} />`
+    }
   <//>`;
 }

@@ -24,7 +24,8 @@ const CONSEQUENCES = /** @type {const} */ (["eraseCloses", "eraseDeletes", "eras
  */
 async function collect(customerId, signal, onProgress) {
   const pages = await allPages((pageToken) =>
-    connection.call("CustomerService/ExportCustomer", { customerId, pageToken }, { signal, timeoutMs: CALL_MS })).catch((error) => {
+    connection.call("CustomerService/ExportCustomer", { customerId, pageToken }, { signal, timeoutMs: CALL_MS }),
+  ).catch((error) => {
     throw error.reason === "NOT_ALLOWED" ? new ApiError({ message: t("exportUnverified") }) : error;
   });
   const ids = new Set(pages.flatMap((page) => page.conversations).map(({ conversationId }) => conversationId));

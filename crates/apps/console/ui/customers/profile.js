@@ -39,9 +39,13 @@ function Header({ customer, onChange }) {
     <${Avatar} name=${name} size="l" />
     <div class="who"><h2 class="clip">${plain(name)}</h2><${Labels} details=${customer.details} /></div>
     <div class="row">
-      ${me().agent && preferredIdentity(customer) && html`<button type="button" class="btn primary" onClick=${open(StartDialog)}>
-        ${icon("send-horizontal")}${t("startConversation")}
-      </button>`}
+      ${
+        me().agent &&
+        preferredIdentity(customer) &&
+        html`<button type="button" class="btn primary" onClick=${open(StartDialog)}>
+          ${icon("send-horizontal")}${t("startConversation")}
+        </button>`
+      }
       <button type="button" class="btn" onClick=${open(EditDialog)}>${icon("pencil")}${t("edit")}</button>
       ${hasRole("ROLE_SUPERVISOR") && html`<${Menu} class="btn square" label=${t("moreActions")} items=${items}>${icon("ellipsis")}<//>`}
     </div>
@@ -55,16 +59,25 @@ function History({ customer, history }) {
   const refresh = html`<button type="button" class="btn small square ghost" aria-label=${t("refresh")} onClick=${history.reload}>
     ${icon("refresh-cw", "s")}
   </button>`;
-  return html`<${Section} title=${t("history")} aside=${refresh}>${sectionBody(history, ({ conversations, missingCells }) => {
-    const current = conversations.find((it) => !hasEnded(it) && it.agent && it.agent === me().agent);
-    return html`<${PartialBanner} cells=${missingCells} />
-      ${conversations.length > 0
-        ? html`<${HistoryList} rows=${conversations.slice(0, limit)} customer=${customer} current=${current} />`
-        : missingCells.length === 0 && html`<${Empty} icon="messages-square" tone="neutral" title=${t("noHistory")} />`}
-      ${conversations.length > limit && html`<button type="button" class="btn small" onClick=${() => setLimit(limit + HISTORY_STEP)}>
-        ${t("showMore")}
-      </button>`}`;
-  })}<//>`;
+  return html`<${Section} title=${t("history")} aside=${refresh}>${sectionBody(
+    history,
+    ({ conversations, missingCells }) => {
+      const current = conversations.find((it) => !hasEnded(it) && it.agent && it.agent === me().agent);
+      return html`<${PartialBanner} cells=${missingCells} />
+        ${
+          conversations.length > 0
+            ? html`<${HistoryList} rows=${conversations.slice(0, limit)} customer=${customer} current=${current} />`
+            : missingCells.length === 0 &&
+              html`<${Empty} icon="messages-square" tone="neutral" title=${t("noHistory")} />`
+        }
+        ${
+          conversations.length > limit &&
+          html`<button type="button" class="btn small" onClick=${() => setLimit(limit + HISTORY_STEP)}>
+            ${t("showMore")}
+          </button>`
+        }`;
+    },
+  )}<//>`;
 }
 
 /** @param {Props} props */
@@ -86,13 +99,19 @@ function Cards({ customer, onChange }) {
 
 /** @param {{id: string, onChange: () => void}} props */
 export function Profile({ id, onChange }) {
-  const query = useQuery((signal) => connection.call("CustomerService/GetCustomer", { customerId: id }, { signal }), [id]);
+  const query = useQuery(
+    (signal) => connection.call("CustomerService/GetCustomer", { customerId: id }, { signal }),
+    [id],
+  );
   if (query.error?.reason === "NOT_FOUND" || query.error?.reason === "FIELD_INVALID") {
     return html`<${Empty} icon="search" tone="neutral" title=${t("notFound")} text=${t("notFoundText")} />`;
   }
   const reload = () => (query.reload(), onChange());
-  return whenLoaded(query, ({ customer }) => html`<section class="profile" aria-label=${t("profile")}>
-    <${Header} customer=${customer} onChange=${reload} />
-    <div class="scroll"><${ErrorBanner} error=${query.error} /><${Cards} customer=${customer} onChange=${reload} /></div>
-  </section>`);
+  return whenLoaded(
+    query,
+    ({ customer }) => html`<section class="profile" aria-label=${t("profile")}>
+      <${Header} customer=${customer} onChange=${reload} />
+      <div class="scroll"><${ErrorBanner} error=${query.error} /><${Cards} customer=${customer} onChange=${reload} /></div>
+    </section>`,
+  );
 }

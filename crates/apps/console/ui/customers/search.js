@@ -16,7 +16,10 @@ const TYPING_MS = 200;
  * @param {string} query @param {number} wanted @param {AbortSignal} signal
  */
 async function search(query, wanted, signal) {
-  const [found, missing] = [/** @type {Map<string, customers.Customer>} */ (new Map()), /** @type {Set<string>} */ (new Set())];
+  const [found, missing] = [
+    /** @type {Map<string, customers.Customer>} */ (new Map()),
+    /** @type {Set<string>} */ (new Set()),
+  ];
   let pageToken = "";
   do {
     const page = await connection.call("CustomerService/SearchCustomers", { query, pageToken }, { signal });
@@ -31,10 +34,13 @@ async function search(query, wanted, signal) {
 export function useSearch(text) {
   const [query, wanted] = [text.trim(), useRef({ query: "", count: ROWS_STEP })];
   if (wanted.current.query !== query) wanted.current = { query, count: ROWS_STEP };
-  const result = useQuery(async (signal) => {
-    if (query) await sleep(TYPING_MS, signal);
-    return search(query, wanted.current.count, signal);
-  }, [query]);
+  const result = useQuery(
+    async (signal) => {
+      if (query) await sleep(TYPING_MS, signal);
+      return search(query, wanted.current.count, signal);
+    },
+    [query],
+  );
   function showMore() {
     wanted.current.count = (result.data?.customers.length ?? 0) + ROWS_STEP;
     result.reload();

@@ -37,7 +37,9 @@ export function isIdentityOf({ account, address }, conversation) {
 
 /** @param {{level?: string}} props */
 export function Level({ level }) {
-  return level ? html`<span class="badge violet profile-badge">${icon("crown")}<span class="clip">${plain(level)}</span></span>` : null;
+  return level
+    ? html`<span class="badge violet profile-badge">${icon("crown")}<span class="clip">${plain(level)}</span></span>`
+    : null;
 }
 
 /** The level and the tags, or nothing. @param {{details?: customers.CustomerDetails}} props */

@@ -11,7 +11,10 @@ import { showsDevices } from "./simulation.js";
 /** Each picture is a sun and three layers of landscape, which `demo.css` colors. */
 const TRIPS = /** @type {const} */ ([
   {
-    id: "lisbon", nights: 4, euros: 540, sun: [228, 62],
+    id: "lisbon",
+    nights: 4,
+    euros: 540,
+    sun: [228, 62],
     layers: [
       "M0 112C40 84 84 80 130 100S240 122 300 104V170H0Z",
       "M0 126H300V131H0ZM78 52h6v92h-6ZM216 52h6v92h-6ZM81 54Q150 168 219 54Q250 112 300 122v3Q250 116 219 60Q150 174 81 60Q50 116 0 125v-3Q50 112 81 54Z",
@@ -19,7 +22,10 @@ const TRIPS = /** @type {const} */ ([
     ],
   },
   {
-    id: "guilin", nights: 7, euros: 1290, sun: [84, 50],
+    id: "guilin",
+    nights: 7,
+    euros: 1290,
+    sun: [84, 50],
     layers: [
       "M0 130C14 60 40 56 56 112 76 70 96 72 112 118 134 24 170 22 190 108 210 52 240 48 258 110 272 76 290 72 300 92V170H0Z",
       "M0 96C20 70 40 90 58 146H96C112 84 140 80 160 146H196C216 66 252 64 276 146H300V170H0Z",
@@ -27,7 +33,10 @@ const TRIPS = /** @type {const} */ ([
     ],
   },
   {
-    id: "alps", nights: 5, euros: 860, sun: [244, 44],
+    id: "alps",
+    nights: 5,
+    euros: 860,
+    sun: [244, 44],
     layers: [
       "M0 118 44 76 70 98 136 26 160 66 176 56 226 108 262 80 300 112V170H0Z",
       "M0 132 60 104 118 134 192 96 252 128 300 116V170H0Z",

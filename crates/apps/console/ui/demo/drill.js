@@ -21,7 +21,11 @@ export const ELSEWHERE = { avoidSite: SITE };
 const endsMs = storedSignal("demo.drill", 0);
 
 async function start() {
-  await connection.call("ClusterService/StartDrill", { site: SITE, durationMs: DURATION_MS }, { ...ELSEWHERE, timeoutMs: 15_000 });
+  await connection.call(
+    "ClusterService/StartDrill",
+    { site: SITE, durationMs: DURATION_MS },
+    { ...ELSEWHERE, timeoutMs: 15_000 },
+  );
   endsMs.value = Date.now() + DURATION_MS;
 }
 
@@ -76,7 +80,10 @@ export function Drill() {
       </button>
       ${isRunning && html`<span class="muted sm num" role="timer">${t("backIn", { time: stopwatch(remainingMs) })}</span>`}
     </div>
-    ${action.error && html`<p class="toned warn sm wrap" role="alert">
-      ${action.error.reason === "CLUSTER_DEGRADED" ? t("recovering") : errorText(action.error)}
-    </p>`}`;
+    ${
+      action.error &&
+      html`<p class="toned warn sm wrap" role="alert">
+        ${action.error.reason === "CLUSTER_DEGRADED" ? t("recovering") : errorText(action.error)}
+      </p>`
+    }`;
 }

@@ -11,7 +11,11 @@ import { t } from "./messages.js";
 
 /** @typedef {import("../lib/preact.js").Children} Children */
 
-const THEMES = /** @type {const} */ ([["", "monitor", "themeSystem"], ["light", "sun", "themeLight"], ["dark", "moon", "themeDark"]]);
+const THEMES = /** @type {const} */ ([
+  ["", "monitor", "themeSystem"],
+  ["light", "sun", "themeLight"],
+  ["dark", "moon", "themeDark"],
+]);
 
 /** @param {{number: number, title: string, text: string, children: Children}} props */
 function Step({ number, title, text, children }) {
@@ -62,8 +66,10 @@ function Preferences() {
       </select>
     </label>
     <div class="segments end" role="group" aria-label=${t("theme")}>
-      ${THEMES.map(([theme, name, label]) => html`<button type="button" aria-label=${t(label)} title=${t(label)}
-        aria-pressed=${theme === preferences.theme.value} onClick=${() => (preferences.theme.value = theme)}>${icon(name, "s")}</button>`)}
+      ${THEMES.map(
+        ([theme, name, label]) => html`<button type="button" aria-label=${t(label)} title=${t(label)}
+          aria-pressed=${theme === preferences.theme.value} onClick=${() => (preferences.theme.value = theme)}>${icon(name, "s")}</button>`,
+      )}
     </div>
   </div>`;
 }

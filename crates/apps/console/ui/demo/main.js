@@ -15,6 +15,9 @@ connection.token = "dev";
 await connection.start();
 const hasChat = await connection
   .call("WidgetService/GetWidget", { account: embedCode.dataset.account }, { anonymous: true })
-  .then(() => true, (error) => error.reason !== "ACCOUNT_NOT_FOUND");
+  .then(
+    () => true,
+    (error) => error.reason !== "ACCOUNT_NOT_FOUND",
+  );
 const root = /** @type {HTMLElement} */ (document.getElementById("demo"));
 render(html`<${Guide} hasChat=${hasChat} /><${Company} hasChat=${hasChat} />`, root);

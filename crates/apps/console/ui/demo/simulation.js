@@ -25,13 +25,21 @@ export function listMessages(identity, signal) {
 
 /** @param {Identity} identity @param {string} text */
 export function write(identity, text) {
-  return connection.call("SimulatorService/SendSimulatedMessage", { requestId: newId(), ...identity, displayName: CUSTOMER, text }, ELSEWHERE);
+  return connection.call(
+    "SimulatorService/SendSimulatedMessage",
+    { requestId: newId(), ...identity, displayName: CUSTOMER, text },
+    ELSEWHERE,
+  );
 }
 
 /** Returns the open conversation that began in the messenger. @param {AbortSignal} [signal] */
 export async function findConversation(signal) {
   const { account, address: customer } = IDENTITIES.messenger;
-  const { conversations } = await connection.call("SupervisorService/ListConversations", { account, customer }, { ...ELSEWHERE, signal });
+  const { conversations } = await connection.call(
+    "SupervisorService/ListConversations",
+    { account, customer },
+    { ...ELSEWHERE, signal },
+  );
   return conversations.find(({ state }) => !/WRAP_UP|CLOSED|ABANDONED/.test(state));
 }
 
@@ -45,7 +53,8 @@ export async function askQuestion() {
 /** Takes the messenger down or brings it back. An outage first gets a conversation to move. @param {boolean} down */
 export async function setOutage(down) {
   if (down && (await askQuestion())) {
-    for (const deadline = Date.now() + OPENING_MS; Date.now() < deadline && !(await findConversation()); ) await sleep(300);
+    for (const deadline = Date.now() + OPENING_MS; Date.now() < deadline && !(await findConversation()); )
+      await sleep(300);
   }
   const request = { requestId: newId(), account: IDENTITIES.messenger.account, down };
   await connection.call("SimulatorService/SetSimulatedOutage", request, ELSEWHERE);

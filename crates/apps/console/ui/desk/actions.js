@@ -68,7 +68,9 @@ export async function takeOver(conversationId, reason) {
   if (!me().agent) throw new ApiError({ message: t("noAgentText") });
   await requireSession();
   await connection.call("SupervisorService/TakeOver", { requestId: newId(), conversationId, reason });
-  const offer = await until(() => offers.value.find(({ conversation }) => conversation?.conversationId === conversationId));
+  const offer = await until(() =>
+    offers.value.find(({ conversation }) => conversation?.conversationId === conversationId),
+  );
   if (!offer) throw new ApiError({ message: t("OFFER_ENDED") });
   await accept(offer);
 }
@@ -76,7 +78,10 @@ export async function takeOver(conversationId, reason) {
 /** @param {Work} work */
 export async function toggleHold(work) {
   await drained(work.id);
-  await act(stageOf(work) === "onHold" ? "AgentService/ResumeConversation" : "AgentService/HoldConversation", asOwner(work));
+  await act(
+    stageOf(work) === "onHold" ? "AgentService/ResumeConversation" : "AgentService/HoldConversation",
+    asOwner(work),
+  );
   setRefusal(work.id);
 }
 
@@ -162,14 +167,17 @@ export async function finishWrapUp(work) {
 /** Stores what brings a conversation back after a reload, for as long as it is needed. @param {Work} work @param {boolean} isNeeded */
 function keep({ id, summary, removal }, isNeeded) {
   const kept = saved(id, "kept");
-  if (isNeeded && (!kept || kept.removal !== removal)) setSaved(id, "kept", { summary: { ...summary, attributes: [] }, removal });
+  if (isNeeded && (!kept || kept.removal !== removal))
+    setSaved(id, "kept", { summary: { ...summary, attributes: [] }, removal });
   else if (!isNeeded && kept) setSaved(id, "kept", null);
 }
 
 /** A removed conversation stays on the desk only while it is open, has text that was not sent, or needs an outcome. */
 export function startTidying() {
   effect(() => {
-    const inWrapUp = settings.value?.dispositions.length ? conversations.value.filter((work) => stageOf(work) === "wrapUp") : [];
+    const inWrapUp = settings.value?.dispositions.length
+      ? conversations.value.filter((work) => stageOf(work) === "wrapUp")
+      : [];
     untracked(() => inWrapUp.filter(hasEnded).forEach(({ id }) => setSaved(id, "needsOutcome", true)));
   });
   effect(() => {

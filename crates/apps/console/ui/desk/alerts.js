@@ -44,7 +44,10 @@ function notify(title, body, path) {
   if (document.hasFocus() || !("Notification" in window) || Notification.permission !== "granted") return;
   try {
     // The tag makes the notifications of two tabs replace each other.
-    const notification = new Notification(stripBidiControls(title), { body: stripBidiControls(excerpt(body, 200)), tag: path });
+    const notification = new Notification(stripBidiControls(title), {
+      body: stripBidiControls(excerpt(body, 200)),
+      tag: path,
+    });
     notification.onclick = () => (focus(), navigate(path), notification.close());
   } catch {
     // Mobile browsers allow notifications only from a service worker.
@@ -81,7 +84,9 @@ export function alertMessage(work, item) {
 
 /** @param {desk.InboxItem} item */
 export function alertInbox({ kind, fromDisplayName, fromUser, text, conversationId }) {
-  const title = t(kind === "INBOX_KIND_MENTION" ? "mentionedBy" : "consultedBy", { name: excerpt(fromDisplayName || fromUser) });
+  const title = t(kind === "INBOX_KIND_MENTION" ? "mentionedBy" : "consultedBy", {
+    name: excerpt(fromDisplayName || fromUser),
+  });
   play("message");
   notify(title, text, `/desk/${conversationId}`);
   toast(title, "accent");
@@ -97,15 +102,19 @@ export function alertWarning(work) {
 
 /** @param {Work} work The conversation before its removal. @param {string} removal */
 export function alertRemoval(work, removal) {
-  if (openId() !== work.id && stageOf(work) !== "wrapUp") toast(t("about", { name: nameOf(work), text: removalText(work.id, removal) }), "accent");
+  if (openId() !== work.id && stageOf(work) !== "wrapUp")
+    toast(t("about", { name: nameOf(work), text: removalText(work.id, removal) }), "accent");
 }
 
 /** @param {api.AgentSummary} before @param {api.AgentSummary} after */
 export function alertStatus(before, after) {
   const isChanged = statusLabel(before.status) !== statusLabel(after.status);
-  const text = after.notRespondingChannels.length > before.notRespondingChannels.length
-    ? t("notRespondingText")
-    : after.statusSetBy && isChanged && t("statusSetBy", { name: after.statusSetBy, status: statusLabel(after.status) });
+  const text =
+    after.notRespondingChannels.length > before.notRespondingChannels.length
+      ? t("notRespondingText")
+      : after.statusSetBy &&
+        isChanged &&
+        t("statusSetBy", { name: after.statusSetBy, status: statusLabel(after.status) });
   if (!text) return;
   notify(t("desk"), text, "/desk");
   if (route.value.segments[0] !== "desk") toast(text, "accent");

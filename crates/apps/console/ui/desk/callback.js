@@ -14,7 +14,8 @@ const POLL_MS = 15_000;
 /** Shows nothing if the conversation has no callback. @param {{conversation: api.ConversationSummary}} props */
 export function CallbackCard({ conversation: { conversationId, asynchronous } }) {
   const { data } = useQuery(
-    async (signal) => (asynchronous ? connection.call("CallbackService/GetCallback", { conversationId }, { signal }) : undefined),
+    async (signal) =>
+      asynchronous ? connection.call("CallbackService/GetCallback", { conversationId }, { signal }) : undefined,
     [conversationId, asynchronous],
     asynchronous ? POLL_MS : 0,
   );

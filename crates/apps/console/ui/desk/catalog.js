@@ -8,7 +8,16 @@ import { t } from "./messages.js";
 
 /** The default codes, which the desk translates. */
 const DEFAULT_CODES = /** @type {const} */ ([
-  "break", "lunch", "training", "meeting", "back-office", "resolved", "follow-up", "no-response", "duplicate", "spam",
+  "break",
+  "lunch",
+  "training",
+  "meeting",
+  "back-office",
+  "resolved",
+  "follow-up",
+  "no-response",
+  "duplicate",
+  "spam",
 ]);
 
 export const settings = signal(/** @type {desk.DeskSettings | undefined} */ (undefined));
@@ -32,5 +41,7 @@ export function choiceLabel({ code, label }) {
 /** @param {api.AgentStatus | undefined} status */
 export function statusLabel(status) {
   if (!status?.reason || status.ready) return t(status?.ready ? "ready" : "notReady");
-  return choiceLabel(settings.value?.notReadyReasons.find(({ code }) => code === status.reason) ?? { code: status.reason, label: "" });
+  return choiceLabel(
+    settings.value?.notReadyReasons.find(({ code }) => code === status.reason) ?? { code: status.reason, label: "" },
+  );
 }

@@ -44,12 +44,18 @@ function MoveDialog({ id: conversationId, onClose }) {
   const requestId = useMemo(newId, [chosen]);
   async function move() {
     await drained(conversationId);
-    await connection.call("DeliveryService/MoveConversation", { requestId, conversationId, account: chosen?.account, address: chosen?.address });
+    await connection.call("DeliveryService/MoveConversation", {
+      requestId,
+      conversationId,
+      account: chosen?.account,
+      address: chosen?.address,
+    });
   }
   /** @param {channels.Route[]} routes */
-  const choices = (routes) => routes.length === 0
-    ? html`<${Empty} icon="route" tone="neutral" title=${t("noAlternatives")} />`
-    : html`<div role="radiogroup" aria-label=${t("channel")}>
+  const choices = (routes) =>
+    routes.length === 0
+      ? html`<${Empty} icon="route" tone="neutral" title=${t("noAlternatives")} />`
+      : html`<div role="radiogroup" aria-label=${t("channel")}>
         ${routes.map((route) => routeOption(route, route === chosen, () => setChosen(route)))}
       </div>`;
   return html`<${Dialog} title=${t("moveTitle")} description=${t("moveText")} submitLabel=${t("move")} disabled=${!chosen}
@@ -59,11 +65,16 @@ function MoveDialog({ id: conversationId, onClose }) {
 /** @param {Props} props */
 function LinkDialog({ id: conversationId, onClose }) {
   const requestId = useMemo(newId, []);
-  const query = useQuery((signal) => connection.call("DeliveryService/CreateResumeLink", { requestId, conversationId }, { signal }), []);
+  const query = useQuery(
+    (signal) => connection.call("DeliveryService/CreateResumeLink", { requestId, conversationId }, { signal }),
+    [],
+  );
   return html`<${Dialog} title=${t("linkTitle")} description=${t("linkText")} onClose=${onClose}>
-    ${whenLoaded(query, ({ url, expiresWallMs }) => url
-      ? html`<${Copyable} label=${t("link")} text=${url} /><p class="muted sm">${t("linkExpires", { time: time(expiresWallMs) })}</p>`
-      : html`<${Empty} icon="unplug" tone="neutral" title=${t("noPublicUrl")} />`)}
+    ${whenLoaded(query, ({ url, expiresWallMs }) =>
+      url
+        ? html`<${Copyable} label=${t("link")} text=${url} /><p class="muted sm">${t("linkExpires", { time: time(expiresWallMs) })}</p>`
+        : html`<${Empty} icon="unplug" tone="neutral" title=${t("noPublicUrl")} />`,
+    )}
   <//>`;
 }
 
@@ -76,9 +87,13 @@ function TemplateDialog({ id: conversationId, delivery, onClose }) {
   const count = Math.max(0, ...[...text.matchAll(PLACEHOLDER)].map(([, number]) => Number(number)));
   const parameters = Array.from({ length: count }, (_, at) => values[at] ?? "");
   const preview = text.replace(PLACEHOLDER, (placeholder, number) => parameters[number - 1] || placeholder);
-  const send = () => connection.call("DeliveryService/SendTemplate", { requestId, conversationId, name, language, parameters });
+  const send = () =>
+    connection.call("DeliveryService/SendTemplate", { requestId, conversationId, name, language, parameters });
   /** @param {string} value @param {number} at */
-  const valueField = (value, at) => html`<${Field} key=${at} label=${t("value", { number: at + 1 })} value=${value} required dir="auto"
+  const valueField = (
+    value,
+    at,
+  ) => html`<${Field} key=${at} label=${t("value", { number: at + 1 })} value=${value} required dir="auto"
     maxlength=${VALUE_CHARACTERS_MAX} autocomplete="off"
     onInput=${(/** @type {{currentTarget: HTMLInputElement}} */ event) => setDraft({ index, values: { ...values, [at]: event.currentTarget.value } })} />`;
   return html`<${Dialog} title=${t("sendTemplate")} description=${t("templateText")} submitLabel=${t("send")} onSubmit=${send} onClose=${onClose}>
@@ -108,7 +123,9 @@ export function channelActions(conversation, delivery, open) {
   /** @param {unknown} isOffered @param {string} name @param {MenuItem["icon"]} icon @param {string} label @returns {MenuItem[]} */
   const action = (isOffered, name, icon, label) => (isOffered ? [{ label, icon, onSelect: () => open(name) }] : []);
   // Without a delivery, the alternatives are not known until the dialog loads them.
-  const mayMove = delivery ? delivery.alternatives.length > 0 : !isAnonymous(conversation) && accounts.value.some(({ adapter }) => adapter);
+  const mayMove = delivery
+    ? delivery.alternatives.length > 0
+    : !isAnonymous(conversation) && accounts.value.some(({ adapter }) => adapter);
   const move = action(mayMove, "move", "route", t("moveTitle"));
   const template = action(delivery?.templates.length, "template", "file-text", t("sendTemplate"));
   const link = action(conversation.asynchronous, "link", "link", t("linkTitle"));

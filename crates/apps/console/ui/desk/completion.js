@@ -13,8 +13,12 @@ const QUERY_MAX = 64;
 /** @param {string} text @param {number} caret @returns {Trigger | undefined} */
 export function triggerAt(text, caret) {
   // Chinese has no spaces between words, so a sign also counts after any character that cannot be part of an address.
-  const match = /(?<![!-~\p{Script=Latin}])([/@])([\p{L}\p{N}_.-]*)$/u.exec(text.slice(Math.max(0, caret - QUERY_MAX), caret));
-  return match ? { sign: match[1] ?? "", query: match[2] ?? "", start: caret - match[0].length, end: caret } : undefined;
+  const match = /(?<![!-~\p{Script=Latin}])([/@])([\p{L}\p{N}_.-]*)$/u.exec(
+    text.slice(Math.max(0, caret - QUERY_MAX), caret),
+  );
+  return match
+    ? { sign: match[1] ?? "", query: match[2] ?? "", start: caret - match[0].length, end: caret }
+    : undefined;
 }
 
 /**
@@ -24,7 +28,11 @@ export function triggerAt(text, caret) {
 export function matchReplies(replies, query) {
   const wanted = query.toLowerCase();
   const rank = (/** @type {desk.CannedReply} */ { shortcut, text }) =>
-    [shortcut.toLowerCase().startsWith(wanted), shortcut.toLowerCase().includes(wanted), text.toLowerCase().includes(wanted)].indexOf(true);
+    [
+      shortcut.toLowerCase().startsWith(wanted),
+      shortcut.toLowerCase().includes(wanted),
+      text.toLowerCase().includes(wanted),
+    ].indexOf(true);
   return replies.filter((reply) => rank(reply) >= 0).sort((a, b) => rank(a) - rank(b));
 }
 
@@ -36,7 +44,10 @@ export function fillVariables(text, { customerDisplayName, conversationId, attri
   /** @type {Record<string, string>} */
   const values = { "customer.name": customerDisplayName, "agent.name": agentName, "conversation.id": conversationId };
   const attribute = (/** @type {string} */ variable) =>
-    attributes.filter(({ name }) => `attribute.${name}` === variable).map(({ value }) => value).join(", ");
+    attributes
+      .filter(({ name }) => `attribute.${name}` === variable)
+      .map(({ value }) => value)
+      .join(", ");
   return text.replace(VARIABLE, (whole, variable) => values[variable] || attribute(variable) || whole);
 }
 

@@ -40,7 +40,9 @@ function useTypingIndicator(id) {
 export function Composer({ work, delivery }) {
   const { id } = work;
   const refusal = refusals.value[id];
-  const [mode, setMode] = useState(/** @type {Mode} */ (refusal?.mode ?? (saved(id, "note") && !saved(id, "reply") ? "note" : "reply")));
+  const [mode, setMode] = useState(
+    /** @type {Mode} */ (refusal?.mode ?? (saved(id, "note") && !saved(id, "reply") ? "note" : "reply")),
+  );
   const [trigger, setTrigger] = useState(/** @type {import("./completion.js").Trigger | undefined} */ (undefined));
   const [highlighted, setHighlighted] = useState(0);
   const field = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
@@ -125,7 +127,8 @@ export function Composer({ work, delivery }) {
     if (chosen && step !== undefined) setHighlighted((active + step) % count);
     else if (chosen && (isSendKey(event) || (event.key === "Tab" && !event.shiftKey))) choose(chosen);
     else if (event.key === "Escape" && trigger) setTrigger(undefined);
-    else if (event.key === "Escape") /** @type {HTMLElement | null} */ (document.querySelector(".desk [role=log]"))?.focus();
+    else if (event.key === "Escape")
+      /** @type {HTMLElement | null} */ (document.querySelector(".desk [role=log]"))?.focus();
     else if (isSendKey(event)) void (suggestions && send());
     else return void (/^(Arrow|Home|End)/.test(event.key) && setTrigger(undefined));
     event.preventDefault();
@@ -138,8 +141,11 @@ export function Composer({ work, delivery }) {
 
   const placeholder = isNote ? "notePlaceholder" : stageOf(work) === "onHold" ? "resumeFirst" : "replyPlaceholder";
   return html`<div class="composer ${mode}">
-    ${trigger && html`<${Suggestions} id=${listId} label=${t(trigger.sign === "/" ? "cannedReplies" : "colleagues")}
-      suggestions=${suggestions} active=${active} onChoose=${choose} />`}
+    ${
+      trigger &&
+      html`<${Suggestions} id=${listId} label=${t(trigger.sign === "/" ? "cannedReplies" : "colleagues")}
+        suggestions=${suggestions} active=${active} onChoose=${choose} />`
+    }
     <div class="row">
       <div class="segments">
         <button type="button" aria-pressed=${!isNote} onClick=${() => switchTo("reply")}>${t("reply")}</button>

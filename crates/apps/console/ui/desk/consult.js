@@ -37,20 +37,28 @@ function Consultation({ work, consultation: { user, userDisplayName }, onEnded }
   const pending = saved(work.id, "warmTransfer");
   const warm = pending?.user === user && pending;
   const end = () => action.run(() => endConsultation(work.id, user).then(onEnded, toastError));
-  const complete = () => warm && action.run(() => completeWarmTransfer(work, warm).then(() => toast(t("transferred")), toastError));
+  const complete = () =>
+    warm && action.run(() => completeWarmTransfer(work, warm).then(() => toast(t("transferred")), toastError));
   return html`<div class="banner strip violet">
     ${icon("users")}
     <p class="grow wrap"><strong>${t("consulting", { name })}</strong> <span class="soft">${t(warm ? "warmText" : "consultingText")}</span></p>
     <button type="button" class="btn small" aria-busy=${action.busy} onClick=${end}>${t("endConsultation")}</button>
-    ${warm && html`<button type="button" class="btn small primary" aria-busy=${action.busy}
-      onClick=${complete}>${t("completeTransfer")}</button>`}
+    ${
+      warm &&
+      html`<button type="button" class="btn small primary" aria-busy=${action.busy}
+        onClick=${complete}>${t("completeTransfer")}</button>`
+    }
   </div>`;
 }
 
 /** The open consultations. @param {{work: Work, started: number}} props `started` counts those that this view has started. */
 export function Consultations({ work, started }) {
   const request = { conversationId: work.id };
-  const { data, reload } = useQuery((signal) => connection.call("DeskService/GetAnnotations", request, { signal }), [work.id], POLL_MS);
+  const { data, reload } = useQuery(
+    (signal) => connection.call("DeskService/GetAnnotations", request, { signal }),
+    [work.id],
+    POLL_MS,
+  );
   useEffect(() => void (started > 0 && reload()), [started]);
   const open = data?.consultations.filter(({ user }) => user !== me().name) ?? [];
   return open.map((it) => html`<${Consultation} key=${it.user} work=${work} consultation=${it} onEnded=${reload} />`);

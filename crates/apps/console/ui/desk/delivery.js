@@ -28,7 +28,8 @@ export function useDelivery(conversation, items) {
   const { conversationId, asynchronous } = conversation;
   const [isSending, setSending] = useState(false);
   const query = useQuery(
-    async (signal) => (asynchronous ? connection.call("DeliveryService/GetDelivery", { conversationId }, { signal }) : undefined),
+    async (signal) =>
+      asynchronous ? connection.call("DeliveryService/GetDelivery", { conversationId }, { signal }) : undefined,
     [conversationId, asynchronous],
     isSending ? SENDING_POLL_MS : asynchronous && !hasEnded(conversation) ? POLL_MS : 0,
   );
@@ -58,7 +59,9 @@ export function obstacle(delivery) {
 
 /** Formats the rest of a reply window, in hours even if it is longer than a day. @param {number} ms */
 function windowText(ms) {
-  return t("windowLeft", { time: ms < 86_400_000 ? duration(ms) : number(Math.floor(ms / 3_600_000), { style: "unit", unit: "hour" }) });
+  return t("windowLeft", {
+    time: ms < 86_400_000 ? duration(ms) : number(Math.floor(ms / 3_600_000), { style: "unit", unit: "hour" }),
+  });
 }
 
 /** The channel that replies go to, with its health and limits. @param {{delivery?: Delivery}} props */
@@ -72,12 +75,19 @@ export function ReplyLimits({ delivery }) {
       ${isUp ? html`<span class="dot ok" />` : icon("triangle-alert")}
       <span class="clip">${routeName(route)}</span> <span class=${isUp ? "sr" : ""}>${t(health)}</span>
     </span>
-    ${!!leftMs && html` <span class="badge ${leftMs < WINDOW_WARN_MS ? "warn" : ""}" title=${t("windowEnds", { time: dateTime(windowEndsWallMs) })}>
-      ${icon("timer")}${windowText(leftMs)}
-    </span>`}
-    ${repliesLeft !== undefined && leftMs !== 0 && html` <span class="badge ${repliesLeft <= 1 ? "warn" : ""}">
-      ${t("repliesLeft", { count: repliesLeft })}
-    </span>`}
+    ${
+      !!leftMs &&
+      html` <span class="badge ${leftMs < WINDOW_WARN_MS ? "warn" : ""}" title=${t("windowEnds", { time: dateTime(windowEndsWallMs) })}>
+        ${icon("timer")}${windowText(leftMs)}
+      </span>`
+    }
+    ${
+      repliesLeft !== undefined &&
+      leftMs !== 0 &&
+      html` <span class="badge ${repliesLeft <= 1 ? "warn" : ""}">
+        ${t("repliesLeft", { count: repliesLeft })}
+      </span>`
+    }
   </div>`;
 }
 
@@ -88,10 +98,16 @@ export function ReplyLimits({ delivery }) {
 export function ChannelWarning({ query: { data: delivery, error }, items, remedies = [] }) {
   const problem = obstacle(delivery);
   if (!delivery || !problem) {
-    return error ? html`<div class="banner channel-warning neutral" role="status">${icon("info")}<p>${t("deliveryUnknown")}</p></div>` : null;
+    return error
+      ? html`<div class="banner channel-warning neutral" role="status">${icon("info")}<p>${t("deliveryUnknown")}</p></div>`
+      : null;
   }
   const [isOutage, count] = [isOut(delivery.health), pendingReplies(items, delivery)];
-  const consequence = !isOutage ? t("untilCustomerWrites") : count > 0 ? t("repliesWait", { count }) : t("repliesWillWait");
+  const consequence = !isOutage
+    ? t("untilCustomerWrites")
+    : count > 0
+      ? t("repliesWait", { count })
+      : t("repliesWillWait");
   return html`<div class="banner channel-warning ${isOutage ? "bad" : "warn"}">
     ${icon(isOutage ? "unplug" : "timer")}
     <p class="grow wrap" role="alert"><strong>${t(problem, { channel: routeName(delivery.route) })}</strong> ${consequence}</p>

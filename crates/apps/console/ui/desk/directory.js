@@ -27,18 +27,30 @@ const matches = (name, query) => name.toLowerCase().includes(query.toLowerCase()
 const TARGETS = /** @satisfies {Record<string, (directory: desk.GetDirectoryResponse, query: string) => Target[]>} */ ({
   user: ({ colleagues }) => colleagues.filter(({ user }) => user).map((it) => colleagueTarget(it.user, it)),
   agent: ({ colleagues }) => colleagues.filter(({ agent }) => agent).map((it) => colleagueTarget(it.agent, it)),
-  queue: ({ queues }, query) => queues.filter(({ queue }) => matches(queue, query)).map(({ queue, waiting, agentsReady, open }) => ({
-    id: queue,
-    name: queue,
-    detail: t("waitingCount", { count: waiting }),
-    state: open ? t("readyCount", { count: agentsReady }) : t("queueClosed"),
-    isAvailable: open && agentsReady > 0,
-  })),
-  site: ({ sites, colleagues }, query) => sites.filter(({ site, name }) => matches(`${site} ${name}`, query)).map(({ site, name }) => {
-    // The site's own count includes agents who cannot serve the queue.
-    const count = colleagues.filter((it) => it.available && it.site === site).length;
-    return { id: site, name: name || site, detail: "", state: t("availableCount", { count }), isAvailable: count > 0 };
-  }),
+  queue: ({ queues }, query) =>
+    queues
+      .filter(({ queue }) => matches(queue, query))
+      .map(({ queue, waiting, agentsReady, open }) => ({
+        id: queue,
+        name: queue,
+        detail: t("waitingCount", { count: waiting }),
+        state: open ? t("readyCount", { count: agentsReady }) : t("queueClosed"),
+        isAvailable: open && agentsReady > 0,
+      })),
+  site: ({ sites, colleagues }, query) =>
+    sites
+      .filter(({ site, name }) => matches(`${site} ${name}`, query))
+      .map(({ site, name }) => {
+        // The site's own count includes agents who cannot serve the queue.
+        const count = colleagues.filter((it) => it.available && it.site === site).length;
+        return {
+          id: site,
+          name: name || site,
+          detail: "",
+          state: t("availableCount", { count }),
+          isAvailable: count > 0,
+        };
+      }),
 });
 
 /**
@@ -58,10 +70,13 @@ export function explainedForSite(error, site) {
 export function TargetPicker({ kind, queue = "", selected, onSelect }) {
   const [query, setQuery] = useState("");
   const search = kind === "user" || kind === "agent" ? query.trim() : "";
-  const directory = useQuery(async (signal) => {
-    if (search) await sleep(SEARCH_DELAY_MS, signal);
-    return connection.call("DeskService/GetDirectory", { query: search, queue }, { signal });
-  }, [search, queue]);
+  const directory = useQuery(
+    async (signal) => {
+      if (search) await sleep(SEARCH_DELAY_MS, signal);
+      return connection.call("DeskService/GetDirectory", { query: search, queue }, { signal });
+    },
+    [search, queue],
+  );
   /** @param {Target} target */
   const option = (target) => html`<label key=${target.id} class="target">
     <input type="radio" name="target" checked=${target.id === selected?.id} onChange=${() => onSelect(target)} />
@@ -78,9 +93,11 @@ export function TargetPicker({ kind, queue = "", selected, onSelect }) {
       ${whenLoaded(directory, (data) => {
         const targets = TARGETS[kind](data, query.trim());
         return html`<${PartialBanner} cells=${data.missingCells} />
-          ${targets.length > 0
-            ? html`<div role="radiogroup" aria-label=${t(kind === "user" ? "colleagues" : kind)}>${targets.map(option)}</div>`
-            : html`<p class="none muted" role="status">${t("noMatches")}</p>`}`;
+          ${
+            targets.length > 0
+              ? html`<div role="radiogroup" aria-label=${t(kind === "user" ? "colleagues" : kind)}>${targets.map(option)}</div>`
+              : html`<p class="none muted" role="status">${t("noMatches")}</p>`
+          }`;
       })}
     </div>`;
 }

@@ -65,20 +65,30 @@ export function DraftFiles({ id, onRemoved }) {
   const stored = (file) => html`<li key=${file.id}>
     ${icon(isImage(file) ? "image" : "file-text", "s")}<span class="clip medium">${plain(file.name)}</span>
     <span class="muted num">${fileSize(file.sizeBytes)}</span>
-    ${removeButton(t("removeFile", { name: file.name }), () => setDraftFiles(id, files.filter((other) => other !== file)))}
+    ${removeButton(t("removeFile", { name: file.name }), () =>
+      setDraftFiles(
+        id,
+        files.filter((other) => other !== file),
+      ),
+    )}
   </li>`;
   /** @param {import("./uploads.js").Upload} upload */
   const unfinished = (upload) => html`<li key=${upload}>
     ${icon("paperclip", "s")}<span class="clip medium">${plain(upload.name)}</span><${Progress} upload=${upload} />
     ${removeButton(t("removeFile", { name: upload.name }), () => upload.controller.abort())}
   </li>`;
-  return html`${files.length + uploads.length > 0 && html`<ul class="draft-files" aria-label=${t("attachedFiles")}>
+  return html`${
+    files.length + uploads.length > 0 &&
+    html`<ul class="draft-files" aria-label=${t("attachedFiles")}>
       ${files.map(stored)}${uploads.map(unfinished)}
-    </ul>`}
+    </ul>`
+  }
     <div class="upload-problems">
-      ${problemsOf(id).map((problem) => html`<div key=${problem} class="banner bad">
-        ${icon("circle-alert")}<p class="grow wrap" role="alert">${problem.text}</p>
-        ${removeButton(t("dismiss"), () => dismissProblems([problem]))}
-      </div>`)}
+      ${problemsOf(id).map(
+        (problem) => html`<div key=${problem} class="banner bad">
+          ${icon("circle-alert")}<p class="grow wrap" role="alert">${problem.text}</p>
+          ${removeButton(t("dismiss"), () => dismissProblems([problem]))}
+        </div>`,
+      )}
     </div>`;
 }

@@ -8,7 +8,9 @@ const POLL_MS = 4_000;
 
 export const inbox = signal(/** @type {desk.InboxItem[]} */ ([]));
 /** The cells that the last poll did not reach, or why it failed. */
-export const inboxProblem = signal(/** @type {{cells: string[], error?: import("../lib/connect.js").ApiError}} */ ({ cells: [] }));
+export const inboxProblem = signal(
+  /** @type {{cells: string[], error?: import("../lib/connect.js").ApiError}} */ ({ cells: [] }),
+);
 /** The number of open consultations and unread mentions. */
 export const inboxCount = computed(() => inbox.value.filter(needsAttention).length);
 
@@ -24,12 +26,16 @@ export function needsAttention(item) {
 }
 
 export async function refreshInbox() {
-  await connection.call("DeskService/ListInbox", {}).then(({ items, missingCells }) => {
-    for (const item of items) if (announced && needsAttention(item) && !announced.has(itemKey(item))) alertInbox(item);
-    announced = new Set([...(announced ?? []), ...items.map(itemKey)]);
-    if (JSON.stringify(items) !== JSON.stringify(inbox.value)) inbox.value = items;
-    inboxProblem.value = { cells: missingCells };
-  }, (error) => (inboxProblem.value = { cells: [], error }));
+  await connection.call("DeskService/ListInbox", {}).then(
+    ({ items, missingCells }) => {
+      for (const item of items)
+        if (announced && needsAttention(item) && !announced.has(itemKey(item))) alertInbox(item);
+      announced = new Set([...(announced ?? []), ...items.map(itemKey)]);
+      if (JSON.stringify(items) !== JSON.stringify(inbox.value)) inbox.value = items;
+      inboxProblem.value = { cells: missingCells };
+    },
+    (error) => (inboxProblem.value = { cells: [], error }),
+  );
 }
 
 export async function pollInbox() {

@@ -21,7 +21,9 @@ export { takeOver } from "./actions.js";
 
 const CATALOG_REFRESH_MS = 60_000;
 
-export const badge = computed(() => offers.value.length + conversations.value.filter(unreadCount).length + inboxCount.value);
+export const badge = computed(
+  () => offers.value.length + conversations.value.filter(unreadCount).length + inboxCount.value,
+);
 
 /** Starts the work that continues on other screens. A supervisor's agent logs in only when it is needed. */
 export function start() {
@@ -42,10 +44,13 @@ function Placeholder() {
       ${hasRole("ROLE_ADMIN") && html`<a class="btn" href="/settings/users">${t("openUsers")}</a>`}
     <//>`;
   }
-  if (sessionError.value) return html`<${Empty} icon="log-out" tone="neutral" title=${t("offline")} text=${t("offlineText")} />`;
+  if (sessionError.value)
+    return html`<${Empty} icon="log-out" tone="neutral" title=${t("offline")} text=${t("offlineText")} />`;
   if (!missingCells.value || !agent.value) return html`<${Loading} />`;
-  if (conversations.value.length > 0) return html`<${Empty} icon="messages-square" title=${t("choose")} text=${t("chooseText")} />`;
-  if (agent.value.status?.ready) return html`<${Empty} icon="inbox" tone="ok" title=${t("waiting")} text=${t("waitingText")} />`;
+  if (conversations.value.length > 0)
+    return html`<${Empty} icon="messages-square" title=${t("choose")} text=${t("chooseText")} />`;
+  if (agent.value.status?.ready)
+    return html`<${Empty} icon="inbox" tone="ok" title=${t("waiting")} text=${t("waitingText")} />`;
   const goReady = () => setStatus({ ready: true, reason: "" }).catch(toastError);
   return html`<${Empty} icon="coffee" title=${t("youAreNotReady")} text=${t("youAreNotReadyText")}>
     <button type="button" class="btn primary" onClick=${goReady}>${t("goReady")}</button>
@@ -55,11 +60,15 @@ function Placeholder() {
 /** @param {{id?: string}} props */
 function Selection({ id }) {
   const work = findWork(id);
-  const hasUnreadMention = inbox.value.some((item) => item.conversationId === id && item.kind === "INBOX_KIND_MENTION" && !item.read);
+  const hasUnreadMention = inbox.value.some(
+    (item) => item.conversationId === id && item.kind === "INBOX_KIND_MENTION" && !item.read,
+  );
   useEffect(() => void (id && hasUnreadMention && markMentionRead(id)), [id, hasUnreadMention]);
   if (work) return html`<${Thread} key=${id} work=${work} />`;
   const isKnown = !me().agent || missingCells.value || sessionError.value;
-  return id && isKnown ? html`<${ObservedConversation} key=${id} id=${id} />` : html`<div class="placeholder"><${Placeholder} /></div>`;
+  return id && isKnown
+    ? html`<${ObservedConversation} key=${id} id=${id} />`
+    : html`<div class="placeholder"><${Placeholder} /></div>`;
 }
 
 export function Screen() {

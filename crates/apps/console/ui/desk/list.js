@@ -40,7 +40,9 @@ function useSteady(rows) {
   const shown = useRef(rows);
   const has = (/** @type {Row[]} */ list, /** @type {Row} */ row) => list.some(({ key }) => key === row.key);
   const before = shown.current;
-  shown.current = isListInUse() ? [...before.filter((row) => has(rows, row)), ...rows.filter((row) => !has(before, row))] : rows;
+  shown.current = isListInUse()
+    ? [...before.filter((row) => has(rows, row)), ...rows.filter((row) => !has(before, row))]
+    : rows;
   return shown.current;
 }
 
@@ -56,7 +58,8 @@ function stateBadge(work) {
   if (stage !== "active") return html`<span class="badge">${icon(STAGE_ICONS[stage])}${t(stage)}</span>`;
   if (since === undefined) return html`<span class="badge">${icon("check")}${t("replied")}</span>`;
   const waitedMs = connection.now() - since;
-  const tone = waitedMs >= WAIT_BAD_MS || work.warning === "WARNING_FIRST_REPLY" ? "bad" : waitedMs >= WAIT_WARN_MS ? "warn" : "";
+  const tone =
+    waitedMs >= WAIT_BAD_MS || work.warning === "WARNING_FIRST_REPLY" ? "bad" : waitedMs >= WAIT_WARN_MS ? "warn" : "";
   return html`<span class="badge num ${tone}" title=${t("waitingForReply")}>
     ${icon("timer")}<span class="sr">${t("waitingForReply")} </span>${stopwatch(waitedMs)}
   </span>`;
@@ -103,7 +106,8 @@ export function ConversationList() {
     </h2>`;
     return members.length > 0 ? [heading, ...members.map(workRow)] : [];
   });
-  if (groups.length === 0 && !missingCells.value) return me().agent && !sessionError.value ? html`<${Loading} />` : null;
+  if (groups.length === 0 && !missingCells.value)
+    return me().agent && !sessionError.value ? html`<${Loading} />` : null;
   return html`<${PartialBanner} cells=${(missingCells.value ?? []).map((cell) => `c${cell}`)} />
     ${groups.length > 0 ? html`<div class="rows">${groups}</div>` : html`<p class="none muted">${t("noConversations")}</p>`}`;
 }
@@ -135,7 +139,9 @@ export function InboxList() {
   const rows = useSteady(inbox.value.map((item) => ({ key: itemKey(item) })));
   const items = rows.flatMap(({ key }) => inbox.value.find((item) => itemKey(item) === key) ?? []);
   return html`<${ErrorBanner} error=${inboxProblem.value.error} /><${PartialBanner} cells=${inboxProblem.value.cells} />
-    ${items.length > 0
-      ? html`<div class="rows">${items.map(inboxRow)}</div>`
-      : html`<${Empty} icon="at-sign" tone="neutral" title=${t("noMentions")} text=${t("noMentionsText")} />`}`;
+    ${
+      items.length > 0
+        ? html`<div class="rows">${items.map(inboxRow)}</div>`
+        : html`<${Empty} icon="at-sign" tone="neutral" title=${t("noMentions")} text=${t("noMentionsText")} />`
+    }`;
 }

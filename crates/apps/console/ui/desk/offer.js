@@ -20,7 +20,10 @@ import { customerName, excerpt } from "./work.js";
 /** Shows a conversation's language, if it is known. @param {string | undefined} tag */
 export function languageBadge(tag) {
   const primary = /^[a-z]{2,3}\b/i.exec(tag ?? "")?.[0].toUpperCase();
-  return primary && html`<span class="badge outline">${primary === "ZH" ? html`<span lang="zh">中文</span>` : primary}</span>`;
+  return (
+    primary &&
+    html`<span class="badge outline">${primary === "ZH" ? html`<span lang="zh">中文</span>` : primary}</span>`
+  );
 }
 
 /** @param {{offer: Offer}} props */
@@ -40,12 +43,17 @@ function Countdown({ offer }) {
 /** @param {{offer: Offer, isFirst: boolean}} props */
 export function OfferCard({ offer, isFirst }) {
   const action = useAction();
-  const answer = (/** @type {(offer: Offer) => Promise<unknown>} */ how) => () => action.run(() => how(offer).catch(toastError));
+  const answer = (/** @type {(offer: Offer) => Promise<unknown>} */ how) => () =>
+    action.run(() => how(offer).catch(toastError));
   useShortcuts({ y: isFirst && answer(accept) });
   const { conversation } = offer;
   const name = customerName(conversation);
   const site = conversation?.site !== agent.value?.site && conversation?.site;
-  const facts = [channelName(conversation?.account), conversation?.queue, t("openFor", { time: stopwatch(conversation?.ageMs) })];
+  const facts = [
+    channelName(conversation?.account),
+    conversation?.queue,
+    t("openFor", { time: stopwatch(conversation?.ageMs) }),
+  ];
   const hasKey = isFirst && preferences.shortcuts.value;
   return html`<div class="offer" role="group" aria-label=${t("offerFrom", { name: excerpt(name) })}
     data-conversation=${conversation?.conversationId}>
@@ -59,9 +67,12 @@ export function OfferCard({ offer, isFirst }) {
         <p class="muted sm clip">${facts.filter(Boolean).join(" · ")}</p>
       </div>
     </div>
-    ${site && html`<p class="row sm soft">
-      ${icon("route", "s")}<span class="clip">${t("fromSite", { site: connection.siteName(site) })}</span>
-    </p>`}
+    ${
+      site &&
+      html`<p class="row sm soft">
+        ${icon("route", "s")}<span class="clip">${t("fromSite", { site: connection.siteName(site) })}</span>
+      </p>`
+    }
     <div class="row">
       <button type="button" class="btn primary grow" aria-busy=${action.busy} aria-keyshortcuts=${hasKey ? "Y" : undefined}
         onClick=${answer(accept)}>

@@ -25,7 +25,10 @@ const OFFER_WAIT_MS = 4_000;
 /** @param {Recipient} recipient @param {string} requestId */
 async function start(recipient, requestId) {
   await requireSession();
-  const { conversationId: id, existing } = await connection.call("DeliveryService/StartConversation", { requestId, ...recipient });
+  const { conversationId: id, existing } = await connection.call("DeliveryService/StartConversation", {
+    requestId,
+    ...recipient,
+  });
   const findOffer = () => offers.value.find(({ conversation }) => conversation?.conversationId === id);
   const offer = existing || !agent.value?.status?.ready ? findOffer() : await until(findOffer, OFFER_WAIT_MS);
   if (offer) return accept(offer);
@@ -49,7 +52,11 @@ export function OutboundDialog({ account, address, displayName, onClose }) {
   const attempt = useRef({ values: "", requestId: "" }).current;
   /** @param {Record<string, string>} form */
   function submit(form) {
-    const recipient = { account: form.account ?? "", address: form.address?.trim() ?? "", displayName: form.displayName?.trim() ?? "" };
+    const recipient = {
+      account: form.account ?? "",
+      address: form.address?.trim() ?? "",
+      displayName: form.displayName?.trim() ?? "",
+    };
     const values = JSON.stringify(recipient);
     if (values !== attempt.values) Object.assign(attempt, { values, requestId: newId() });
     return start(recipient, attempt.requestId);
@@ -57,7 +64,8 @@ export function OutboundDialog({ account, address, displayName, onClose }) {
   /** @param {channels.Channel[]} choices */
   function fields(choices) {
     if (!me().agent) return html`<${Empty} icon="headset" tone="neutral" title=${t("outboundNeedsAgent")} />`;
-    if (choices.length === 0) return html`<${Empty} icon="unplug" tone="neutral" title=${t("noChannels")} text=${t("noChannelsText")} />`;
+    if (choices.length === 0)
+      return html`<${Empty} icon="unplug" tone="neutral" title=${t("noChannels")} text=${t("noChannelsText")} />`;
     return html`<${Field} as="select" label=${t("channel")} name="account">${choices.map((it) => accountOption(it, account))}<//>
       <${Field} label=${t("address")} hint=${t("addressHint")} name="address" defaultValue=${address} required pattern=".*\\S.*"
         autocomplete="off" spellcheck=${false} />

@@ -47,7 +47,8 @@ const sending = new Set();
 export const refusals = signal(/** @type {Record<string, {mode: Mode, text: string} | undefined>} */ ({}));
 
 const prefix = () => `desk.${me().name}/outbox/`;
-const unconfirmed = (/** @type {string} */ id) => entries.value.filter((entry) => entry.conversationId === id && !entry.isConfirmed);
+const unconfirmed = (/** @type {string} */ id) =>
+  entries.value.filter((entry) => entry.conversationId === id && !entry.isConfirmed);
 
 /** Notes have no request ID in the stream, so they are matched by author and text. @param {Entry} entry */
 function isInTranscript({ conversationId, mode, after, requestId, text }) {
@@ -61,7 +62,13 @@ function isInTranscript({ conversationId, mode, after, requestId, text }) {
 export function unsent(id) {
   const author = agent.value?.displayName || me().agent;
   const waiting = entries.value.filter((entry) => entry.conversationId === id && !isInTranscript(entry));
-  return waiting.map(({ requestId, text, files, mode }) => ({ requestId, text, files, author, isNote: mode === "note" }));
+  return waiting.map(({ requestId, text, files, mode }) => ({
+    requestId,
+    text,
+    files,
+    author,
+    isNote: mode === "note",
+  }));
 }
 
 /**
@@ -77,7 +84,17 @@ export function enqueue({ id, summary, items, notes }, mode, text, requestId = n
   const sentMs = Math.max(Date.now(), (entries.value.at(-1)?.sentMs ?? 0) + 1);
   const after = (mode === "reply" ? items : notes).length;
   const language = mode === "reply" && text ? translationOf(id)?.customer : undefined;
-  const entry = { requestId, conversationId: id, ownerEpoch: summary.ownerEpoch, mode, text, language, files, sentMs, after };
+  const entry = {
+    requestId,
+    conversationId: id,
+    ownerEpoch: summary.ownerEpoch,
+    mode,
+    text,
+    language,
+    files,
+    sentMs,
+    after,
+  };
   save(prefix() + entry.requestId, entry);
   entries.value = [...entries.value, entry];
   void flush(id);
@@ -93,10 +110,12 @@ export async function drained(id) {
 
 /** Notifies the colleagues that a note mentions. @param {Entry} entry */
 async function notifyMentioned({ requestId, conversationId, text }) {
-  const found = await Promise.all(mentionedNames(text).map(async (query) => {
-    const { colleagues } = await connection.call("DeskService/GetDirectory", { query });
-    return colleagues.filter(({ user }) => user.toLowerCase() === query).map(({ user }) => user);
-  }));
+  const found = await Promise.all(
+    mentionedNames(text).map(async (query) => {
+      const { colleagues } = await connection.call("DeskService/GetDirectory", { query });
+      return colleagues.filter(({ user }) => user.toLowerCase() === query).map(({ user }) => user);
+    }),
+  );
   const request = { requestId: `${requestId}-m`, conversationId, users: found.flat(), text: excerpt(text, 512) };
   if (request.users.length > 0) await connection.call("DeskService/MentionColleagues", request);
 }
@@ -110,8 +129,10 @@ async function deliver(entry) {
     throw new ApiError({ message: t("tooOld") });
   }
   const request = { requestId, conversationId, ownerEpoch, text };
-  if (entry.language) request.text = await translateReply({ requestId, conversationId, text, language: entry.language });
-  if (entry.mode === "reply") return void (await act("AgentService/Reply", { ...request, sentMs, attachments }, { patienceMs: Infinity }));
+  if (entry.language)
+    request.text = await translateReply({ requestId, conversationId, text, language: entry.language });
+  if (entry.mode === "reply")
+    return void (await act("AgentService/Reply", { ...request, sentMs, attachments }, { patienceMs: Infinity }));
   await act("AgentService/AddNote", request, { patienceMs: Infinity });
   await notifyMentioned(entry).catch((error) => toast(t("mentionFailed", { reason: errorText(error) }), "bad"));
 }
@@ -134,7 +155,8 @@ function giveBack({ conversationId: id, mode }, error) {
     setDraft(id, mode, [...texts, saved(id, mode)].filter(Boolean).join("\n"));
     if (files.length > 0) setDraftFiles(id, [...files, ...draftFiles(id)]);
     setRefusal(id, { mode, text });
-    if (!work || openId() !== id) toast(`${text} “${excerpt([...texts, ...files.map(({ name }) => name)].join(" ").trim(), 200)}”`, "bad");
+    if (!work || openId() !== id)
+      toast(`${text} “${excerpt([...texts, ...files.map(({ name }) => name)].join(" ").trim(), 200)}”`, "bad");
   });
 }
 
@@ -144,10 +166,13 @@ async function flush(id) {
   sending.add(id);
   for (let entry; (entry = unconfirmed(id)[0]); ) {
     const sent = entry;
-    await deliver(sent).then(() => {
-      save(prefix() + sent.requestId, undefined);
-      entries.value = entries.value.map((other) => (other === sent ? { ...sent, isConfirmed: true } : other));
-    }, (error) => giveBack(sent, error));
+    await deliver(sent).then(
+      () => {
+        save(prefix() + sent.requestId, undefined);
+        entries.value = entries.value.map((other) => (other === sent ? { ...sent, isConfirmed: true } : other));
+      },
+      (error) => giveBack(sent, error),
+    );
   }
   sending.delete(id);
 }

@@ -89,7 +89,9 @@ export function setDraftFiles(id, files) {
 
 /** Returns the conversations that were kept for their unfinished work. */
 export function keptConversations() {
-  const ids = storedKeys(prefix()).filter((key) => key.endsWith("/kept")).map((key) => key.slice(prefix().length, -"/kept".length));
+  const ids = storedKeys(prefix())
+    .filter((key) => key.endsWith("/kept"))
+    .map((key) => key.slice(prefix().length, -"/kept".length));
   return ids.flatMap((id) => saved(id, "kept") ?? []);
 }
 

@@ -16,9 +16,21 @@ import { applyResponse, clearSession, until } from "./store.js";
 
 /** The refusals that the desk explains in the agent's language. */
 const EXPLAINED = /** @type {const} */ ([
-  "AGENT_AT_CAPACITY", "AGENT_NOT_ELIGIBLE", "AGENT_NOT_FOUND", "AGENT_NOT_LOGGED_IN", "AGENT_NOT_READY", "AGENT_UNREACHABLE",
-  "CONVERSATION_FULL", "MESSAGE_EMPTY", "OFFER_ENDED", "QUEUE_CLOSED", "QUEUE_FULL", "QUEUE_PAUSED", "STALE_SESSION",
-  "WRAP_UP_TOO_EARLY", "WRONG_STATE",
+  "AGENT_AT_CAPACITY",
+  "AGENT_NOT_ELIGIBLE",
+  "AGENT_NOT_FOUND",
+  "AGENT_NOT_LOGGED_IN",
+  "AGENT_NOT_READY",
+  "AGENT_UNREACHABLE",
+  "CONVERSATION_FULL",
+  "MESSAGE_EMPTY",
+  "OFFER_ENDED",
+  "QUEUE_CLOSED",
+  "QUEUE_FULL",
+  "QUEUE_PAUSED",
+  "STALE_SESSION",
+  "WRAP_UP_TOO_EARLY",
+  "WRONG_STATE",
 ]);
 const LOG_IN_PATIENCE_MS = 30_000;
 
@@ -54,7 +66,9 @@ export function explained(error) {
  */
 export async function act(method, request, options) {
   if (session.peek() === "0") throw explained(new ApiError({ reason: "STALE_SESSION" }));
-  return connection.call(method, { ...request, ...identity() }, options).catch((error) => Promise.reject(explained(error)));
+  return connection
+    .call(method, { ...request, ...identity() }, options)
+    .catch((error) => Promise.reject(explained(error)));
 }
 
 /** Sends a typing indicator or a read receipt, which may be lost. */
@@ -115,12 +129,14 @@ export function logIn(resumed = "0") {
     const requestId = id === "0" ? firstRequestId : newId();
     return { hello: { agent: me().agent, requestId, deviceId, session: id, status: { ready: false } } };
   }
-  connection.stream("AgentService/AgentSession", request, onResponse, stream.signal).catch((error) => batch(() => {
-    stream = undefined;
-    session.value = "0";
-    sessionError.value = explained(error);
-    clearSession();
-  }));
+  connection.stream("AgentService/AgentSession", request, onResponse, stream.signal).catch((error) =>
+    batch(() => {
+      stream = undefined;
+      session.value = "0";
+      sessionError.value = explained(error);
+      clearSession();
+    }),
+  );
 }
 
 /** Logs in if necessary, and waits for the session. @throws {ApiError} */

@@ -32,7 +32,8 @@ let typingUntilMs = 0;
  */
 function isTyping({ target, key }) {
   const isStray = target === document.body && Date.now() < typingUntilMs;
-  typingUntilMs = isStray || (target instanceof HTMLTextAreaElement && key !== "Escape") ? Date.now() + TYPING_PAUSE_MS : 0;
+  typingUntilMs =
+    isStray || (target instanceof HTMLTextAreaElement && key !== "Escape") ? Date.now() + TYPING_PAUSE_MS : 0;
   return isStray || (target instanceof Element && !!target.closest("input, textarea, select, [role=menu]"));
 }
 

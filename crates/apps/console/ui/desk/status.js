@@ -39,7 +39,8 @@ export function StatusMenu() {
   const label = isNotResponding ? t("notResponding") : statusLabel(status);
   const choices = [READY, ...notReadyStatuses()].map((choice) => ({
     label: html`<span class="dot ${choice.ready ? "ok" : "warn"}" />${excerpt(statusLabel(choice), 40)}`,
-    checked: !isNotResponding && (choice.ready ? !!status?.ready : !status?.ready && choice.reason === (status?.reason ?? "")),
+    checked:
+      !isNotResponding && (choice.ready ? !!status?.ready : !status?.ready && choice.reason === (status?.reason ?? "")),
     onSelect: () => setStatus(choice).catch(toastError),
   }));
   const canWait = status?.ready && conversations.value.some((work) => stageOf(work) !== "removed");

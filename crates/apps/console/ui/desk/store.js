@@ -88,7 +88,8 @@ function onConversation({ conversation: summary, items, notes }) {
 function onItem({ conversationId: id, item }) {
   const work = findWork(id);
   if (!work || !item || Number(item.sequence) <= Number(work.items.at(-1)?.sequence ?? 0)) return;
-  const stopsTimer = work.warning === "WARNING_FIRST_REPLY" ? item.message?.author?.kind === "KIND_AGENT" : !!item.message;
+  const stopsTimer =
+    work.warning === "WARNING_FIRST_REPLY" ? item.message?.author?.kind === "KIND_AGENT" : !!item.message;
   update(id, () => ({
     items: [...work.items, item],
     isTyping: work.isTyping && !isFromCustomer(item),
@@ -99,16 +100,22 @@ function onItem({ conversationId: id, item }) {
 
 /** @param {api.ConversationNote} added */
 function onNote({ conversationId: id, note }) {
-  update(id, ({ notes }) => (note && Number(note.number) > Number(notes.at(-1)?.number ?? 0) ? { notes: [...notes, note] } : {}));
+  update(id, ({ notes }) =>
+    note && Number(note.number) > Number(notes.at(-1)?.number ?? 0) ? { notes: [...notes, note] } : {},
+  );
 }
 
 /** @param {api.ConversationIndicator} event */
 function onIndicator({ conversationId: id, indicator }) {
   if (indicator?.author?.kind !== "KIND_CUSTOMER") return;
-  if (Number(indicator.readSequence) > saved(id, "customerRead")) setSaved(id, "customerRead", Number(indicator.readSequence));
+  if (Number(indicator.readSequence) > saved(id, "customerRead"))
+    setSaved(id, "customerRead", Number(indicator.readSequence));
   update(id, ({ summary }) => ({ isTyping: indicator.typing && !summary.asynchronous }));
   clearTimeout(typingTimers.get(id));
-  typingTimers.set(id, setTimeout(() => (typingTimers.delete(id), update(id, () => ({ isTyping: false }))), TYPING_MS));
+  typingTimers.set(
+    id,
+    setTimeout(() => (typingTimers.delete(id), update(id, () => ({ isTyping: false }))), TYPING_MS),
+  );
 }
 
 /** @param {api.ConversationWarning} event */
@@ -129,11 +136,14 @@ function onRemoved(id, removal) {
 /** What a snapshot omits has ended in the meantime, unless its cell did not answer. @param {number[]} cells */
 function onSnapshotComplete(cells) {
   const isUnknown = (/** @type {string} */ id) => cells.some((cell) => id.startsWith(`c${cell}-`));
-  offers.value = offers.value.filter((offer) => confirmed.has(offer.offerId) || isUnknown(offer.conversation?.conversationId ?? ""));
+  offers.value = offers.value.filter(
+    (offer) => confirmed.has(offer.offerId) || isUnknown(offer.conversation?.conversationId ?? ""),
+  );
   for (const { id } of conversations.value) if (!confirmed.has(id) && !isUnknown(id)) onRemoved(id, "");
   for (const { summary, removal = "" } of keptConversations()) {
     const id = summary.conversationId;
-    if (!findWork(id) && !isUnknown(id)) conversations.value = [...conversations.value, { id, summary, items: [], notes: [], removal }];
+    if (!findWork(id) && !isUnknown(id))
+      conversations.value = [...conversations.value, { id, summary, items: [], notes: [], removal }];
   }
   missingCells.value = cells;
 }
@@ -160,5 +170,10 @@ export function applyResponse(response) {
 export function clearSession() {
   agent.value = undefined;
   offers.value = [];
-  conversations.value = conversations.value.map((work) => ({ ...work, removal: work.removal ?? "", warning: undefined, isTyping: false }));
+  conversations.value = conversations.value.map((work) => ({
+    ...work,
+    removal: work.removal ?? "",
+    warning: undefined,
+    isTyping: false,
+  }));
 }

@@ -23,21 +23,35 @@ export const SEARCH_DELAY_MS = 120;
  */
 export function useSuggestions(trigger, conversation) {
   const query = trigger?.sign === "@" ? trigger.query : undefined;
-  const directory = useQuery(async (signal) => {
-    if (query === undefined) return undefined;
-    await sleep(SEARCH_DELAY_MS, signal);
-    return connection.call("DeskService/GetDirectory", { query }, { signal });
-  }, [query]);
+  const directory = useQuery(
+    async (signal) => {
+      if (query === undefined) return undefined;
+      await sleep(SEARCH_DELAY_MS, signal);
+      return connection.call("DeskService/GetDirectory", { query }, { signal });
+    },
+    [query],
+  );
   useEffect(() => void (trigger?.sign === "/" && refreshCatalog()), [trigger?.sign]);
   if (!trigger || directory.error) return [];
   if (trigger.sign === "@") {
     const users = directory.data?.colleagues.filter(({ user }) => user).slice(0, SUGGESTIONS_MAX);
-    return users?.map(({ user, displayName }) => ({ title: displayName || user, detail: `@${user}`, text: `@${user} ` }));
+    return users?.map(({ user, displayName }) => ({
+      title: displayName || user,
+      detail: `@${user}`,
+      text: `@${user} `,
+    }));
   }
-  return matchReplies(cannedReplies.value, trigger.query).slice(0, SUGGESTIONS_MAX).map((reply) => {
-    const text = fillVariables(reply.text, conversation, agent.value?.displayName || me().displayName);
-    return { title: `/${reply.shortcut}`, detail: excerpt(text, 120), tag: reply.shared ? undefined : t("personal"), text };
-  });
+  return matchReplies(cannedReplies.value, trigger.query)
+    .slice(0, SUGGESTIONS_MAX)
+    .map((reply) => {
+      const text = fillVariables(reply.text, conversation, agent.value?.displayName || me().displayName);
+      return {
+        title: `/${reply.shortcut}`,
+        detail: excerpt(text, 120),
+        tag: reply.shared ? undefined : t("personal"),
+        text,
+      };
+    });
 }
 
 /**
@@ -47,13 +61,20 @@ export function useSuggestions(trigger, conversation) {
 export function Suggestions({ id, label, suggestions, active, onChoose }) {
   return html`<div class="menu picker" onMouseDown=${(/** @type {Event} */ event) => event.preventDefault()}>
     <p class="row tight hint muted xs"><span class="grow medium">${label}</span><kbd>↑</kbd><kbd>↓</kbd><kbd>Enter</kbd></p>
-    ${suggestions?.length
-      ? html`<ul id=${id} role="listbox" aria-label=${label}>
-          ${suggestions.map((it, at) => html`<li id="${id}-${at}" role="option" aria-selected=${at === active} onClick=${() => onChoose(it)}>
-            <p class="row"><b class="clip">${plain(it.title)}</b>${it.tag && html`<span class="badge outline end">${it.tag}</span>`}</p>
-            <p class="clip soft">${plain(it.detail)}</p>
-          </li>`)}
+    ${
+      suggestions?.length
+        ? html`<ul id=${id} role="listbox" aria-label=${label}>
+          ${suggestions.map(
+            (
+              it,
+              at,
+            ) => html`<li id="${id}-${at}" role="option" aria-selected=${at === active} onClick=${() => onChoose(it)}>
+              <p class="row"><b class="clip">${plain(it.title)}</b>${it.tag && html`<span class="badge outline end">${it.tag}</span>`}</p>
+              <p class="clip soft">${plain(it.detail)}</p>
+            </li>`,
+          )}
         </ul>`
-      : html`<p class="hint muted" role="status">${t(suggestions ? "noMatches" : "searching")}</p>`}
+        : html`<p class="hint muted" role="status">${t(suggestions ? "noMatches" : "searching")}</p>`
+    }
   </div>`;
 }

@@ -72,9 +72,18 @@ function Actions({ work, onConsulted, channelItems }) {
   const action = useAction();
   const run = (/** @type {() => Promise<unknown>} */ step) => () => action.run(() => step().catch(toastError));
   const [hold, isHeld] = [run(() => toggleHold(work)), stageOf(work) === "onHold"];
-  useShortcuts({ h: hold, t: () => setDialog("transfer"), c: () => setDialog("consult"), e: () => setDialog("resolve") });
+  useShortcuts({
+    h: hold,
+    t: () => setDialog("transfer"),
+    c: () => setDialog("consult"),
+    e: () => setDialog("resolve"),
+  });
   /** @param {import("../components/icon.js").IconName} name @param {string} label @param {() => void} onClick */
-  const button = (name, label, onClick) => html`<button type="button" class="btn" title=${label} aria-busy=${action.busy}
+  const button = (
+    name,
+    label,
+    onClick,
+  ) => html`<button type="button" class="btn" title=${label} aria-busy=${action.busy}
     onClick=${onClick}>${icon(name)}<span class="label">${label}</span></button>`;
   const more = [
     { label: t("consult"), icon: "users", onSelect: () => setDialog("consult") },
@@ -84,7 +93,11 @@ function Actions({ work, onConsulted, channelItems }) {
   const shared = { work, onConsulted, onClose: () => setDialog("") };
   return html`${button(isHeld ? "play" : "pause", t(isHeld ? "resume" : "hold"), hold)}
     ${button("arrow-right-left", t("transfer"), () => setDialog("transfer"))}
-    ${button("circle-check", t("resolve"), run(() => resolve(work)))}
+    ${button(
+      "circle-check",
+      t("resolve"),
+      run(() => resolve(work)),
+    )}
     <${Menu} class="btn square ghost" label=${t("more")} items=${more}>${icon("ellipsis")}<//>
     ${dialog === "transfer" && html`<${TransferDialog} ...${shared} />`}
     ${dialog === "consult" && html`<${ConsultDialog} ...${shared} />`}
@@ -94,7 +107,8 @@ function Actions({ work, onConsulted, channelItems }) {
 /** @param {Work} work */
 function timerWarning(work) {
   const { warning } = work;
-  const isShown = warning === "WARNING_FIRST_REPLY" || (warning === "WARNING_CUSTOMER_IDLE" && stageOf(work) === "active");
+  const isShown =
+    warning === "WARNING_FIRST_REPLY" || (warning === "WARNING_CUSTOMER_IDLE" && stageOf(work) === "active");
   return isShown && html`<div class="banner strip warn" role="alert">${icon("alarm-clock")}<p>${t(warning)}</p></div>`;
 }
 
@@ -116,7 +130,10 @@ export function Thread({ work }) {
   const isOpen = stage === "active" || stage === "onHold";
   // After a transfer, the summary still names this agent, who may no longer change the tags.
   const isOwn = isOpen || hasEnded(work);
-  const details = useMemo(() => html`<${Details} conversation=${isOwn ? summary : { ...summary, agent: "" }} />`, [summary, isOwn]);
+  const details = useMemo(
+    () => html`<${Details} conversation=${isOwn ? summary : { ...summary, agent: "" }} />`,
+    [summary, isOwn],
+  );
   const hasOutcome = saved(id, "disposition") || saved(id, "summary");
   return html`<section class="thread" aria-label=${t("conversation")}>
       <div class="bar">
@@ -133,8 +150,11 @@ export function Thread({ work }) {
         delivery=${delivery} isOpen=${isOpen} typing=${work.isTyping ? excerpt(customerName(summary)) : undefined} />
       ${isOpen && html`<${ChannelWarning} query=${query} items=${items} remedies=${remedies} />`}
       <${isOpen ? Composer : stage === "wrapUp" || hasOutcome ? WrapUp : Removed} work=${work} delivery=${delivery} />
-      ${isOpen && html`<${ChannelDialog} name=${channelDialog} id=${id} delivery=${delivery}
-        onClose=${() => (setChannelDialog(""), query.reload())} />`}
+      ${
+        isOpen &&
+        html`<${ChannelDialog} name=${channelDialog} id=${id} delivery=${delivery}
+          onClose=${() => (setChannelDialog(""), query.reload())} />`
+      }
     </section>
     <div class="details-pane ${showsDetails ? "shown" : ""}">${details}</div>`;
 }

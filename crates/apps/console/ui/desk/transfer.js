@@ -37,7 +37,11 @@ async function startWarmTransfer(work, kind, target, note) {
   const colleague = await findColleague(work, kind, target);
   if (!colleague?.user) throw new ApiError({ message: t("noColleague") });
   await consult(work, colleague.user, note || t("warmQuestion"));
-  setSaved(work.id, "warmTransfer", { user: colleague.user, agent: colleague.agent, queue: kind === "queue" ? target.id : undefined });
+  setSaved(work.id, "warmTransfer", {
+    user: colleague.user,
+    agent: colleague.agent,
+    queue: kind === "queue" ? target.id : undefined,
+  });
 }
 
 /** @param {{work: Work, onConsulted: () => void, onClose: () => void}} props */
@@ -50,15 +54,20 @@ export function TransferDialog({ work, onConsulted, onClose }) {
   async function submit({ note = "", wait }) {
     if (!target) return;
     if (isWarm) return startWarmTransfer(work, kind, target, note.trim()).then(onConsulted);
-    await transfer(work, { [FIELDS[kind]]: target.id, wait: !!wait, note: note.trim() })
-      .catch((error) => Promise.reject(explainedForSite(error, kind === "site" ? target : undefined)));
+    await transfer(work, { [FIELDS[kind]]: target.id, wait: !!wait, note: note.trim() }).catch((error) =>
+      Promise.reject(explainedForSite(error, kind === "site" ? target : undefined)),
+    );
     toast(t("transferredTo", { name: excerpt(target.name) }));
   }
   return html`<${Dialog} title=${t("transferTitle")} submitLabel=${t(isWarm ? "startConsultation" : "transfer")} disabled=${!target}
     onSubmit=${submit} onClose=${onClose}>
     <div class="segments" role="group" aria-label=${t("transferTo")}>
-      ${/** @type {Kind[]} */ (Object.keys(FIELDS)).map((it) => html`<button type="button" aria-pressed=${it === kind}
-        onClick=${() => (setKind(it), setTarget(undefined))}>${t(it)}</button>`)}
+      ${
+        /** @type {Kind[]} */ (Object.keys(FIELDS)).map(
+          (it) => html`<button type="button" aria-pressed=${it === kind}
+            onClick=${() => (setKind(it), setTarget(undefined))}>${t(it)}</button>`,
+        )
+      }
     </div>
     <${TargetPicker} key=${kind} kind=${kind} queue=${kind === "queue" ? "" : work.summary.queue} selected=${target} onSelect=${setTarget} />
     <${Field} as="textarea" name="note" rows="2" dir="auto" label=${t("transferNote")} value=${draft}

@@ -28,16 +28,28 @@ export function dismissProblems(dismissed) {
 /** @param {string} name @param {import("../lib/connect.js").ApiError} error */
 export function problemText(name, error) {
   const keys = /** @type {const} */ ({
-    size: "uploadSize", type: "uploadType", empty: "uploadEmpty", disabled: "uploadDisabled", quota: "uploadQuota", other: "uploadFailed",
+    size: "uploadSize",
+    type: "uploadType",
+    empty: "uploadEmpty",
+    disabled: "uploadDisabled",
+    quota: "uploadQuota",
+    other: "uploadFailed",
   });
-  const values = { name: excerpt(name, 60), limit: fileSize(Number(error.metadata.limitBytes ?? 0)), reason: errorText(error) };
+  const values = {
+    name: excerpt(name, 60),
+    limit: fileSize(Number(error.metadata.limitBytes ?? 0)),
+    reason: errorText(error),
+  };
   return t(keys[uploadProblem(error)], values);
 }
 
 /** @param {string} id @param {File} file */
 async function upload(id, file) {
   const entry = { id, name: file.name, progress: signal(0), controller: new AbortController() };
-  const options = { signal: entry.controller.signal, onProgress: (/** @type {number} */ done) => (entry.progress.value = done) };
+  const options = {
+    signal: entry.controller.signal,
+    onProgress: (/** @type {number} */ done) => (entry.progress.value = done),
+  };
   uploads.value = [...uploads.value, entry];
   const result = await uploadAttachment(id, file, options).catch(toApiError);
   batch(() => {

@@ -24,7 +24,11 @@ export const STAGES = /** @type {const} */ (["active", "wrapUp", "onHold", "remo
 /** @param {Work} work @returns {Stage} */
 export function stageOf({ summary: { state }, removal }) {
   if (removal !== undefined) return "removed";
-  return state === "CONVERSATION_STATE_ACTIVE" ? "active" : state === "CONVERSATION_STATE_ON_HOLD" ? "onHold" : "wrapUp";
+  return state === "CONVERSATION_STATE_ACTIVE"
+    ? "active"
+    : state === "CONVERSATION_STATE_ON_HOLD"
+      ? "onHold"
+      : "wrapUp";
 }
 
 /** The stage that the agent sees, in which wrap-up lasts until its form is saved or dismissed. @param {Work} work @returns {Stage} */
@@ -49,7 +53,9 @@ export function gist(message) {
 
 /** Returns the customer's messages after the last reply from a person. @param {Work} work */
 export function unanswered({ items }) {
-  const lastReply = items.findLastIndex(({ message }) => ["KIND_AGENT", "KIND_SUPERVISOR"].includes(message?.author?.kind ?? ""));
+  const lastReply = items.findLastIndex(({ message }) =>
+    ["KIND_AGENT", "KIND_SUPERVISOR"].includes(message?.author?.kind ?? ""),
+  );
   return items.slice(lastReply + 1).filter(isFromCustomer);
 }
 
@@ -57,16 +63,20 @@ export function unanswered({ items }) {
 export function waitingSinceMs(work) {
   const first = unanswered(work)[0];
   if (first) return Number(first.wallMs);
-  return work.items.some(({ message }) => message?.author?.kind === "KIND_AGENT") ? undefined : Number(work.summary.openedWallMs);
+  return work.items.some(({ message }) => message?.author?.kind === "KIND_AGENT")
+    ? undefined
+    : Number(work.summary.openedWallMs);
 }
 
 /** Sorts by stage, then by the longest wait for a reply, and then by age. @param {Work[]} list */
 export function byRisk(list) {
   const since = (/** @type {Work} */ work) => waitingSinceMs(work) ?? Number.MAX_SAFE_INTEGER;
-  return list.toSorted((a, b) =>
-    STAGES.indexOf(stageOf(a)) - STAGES.indexOf(stageOf(b)) ||
-    since(a) - since(b) ||
-    Number(a.summary.openedWallMs) - Number(b.summary.openedWallMs));
+  return list.toSorted(
+    (a, b) =>
+      STAGES.indexOf(stageOf(a)) - STAGES.indexOf(stageOf(b)) ||
+      since(a) - since(b) ||
+      Number(a.summary.openedWallMs) - Number(b.summary.openedWallMs),
+  );
 }
 
 /** Returns false during the wrap-up after a transfer, when the outcome is for the next agent to record. @param {Work} work */

@@ -20,7 +20,9 @@ const SUMMARY_CHARACTERS_MAX = 1_300;
 
 /** Shows the drafts, so that the agent can still copy them. @param {{id: string}} props */
 function Leftovers({ id }) {
-  const text = [saved(id, "reply"), ...draftFiles(id).map(({ name }) => name), saved(id, "note")].filter((draft) => draft.trim()).join("\n");
+  const text = [saved(id, "reply"), ...draftFiles(id).map(({ name }) => name), saved(id, "note")]
+    .filter((draft) => draft.trim())
+    .join("\n");
   if (!text) return null;
   return html`<${Field} as="textarea" rows="2" readonly dir="auto" label=${t("unsentDraft")}
     value=${text} error=${refusals.value[id]?.text} />`;
@@ -32,11 +34,13 @@ function OutcomeFields({ id }) {
   const choices = settings.value?.dispositions ?? [];
   if (choices.length === 0) return null;
   return html`<div class="choices" role="radiogroup" aria-label=${t("disposition")}>
-      ${choices.map((choice) => html`<label key=${choice.code} class="choice">
-        <input type="radio" name="disposition" required=${summary.trim() !== ""} checked=${choice.code === saved(id, "disposition")}
-          onChange=${() => setSaved(id, "disposition", choice.code)} />
-        <span class="clip">${choiceLabel(choice)}</span>
-      </label>`)}
+      ${choices.map(
+        (choice) => html`<label key=${choice.code} class="choice">
+          <input type="radio" name="disposition" required=${summary.trim() !== ""} checked=${choice.code === saved(id, "disposition")}
+            onChange=${() => setSaved(id, "disposition", choice.code)} />
+          <span class="clip">${choiceLabel(choice)}</span>
+        </label>`,
+      )}
     </div>
     <${Field} as="textarea" rows="2" dir="auto" maxlength=${SUMMARY_CHARACTERS_MAX} label=${t("summary")} value=${summary}
       onInput=${(/** @type {{currentTarget: HTMLTextAreaElement}} */ event) => setSaved(id, "summary", event.currentTarget.value)} />

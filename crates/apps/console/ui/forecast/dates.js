@@ -16,4 +16,5 @@ export function mondayOf(date) {
 }
 
 /** @param {string} date @param {Intl.DateTimeFormatOptions} [options] */
-export const dayName = (date, options = {}) => dateTime(Date.parse(date.slice(0, 10)), { timeZone: "UTC", hour: undefined, minute: undefined, ...options });
+export const dayName = (date, options = {}) =>
+  dateTime(Date.parse(date.slice(0, 10)), { timeZone: "UTC", hour: undefined, minute: undefined, ...options });

@@ -19,13 +19,17 @@ const REFRESH_MS = 60_000;
 /** @param {{queue: string, queues: string[]}} props */
 function QueueForecast({ queue, queues }) {
   const week = mondayOf(route.value.query.get("week") ?? "");
-  const query = useQuery(async (signal) => {
-    const [forecast, stored] = await Promise.all([
-      connection.call("ForecastService/GetForecast", { queue, startDate: week, days: 7 }, { signal }),
-      connection.call("ForecastService/GetForecastSettings", { queue }, { signal }),
-    ]);
-    return { queue, forecast, stored };
-  }, [queue, week], REFRESH_MS);
+  const query = useQuery(
+    async (signal) => {
+      const [forecast, stored] = await Promise.all([
+        connection.call("ForecastService/GetForecast", { queue, startDate: week, days: 7 }, { signal }),
+        connection.call("ForecastService/GetForecastSettings", { queue }, { signal }),
+      ]);
+      return { queue, forecast, stored };
+    },
+    [queue, week],
+    REFRESH_MS,
+  );
   const inputs = query.data && { ...query.data, reload: query.reload };
   const turn = (/** @type {number} */ days) => setQuery({ week: addDays(week, days), day: "" });
   return html`<header class="bar">
@@ -40,10 +44,13 @@ function QueueForecast({ queue, queues }) {
         <span class="medium num" role="status">${dayName(week)} – ${dayName(addDays(week, 6), { year: "numeric" })}</span>
         <button type="button" class="btn square" aria-label=${t("nextWeek")} onClick=${() => turn(7)}>${icon("chevron-right")}</button>
       </div>
-      ${inputs && html`<div class="row end">
-        <button type="button" class="btn" onClick=${() => importHistory(inputs)}>${icon("upload")}${t("importHistory")}</button>
-        <button type="button" class="btn" onClick=${() => editStaffing(inputs)}>${icon("sliders-horizontal")}${t("staffing")}</button>
-      </div>`}
+      ${
+        inputs &&
+        html`<div class="row end">
+          <button type="button" class="btn" onClick=${() => importHistory(inputs)}>${icon("upload")}${t("importHistory")}</button>
+          <button type="button" class="btn" onClick=${() => editStaffing(inputs)}>${icon("sliders-horizontal")}${t("staffing")}</button>
+        </div>`
+      }
     </header>
     <div class="content">
       ${inputs && html`<${ErrorBanner} error=${query.error} />`}
@@ -57,20 +64,28 @@ function Week(inputs) {
   const dates = [...new Set(forecast.intervals.map((it) => it.localTime.slice(0, 10)))];
   const day = [route.value.query.get("day"), forecast.today].find((date) => dates.includes(date ?? "")) ?? dates[0];
   return html`<${PartialBanner} cells=${forecast.missingSites} />
-    ${!day ? html`<${Empty} icon="trending-up" title=${t("noHistory")} text=${t("noHistoryText")} />` : html`
-      ${forecast.rough && forecast.missingSites.length === 0 && html`<div class="banner warn" role="status">${icon("triangle-alert")}<p>${t("rough")}</p></div>`}
-      <div class="split"><${WeekChart} forecast=${forecast} /><${Accuracy} forecast=${forecast} /></div>
-      <${DayCharts} forecast=${forecast} day=${day} />
-      <div class="split"><${Days} forecast=${forecast} dates=${dates} day=${day} /><${Plans} ...${inputs} day=${day} /></div>`}`;
+    ${
+      !day
+        ? html`<${Empty} icon="trending-up" title=${t("noHistory")} text=${t("noHistoryText")} />`
+        : html`
+          ${forecast.rough && forecast.missingSites.length === 0 && html`<div class="banner warn" role="status">${icon("triangle-alert")}<p>${t("rough")}</p></div>`}
+          <div class="split"><${WeekChart} forecast=${forecast} /><${Accuracy} forecast=${forecast} /></div>
+          <${DayCharts} forecast=${forecast} day=${day} />
+          <div class="split"><${Days} forecast=${forecast} dates=${dates} day=${day} /><${Plans} ...${inputs} day=${day} /></div>`
+    }`;
 }
 
 export function Screen() {
   const directory = useQuery((signal) => connection.call("DeskService/GetDirectory", {}, { signal }), []);
   return html`<main class="page forecast">
     ${whenLoaded(directory, (found) => {
-      const queues = found.queues.map((it) => it.queue).filter((name) => me().queues.length === 0 || me().queues.includes(name));
+      const queues = found.queues
+        .map((it) => it.queue)
+        .filter((name) => me().queues.length === 0 || me().queues.includes(name));
       const queue = queues.find((name) => name === route.value.query.get("queue")) ?? queues[0];
-      return queue ? html`<${QueueForecast} queue=${queue} queues=${queues} />` : html`<${Empty} icon="trending-up" title=${t("noQueues")} />`;
+      return queue
+        ? html`<${QueueForecast} queue=${queue} queues=${queues} />`
+        : html`<${Empty} icon="trending-up" title=${t("noQueues")} />`;
     })}
     <${CurrentDialog} />
   </main>`;

@@ -23,7 +23,9 @@ function edit({ queue, stored, reload }, form) {
   async function submit(values) {
     // An empty cell is an absent value.
     const settings = JSON.parse(JSON.stringify(values, (_, value) => (value === "" ? undefined : value)));
-    await connection.call("ForecastService/SetForecastSettings", { requestId: newId(), queue, settings, revision: stored.revision }).finally(reload);
+    await connection
+      .call("ForecastService/SetForecastSettings", { requestId: newId(), queue, settings, revision: stored.revision })
+      .finally(reload);
   }
   showForm({ ...form, initial: stored.settings, submit });
 }
@@ -31,34 +33,77 @@ function edit({ queue, stored, reload }, form) {
 /** @param {Inputs} inputs */
 export function editStaffing(inputs) {
   /** @param {"concurrency" | "shrinkagePercent" | "occupancyMaxPercent" | "targetPercent" | "withinS" | "patienceS" | "handleS"} name @param {number} min @param {number} max */
-  const amount = (name, min, max) => field(`staffing.${name}`, t(name), { kind: "number", attributes: {
-    min, max, step: "any", placeholder: inputs.stored.settings?.staffing?.[name] === undefined ? inputs.forecast.staffing?.[name]?.toFixed(0) : undefined,
-  } });
-  edit(inputs, { title: t("staffing"), description: t("staffingText"), wide: true, fields: [
-    amount("targetPercent", 1, 99.9), amount("withinS", 0, 86_400), amount("concurrency", 1, 20), amount("shrinkagePercent", 0, 90),
-    amount("occupancyMaxPercent", 10, 100), amount("handleS", 1, 14_400),
-    field("timeZone", t("timeZone"), { attributes: { placeholder: inputs.forecast.timeZone } }),
-    amount("patienceS", 1, 3_600), field("staffing.erlangA", t("erlangA"), { kind: "flag" }),
-  ] });
+  const amount = (name, min, max) =>
+    field(`staffing.${name}`, t(name), {
+      kind: "number",
+      attributes: {
+        min,
+        max,
+        step: "any",
+        placeholder:
+          inputs.stored.settings?.staffing?.[name] === undefined
+            ? inputs.forecast.staffing?.[name]?.toFixed(0)
+            : undefined,
+      },
+    });
+  edit(inputs, {
+    title: t("staffing"),
+    description: t("staffingText"),
+    wide: true,
+    fields: [
+      amount("targetPercent", 1, 99.9),
+      amount("withinS", 0, 86_400),
+      amount("concurrency", 1, 20),
+      amount("shrinkagePercent", 0, 90),
+      amount("occupancyMaxPercent", 10, 100),
+      amount("handleS", 1, 14_400),
+      field("timeZone", t("timeZone"), { attributes: { placeholder: inputs.forecast.timeZone } }),
+      amount("patienceS", 1, 3_600),
+      field("staffing.erlangA", t("erlangA"), { kind: "flag" }),
+    ],
+  });
 }
 
 /** @param {Inputs} inputs @param {ListName} name @param {string} day The date of a new entry. */
 function editList(inputs, name, day) {
   /** @param {string} key @param {string} label @param {string} type @param {object} [rest] */
-  const column = (key, label, type, rest = {}) => ({ key, label, share: type === "number" ? 2 : 3, attributes: { type, required: true, ...rest } });
+  const column = (key, label, type, rest = {}) => ({
+    key,
+    label,
+    share: type === "number" ? 2 : 3,
+    attributes: { type, required: true, ...rest },
+  });
   const [title, date] = [column("name", t("name"), "text", { maxlength: 100 }), column("date", t("date"), "date")];
   const optional = { required: false, min: 0, step: "any" };
   const columns = {
-    campaigns: [title, column("firstDate", t("start"), "date"), column("lastDate", t("end"), "date"),
-      column("upliftPercent", t("uplift"), "number", { min: -100, max: 1000, step: "any" })],
-    overrides: [date, column("startTime", t("start"), "time", { step: 1800 }), column("endTime", t("end"), "time", { step: 1800 }),
-      column("contacts", t("contacts"), "number", optional), column("handleS", t("handleSeconds"), "number", optional)],
+    campaigns: [
+      title,
+      column("firstDate", t("start"), "date"),
+      column("lastDate", t("end"), "date"),
+      column("upliftPercent", t("uplift"), "number", { min: -100, max: 1000, step: "any" }),
+    ],
+    overrides: [
+      date,
+      column("startTime", t("start"), "time", { step: 1800 }),
+      column("endTime", t("end"), "time", { step: 1800 }),
+      column("contacts", t("contacts"), "number", optional),
+      column("handleS", t("handleSeconds"), "number", optional),
+    ],
     holidays: [date, title],
   }[name];
   /** @type {Record<ListName, Record<string, string>>} */
-  const blanks = { campaigns: { firstDate: day, lastDate: day }, overrides: { date: day, startTime: "09:00", endTime: "12:00" }, holidays: { date: day } };
+  const blanks = {
+    campaigns: { firstDate: day, lastDate: day },
+    overrides: { date: day, startTime: "09:00", endTime: "12:00" },
+    holidays: { date: day },
+  };
   const rows = { columns, blank: blanks[name], addLabel: t("add"), max: ENTRIES_MAX };
-  edit(inputs, { title: t(name), description: t(`${name}Text`), wide: true, fields: [field(name, inputs.queue, { kind: "rows", rows })] });
+  edit(inputs, {
+    title: t(name),
+    description: t(`${name}Text`),
+    wide: true,
+    fields: [field(name, inputs.queue, { kind: "rows", rows })],
+  });
 }
 
 /** @param {Inputs} inputs */
@@ -66,14 +111,23 @@ export function importHistory({ queue, reload }) {
   /** @param {{file?: unknown, replace?: string}} values */
   async function submit({ file, replace }) {
     const csv = file instanceof File ? await file.text() : "";
-    const done = await connection.call("ForecastService/ImportForecastHistory", { requestId: newId(), queue, csv, replace: !!replace });
+    const done = await connection.call("ForecastService/ImportForecastHistory", {
+      requestId: newId(),
+      queue,
+      csv,
+      replace: !!replace,
+    });
     toast(t("imported", { days: done.days, duplicates: done.duplicateRows }));
     reload();
   }
-  showDialog((onClose) => html`<${Dialog} title=${t("importHistory")} description=${t("importText")} submitLabel=${t("import")} onSubmit=${submit} onClose=${onClose}>
-    <${Field} label=${t("file")} type="file" name="file" accept=".csv,text/csv" />
-    <${Checkbox} label=${t("replace")} name="replace" />
-  <//>`);
+  showDialog(
+    (
+      onClose,
+    ) => html`<${Dialog} title=${t("importHistory")} description=${t("importText")} submitLabel=${t("import")} onSubmit=${submit} onClose=${onClose}>
+      <${Field} label=${t("file")} type="file" name="file" accept=".csv,text/csv" />
+      <${Checkbox} label=${t("replace")} name="replace" />
+    <//>`,
+  );
 }
 
 /** Lists what is planned from today on. @param {Inputs & {day: string}} props */
@@ -87,8 +141,19 @@ export function Plans({ day, ...inputs }) {
     <p class="muted wrap">${plain(entries.slice(0, 4).join(" · ") || t("nothingPlanned"))}${entries.length > 4 && " …"}</p>
   </div>`;
   return html`<${Card} title=${t("plans")}>
-    ${group("campaigns", campaigns.filter((it) => isAhead(it.lastDate)).map((it) => `${it.name}, ${dayName(it.firstDate)} – ${dayName(it.lastDate)}`))}
-    ${group("overrides", overrides.filter((it) => isAhead(it.date)).map((it) => `${dayName(it.date)}, ${it.startTime}–${it.endTime}`))}
-    ${group("holidays", holidays.filter((it) => isAhead(it.date)).map((it) => `${it.name}, ${dayName(it.date)}`))}
+    ${group(
+      "campaigns",
+      campaigns
+        .filter((it) => isAhead(it.lastDate))
+        .map((it) => `${it.name}, ${dayName(it.firstDate)} – ${dayName(it.lastDate)}`),
+    )}
+    ${group(
+      "overrides",
+      overrides.filter((it) => isAhead(it.date)).map((it) => `${dayName(it.date)}, ${it.startTime}–${it.endTime}`),
+    )}
+    ${group(
+      "holidays",
+      holidays.filter((it) => isAhead(it.date)).map((it) => `${it.name}, ${dayName(it.date)}`),
+    )}
   <//>`;
 }

@@ -20,7 +20,9 @@ const clock = (/** @type {Interval} */ it) => it.localTime.slice(11);
 /** @param {Interval[]} intervals @param {(it: Interval) => number} of */
 const sum = (intervals, of) => intervals.reduce((total, it) => total + of(it), 0);
 /** @param {Interval[]} intervals */
-const eventsOf = (intervals) => [...new Set(intervals.flatMap((it) => (it.overridden ? [...it.events, t("override")] : it.events)))];
+const eventsOf = (intervals) => [
+  ...new Set(intervals.flatMap((it) => (it.overridden ? [...it.events, t("override")] : it.events))),
+];
 
 /** @param {{title: string, note?: Children, children: Children}} props */
 export function Card({ title, note, children }) {
@@ -55,13 +57,19 @@ export function WeekChart({ forecast: { intervals, timeZone } }) {
 
 /** @param {Props} props */
 export function Accuracy({ forecast: { accuracy, historyDays, importedDays } }) {
-  const figure = (/** @type {string} */ name, /** @type {string} */ value) => html`<div><dt class="muted">${name}</dt><dd class="num">${value}</dd></div>`;
+  const figure = (/** @type {string} */ name, /** @type {string} */ value) =>
+    html`<div><dt class="muted">${name}</dt><dd class="num">${value}</dd></div>`;
   return html`<${Card} title=${t("accuracy")} note=${accuracy && t("lastDays", { count: accuracy.days })}><div class="body">
     ${accuracy && html`<p><b class="lead num">${percent(accuracy.wape)}</b> <span class="soft">${t("wape")}</span></p>`}
     <p class="muted sm">${t(accuracy ? "wapeText" : "noAccuracy")}</p>
     <dl>
-      ${accuracy && [figure(t("baseline"), percent(accuracy.baselineWape)), figure(t("coverage"), percent(accuracy.intervalCoverage)),
-        figure(t("bias"), change(accuracy.bias))]}
+      ${
+        accuracy && [
+          figure(t("baseline"), percent(accuracy.baselineWape)),
+          figure(t("coverage"), percent(accuracy.intervalCoverage)),
+          figure(t("bias"), change(accuracy.bias)),
+        ]
+      }
       ${figure(t("historyDays"), importedDays ? t("withImported", { days: historyDays, imported: importedDays }) : number(historyDays))}
     </dl>
   </div><//>`;
@@ -73,7 +81,11 @@ export function DayCharts({ forecast: { intervals: week, today, reforecastFactor
   const [labels, title] = [intervals.map(clock), dayName(day, { weekday: "long" })];
   const now = intervals.findIndex((it) => it.actual === undefined);
   const axis = { labels, height: 160, marker: day === today && now >= 0 ? now : undefined };
-  const target = { model: staffing?.erlangA ? "Erlang A" : "Erlang C", share: percent((staffing?.targetPercent ?? 0) / 100, 1), seconds: staffing?.withinS ?? 0 };
+  const target = {
+    model: staffing?.erlangA ? "Erlang A" : "Erlang C",
+    share: percent((staffing?.targetPercent ?? 0) / 100, 1),
+    seconds: staffing?.withinS ?? 0,
+  };
   return html`<div class="split even">
     <${Card} title=${title} note=${day === today && reforecastFactor !== undefined && t("restOfToday", { change: change(reforecastFactor - 1) })}>
       <div class="body"><${Chart} label=${title} ...${axis} ...${volume(intervals)} /></div>

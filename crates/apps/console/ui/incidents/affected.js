@@ -15,18 +15,29 @@ import { isResolved } from "./model.js";
 import { requireText, textFields } from "./parts.js";
 import { Translations } from "./scripts.js";
 
-const FOLLOW_UP_TONES = { FOLLOW_UP_STATE_PENDING: "neutral", FOLLOW_UP_STATE_SENT: "ok", FOLLOW_UP_STATE_UNREACHABLE: "warn" };
+const FOLLOW_UP_TONES = {
+  FOLLOW_UP_STATE_PENDING: "neutral",
+  FOLLOW_UP_STATE_SENT: "ok",
+  FOLLOW_UP_STATE_UNREACHABLE: "warn",
+};
 
 /** @param {incidents.FollowUpState} state */
-const followUpBadge = (state) => (state === "FOLLOW_UP_STATE_UNSPECIFIED" ? "" : badge(t(state), FOLLOW_UP_TONES[state]));
+const followUpBadge = (state) =>
+  state === "FOLLOW_UP_STATE_UNSPECIFIED" ? "" : badge(t(state), FOLLOW_UP_TONES[state]);
 
 /** Says how many customers the follow-up goes to. @param {{incidentId: string}} props */
 function Audience({ incidentId }) {
-  const query = useQuery((signal) => connection.call("IncidentService/GetIncidentReview", { incidentId }, { signal }), [incidentId]);
-  return html`<div>${whenLoaded(query, ({ impact, missingCells }) => html`<div class="stack">
-    <div class="banner warn">${icon("mail")}<p>${t("followUpAudience", { count: Number(impact?.customers ?? 0) })}</p></div>
-    <${PartialBanner} cells=${missingCells} />
-  </div>`)}</div>`;
+  const query = useQuery(
+    (signal) => connection.call("IncidentService/GetIncidentReview", { incidentId }, { signal }),
+    [incidentId],
+  );
+  return html`<div>${whenLoaded(
+    query,
+    ({ impact, missingCells }) => html`<div class="stack">
+      <div class="banner warn">${icon("mail")}<p>${t("followUpAudience", { count: Number(impact?.customers ?? 0) })}</p></div>
+      <${PartialBanner} cells=${missingCells} />
+    </div>`,
+  )}</div>`;
 }
 
 /** @param {string} incidentId @param {() => void} onSent */
@@ -64,23 +75,28 @@ function FollowUp({ incident }) {
 export function Affected({ incident }) {
   const { incidentId } = incident;
   const { query, footer } = usePages(
-    (pageToken, signal) => connection.call("IncidentService/ListAffectedCustomers", { incidentId, pageToken }, { signal }),
+    (pageToken, signal) =>
+      connection.call("IncidentService/ListAffectedCustomers", { incidentId, pageToken }, { signal }),
     (page) => page.customers,
   );
   useRefresh(query);
   return html`<${FollowUp} incident=${incident} />
-    ${whenLoaded(query, ({ customers, missingCells }) => html`<${PartialBanner} cells=${missingCells} />${list({
-      label: t("affectedCustomers"),
-      rows: customers,
-      name: ({ conversationId }) => conversationId,
-      href: ({ conversationId }) => `/conversations/${encodeURIComponent(conversationId)}`,
-      columns: [
-        [t("customer"), ({ displayName, customer }) => displayName || customer],
-        [t("channel"), ({ account }) => account],
-        [t("followUp"), ({ followUp }) => followUpBadge(followUp)],
-        [t("compensation"), ({ compensation }) => compensation],
-      ],
-      empty: { icon: "users", title: t("noAffected") },
-      footer,
-    })}`)}`;
+    ${whenLoaded(
+      query,
+      ({ customers, missingCells }) =>
+        html`<${PartialBanner} cells=${missingCells} />${list({
+          label: t("affectedCustomers"),
+          rows: customers,
+          name: ({ conversationId }) => conversationId,
+          href: ({ conversationId }) => `/conversations/${encodeURIComponent(conversationId)}`,
+          columns: [
+            [t("customer"), ({ displayName, customer }) => displayName || customer],
+            [t("channel"), ({ account }) => account],
+            [t("followUp"), ({ followUp }) => followUpBadge(followUp)],
+            [t("compensation"), ({ compensation }) => compensation],
+          ],
+          empty: { icon: "users", title: t("noAffected") },
+          footer,
+        })}`,
+    )}`;
 }

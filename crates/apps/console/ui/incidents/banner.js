@@ -36,7 +36,11 @@ export function IncidentScripts({ conversation, onInsert }) {
   const isPinned = (/** @type {incidents.Incident} */ it) =>
     isOpen(it) && (!isResponder(it) || covers(detailsOf(it).scope, conversation));
   return html`<div class="incident-scripts" aria-live="polite">
-    ${deskIncidents.value?.filter(isPinned).map((incident) => incident.script && html`<${Banner} key=${incident.incidentId}
-      incident=${incident} script=${incident.script} language=${conversation.language} onInsert=${onInsert} />`)}
+    ${deskIncidents.value?.filter(isPinned).map(
+      (incident) =>
+        incident.script &&
+        html`<${Banner} key=${incident.incidentId}
+          incident=${incident} script=${incident.script} language=${conversation.language} onInsert=${onInsert} />`,
+    )}
   </div>`;
 }

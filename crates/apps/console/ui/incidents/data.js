@@ -10,19 +10,28 @@ const REFRESH_MS = 3_000;
 
 /** The incidents that are not resolved, worst first. */
 export function useActiveIncidents() {
-  return useQuery(async (signal) => {
-    const pages = await allPages((pageToken) =>
-      connection.call("IncidentService/ListIncidents", { activeOnly: true, pageToken }, { signal }));
-    return worstFirst(pages.flatMap((page) => page.incidents));
-  }, [], REFRESH_MS);
+  return useQuery(
+    async (signal) => {
+      const pages = await allPages((pageToken) =>
+        connection.call("IncidentService/ListIncidents", { activeOnly: true, pageToken }, { signal }),
+      );
+      return worstFirst(pages.flatMap((page) => page.incidents));
+    },
+    [],
+    REFRESH_MS,
+  );
 }
 
 /** @param {string} incidentId */
 export function useIncident(incidentId, intervalMs = REFRESH_MS) {
-  return useQuery(async (signal) => {
-    const response = await connection.call("IncidentService/GetIncident", { incidentId }, { signal });
-    return { ...response, incident: /** @type {incidents.Incident} */ (response.incident) };
-  }, [incidentId], intervalMs);
+  return useQuery(
+    async (signal) => {
+      const response = await connection.call("IncidentService/GetIncident", { incidentId }, { signal });
+      return { ...response, incident: /** @type {incidents.Incident} */ (response.incident) };
+    },
+    [incidentId],
+    intervalMs,
+  );
 }
 
 /** The playbooks. Agents cannot read them, and get an empty list. */

@@ -41,7 +41,12 @@ function showResolveForm({ incident, reload }) {
     description: isOpen(incident) ? consequences : t("dismissText"),
     submitLabel: t(isOpen(incident) ? "resolve" : "dismiss"),
     initial: { resolution: "" },
-    fields: [field("resolution", t(isOpen(incident) ? "resolution" : "reason"), { kind: "textarea", attributes: { maxlength: 4_096 } })],
+    fields: [
+      field("resolution", t(isOpen(incident) ? "resolution" : "reason"), {
+        kind: "textarea",
+        attributes: { maxlength: 4_096 },
+      }),
+    ],
     submit: ({ resolution }) =>
       connection.call("IncidentService/ResolveIncident", { requestId: newId(), incidentId, resolution }).then(reload),
   });
@@ -119,7 +124,9 @@ export function IncidentPage({ id }) {
   const tab = tabs.find((it) => it.id === route.value.query.get("tab")) ?? TABS[0];
   const actions = incident && canManage() && html`<${Actions} ...${query.data} reload=${reload} />`;
   return html`<${Page} title=${incident ? `${id} · ${titleOf(incident)}` : id} parent=${listLink()} actions=${actions}>
-    ${whenLoaded(query, (data) => html`
+    ${whenLoaded(
+      query,
+      (data) => html`
       <${ErrorBanner} error=${query.error} /><${Summary} incident=${data.incident} />
       <div class="columns">
         <div class="card">
@@ -128,6 +135,7 @@ export function IncidentPage({ id }) {
           <div class="stack tab-panel" role="tabpanel" aria-label=${t(tab.title)}><${tab.View} ...${data} reload=${reload} /></div>
         </div>
         <${Side} incident=${data.incident} reload=${reload} />
-      </div>`)}
+      </div>`,
+    )}
   <//>`;
 }

@@ -15,9 +15,15 @@ const QUEUES_MAX = 16;
 
 /** @param {incidents.Playbook} playbook @returns {Measures} */
 export function measuresOf({ reinforcements, pauseQueues }) {
-  const queuesOf = (/** @type {string} */ pool) =>
-    [...new Set(reinforcements.flatMap((it) => (it.pools.includes(pool) ? it.queues : [])))];
-  return { reserve: queuesOf("reserve"), "back-office": queuesOf("back-office"), outsourcer: queuesOf("outsourcer"), pause: pauseQueues };
+  const queuesOf = (/** @type {string} */ pool) => [
+    ...new Set(reinforcements.flatMap((it) => (it.pools.includes(pool) ? it.queues : []))),
+  ];
+  return {
+    reserve: queuesOf("reserve"),
+    "back-office": queuesOf("back-office"),
+    outsourcer: queuesOf("outsourcer"),
+    pause: pauseQueues,
+  };
 }
 
 /** The inverse of `measuresOf`. @param {Measures} measures */
@@ -35,10 +41,15 @@ export function fromMeasures(measures) {
 export function Effects({ playbook }) {
   const measures = measuresOf(playbook);
   /** @param {import("../components/icon.js").IconName} symbol @param {string} text */
-  const item = (symbol, text) => html`<li class="row top">${icon(symbol, "s")}<span class="grow wrap">${text}</span></li>`;
+  const item = (symbol, text) =>
+    html`<li class="row top">${icon(symbol, "s")}<span class="grow wrap">${text}</span></li>`;
   const items = [
     ...MEASURES.filter((measure) => measures[measure].length > 0).map((measure) =>
-      item(measure === "pause" ? "pause" : "user-plus", t(`effect-${measure}`, { queues: measures[measure].join(", ") }))),
+      item(
+        measure === "pause" ? "pause" : "user-plus",
+        t(`effect-${measure}`, { queues: measures[measure].join(", ") }),
+      ),
+    ),
     playbook.offerCallbacks && item("phone", t("effectCallbacks")),
     playbook.askToReturnLater && item("clock", t("effectReturnLater")),
   ].filter(Boolean);

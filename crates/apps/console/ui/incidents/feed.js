@@ -23,7 +23,8 @@ function announce(before, after) {
     const isKnown = before.some((it) => it.incidentId === id && it.state === state && isResponder(it));
     const [screen, shownId] = route.peek().segments;
     const isOnScreen = screen === "incidents" && (shownId === id || (shownId === "new" && openedBy === me().name));
-    if (!isKnown && !isOnScreen) toast(t(isReported(incident) ? "toastReported" : "toastOpened", { id, title: titleOf(incident) }), "bad");
+    if (!isKnown && !isOnScreen)
+      toast(t(isReported(incident) ? "toastReported" : "toastOpened", { id, title: titleOf(incident) }), "bad");
   }
 }
 

@@ -41,9 +41,15 @@ export function summaryFields() {
 /** @param {import("./data.js").Choices} choices */
 export function scopeFields({ sites, channels, queues }) {
   /** @type {Option[]} */
-  const accounts = channels.map(({ account, displayName }) => [account, displayName ? `${displayName} (${account})` : account]);
+  const accounts = channels.map(({ account, displayName }) => [
+    account,
+    displayName ? `${displayName} (${account})` : account,
+  ]);
   return [
-    field("scope.sites", t("sites"), { kind: "checks", options: sites.map((site) => [site, connection.siteName(site)]) }),
+    field("scope.sites", t("sites"), {
+      kind: "checks",
+      options: sites.map((site) => [site, connection.siteName(site)]),
+    }),
     field("scope.accounts", t("channels"), { kind: "checks", options: accounts }),
     field("scope.queues", t("queues"), { kind: "checks", options: named(queues) }),
   ];
@@ -52,9 +58,16 @@ export function scopeFields({ sites, channels, queues }) {
 /** Returns the notice's fields. Of the texts, only those in `shown` are visible. @param {Values} base @param {string} shown */
 export function noticeFields(base, shown) {
   const texts = LANGUAGE_TAGS.flatMap((lang) => {
-    const rest = { kind: /** @type {const} */ ("textarea"), attributes: { lang, maxlength: 1_024, rows: 2 }, when: () => lang === shown };
+    const rest = {
+      kind: /** @type {const} */ ("textarea"),
+      attributes: { lang, maxlength: 1_024, rows: 2 },
+      when: () => lang === shown,
+    };
     return [
-      field(["notice", "texts", lang], t("noticeIn", { language: LANGUAGES[lang] }), { ...rest, hint: t("noticeHint") }),
+      field(["notice", "texts", lang], t("noticeIn", { language: LANGUAGES[lang] }), {
+        ...rest,
+        hint: t("noticeHint"),
+      }),
       field(["notice", "workarounds", lang], t("workaroundIn", { language: LANGUAGES[lang] }), rest),
     ];
   });
@@ -62,7 +75,10 @@ export function noticeFields(base, shown) {
     ...texts,
     timeField(base, "notice.expectedRecoveryWallMs", t("expectedRecovery"), t("optional")),
     field("notice.hotline", t("hotline"), { attributes: { type: "tel", maxlength: 64 } }),
-    field("notice.announcementUri", t("announcement"), { hint: t("announcementHint"), attributes: { pattern: "sips?:\\S+" } }),
+    field("notice.announcementUri", t("announcement"), {
+      hint: t("announcementHint"),
+      attributes: { pattern: "sips?:\\S+" },
+    }),
   ];
 }
 
@@ -72,5 +88,9 @@ export function planFields(base, playbooks, hasStarted) {
   // An open incident changes its playbook on its own page, which asks for confirmation.
   if (hasStarted) return [end];
   const options = /** @type {Option[]} */ ([["", t("noPlaybook")], ...named(playbooks.map(({ name }) => name))]);
-  return [timeField(base, "startsWallMs", t("start"), t("startHint")), end, field("playbook", t("playbook"), { options })];
+  return [
+    timeField(base, "startsWallMs", t("start"), t("startHint")),
+    end,
+    field("playbook", t("playbook"), { options }),
+  ];
 }

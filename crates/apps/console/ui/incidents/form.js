@@ -19,7 +19,17 @@ import { useChoices, useIncident } from "./data.js";
 import { Effects } from "./effects.js";
 import { noticeFields, planFields, scopeFields, summaryFields } from "./fields.js";
 import { t } from "./messages.js";
-import { BLANK_DETAILS, BLANK_NOTICE, canManage, detailsOf, isOpen, isReported, pathOf, scopeText, titleOf } from "./model.js";
+import {
+  BLANK_DETAILS,
+  BLANK_NOTICE,
+  canManage,
+  detailsOf,
+  isOpen,
+  isReported,
+  pathOf,
+  scopeText,
+  titleOf,
+} from "./model.js";
 import { Card, LanguageSwitch, listLink } from "./parts.js";
 import { NoticePreview } from "./preview.js";
 
@@ -55,7 +65,8 @@ function Responders({ spec, draft }) {
   const directory = useQuery((signal) => connection.call("DeskService/GetDirectory", { query }, { signal }), [query]);
   const found = (directory.data?.colleagues ?? []).filter(({ user, role }) => user && (query || role !== "ROLE_AGENT"));
   const names = new Map(found.map(({ user, displayName }) => [user, displayName || user]));
-  for (const user of [me().name, .../** @type {string[]} */ (draft.input(spec))]) if (!names.has(user)) names.set(user, staffName(user));
+  for (const user of [me().name, .../** @type {string[]} */ (draft.input(spec))])
+    if (!names.has(user)) names.set(user, staffName(user));
   const options = [...names].sort(([, a], [, b]) => a.localeCompare(b));
   return html`<${Field} type="search" label=${t("findColleague")} value=${search} maxlength="64"
       onInput=${(/** @type {{currentTarget: HTMLInputElement}} */ event) => setSearch(event.currentTarget.value)}
@@ -91,16 +102,21 @@ function Form({ incident, choices, save }) {
     event.preventDefault();
     void action.run(() => save(details));
   }
-  const notice = details.notice && html`<${LanguageSwitch} label=${t("noticeLanguage")} texts=${details.notice.texts} selected=${lang}
-    onSelect=${setLang} />${controls(fields.notice)}`;
+  const notice =
+    details.notice &&
+    html`<${LanguageSwitch} label=${t("noticeLanguage")} texts=${details.notice.texts} selected=${lang}
+      onSelect=${setLang} />${controls(fields.notice)}`;
   return html`<div class="columns">
     <form class="stack" onSubmit=${submit}>
       ${group(t("whatHappened"), "", controls(fields.summary))}
       ${group(t("scope"), t("scopeText"), controls(fields.scope))}
-      ${canManage() && html`
-        ${group(t("customerNotice"), "", html`${controls(fields.toggle)}${notice}`)}
-        ${group(t("responseTeam"), t("responseTeamText"), html`<${Responders} spec=${fields.responders[0]} draft=${draft} />`)}
-        ${group(t("plan"), "", controls(fields.plan))}`}
+      ${
+        canManage() &&
+        html`
+          ${group(t("customerNotice"), "", html`${controls(fields.toggle)}${notice}`)}
+          ${group(t("responseTeam"), t("responseTeamText"), html`<${Responders} spec=${fields.responders[0]} draft=${draft} />`)}
+          ${group(t("plan"), "", controls(fields.plan))}`
+      }
       <div class="card submit">
         <${ErrorBanner} error=${action.error} />
         <div class="row">
@@ -111,9 +127,11 @@ function Form({ incident, choices, save }) {
       </div>
     </form>
     <div class="stack sticky">
-      ${canManage()
-        ? html`<${Card} title=${t("preview")}><${NoticePreview} ...${{ details, incident, playbook, lang }} onLanguage=${setLang} /><//>`
-        : html`<${Card} title=${t("whatNext")}><p class="soft">${t("reportText")}</p><//>`}
+      ${
+        canManage()
+          ? html`<${Card} title=${t("preview")}><${NoticePreview} ...${{ details, incident, playbook, lang }} onLanguage=${setLang} /><//>`
+          : html`<${Card} title=${t("whatNext")}><p class="soft">${t("reportText")}</p><//>`
+      }
       ${playbook && html`<${Card} title=${t("playbookNamed", { name: playbook.name })}><${Effects} playbook=${playbook} /><//>`}
     </div>
   </div>`;
@@ -144,7 +162,8 @@ export function EditIncident({ id }) {
     }
     navigate(pathOf({ incidentId: id }));
   }
-  const form = () => whenLoaded(choicesQuery, (choices) => html`<${Form} incident=${incident} choices=${choices} save=${save} />`);
+  const form = () =>
+    whenLoaded(choicesQuery, (choices) => html`<${Form} incident=${incident} choices=${choices} save=${save} />`);
   return html`<${Page} title=${incident ? titleOf(incident) : id} parent=${{ href: pathOf({ incidentId: id }), title: id }}>
     ${whenLoaded(query, form)}
   <//>`;

@@ -25,10 +25,14 @@ function ActiveRow({ incident, isGone }) {
       <p class="row"><b class="clip">${plain(titleOf(incident))}</b>${severityBadge(incident)}</p>
       <p class="muted sm clip">${[incident.incidentId, kindText(incident), scopeText(scope)].join(" · ")}</p>
     </div>
-    ${isOpen(incident) && !isGone && html`<span class="row tight marks">
-      ${notice && badge(t("customerNotice"), "outline")}${incident.script && badge(t("script"), "outline")}
-      ${incident.appliedPlaybook && badge(t("playbook"), "outline")}
-    </span>`}
+    ${
+      isOpen(incident) &&
+      !isGone &&
+      html`<span class="row tight marks">
+        ${notice && badge(t("customerNotice"), "outline")}${incident.script && badge(t("script"), "outline")}
+        ${incident.appliedPlaybook && badge(t("playbook"), "outline")}
+      </span>`
+    }
     <span class="state clip soft">${text}</span>
   </a></li>`;
 }
@@ -51,23 +55,25 @@ function Resolved() {
     rowsOf,
   );
   useRefresh(query);
-  return whenLoaded(query, (page) => list({
-    label: t("resolvedIncidents"),
-    rows: rowsOf(page),
-    name: (incident) => incident.incidentId,
-    href: pathOf,
-    columns: [
-      [t("incident"), (incident) => `${incident.incidentId} · ${titleOf(incident)}`],
-      [t("severity"), severityBadge],
-      [t("kind"), kindText],
-      [t("scope"), (incident) => scopeText(detailsOf(incident).scope)],
-      [t("resolved"), (incident) => dateTime(incident.resolvedWallMs)],
-      [t("duration"), (incident) => duration(Number(incident.resolvedWallMs) - Number(incident.openedWallMs))],
-      [t("followUp"), (incident) => (incident.followUp ? badge(t("FOLLOW_UP_STATE_SENT"), "ok") : "")],
-    ],
-    empty: { icon: "history", title: t("noResolved") },
-    footer,
-  }));
+  return whenLoaded(query, (page) =>
+    list({
+      label: t("resolvedIncidents"),
+      rows: rowsOf(page),
+      name: (incident) => incident.incidentId,
+      href: pathOf,
+      columns: [
+        [t("incident"), (incident) => `${incident.incidentId} · ${titleOf(incident)}`],
+        [t("severity"), severityBadge],
+        [t("kind"), kindText],
+        [t("scope"), (incident) => scopeText(detailsOf(incident).scope)],
+        [t("resolved"), (incident) => dateTime(incident.resolvedWallMs)],
+        [t("duration"), (incident) => duration(Number(incident.resolvedWallMs) - Number(incident.openedWallMs))],
+        [t("followUp"), (incident) => (incident.followUp ? badge(t("FOLLOW_UP_STATE_SENT"), "ok") : "")],
+      ],
+      empty: { icon: "history", title: t("noResolved") },
+      footer,
+    }),
+  );
 }
 
 export function IncidentList() {

@@ -9,19 +9,34 @@ import { t } from "./messages.js";
 
 export const LANGUAGE_TAGS = /** @type {Language[]} */ (Object.keys(LANGUAGES));
 export const KINDS = /** @type {const} */ ([
-  "INCIDENT_KIND_TECHNICAL_FAULT", "INCIDENT_KIND_COMPLAINT_WAVE", "INCIDENT_KIND_PR_CRISIS",
-  "INCIDENT_KIND_NATURAL_DISASTER", "INCIDENT_KIND_PLANNED_PEAK",
+  "INCIDENT_KIND_TECHNICAL_FAULT",
+  "INCIDENT_KIND_COMPLAINT_WAVE",
+  "INCIDENT_KIND_PR_CRISIS",
+  "INCIDENT_KIND_NATURAL_DISASTER",
+  "INCIDENT_KIND_PLANNED_PEAK",
 ]);
 /** From the least to the most serious. */
 export const SEVERITIES = /** @type {const} */ (["SEVERITY_MINOR", "SEVERITY_MAJOR", "SEVERITY_CRITICAL"]);
 
 /** @type {incidents.IncidentDetails} */
 export const BLANK_DETAILS = {
-  title: "", description: "", kind: "INCIDENT_KIND_TECHNICAL_FAULT", severity: "SEVERITY_MAJOR",
-  responders: [], startsWallMs: "0", endsWallMs: "0", playbook: "",
+  title: "",
+  description: "",
+  kind: "INCIDENT_KIND_TECHNICAL_FAULT",
+  severity: "SEVERITY_MAJOR",
+  responders: [],
+  startsWallMs: "0",
+  endsWallMs: "0",
+  playbook: "",
 };
 /** @type {incidents.Notice} */
-export const BLANK_NOTICE = { texts: {}, workarounds: {}, expectedRecoveryWallMs: "0", hotline: "", announcementUri: "" };
+export const BLANK_NOTICE = {
+  texts: {},
+  workarounds: {},
+  expectedRecoveryWallMs: "0",
+  hotline: "",
+  announcementUri: "",
+};
 
 /** Agents can read incidents, report one, add notes and propose a script. Everything else needs this. */
 export const canManage = () => hasRole("ROLE_SUPERVISOR");
@@ -47,7 +62,9 @@ export function titleOf(incident) {
 
 /** @param {incidents.IncidentScope | undefined} scope */
 export function scopeText(scope) {
-  const names = scope ? [...scope.sites.map((site) => connection.siteName(site)), ...scope.accounts, ...scope.queues] : [];
+  const names = scope
+    ? [...scope.sites.map((site) => connection.siteName(site)), ...scope.accounts, ...scope.queues]
+    : [];
   return names.join(", ") || t("everything");
 }
 
@@ -66,7 +83,8 @@ export function isResponder(incident) {
 /** Sorts open incidents before reported and scheduled ones, and then by severity. @param {incidents.Incident[]} incidents */
 export function worstFirst(incidents) {
   const rank = (/** @type {incidents.Incident} */ it) =>
-    (isOpen(it) ? 20 : isReported(it) ? 10 : 0) + SEVERITIES.findIndex((severity) => severity === detailsOf(it).severity);
+    (isOpen(it) ? 20 : isReported(it) ? 10 : 0) +
+    SEVERITIES.findIndex((severity) => severity === detailsOf(it).severity);
   return incidents.toSorted((a, b) => rank(b) - rank(a));
 }
 

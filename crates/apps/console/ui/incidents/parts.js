@@ -50,7 +50,11 @@ export function stateOf(incident) {
     case "INCIDENT_STATE_SCHEDULED":
       return { tone: "blue", symbol: "clock", text: t("stateScheduled", { time: moment(startsWallMs) }) };
     case "INCIDENT_STATE_RESOLVED":
-      return { tone: "ok", symbol: "circle-check", text: t("stateResolved", { time: moment(incident.resolvedWallMs) }) };
+      return {
+        tone: "ok",
+        symbol: "circle-check",
+        text: t("stateResolved", { time: moment(incident.resolvedWallMs) }),
+      };
     default: {
       const text = t("stateOpen", { duration: duration(connection.now() - Number(incident.openedWallMs)) });
       return { tone: severity === "SEVERITY_CRITICAL" ? "bad" : "warn", symbol: "siren", text };
@@ -73,14 +77,18 @@ export function Card({ title, actions, children }) {
  */
 export function LanguageSwitch({ label, texts, selected, onSelect }) {
   return html`<div class="segments full" role="group" aria-label=${label}>
-    ${LANGUAGE_TAGS.map((tag) => html`<button type="button" key=${tag} lang=${tag} aria-pressed=${tag === selected}
-      onClick=${() => onSelect(tag)}>${LANGUAGES[tag]}${texts[tag] && icon("check", "xs")}</button>`)}
+    ${LANGUAGE_TAGS.map(
+      (tag) => html`<button type="button" key=${tag} lang=${tag} aria-pressed=${tag === selected}
+        onClick=${() => onSelect(tag)}>${LANGUAGES[tag]}${texts[tag] && icon("check", "xs")}</button>`,
+    )}
   </div>`;
 }
 
 /** Returns a field for each language of the map `texts`. @param {number} maxlength */
 export function textFields(maxlength) {
-  return LANGUAGE_TAGS.map((lang) => field(["texts", lang], LANGUAGES[lang], { kind: "textarea", attributes: { lang, maxlength } }));
+  return LANGUAGE_TAGS.map((lang) =>
+    field(["texts", lang], LANGUAGES[lang], { kind: "textarea", attributes: { lang, maxlength } }),
+  );
 }
 
 /** @param {Record<string, string>} texts @throws {ApiError} If every language is empty. */

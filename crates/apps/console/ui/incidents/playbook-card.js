@@ -21,15 +21,17 @@ function ApplyDialog({ applied, apply, onClose }) {
   const chosen = query.data?.find((it) => it.name === name) ?? query.data?.[0];
   return html`<${Dialog} title=${t("applyPlaybook")} description=${t("applyText")} submitLabel=${t("apply")} disabled=${!chosen}
     onSubmit=${() => apply(chosen?.name ?? "")} onClose=${onClose}>
-    ${whenLoaded(query, (playbooks) => chosen
-      ? html`<${Field} as="select" label=${t("playbook")} value=${chosen.name}
+    ${whenLoaded(query, (playbooks) =>
+      chosen
+        ? html`<${Field} as="select" label=${t("playbook")} value=${chosen.name}
           onChange=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => setName(event.currentTarget.value)}>
           ${playbooks.map((it) => html`<option key=${it.name} value=${it.name}>${it.name}</option>`)}
         <//>
         ${chosen.description && html`<p class="soft wrap">${plain(chosen.description)}</p>`}
         <div class="banner warn" role="status"><${Effects} playbook=${chosen} /></div>
         ${applied && html`<p class="wrap">${t("replacesPlaybook", { name: applied })}</p>`}`
-      : html`<p>${t("noPlaybooks")}</p><a class="link" href="/incidents/playbooks" onClick=${onClose}>${t("newPlaybook")}</a>`)}
+        : html`<p>${t("noPlaybooks")}</p><a class="link" href="/incidents/playbooks" onClick=${onClose}>${t("newPlaybook")}</a>`,
+    )}
   <//>`;
 }
 
@@ -39,13 +41,23 @@ export function PlaybookCard({ incident, playbook, reload }) {
   const name = isOpen(incident) ? applied : detailsOf(incident).playbook;
   const apply = (/** @type {string} */ next) =>
     connection.call("IncidentService/ApplyPlaybook", { requestId: newId(), incidentId, name: next }).then(reload);
-  const choose = () => showDialog((onClose) => html`<${ApplyDialog} applied=${applied} apply=${apply} onClose=${onClose} />`);
-  const undo = () => showForm({
-    title: t("undoTitle", { name }), description: t("undoText"), submitLabel: t("undo"), initial: {}, fields: [], submit: () => apply(""),
-  });
-  const actions = canManage() && isOpen(incident) && html`
-    ${applied && html`<button type="button" class="btn small" onClick=${undo}>${t("undo")}</button>`}
-    <button type="button" class="btn small" onClick=${choose}>${t(applied ? "replace" : "applyPlaybook")}</button>`;
+  const choose = () =>
+    showDialog((onClose) => html`<${ApplyDialog} applied=${applied} apply=${apply} onClose=${onClose} />`);
+  const undo = () =>
+    showForm({
+      title: t("undoTitle", { name }),
+      description: t("undoText"),
+      submitLabel: t("undo"),
+      initial: {},
+      fields: [],
+      submit: () => apply(""),
+    });
+  const actions =
+    canManage() &&
+    isOpen(incident) &&
+    html`
+      ${applied && html`<button type="button" class="btn small" onClick=${undo}>${t("undo")}</button>`}
+      <button type="button" class="btn small" onClick=${choose}>${t(applied ? "replace" : "applyPlaybook")}</button>`;
   return html`<${Card} title=${t("playbook")} actions=${actions}>
     <p class="wrap ${name ? "medium" : "muted"}">
       ${name ? t(applied ? "playbookInEffect" : "playbookPlanned", { name }) : t("noPlaybook")}

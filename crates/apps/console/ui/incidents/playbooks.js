@@ -22,7 +22,13 @@ import { Card, listLink } from "./parts.js";
 
 /** @type {incidents.Playbook} */
 const BLANK = {
-  name: "", description: "", reinforcements: [], pauseQueues: [], offerCallbacks: false, askToReturnLater: false, revision: "0",
+  name: "",
+  description: "",
+  reinforcements: [],
+  pauseQueues: [],
+  offerCallbacks: false,
+  askToReturnLater: false,
+  revision: "0",
 };
 
 /**
@@ -41,9 +47,11 @@ function MeasureTable({ queues, measures, onChange }) {
     <thead><tr>
       <th scope="col">${t("queue")}</th>${MEASURES.map((measure) => html`<th scope="col">${t(`measure-${measure}`)}</th>`)}
     </tr></thead>
-    <tbody>${queues.map((queue) => html`<tr key=${queue}>
-      <th scope="row"><span class="cell">${queue}</span></th>${MEASURES.map((measure) => cell(queue, measure))}
-    </tr>`)}</tbody>
+    <tbody>${queues.map(
+      (queue) => html`<tr key=${queue}>
+        <th scope="row"><span class="cell">${queue}</span></th>${MEASURES.map((measure) => cell(queue, measure))}
+      </tr>`,
+    )}</tbody>
   </table></div>`;
 }
 
@@ -80,11 +88,16 @@ function Editor({ playbook, queues, reload, onClose }) {
 export function Playbooks() {
   const query = useChoices();
   /** @param {incidents.Playbook} playbook */
-  const edit = (playbook) => showDialog((onClose) =>
-    html`<${Editor} playbook=${playbook} queues=${query.data?.queues ?? []} reload=${query.reload} onClose=${onClose} />`);
+  const edit = (playbook) =>
+    showDialog(
+      (onClose) =>
+        html`<${Editor} playbook=${playbook} queues=${query.data?.queues ?? []} reload=${query.reload} onClose=${onClose} />`,
+    );
   /** @param {string} name */
-  const remove = (name) => confirmAction(t("deletePlaybookTitle", { name }), t("deletePlaybookText"), t("delete"), () =>
-    connection.call("IncidentService/DeletePlaybook", { requestId: newId(), name }).then(query.reload));
+  const remove = (name) =>
+    confirmAction(t("deletePlaybookTitle", { name }), t("deletePlaybookText"), t("delete"), () =>
+      connection.call("IncidentService/DeletePlaybook", { requestId: newId(), name }).then(query.reload),
+    );
   /** @param {incidents.Playbook} playbook */
   function card(playbook) {
     const { name, description } = playbook;
@@ -101,8 +114,10 @@ export function Playbooks() {
   }
   const actions = query.data && html`<${AddButton} label=${t("newPlaybook")} onClick=${() => edit(BLANK)} />`;
   return html`<${Page} title=${t("playbooks")} text=${t("playbooksText")} parent=${listLink()} actions=${actions}>
-    ${whenLoaded(query, ({ playbooks }) => playbooks.length > 0
-      ? html`<div class="gallery">${playbooks.map(card)}</div>`
-      : html`<div class="card"><${Empty} icon="zap" title=${t("noPlaybooks")} text=${t("noPlaybooksText")} /></div>`)}
+    ${whenLoaded(query, ({ playbooks }) =>
+      playbooks.length > 0
+        ? html`<div class="gallery">${playbooks.map(card)}</div>`
+        : html`<div class="card"><${Empty} icon="zap" title=${t("noPlaybooks")} text=${t("noPlaybooksText")} /></div>`,
+    )}
   <//>`;
 }

@@ -17,22 +17,26 @@ import { LanguageSwitch } from "./parts.js";
 function customerNotice({ details, incident, playbook }, lang) {
   const { offerCallbacks = false, askToReturnLater = false } = playbook ?? {};
   const notice = details.notice ?? (offerCallbacks || askToReturnLater ? BLANK_NOTICE : undefined);
-  const otherKind = incident?.downAccount || incident?.downSite ? "INCIDENT_KIND_TECHNICAL_FAULT" : "INCIDENT_KIND_UNSPECIFIED";
-  return notice && /** @satisfies {incidents.CustomerNotice} */ ({
-    incidentId: "",
-    severity: details.severity,
-    kind: details.kind === "INCIDENT_KIND_PLANNED_PEAK" ? details.kind : otherKind,
-    text: pickText(notice.texts, lang).text,
-    workaround: pickText(notice.workarounds, lang).text,
-    expectedRecoveryWallMs: notice.expectedRecoveryWallMs,
-    hotline: notice.hotline,
-    downChannel: "",
-    alternatives: [],
-    offerCallback: offerCallbacks,
-    askToReturnLater,
-    openedWallMs: "0",
-    resolvedWallMs: incident?.resolvedWallMs ?? "0",
-  });
+  const otherKind =
+    incident?.downAccount || incident?.downSite ? "INCIDENT_KIND_TECHNICAL_FAULT" : "INCIDENT_KIND_UNSPECIFIED";
+  return (
+    notice &&
+    /** @satisfies {incidents.CustomerNotice} */ ({
+      incidentId: "",
+      severity: details.severity,
+      kind: details.kind === "INCIDENT_KIND_PLANNED_PEAK" ? details.kind : otherKind,
+      text: pickText(notice.texts, lang).text,
+      workaround: pickText(notice.workarounds, lang).text,
+      expectedRecoveryWallMs: notice.expectedRecoveryWallMs,
+      hotline: notice.hotline,
+      downChannel: "",
+      alternatives: [],
+      offerCallback: offerCallbacks,
+      askToReturnLater,
+      openedWallMs: "0",
+      resolvedWallMs: incident?.resolvedWallMs ?? "0",
+    })
+  );
 }
 
 /** @param {Subject & {lang: Language, onLanguage: (lang: Language) => void}} props */

@@ -13,7 +13,8 @@ import { t } from "./messages.js";
 const REFRESH_MS = 15_000;
 
 /** @param {string} incidentId @param {AbortSignal} [signal] */
-const loadReview = (incidentId, signal) => connection.call("IncidentService/GetIncidentReview", { incidentId }, { signal });
+const loadReview = (incidentId, signal) =>
+  connection.call("IncidentService/GetIncidentReview", { incidentId }, { signal });
 
 /** @param {string} incidentId */
 async function exportReview(incidentId) {
@@ -40,7 +41,9 @@ function Figures({ impact }) {
 export function Review({ incident: { incidentId, state, followUp } }) {
   const query = useQuery((signal) => loadReview(incidentId, signal), [incidentId, state, followUp], REFRESH_MS);
   const download = useAction();
-  return whenLoaded(query, ({ impact, markdown, missingCells }) => html`
+  return whenLoaded(
+    query,
+    ({ impact, markdown, missingCells }) => html`
     <${PartialBanner} cells=${missingCells} />
     ${impact && html`<${Figures} impact=${impact} />`}
     <div class="row">
@@ -50,5 +53,6 @@ export function Review({ incident: { incidentId, state, followUp } }) {
       </button>
     </div>
     <${ErrorBanner} error=${download.error} />
-    <pre class="document" lang="en" role="group" aria-label=${t("review")} tabindex="0">${stripBidiControls(markdown)}</pre>`);
+    <pre class="document" lang="en" role="group" aria-label=${t("review")} tabindex="0">${stripBidiControls(markdown)}</pre>`,
+  );
 }

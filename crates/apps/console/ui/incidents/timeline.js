@@ -44,9 +44,12 @@ function Entry({ entry: { kind, by, text, wallMs } }) {
         <b class="num">${isKnown(kind) ? t(`entry-${kind}`) : kind}</b><span class="muted clip">${plain(authorName(by))}</span>
         <time class="end muted sm" title=${moment(wallMs)}>${dateTime(wallMs)}</time>
       </p>
-      ${text && html`<div class=${kind === "note" ? "internal" : "soft"}>
-        ${version ? t("version", { version }) : html`<${MessageText} text=${text} />`}
-      </div>`}
+      ${
+        text &&
+        html`<div class=${kind === "note" ? "internal" : "soft"}>
+          ${version ? t("version", { version }) : html`<${MessageText} text=${text} />`}
+        </div>`
+      }
     </div>
   </li>`;
 }

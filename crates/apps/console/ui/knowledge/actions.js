@@ -25,10 +25,13 @@ const target = ({ articleId, revision }) => ({ requestId: newId(), articleId, re
  * @param {Promise<unknown>} call @param {string} confirmation @param {() => void} reload
  */
 async function finish(call, confirmation, reload) {
-  await call.then(() => toast(confirmation), (error) => {
-    if (error.reason !== "CONFLICT") throw error;
-    toast(t("changedMeanwhile"), "bad");
-  });
+  await call.then(
+    () => toast(confirmation),
+    (error) => {
+      if (error.reason !== "CONFLICT") throw error;
+      toast(t("changedMeanwhile"), "bad");
+    },
+  );
   reload();
 }
 
@@ -36,8 +39,13 @@ async function finish(call, confirmation, reload) {
 export function restore({ article, content, reload }, version) {
   const showDraft = () => (navigate(pathOf(article.articleId)), reload());
   showForm({
-    title: t("restoreTitle", { version }), description: t("restoreText"), submitLabel: t("restore"), initial: {}, fields: [],
-    submit: () => finish(connection.call("KnowledgeService/SaveArticle", { ...target(article), content }), t("saved"), showDraft),
+    title: t("restoreTitle", { version }),
+    description: t("restoreText"),
+    submitLabel: t("restore"),
+    initial: {},
+    fields: [],
+    submit: () =>
+      finish(connection.call("KnowledgeService/SaveArticle", { ...target(article), content }), t("saved"), showDraft),
   });
 }
 
@@ -47,32 +55,59 @@ export function Actions({ article, content, translations, reload }) {
   const running = useAction();
   /** @param {knowledge.ArticleAction} action @param {string} confirmation */
   const change = (action, confirmation, note = "") =>
-    finish(connection.call("KnowledgeService/ChangeArticle", { ...target(article), action, note }), confirmation, reload);
+    finish(
+      connection.call("KnowledgeService/ChangeArticle", { ...target(article), action, note }),
+      confirmation,
+      reload,
+    );
   const submit = () => running.run(() => change("ARTICLE_ACTION_SUBMIT", t("submitted")).catch(toastError));
-  const publish = () => showForm({
-    title: t("publishTitle"), description: t(content.internal ? "publishInternal" : "publishPublic"), submitLabel: t("publish"),
-    initial: {}, fields: [], submit: () => change("ARTICLE_ACTION_PUBLISH", t("published")),
-  });
-  const giveBack = () => showForm({
-    title: t("requestChanges"), submitLabel: t("requestChanges"), initial: { note: "" },
-    fields: [field("note", t("reviewNote"), { kind: "textarea", attributes: { required: true, maxlength: 1000 } })],
-    submit: ({ note }) => change("ARTICLE_ACTION_RETURN", t("returned"), note),
-  });
-  const remove = () => finish(connection.call("KnowledgeService/DeleteArticle", target(article)).then(() => navigate("/knowledge")), t("deleted"), reload);
+  const publish = () =>
+    showForm({
+      title: t("publishTitle"),
+      description: t(content.internal ? "publishInternal" : "publishPublic"),
+      submitLabel: t("publish"),
+      initial: {},
+      fields: [],
+      submit: () => change("ARTICLE_ACTION_PUBLISH", t("published")),
+    });
+  const giveBack = () =>
+    showForm({
+      title: t("requestChanges"),
+      submitLabel: t("requestChanges"),
+      initial: { note: "" },
+      fields: [field("note", t("reviewNote"), { kind: "textarea", attributes: { required: true, maxlength: 1000 } })],
+      submit: ({ note }) => change("ARTICLE_ACTION_RETURN", t("returned"), note),
+    });
+  const remove = () =>
+    finish(
+      connection.call("KnowledgeService/DeleteArticle", target(article)).then(() => navigate("/knowledge")),
+      t("deleted"),
+      reload,
+    );
   /** @param {"unpublish" | "discard" | "delete"} name @param {import("../components/icon.js").IconName} symbol @param {() => Promise<unknown>} run */
-  const risky = (name, symbol, run) => ({ label: t(name), icon: symbol, onSelect: () => confirmAction(t(name), t(`${name}Text`), t(name), run) });
+  const risky = (name, symbol, run) => ({
+    label: t(name),
+    icon: symbol,
+    onSelect: () => confirmAction(t(name), t(`${name}Text`), t(name), run),
+  });
   const language = Object.keys(LANGUAGES).find((tag) => ![articleId, ...translations].includes(`${slug}.${tag}`)) ?? "";
   const hasDraft = state !== "ARTICLE_STATE_PUBLISHED";
   const items = [
     { label: t("translate"), icon: "languages", onSelect: () => startArticle(toFields(content), { slug, language }) },
-    hasDraft && publishedVersion > 0 && (canPublish() || article.author === me().name) &&
+    hasDraft &&
+      publishedVersion > 0 &&
+      (canPublish() || article.author === me().name) &&
       risky("discard", "undo-2", () => change("ARTICLE_ACTION_DISCARD", t("discarded"))),
-    canPublish() && publishedVersion > 0 && risky("unpublish", "eye", () => change("ARTICLE_ACTION_UNPUBLISH", t("unpublished"))),
+    canPublish() &&
+      publishedVersion > 0 &&
+      risky("unpublish", "eye", () => change("ARTICLE_ACTION_UNPUBLISH", t("unpublished"))),
     canPublish() && risky("delete", "trash-2", remove),
   ];
   return html`<a class="btn" href="${pathOf(articleId)}/edit">${icon("pencil")}${t("edit")}</a>
-    ${state === "ARTICLE_STATE_DRAFT" &&
-      html`<button type="button" class="btn ${canPublish() ? "" : "primary"}" aria-busy=${running.busy} onClick=${submit}>${t("submit")}</button>`}
+    ${
+      state === "ARTICLE_STATE_DRAFT" &&
+      html`<button type="button" class="btn ${canPublish() ? "" : "primary"}" aria-busy=${running.busy} onClick=${submit}>${t("submit")}</button>`
+    }
     ${state === "ARTICLE_STATE_IN_REVIEW" && canPublish() && html`<button type="button" class="btn" onClick=${giveBack}>${t("requestChanges")}</button>`}
     ${hasDraft && canPublish() && html`<button type="button" class="btn primary" onClick=${publish}>${t("publish")}</button>`}
     <${Menu} class="btn square ghost" label=${t("moreActions")} items=${items}>${icon("ellipsis")}<//>`;

@@ -21,18 +21,28 @@ import { canPublish, listLink, pathOf, stateBadges, visibilityBadge, votesText }
 /** @typedef {import("../lib/preact.js").Children} Children */
 
 /** @param {string} title @param {Children} content */
-const card = (title, content) => html`<section class="card" aria-label=${title}><header><h2>${title}</h2></header><div class="body">${content}</div></section>`;
+const card = (title, content) =>
+  html`<section class="card" aria-label=${title}><header><h2>${title}</h2></header><div class="body">${content}</div></section>`;
 
 /** @param {string} tone @param {import("../components/icon.js").IconName} symbol @param {Children} text @param {Children} [action] */
-const banner = (tone, symbol, text, action) => html`<div class="banner ${tone}">${icon(symbol)}<p class="grow wrap">${text}</p>${action}</div>`;
+const banner = (tone, symbol, text, action) =>
+  html`<div class="banner ${tone}">${icon(symbol)}<p class="grow wrap">${text}</p>${action}</div>`;
 
 /** @param {Props} props */
 function Banners(props) {
-  const { article: { articleId, state, publishedVersion, reviewNote }, version } = props;
+  const {
+    article: { articleId, state, publishedVersion, reviewNote },
+    version,
+  } = props;
   if (version > 0) {
     const isNewest = version === publishedVersion && state === "ARTICLE_STATE_PUBLISHED";
-    return banner("neutral", "history", t("viewingVersion", { version }), html`<a class="btn small" href=${pathOf(articleId)}>${t("showNewest")}</a>
-      ${!isNewest && html`<button type="button" class="btn small" onClick=${() => restore(props, version)}>${t("restore")}</button>`}`);
+    return banner(
+      "neutral",
+      "history",
+      t("viewingVersion", { version }),
+      html`<a class="btn small" href=${pathOf(articleId)}>${t("showNewest")}</a>
+        ${!isNewest && html`<button type="button" class="btn small" onClick=${() => restore(props, version)}>${t("restore")}</button>`}`,
+    );
   }
   const readers = publishedVersion > 0 ? t("readersSee", { version: publishedVersion }) : t("notPublished");
   return html`${storedDraft(articleId) && banner("warn", "pencil", t("hasUnsaved"), html`<a class="btn small" href="${pathOf(articleId)}/edit">${t("resume")}</a>`)}
@@ -42,40 +52,60 @@ function Banners(props) {
 
 /** What the draft changes in the published version. @param {Props} props */
 function Changes({ article: { articleId, publishedVersion: version }, content }) {
-  const query = useQuery((signal) => connection.call("KnowledgeService/GetArticle", { articleId, version }, { signal }), [articleId, version]);
-  return card(t("changesSince", { version }),
-    whenLoaded(query, (published) => html`<${Diff} before=${asText(toFields(published.content))} after=${asText(toFields(content))} />`));
+  const query = useQuery(
+    (signal) => connection.call("KnowledgeService/GetArticle", { articleId, version }, { signal }),
+    [articleId, version],
+  );
+  return card(
+    t("changesSince", { version }),
+    whenLoaded(
+      query,
+      (published) => html`<${Diff} before=${asText(toFields(published.content))} after=${asText(toFields(content))} />`,
+    ),
+  );
 }
 
 /** @param {Props} props */
 function Facts({ article, content, translations }) {
   /** @param {string} label @param {Children} value */
   const fact = (label, value) => value && html`<dt>${label}</dt><dd>${value}</dd>`;
-  const translation = (/** @type {string} */ id) => html`<a class="link" href=${pathOf(id)}>${languageName(id.slice(id.indexOf(".") + 1))}</a> `;
-  return card(t("details"), html`<dl class="facts">
-    ${fact(t("status"), stateBadges(article))}
-    ${fact(t("visibility"), visibilityBadge(content.internal))}
-    ${fact(t("category"), content.category && plain(content.category))}
-    ${fact(t("language"), languageName(article.language))}
-    ${fact(t("translations"), translations.length > 0 && html`<span class="links">${translations.map(translation)}</span>`)}
-    ${fact(t("author"), plain(article.authorDisplayName || article.author))}
-    ${fact(t("updated"), dateTime(article.updatedWallMs, { year: "numeric" }))}
-    ${fact(t("helpful"), votesText(article) || t("noVotes"))}
-    ${fact(t("source"), article.conversationId &&
-      html`<a class="link" href="/${canPublish() ? "conversations" : "desk"}/${encodeURIComponent(article.conversationId)}">${article.conversationId}</a>`)}
-    ${fact(t("helpCenter"), article.url && html`<a class="link" href=${article.url} target="_blank">${t("openPage")}</a>`)}
-  </dl>`);
+  const translation = (/** @type {string} */ id) =>
+    html`<a class="link" href=${pathOf(id)}>${languageName(id.slice(id.indexOf(".") + 1))}</a> `;
+  return card(
+    t("details"),
+    html`<dl class="facts">
+      ${fact(t("status"), stateBadges(article))}
+      ${fact(t("visibility"), visibilityBadge(content.internal))}
+      ${fact(t("category"), content.category && plain(content.category))}
+      ${fact(t("language"), languageName(article.language))}
+      ${fact(t("translations"), translations.length > 0 && html`<span class="links">${translations.map(translation)}</span>`)}
+      ${fact(t("author"), plain(article.authorDisplayName || article.author))}
+      ${fact(t("updated"), dateTime(article.updatedWallMs, { year: "numeric" }))}
+      ${fact(t("helpful"), votesText(article) || t("noVotes"))}
+      ${fact(
+        t("source"),
+        article.conversationId &&
+          html`<a class="link" href="/${canPublish() ? "conversations" : "desk"}/${encodeURIComponent(article.conversationId)}">${article.conversationId}</a>`,
+      )}
+      ${fact(t("helpCenter"), article.url && html`<a class="link" href=${article.url} target="_blank">${t("openPage")}</a>`)}
+    </dl>`,
+  );
 }
 
 /** @param {Props} props */
 function Versions({ article, versions, version: shown }) {
-  return card(t("versions"), html`<ul class="lines">${versions.map(({ version, publisherDisplayName, publishedWallMs }) => html`<li key=${version}>
-    <p class="row">
-      <a class="link" href="${pathOf(article.articleId)}?version=${version}" aria-current=${version === shown ? "page" : undefined}>${t("version", { version })}</a>
-      ${version === article.publishedVersion && html`<span class="badge ok">${t("ARTICLE_STATE_PUBLISHED")}</span>`}
-    </p>
-    <p class="muted sm">${dateTime(publishedWallMs, { year: "numeric" })} · ${plain(publisherDisplayName)}</p>
-  </li>`)}</ul>`);
+  return card(
+    t("versions"),
+    html`<ul class="lines">${versions.map(
+      ({ version, publisherDisplayName, publishedWallMs }) => html`<li key=${version}>
+        <p class="row">
+          <a class="link" href="${pathOf(article.articleId)}?version=${version}" aria-current=${version === shown ? "page" : undefined}>${t("version", { version })}</a>
+          ${version === article.publishedVersion && html`<span class="badge ok">${t("ARTICLE_STATE_PUBLISHED")}</span>`}
+        </p>
+        <p class="muted sm">${dateTime(publishedWallMs, { year: "numeric" })} · ${plain(publisherDisplayName)}</p>
+      </li>`,
+    )}</ul>`,
+  );
 }
 
 /** @param {Props} props */
@@ -95,8 +125,13 @@ function Body(props) {
       <div class="stack">
         <${Facts} ...${props} />
         ${versions.length > 0 && html`<${Versions} ...${props} />`}
-        ${content.questions.length > 0 &&
-          card(t("questions"), html`<ul class="lines soft" lang=${article.language}>${content.questions.map((text) => html`<li>${plain(text)}</li>`)}</ul>`)}
+        ${
+          content.questions.length > 0 &&
+          card(
+            t("questions"),
+            html`<ul class="lines soft" lang=${article.language}>${content.questions.map((text) => html`<li>${plain(text)}</li>`)}</ul>`,
+          )
+        }
       </div>
     </div>`;
 }
@@ -104,13 +139,18 @@ function Body(props) {
 /** @param {{id: string}} props */
 export function ArticlePage({ id }) {
   const version = Number(/^\d{1,9}$/.exec(route.value.query.get("version") ?? "")?.[0] ?? 0);
-  const query = useQuery((signal) => connection.call("KnowledgeService/GetArticle", { articleId: id, version }, { signal }), [id, version]);
+  const query = useQuery(
+    (signal) => connection.call("KnowledgeService/GetArticle", { articleId: id, version }, { signal }),
+    [id, version],
+  );
   const isGone = query.error?.reason === "NOT_FOUND";
   const props = query.data && !isGone && { ...query.data, version, reload: query.reload };
   return html`<${Page} title=${query.data?.content?.title ?? t("article")} parent=${listLink()}
     actions=${props && version === 0 && html`<${Actions} ...${props} />`}>
-    ${isGone
-      ? html`<${Empty} icon="book-open" tone="neutral" title=${t("notFound")} />`
-      : whenLoaded(query, () => html`<${ErrorBanner} error=${query.error} /><${Body} ...${props} />`)}
+    ${
+      isGone
+        ? html`<${Empty} icon="book-open" tone="neutral" title=${t("notFound")} />`
+        : whenLoaded(query, () => html`<${ErrorBanner} error=${query.error} /><${Body} ...${props} />`)
+    }
   <//>`;
 }

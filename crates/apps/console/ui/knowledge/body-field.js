@@ -17,11 +17,17 @@ const UPLOAD_MS = 30_000;
 
 /** Stores an image, and returns the Markdown that shows it. @param {File} file */
 async function upload(file) {
-  const buffer = IMAGE_TYPES.includes(file.type) && file.size <= IMAGE_BYTES_MAX && (await file.arrayBuffer().catch(() => undefined));
+  const buffer =
+    IMAGE_TYPES.includes(file.type) &&
+    file.size <= IMAGE_BYTES_MAX &&
+    (await file.arrayBuffer().catch(() => undefined));
   if (!buffer) throw new ApiError({ message: t("imageRefused") });
   const data = btoa(Array.from(new Uint8Array(buffer), (byte) => String.fromCharCode(byte)).join(""));
   const { path } = await connection.call("KnowledgeService/UploadArticleImage", { data }, { timeoutMs: UPLOAD_MS });
-  return `![${file.name.replace(/\.\w+$/, "").replace(/[^\p{L}\p{N}]+/gu, " ").trim()}](${path})`;
+  return `![${file.name
+    .replace(/\.\w+$/, "")
+    .replace(/[^\p{L}\p{N}]+/gu, " ")
+    .trim()}](${path})`;
 }
 
 /**
@@ -32,13 +38,15 @@ async function upload(file) {
 export function BodyField({ value, lang, error, uploading, onChange }) {
   const [id, field] = [useId(), useRef(/** @type {HTMLTextAreaElement | null} */ (null))];
   /** @param {File} [file] */
-  const addImage = (file) => file && uploading.run(async () => {
-    const markdown = await upload(file);
-    if (!field.current) return;
-    field.current.setRangeText(`\n\n${markdown}\n\n`, field.current.selectionEnd, field.current.selectionEnd, "end");
-    field.current.focus();
-    onChange(field.current.value);
-  });
+  const addImage = (file) =>
+    file &&
+    uploading.run(async () => {
+      const markdown = await upload(file);
+      if (!field.current) return;
+      field.current.setRangeText(`\n\n${markdown}\n\n`, field.current.selectionEnd, field.current.selectionEnd, "end");
+      field.current.focus();
+      onChange(field.current.value);
+    });
   /** @param {{currentTarget: HTMLInputElement}} event */
   function onChosen({ currentTarget: input }) {
     void addImage(input.files?.[0]);
@@ -64,12 +72,17 @@ export function BodyField({ value, lang, error, uploading, onChange }) {
 
 /** @param {{title: string, body: string, lang: string}} props */
 export function Preview({ title, body, lang }) {
-  const query = useTypedQuery((signal) => connection.call("KnowledgeService/PreviewArticle", { body }, { signal }), [body]);
+  const query = useTypedQuery(
+    (signal) => connection.call("KnowledgeService/PreviewArticle", { body }, { signal }),
+    [body],
+  );
   return html`<section class="card text preview" aria-label=${t("preview")} tabindex="0">
     <p class="row tight muted sm medium">${icon("eye", "s")}${t("preview")}</p>
     <h2 class="headline ${title.trim() ? "" : "muted"}" lang=${lang}>${plain(title.trim() || t("title"))}</h2>
-    ${hasMarkers(body)
-      ? html`<p class="soft">${t("resolveMarkers")}</p>`
-      : whenLoaded(query, ({ markup }) => html`<${Markup} nodes=${markup} lang=${lang} />`)}
+    ${
+      hasMarkers(body)
+        ? html`<p class="soft">${t("resolveMarkers")}</p>`
+        : whenLoaded(query, ({ markup }) => html`<${Markup} nodes=${markup} lang=${lang} />`)
+    }
   </section>`;
 }

@@ -27,27 +27,47 @@ const BLANK = /** @type {Fields} */ ({ title: "", body: "", category: "", questi
 const storageKey = (/** @type {string} */ key) => `knowledge.${me().name}/${key}`;
 
 /** @param {string} key An article's ID, or a new article's key. */
-export const storedDraft = (key) => load(storageKey(key), /** @type {Draft | undefined} */ (undefined), "sessionStorage");
+export const storedDraft = (key) =>
+  load(storageKey(key), /** @type {Draft | undefined} */ (undefined), "sessionStorage");
 
 /** Stores a draft, or forgets it. @param {string} key @param {Draft} [draft] */
 export const storeDraft = (key, draft) => save(storageKey(key), draft, "sessionStorage");
 
 /** @returns {Draft} */
-export const blankDraft = () => ({ articleId: "", revision: "0", base: BLANK, fields: BLANK, slug: "", language: language.value, conversationId: "" });
+export const blankDraft = () => ({
+  articleId: "",
+  revision: "0",
+  base: BLANK,
+  fields: BLANK,
+  slug: "",
+  language: language.value,
+  conversationId: "",
+});
 
 /** @param {knowledge.ArticleContent} [content] @returns {Fields} */
 export const toFields = (content) => (content ? { ...content, questions: content.questions.join("\n") } : BLANK);
 
 /** @param {Fields} fields @returns {knowledge.ArticleContent} */
 export function toContent({ title, body, category, questions, internal }) {
-  const lines = questions.split("\n").map((line) => line.trim()).filter(Boolean);
+  const lines = questions
+    .split("\n")
+    .map((line) => line.trim())
+    .filter(Boolean);
   return { title: title.trim(), body, category: category.trim(), questions: lines, internal };
 }
 
 /** @param {knowledge.GetArticleResponse} response @returns {Draft} */
 export function draftOf({ article, content }) {
   const { articleId, revision, slug, language } = /** @type {knowledge.Article} */ (article);
-  return { articleId, revision, slug, language, conversationId: "", base: toFields(content), fields: toFields(content) };
+  return {
+    articleId,
+    revision,
+    slug,
+    language,
+    conversationId: "",
+    base: toFields(content),
+    fields: toFields(content),
+  };
 }
 
 /** Converts a customer's language tag, such as `zh-TW` or `fr-CA`, to the one that articles use. @param {string} tag */
@@ -72,8 +92,15 @@ export function rebase({ base, fields: mine }, latest) {
   /** @template {keyof Fields} Name @param {Name} name */
   const pick = (name) => (mine[name] === base[name] ? theirs[name] : mine[name]);
   /** @param {"body" | "questions"} name */
-  const combine = (name) => ([mine[name], theirs[name]].includes(base[name]) ? pick(name) : merge(base[name], mine[name], theirs[name], labels));
-  const fields = { title: pick("title"), category: pick("category"), internal: pick("internal"), body: combine("body"), questions: combine("questions") };
+  const combine = (name) =>
+    [mine[name], theirs[name]].includes(base[name]) ? pick(name) : merge(base[name], mine[name], theirs[name], labels);
+  const fields = {
+    title: pick("title"),
+    category: pick("category"),
+    internal: pick("internal"),
+    body: combine("body"),
+    questions: combine("questions"),
+  };
   return { ...latest, fields };
 }
 
@@ -82,6 +109,10 @@ export const hasMarkers = (text) => /^(<{7}|>{7}) /m.test(text);
 
 /** Returns all fields as one text, for comparing two versions. @param {Fields} fields */
 export function asText({ title, category, internal, body, questions }) {
-  const head = [`${t("title")}: ${title}`, `${t("category")}: ${category}`, `${t("visibility")}: ${t(internal ? "internal" : "public")}`];
+  const head = [
+    `${t("title")}: ${title}`,
+    `${t("category")}: ${category}`,
+    `${t("visibility")}: ${t(internal ? "internal" : "public")}`,
+  ];
   return [...head, "", body.trimEnd(), "", `${t("questions")}:`, questions].join("\n");
 }

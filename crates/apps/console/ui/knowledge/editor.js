@@ -40,11 +40,18 @@ function ConflictNotice({ name, before, after }) {
 /** @param {{draft: Draft, uploading: ReturnType<typeof useAction>, onChange: (changes: Partial<Draft>, fields?: Partial<Draft["fields"]>) => void}} props */
 function Controls({ draft: { articleId, slug, language, fields }, uploading, onChange }) {
   const id = useId();
-  const known = useQuery((signal) => connection.call("KnowledgeService/ListArticles", { language, pageSize: 1 }, { signal }), [language]).data;
+  const known = useQuery(
+    (signal) => connection.call("KnowledgeService/ListArticles", { language, pageSize: 1 }, { signal }),
+    [language],
+  ).data;
   const languages = [...new Set([...Object.keys(LANGUAGES), ...(known?.languages ?? []), language])].filter(Boolean);
   /** @param {"title" | "category" | "questions"} name */
   const bind = (name) => ({
-    label: t(name), value: fields[name], dir: "auto", lang: language, autocomplete: "off",
+    label: t(name),
+    value: fields[name],
+    dir: "auto",
+    lang: language,
+    autocomplete: "off",
     onInput: (/** @type {ControlEvent} */ event) => onChange({}, { [name]: event.currentTarget.value }),
   });
   const markerError = (/** @type {string} */ text) => (hasMarkers(text) ? t("resolveMarkers") : undefined);
@@ -60,8 +67,11 @@ function Controls({ draft: { articleId, slug, language, fields }, uploading, onC
     <${BodyField} value=${fields.body} lang=${language} error=${markerError(fields.body)} uploading=${uploading}
       onChange=${(/** @type {string} */ body) => onChange({}, { body })} />
     <${Field} as="textarea" rows="4" ...${bind("questions")} hint=${t("questionsHint")} error=${markerError(fields.questions)} />
-    ${!articleId && html`<div class="full"><${Field} label=${t("slug")} hint=${t("slugHint")} value=${slug} pattern="[a-z0-9\\-]{1,64}" autocomplete="off"
-      onInput=${(/** @type {ControlEvent} */ event) => onChange({ slug: event.currentTarget.value })} /></div>`}
+    ${
+      !articleId &&
+      html`<div class="full"><${Field} label=${t("slug")} hint=${t("slugHint")} value=${slug} pattern="[a-z0-9\\-]{1,64}" autocomplete="off"
+        onInput=${(/** @type {ControlEvent} */ event) => onChange({ slug: event.currentTarget.value })} /></div>`
+    }
   </div>`;
 }
 
@@ -86,13 +96,19 @@ function Editor({ draftKey, initial }) {
   async function recover(error) {
     if (error.reason === "ALREADY_EXISTS") throw new ApiError({ message: t("slugTaken") });
     if (!draft.articleId || !["CONFLICT", "NOT_FOUND"].includes(error.reason)) throw error;
-    const response = await connection.call("KnowledgeService/GetArticle", { articleId: draft.articleId }).catch((failure) => {
-      if (failure.reason !== "NOT_FOUND") throw failure;
-      update({ articleId: "", revision: "0", base: blankDraft().base });
-      throw new ApiError({ message: t("deletedMeanwhile") });
-    });
+    const response = await connection
+      .call("KnowledgeService/GetArticle", { articleId: draft.articleId })
+      .catch((failure) => {
+        if (failure.reason !== "NOT_FOUND") throw failure;
+        update({ articleId: "", revision: "0", base: blankDraft().base });
+        throw new ApiError({ message: t("deletedMeanwhile") });
+      });
     const latest = draftOf(response);
-    setConflict({ name: response.article?.authorDisplayName ?? "", before: asText(draft.base), after: asText(latest.base) });
+    setConflict({
+      name: response.article?.authorDisplayName ?? "",
+      before: asText(draft.base),
+      after: asText(latest.base),
+    });
     update(rebase(current.peek(), latest));
   }
   /** @param {knowledge.ArticleAction} action @param {string} confirmation */
@@ -100,7 +116,12 @@ function Editor({ draftKey, initial }) {
     const { articleId, revision, slug, language, conversationId, fields } = draft;
     if (uploading.busy) throw new ApiError({ message: t("stillUploading") });
     if (hasMarkers(fields.body) || hasMarkers(fields.questions)) throw new ApiError({ message: t("resolveMarkers") });
-    const request = { requestId: newId(), content: toContent(fields), action, ...(articleId ? { articleId, revision } : { slug, language, conversationId }) };
+    const request = {
+      requestId: newId(),
+      content: toContent(fields),
+      action,
+      ...(articleId ? { articleId, revision } : { slug, language, conversationId }),
+    };
     const response = await connection.call("KnowledgeService/SaveArticle", request).catch(recover);
     if (!response?.article) return;
     toast(confirmation);
@@ -109,11 +130,16 @@ function Editor({ draftKey, initial }) {
   /** @param {SubmitEvent} event */
   function submit(event) {
     event.preventDefault();
-    if (event.submitter?.getAttribute("name") !== "finish") void saving.run(() => save("ARTICLE_ACTION_UNSPECIFIED", t("saved")));
-    else void saving.run(() => (canPublish() ? save("ARTICLE_ACTION_PUBLISH", t("published")) : save("ARTICLE_ACTION_SUBMIT", t("submitted"))));
+    if (event.submitter?.getAttribute("name") !== "finish")
+      void saving.run(() => save("ARTICLE_ACTION_UNSPECIFIED", t("saved")));
+    else
+      void saving.run(() =>
+        canPublish() ? save("ARTICLE_ACTION_PUBLISH", t("published")) : save("ARTICLE_ACTION_SUBMIT", t("submitted")),
+      );
   }
   const abandon = async () => leave(draft.articleId);
-  const cancel = () => (isChanged(draft) ? confirmAction(t("abandon"), t("abandonText"), t("abandon"), abandon) : abandon());
+  const cancel = () =>
+    isChanged(draft) ? confirmAction(t("abandon"), t("abandonText"), t("abandon"), abandon) : abandon();
   return html`<form class="stack writing" onSubmit=${submit}>
     ${draft.conversationId && html`<div class="banner warn">${icon("shield-check")}<p>${t("removePersonalData")}</p></div>`}
     ${conflict && html`<${ConflictNotice} key=${conflict} ...${conflict} />`}
@@ -143,7 +169,11 @@ export function NewArticle({ draftKey }) {
 /** @param {{id: string}} props */
 export function EditArticle({ id }) {
   const stored = useMemo(() => storedDraft(id), [id]);
-  const query = useQuery(async (signal) => stored ?? draftOf(await connection.call("KnowledgeService/GetArticle", { articleId: id }, { signal })), [id]);
+  const query = useQuery(
+    async (signal) =>
+      stored ?? draftOf(await connection.call("KnowledgeService/GetArticle", { articleId: id }, { signal })),
+    [id],
+  );
   return html`<${Page} title=${t("editArticle")} parent=${listLink()}>
     ${whenLoaded(query, (initial) => html`<${Editor} draftKey=${id} initial=${initial} />`)}
   <//>`;

@@ -13,7 +13,17 @@ import { html } from "../lib/preact.js";
 import { list, usePages } from "../settings/kit/list.js";
 import { Page } from "../settings/kit/page.js";
 import { t } from "./messages.js";
-import { STATES, SearchField, canPublish, listLink, pathOf, stateBadges, useSearch, visibilityBadge, votesText } from "./parts.js";
+import {
+  STATES,
+  SearchField,
+  canPublish,
+  listLink,
+  pathOf,
+  stateBadges,
+  useSearch,
+  visibilityBadge,
+  votesText,
+} from "./parts.js";
 
 /** @typedef {{state?: knowledge.ArticleState, language: string, category: string, visibility: string}} Filter */
 
@@ -21,8 +31,12 @@ const RESULTS_MAX = 20;
 
 /** @param {knowledge.Article} article @param {Filter} filter */
 function matches(article, { state, language, category, visibility }) {
-  return (!state || article.state === state) && (!language || article.language === language) &&
-    (!category || article.category === category) && (!visibility || article.internal === (visibility === "internal"));
+  return (
+    (!state || article.state === state) &&
+    (!language || article.language === language) &&
+    (!category || article.category === category) &&
+    (!visibility || article.internal === (visibility === "internal"))
+  );
 }
 
 /** @param {knowledge.Article[]} rows @param {boolean} isFiltered @param {import("../lib/preact.js").Children} footer */
@@ -51,9 +65,11 @@ function table(rows, isFiltered, footer) {
 /** @param {{filter: Filter}} props */
 function Listing({ filter }) {
   const { state, language, category } = filter;
-  const rowsOf = (/** @type {knowledge.ListArticlesResponse} */ page) => page.articles.filter((article) => matches(article, filter));
+  const rowsOf = (/** @type {knowledge.ListArticlesResponse} */ page) =>
+    page.articles.filter((article) => matches(article, filter));
   const { query, footer } = usePages(
-    (pageToken, signal) => connection.call("KnowledgeService/ListArticles", { state, language, category, pageToken }, { signal }),
+    (pageToken, signal) =>
+      connection.call("KnowledgeService/ListArticles", { state, language, category, pageToken }, { signal }),
     rowsOf,
   );
   return whenLoaded(query, (page) => table(rowsOf(page), Object.values(filter).some(Boolean), footer));
@@ -61,23 +77,39 @@ function Listing({ filter }) {
 
 /** @param {{text: string, filter: Filter}} props */
 function Results({ text, filter }) {
-  return whenLoaded(useSearch({ query: text, language: filter.language || pageLanguage.value, limit: RESULTS_MAX }), (hits = []) => {
-    const rows = hits.flatMap(({ article }) => (article && matches(article, filter) ? [article] : []));
-    return table(rows, true, html`<footer class="muted" role="status">${t("found", { count: rows.length })}</footer>`);
-  });
+  return whenLoaded(
+    useSearch({ query: text, language: filter.language || pageLanguage.value, limit: RESULTS_MAX }),
+    (hits = []) => {
+      const rows = hits.flatMap(({ article }) => (article && matches(article, filter) ? [article] : []));
+      return table(
+        rows,
+        true,
+        html`<footer class="muted" role="status">${t("found", { count: rows.length })}</footer>`,
+      );
+    },
+  );
 }
 
 /** @param {{text: string, filter: Filter}} props */
 function Filters({ text, filter }) {
   const request = { language: filter.language, pageSize: 1 };
-  const known = useQuery((signal) => connection.call("KnowledgeService/ListArticles", request, { signal }), [request]).data;
+  const known = useQuery(
+    (signal) => connection.call("KnowledgeService/ListArticles", request, { signal }),
+    [request],
+  ).data;
   /** @template {string} Value @param {keyof Filter} name @param {string} label @param {readonly Value[]} values @param {(value: Value) => string} describe */
-  const select = (name, label, values, describe) => html`<${Field} as="select" label=${label} value=${filter[name] ?? ""}
+  const select = (
+    name,
+    label,
+    values,
+    describe,
+  ) => html`<${Field} as="select" label=${label} value=${filter[name] ?? ""}
     onChange=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => setQuery({ [name]: event.currentTarget.value })}>
     <option value="">${t("all")}</option>
     ${values.map((value) => html`<option key=${value} value=${value}>${describe(value)}</option>`)}
   <//>`;
-  const including = (/** @type {string} */ selected, /** @type {string[]} */ values = []) => [...new Set([...values, selected])].filter(Boolean);
+  const including = (/** @type {string} */ selected, /** @type {string[]} */ values = []) =>
+    [...new Set([...values, selected])].filter(Boolean);
   return html`<div class="filters" role="search">
     <${SearchField} value=${text} onChange=${(/** @type {string} */ q) => setQuery({ q })} />
     ${select("category", t("category"), including(filter.category, known?.categories), stripBidiControls)}

@@ -7,7 +7,11 @@ import { useQuery } from "../lib/hooks.js";
 import { html, useRef } from "../lib/preact.js";
 import { t } from "./messages.js";
 
-export const STATES = /** @type {const} */ (["ARTICLE_STATE_DRAFT", "ARTICLE_STATE_IN_REVIEW", "ARTICLE_STATE_PUBLISHED"]);
+export const STATES = /** @type {const} */ ([
+  "ARTICLE_STATE_DRAFT",
+  "ARTICLE_STATE_IN_REVIEW",
+  "ARTICLE_STATE_PUBLISHED",
+]);
 const TYPING_MS = 250;
 
 export const canPublish = () => hasRole("ROLE_SUPERVISOR");
@@ -43,7 +47,10 @@ export function votesText({ helpfulVotes, unhelpfulVotes }) {
  * @template T @param {(signal: AbortSignal) => Promise<T>} load @param {unknown[]} inputs @returns {import("../lib/hooks.js").Query<T>}
  */
 export function useTypedQuery(load, inputs) {
-  const query = useQuery((signal) => sleep(TYPING_MS, signal).then(async () => ({ value: await load(signal) })), inputs);
+  const query = useQuery(
+    (signal) => sleep(TYPING_MS, signal).then(async () => ({ value: await load(signal) })),
+    inputs,
+  );
   const shown = useRef(query.data?.value);
   if (query.data || query.error) shown.current = query.data?.value;
   return { ...query, data: shown.current };
@@ -52,7 +59,8 @@ export function useTypedQuery(load, inputs) {
 /** Searches the published articles. An empty query has no data. @param {Partial<knowledge.SearchArticlesRequest>} request */
 export function useSearch(request) {
   return useTypedQuery(
-    async (signal) => (request.query ? (await connection.call("KnowledgeService/SearchArticles", request, { signal })).hits : undefined),
+    async (signal) =>
+      request.query ? (await connection.call("KnowledgeService/SearchArticles", request, { signal })).hits : undefined,
     [request],
   );
 }

@@ -21,18 +21,22 @@ function writeButton({ query, language }) {
 export function Unanswered() {
   const query = useQuery((signal) => connection.call("KnowledgeService/ListFailedSearches", {}, { signal }), []);
   return html`<${Page} title=${t("unanswered")} text=${t("unansweredText")} parent=${listLink()}>
-    ${whenLoaded(query, ({ searches, missingCells }) => html`<${PartialBanner} cells=${missingCells} />${list({
-      label: t("unanswered"),
-      rows: searches,
-      name: (search) => `${search.language} ${search.query}`,
-      columns: [
-        [t("searchedFor"), (search) => search.query],
-        [t("language"), (search) => search.language && languageName(search.language)],
-        [t("times"), (search) => number(search.count)],
-        [t("lastAsked"), (search) => dateTime(search.lastWallMs)],
-        [t("nextStep"), writeButton],
-      ],
-      empty: { icon: "circle-check", title: t("noUnanswered") },
-    })}`)}
+    ${whenLoaded(
+      query,
+      ({ searches, missingCells }) =>
+        html`<${PartialBanner} cells=${missingCells} />${list({
+          label: t("unanswered"),
+          rows: searches,
+          name: (search) => `${search.language} ${search.query}`,
+          columns: [
+            [t("searchedFor"), (search) => search.query],
+            [t("language"), (search) => search.language && languageName(search.language)],
+            [t("times"), (search) => number(search.count)],
+            [t("lastAsked"), (search) => dateTime(search.lastWallMs)],
+            [t("nextStep"), writeButton],
+          ],
+          empty: { icon: "circle-check", title: t("noUnanswered") },
+        })}`,
+    )}
   <//>`;
 }

@@ -12,7 +12,14 @@ export const FILES_MAX = 10;
 const IMAGE_TYPES = new Set(["image/png", "image/jpeg", "image/gif", "image/webp"]);
 /** The reasons for which another attempt may succeed. */
 const TEMPORARY_REASONS = new Set([
-  "NETWORK", "NODE_DRAINING", "NODE_UNREACHABLE", "NOT_LEADER", "OUTCOME_UNKNOWN", "QUORUM_LOST", "REQUEST_TIMEOUT", "TOKEN_EXPIRED",
+  "NETWORK",
+  "NODE_DRAINING",
+  "NODE_UNREACHABLE",
+  "NOT_LEADER",
+  "OUTCOME_UNKNOWN",
+  "QUORUM_LOST",
+  "REQUEST_TIMEOUT",
+  "TOKEN_EXPIRED",
 ]);
 const ATTEMPTS_MAX = 6;
 /** How long an upload may make no progress. A dead network does not end a request. */
@@ -110,12 +117,20 @@ function put(url, file, { signal, onProgress }) {
  * @throws {ApiError} Also after `signal` has fired.
  */
 export function uploadAttachment(conversationId, file, options = {}) {
-  return uploadSigned((described) => connection.call("AttachmentService/CreateUpload", { conversationId, ...described }, options), file, options);
+  return uploadSigned(
+    (described) => connection.call("AttachmentService/CreateUpload", { conversationId, ...described }, options),
+    file,
+    options,
+  );
 }
 
 /** @param {(file: {name: string, sizeBytes: number}) => Promise<{path: string}>} sign @param {File} file @param {UploadOptions} [options] */
 export function uploadSigned(sign, file, options = {}) {
-  return atSignedPath(() => sign({ name: fittingName(file.name), sizeBytes: file.size }), (url) => put(url, file, options), options.signal);
+  return atSignedPath(
+    () => sign({ name: fittingName(file.name), sizeBytes: file.size }),
+    (url) => put(url, file, options),
+    options.signal,
+  );
 }
 
 /**
@@ -124,16 +139,25 @@ export function uploadSigned(sign, file, options = {}) {
  * @throws {ApiError} With the reason `NOT_FOUND` if the file has expired or was erased.
  */
 export function fetchAttachment(conversationId, attachmentId, signal) {
-  return fetchSigned(() => connection.call("AttachmentService/GetDownload", { conversationId, attachmentId }, { signal }), signal);
+  return fetchSigned(
+    () => connection.call("AttachmentService/GetDownload", { conversationId, attachmentId }, { signal }),
+    signal,
+  );
 }
 
 /** @param {() => Promise<{path: string}>} sign @param {AbortSignal} [signal] */
 export function fetchSigned(sign, signal) {
-  return atSignedPath(sign, async (url) => {
-    const response = await fetch(url, { signal: AbortSignal.any([AbortSignal.timeout(DOWNLOAD_MS), ...(signal ? [signal] : [])]) });
-    if (!response.ok) throw refusal(await response.json());
-    return response.blob();
-  }, signal);
+  return atSignedPath(
+    sign,
+    async (url) => {
+      const response = await fetch(url, {
+        signal: AbortSignal.any([AbortSignal.timeout(DOWNLOAD_MS), ...(signal ? [signal] : [])]),
+      });
+      if (!response.ok) throw refusal(await response.json());
+      return response.blob();
+    },
+    signal,
+  );
 }
 
 /**

@@ -68,7 +68,9 @@ function headers(type, token) {
 
 /** Treats anything but the node's own refusal, such as a proxy's error page, as a network failure. @param {unknown} error */
 export function toApiError(error) {
-  return error instanceof ApiError ? error : Object.assign(new ApiError({ reason: "NETWORK", message: String(error) }), { cause: error });
+  return error instanceof ApiError
+    ? error
+    : Object.assign(new ApiError({ reason: "NETWORK", message: String(error) }), { cause: error });
 }
 
 /** @param {Response} response */

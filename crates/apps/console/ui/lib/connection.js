@@ -8,7 +8,15 @@ import { computed, signal } from "../vendor/signals-core.js";
 import { ApiError, serverStream, toApiError, unary } from "./connect.js";
 
 /** The reasons for which another site may succeed. */
-const FAILOVER_REASONS = new Set(["NETWORK", "NODE_DRAINING", "NOT_LEADER", "QUORUM_LOST", "OUTCOME_UNKNOWN", "SPOOLED", "CLUSTER_FORMING"]);
+const FAILOVER_REASONS = new Set([
+  "NETWORK",
+  "NODE_DRAINING",
+  "NOT_LEADER",
+  "QUORUM_LOST",
+  "OUTCOME_UNKNOWN",
+  "SPOOLED",
+  "CLUSTER_FORMING",
+]);
 const CREDENTIAL_REASONS = new Set(["UNAUTHENTICATED", "TOKEN_EXPIRED"]);
 /** The reasons for which a retry would have to wait until staff act. */
 const LASTING_REASONS = new Set(["QUEUE_CLOSED", "QUEUE_PAUSED", "QUEUE_FULL", "WRAP_UP_TOO_EARLY"]);
@@ -90,8 +98,9 @@ export class Connection {
         // A stream stays at its node when requests move to another.
         for (const [stream, url] of this.#streams) {
           if (url === this.url.peek()) continue;
-          unary(url, "ConsoleService/GetConsoleInfo", {}, { token: "", timeoutMs: ATTEMPT_MS, signal })
-            .catch((error) => error instanceof ApiError || stream.abort());
+          unary(url, "ConsoleService/GetConsoleInfo", {}, { token: "", timeoutMs: ATTEMPT_MS, signal }).catch(
+            (error) => error instanceof ApiError || stream.abort(),
+          );
         }
         await this.#probe(signal);
       }
@@ -121,7 +130,8 @@ export class Connection {
   /** Sends later requests to a site, if its address is known. @param {string} site */
   prefer(site) {
     const info = this.info.peek();
-    if (this.endpoint.peek()?.site !== site) this.url.value = info?.endpoints.find((it) => it.site === site)?.url ?? this.url.peek();
+    if (this.endpoint.peek()?.site !== site)
+      this.url.value = info?.endpoints.find((it) => it.site === site)?.url ?? this.url.peek();
   }
 
   /**
@@ -200,7 +210,11 @@ export class Connection {
         if (response.interrupted) return new ApiError({ reason: "QUORUM_LOST" });
         if (response.ended) {
           const reason = response.ended.reason.replace("ERROR_REASON_", "");
-          return new ApiError({ reason, message: reason, retryAfterMs: Number(response.ended.retryAfterMs) || (reason === "SLOW_CONSUMER" ? 1 : 0) });
+          return new ApiError({
+            reason,
+            message: reason,
+            retryAfterMs: Number(response.ended.retryAfterMs) || (reason === "SLOW_CONSUMER" ? 1 : 0),
+          });
         }
         this.#answered(url);
         try {
@@ -241,7 +255,9 @@ export class Connection {
       return token !== this.token || (await this.renewToken()) ? Math.min(attempt, 1) * backoffMs(attempt) : undefined;
     }
     if (!FAILOVER_REASONS.has(error.reason)) {
-      return error.retryAfterMs > 0 && !LASTING_REASONS.has(error.reason) ? Math.max(error.retryAfterMs, backoffMs(attempt)) : undefined;
+      return error.retryAfterMs > 0 && !LASTING_REASONS.has(error.reason)
+        ? Math.max(error.retryAfterMs, backoffMs(attempt))
+        : undefined;
     }
     if (error.reason === "NETWORK") {
       this.#failedMs.set(url, Date.now());
@@ -256,7 +272,11 @@ export class Connection {
   #moveOn() {
     // A token that was meant for TLS is never sent in plain text.
     const scheme = this.#seeds.every((url) => url.startsWith("https:")) ? "https:" : "";
-    const learned = this.info.peek()?.endpoints.map(({ url }) => url).filter((url) => url.startsWith(scheme)) ?? [];
+    const learned =
+      this.info
+        .peek()
+        ?.endpoints.map(({ url }) => url)
+        .filter((url) => url.startsWith(scheme)) ?? [];
     const urls = [...new Set([...learned, ...this.#seeds])];
     const next = urls.indexOf(this.url.peek()) + 1;
     const inTurn = [...urls.slice(next), ...urls.slice(0, next)].filter((url) => url !== this.url.peek());

@@ -40,13 +40,16 @@ export function stopwatch(ms) {
 export function duration(ms, unitDisplay = "short") {
   if (ms === undefined) return UNKNOWN;
   const seconds = Math.max(0, Number(ms) / 1000);
-  const [unit, size] = seconds < 60 ? ["second", 1] : seconds < 3600 ? ["minute", 60] : seconds < 86400 ? ["hour", 3600] : ["day", 86400];
+  const [unit, size] =
+    seconds < 60 ? ["second", 1] : seconds < 3600 ? ["minute", 60] : seconds < 86400 ? ["hour", 3600] : ["day", 86400];
   return number(Math.floor(seconds / size), { style: "unit", unit, unitDisplay });
 }
 
 /** Formats a time of day. @param {Numeric} wallMs @param {Intl.DateTimeFormatOptions} [options] */
 export function time(wallMs, options = {}, lang = language.value) {
-  return formatter(Intl.DateTimeFormat, { hour: "numeric", minute: "2-digit", ...options }, lang).format(Number(wallMs));
+  return formatter(Intl.DateTimeFormat, { hour: "numeric", minute: "2-digit", ...options }, lang).format(
+    Number(wallMs),
+  );
 }
 
 /** Formats a date and time. @param {Numeric} wallMs @param {Intl.DateTimeFormatOptions} [options] */

@@ -28,7 +28,10 @@ export function useQuery(load, inputs, intervalMs = 0) {
     const { signal } = controller;
     void (async () => {
       do {
-        const result = await load(signal).then((data) => ({ data }), (error) => ({ error: expected(error) }));
+        const result = await load(signal).then(
+          (data) => ({ data }),
+          (error) => ({ error: expected(error) }),
+        );
         if (signal.aborted) return;
         setState((old) => ({ key, data: old.key === key ? old.data : undefined, ...result }));
         await sleep(intervalMs, signal);
@@ -49,7 +52,9 @@ export function useAction() {
     if (isRunning.current) return false;
     isRunning.current = true;
     setState({ busy: true });
-    const error = await action().then(() => undefined, expected).finally(() => (isRunning.current = false));
+    const error = await action()
+      .then(() => undefined, expected)
+      .finally(() => (isRunning.current = false));
     setState({ busy: false, error });
     return !error;
   }

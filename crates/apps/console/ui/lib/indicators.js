@@ -18,7 +18,11 @@ export function indicatorSender(send) {
     const earlier = waiting.get(conversationId);
     // A read receipt does not mean that the typing has stopped.
     typing ||= readSequence > 0 && !!earlier?.typing;
-    waiting.set(conversationId, { conversationId, typing, readSequence: Math.max(readSequence, earlier?.readSequence ?? 0) });
+    waiting.set(conversationId, {
+      conversationId,
+      typing,
+      readSequence: Math.max(readSequence, earlier?.readSequence ?? 0),
+    });
     if (isSending) return;
     isSending = true;
     for (const [id, indicator] of waiting) {

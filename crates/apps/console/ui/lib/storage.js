@@ -39,7 +39,9 @@ export function storedSignal(key, fallback) {
 /** Returns the keys in local storage that start with `prefix`. @param {string} prefix */
 export function storedKeys(prefix) {
   try {
-    return Object.keys(localStorage).filter((key) => key.startsWith(`antiphon.${prefix}`)).map((key) => key.slice("antiphon.".length));
+    return Object.keys(localStorage)
+      .filter((key) => key.startsWith(`antiphon.${prefix}`))
+      .map((key) => key.slice("antiphon.".length));
   } catch {
     return [];
   }

@@ -34,28 +34,34 @@ function Reviews({ filter }) {
     (page) => page.reviews,
   );
   const hint = filter.calibration ? "noCalibrationsText" : hasRole("ROLE_SUPERVISOR") ? "emptyText" : "emptyAgentText";
-  return whenLoaded(query, ({ reviews, missingSites }) => html`
-    ${missingSites.length > 0 && html`<div class="banner warn" role="status">
-      ${icon("triangle-alert")}<p>${t("partial", { sites: missingSites.map((site) => connection.siteName(site)).join(", ") })}</p>
-    </div>`}
-    ${list({
-      label: t("reviews"),
-      rows: reviews,
-      name: (it) => it.reviewId,
-      href: (it) => `/quality/${it.reviewId}`,
-      columns: [
-        [t("conversation"), (it) => it.conversationId],
-        [t("agent"), (it) => it.agentName],
-        [t("queue"), (it) => it.queue],
-        [t("reason"), (it) => t(it.reason)],
-        [t("selected"), (it) => dateTime(it.createdWallMs)],
-        [t("reviewers"), (it) => it.evaluations.map(({ reviewerName }) => reviewerName).join(", ")],
-        [t("state"), stateBadge],
-        [t("score"), (it) => (it.score === undefined ? "" : scoreBadge(it))],
-      ],
-      empty: { icon: "badge-check", title: t("empty"), text: t(hint) },
-      footer,
-    })}`);
+  return whenLoaded(
+    query,
+    ({ reviews, missingSites }) => html`
+      ${
+        missingSites.length > 0 &&
+        html`<div class="banner warn" role="status">
+          ${icon("triangle-alert")}<p>${t("partial", { sites: missingSites.map((site) => connection.siteName(site)).join(", ") })}</p>
+        </div>`
+      }
+      ${list({
+        label: t("reviews"),
+        rows: reviews,
+        name: (it) => it.reviewId,
+        href: (it) => `/quality/${it.reviewId}`,
+        columns: [
+          [t("conversation"), (it) => it.conversationId],
+          [t("agent"), (it) => it.agentName],
+          [t("queue"), (it) => it.queue],
+          [t("reason"), (it) => t(it.reason)],
+          [t("selected"), (it) => dateTime(it.createdWallMs)],
+          [t("reviewers"), (it) => it.evaluations.map(({ reviewerName }) => reviewerName).join(", ")],
+          [t("state"), stateBadge],
+          [t("score"), (it) => (it.score === undefined ? "" : scoreBadge(it))],
+        ],
+        empty: { icon: "badge-check", title: t("empty"), text: t(hint) },
+        footer,
+      })}`,
+  );
 }
 
 function ReviewerList() {
@@ -64,7 +70,8 @@ function ReviewerList() {
   const directory = useQuery((signal) => connection.call("DeskService/GetDirectory", {}, { signal }), []).data;
   const agents = [...(directory?.colleagues ?? []), me()].filter((it) => it.agent);
   const isUnlimited = me().sites.length + me().queues.length === 0;
-  const actions = isUnlimited && html`<a class="btn" href="/quality/settings">${icon("sliders-horizontal")}${t("settings")}</a>`;
+  const actions =
+    isUnlimited && html`<a class="btn" href="/quality/settings">${icon("sliders-horizontal")}${t("settings")}</a>`;
   return html`<${Page} title=${t("quality")} actions=${actions}>
     <div class="toolbar">
       <${Tabs} label=${t("reviews")} tabs=${VIEW_NAMES.map((id) => ({ id, label: t(id) }))} selected=${view}
@@ -82,7 +89,9 @@ function ReviewerList() {
 /** @param {{id?: string}} props */
 function CurrentPage({ id }) {
   if (id) return id === "settings" ? html`<${Settings} />` : html`<${ReviewPage} id=${id} />`;
-  return hasRole("ROLE_SUPERVISOR") ? html`<${ReviewerList} />` : html`<${Page} title=${t("myReviews")}><${Reviews} filter=${{}} /><//>`;
+  return hasRole("ROLE_SUPERVISOR")
+    ? html`<${ReviewerList} />`
+    : html`<${Page} title=${t("myReviews")}><${Reviews} filter=${{}} /><//>`;
 }
 
 export function Screen() {

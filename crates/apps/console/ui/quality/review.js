@@ -33,7 +33,9 @@ const [COMMENT_LENGTH_MAX, FEEDBACK_LENGTH_MAX] = [300, 1000];
 /** @param {quality.QualityReview} review */
 const isCalibration = ({ reason }) => reason === "REVIEW_REASON_CALIBRATION";
 /** @param {string} label @param {number} maxlength */
-const textField = (label, maxlength) => [field("text", label, { kind: "textarea", attributes: { required: true, maxlength } })];
+const textField = (label, maxlength) => [
+  field("text", label, { kind: "textarea", attributes: { required: true, maxlength } }),
+];
 
 /** Returns the stored draft, or else the appealed answers, or else a blank form. @param {quality.QualityReview} review @returns {Draft} */
 function draftOf(review) {
@@ -46,33 +48,48 @@ function draftOf(review) {
 function Comments({ item: { sequence, message }, submitted, draft, onChange }) {
   const isHere = (/** @type {quality.ReviewComment} */ comment) => comment.sequence === sequence;
   const [own, others] = [draft?.comments.find(isHere), draft?.comments.filter((it) => !isHere(it)) ?? []];
-  const set = (/** @type {quality.ReviewComment[]} */ added) => draft && onChange({ ...draft, comments: [...others, ...added] });
-  const edit = () => showForm({
-    title: t("comment"), initial: { text: own?.text ?? "" }, fields: textField(t("comment"), COMMENT_LENGTH_MAX),
-    submit: async ({ text }) => set(text ? [{ sequence, text }] : []),
-  });
+  const set = (/** @type {quality.ReviewComment[]} */ added) =>
+    draft && onChange({ ...draft, comments: [...others, ...added] });
+  const edit = () =>
+    showForm({
+      title: t("comment"),
+      initial: { text: own?.text ?? "" },
+      fields: textField(t("comment"), COMMENT_LENGTH_MAX),
+      submit: async ({ text }) => set(text ? [{ sequence, text }] : []),
+    });
   /** @param {string} name @param {string} text */
-  const note = (name, text) => html`<div class="remark"><b class="xs">${plain(name)}</b><${MessageText} text=${text} /></div>`;
+  const note = (name, text) =>
+    html`<div class="remark"><b class="xs">${plain(name)}</b><${MessageText} text=${text} /></div>`;
   return html`<div class="remarks ${message?.author?.kind === "KIND_CUSTOMER" ? "" : "end"}">
     ${submitted.map((it) => it.comments.filter(isHere).map(({ text }) => note(it.reviewerName, text)))}
     ${own && note(t("yourComment"), own.text)}
-    ${draft && html`<div class="row tight">
-      <button type="button" class="btn small ghost" disabled=${others.length >= COMMENTS_MAX} onClick=${edit}>
-        ${icon(own ? "pencil" : "message-square")}${t(own ? "editComment" : "comment")}
-      </button>
-      ${own && html`<button type="button" class="btn small ghost" onClick=${() => set([])}>${icon("trash-2")}${t("remove")}</button>`}
-    </div>`}
+    ${
+      draft &&
+      html`<div class="row tight">
+        <button type="button" class="btn small ghost" disabled=${others.length >= COMMENTS_MAX} onClick=${edit}>
+          ${icon(own ? "pencil" : "message-square")}${t(own ? "editComment" : "comment")}
+        </button>
+        ${own && html`<button type="button" class="btn small ghost" onClick=${() => set([])}>${icon("trash-2")}${t("remove")}</button>`}
+      </div>`
+    }
   </div>`;
 }
 
 /** @param {{review: quality.QualityReview, draft: Draft, onChange: (draft: Draft) => void, reload: () => void}} props */
 function Editor({ review, draft, onChange, reload }) {
   const [action, isAppeal] = [useAction(), review.state === "REVIEW_STATE_APPEALED"];
-  const save = (/** @type {boolean} */ isDraft) => action.run(async () => {
-    await connection.call("QualityService/ScoreReview", { requestId: newId(), reviewId: review.reviewId, revision: review.revision, ...draft, draft: isDraft });
-    toast(t(isDraft ? "draftSaved" : "submitted"));
-    reload();
-  });
+  const save = (/** @type {boolean} */ isDraft) =>
+    action.run(async () => {
+      await connection.call("QualityService/ScoreReview", {
+        requestId: newId(),
+        reviewId: review.reviewId,
+        revision: review.revision,
+        ...draft,
+        draft: isDraft,
+      });
+      toast(t(isDraft ? "draftSaved" : "submitted"));
+      reload();
+    });
   return html`<form class="card scorecard" aria-label=${t("scorecard")} onSubmit=${(/** @type {SubmitEvent} */ event) => (event.preventDefault(), save(false))}>
     <${Questions} questions=${review.form?.questions ?? []} answers=${draft.answers}
       onChange=${(/** @type {quality.ReviewAnswer[]} */ answers) => onChange({ ...draft, answers })} />
@@ -88,13 +105,25 @@ function Editor({ review, draft, onChange, reload }) {
 }
 
 /** The agent's choice to acknowledge or appeal. @param {{found: Found, reload: () => void}} props */
-function Response({ found: { review: { reviewId, appealUntilWallMs }, mayAppeal }, reload }) {
-  const respond = (/** @type {string | undefined} */ appeal) => connection.call("QualityService/RespondToReview", { requestId: newId(), reviewId, appeal }).then(reload);
+function Response({
+  found: {
+    review: { reviewId, appealUntilWallMs },
+    mayAppeal,
+  },
+  reload,
+}) {
+  const respond = (/** @type {string | undefined} */ appeal) =>
+    connection.call("QualityService/RespondToReview", { requestId: newId(), reviewId, appeal }).then(reload);
   const action = useAction();
-  const appeal = () => showForm({
-    title: t("appeal"), description: t("appealText"), submitLabel: t("sendAppeal"), initial: { text: "" },
-    fields: textField(t("appealReason"), FEEDBACK_LENGTH_MAX), submit: ({ text }) => respond(text ?? ""),
-  });
+  const appeal = () =>
+    showForm({
+      title: t("appeal"),
+      description: t("appealText"),
+      submitLabel: t("sendAppeal"),
+      initial: { text: "" },
+      fields: textField(t("appealReason"), FEEDBACK_LENGTH_MAX),
+      submit: ({ text }) => respond(text ?? ""),
+    });
   return html`<div class="banner accent">
     <p class="grow">${mayAppeal ? t("appealUntil", { time: dateTime(appealUntilWallMs) }) : t("appealOver")}</p>
     ${mayAppeal && html`<button type="button" class="btn" onClick=${appeal}>${t("appeal")}</button>`}
@@ -112,23 +141,42 @@ function draftArticle({ conversation: { conversationId, language }, items }) {
 function Actions({ review, reading, reload }) {
   const { reviewId, conversationId, revision, state, score, trainingId } = review;
   const closeLabel = t(isCalibration(review) ? "endCalibration" : "dismiss");
-  const close = () => confirmAction(closeLabel, t(isCalibration(review) ? "endCalibrationText" : "dismissText"), closeLabel,
-    () => connection.call("QualityService/CloseReview", { requestId: newId(), reviewId, revision }).finally(reload));
-  const train = () => showForm({
-    title: t("assignTraining"), submitLabel: t("assignTraining"), initial: { title: "", minutes: 30 },
-    fields: [
-      field("title", t("trainingTitle"), { attributes: { required: true, maxlength: 60 } }),
-      field("minutes", t("trainingMinutes"), { kind: "number", attributes: { required: true, min: 15, max: 240, step: 15 } }),
-    ],
-    submit: (values) => connection.call("QualityService/AssignReviewTraining", { requestId: newId(), reviewId, ...values }).then(reload),
-  });
+  const close = () =>
+    confirmAction(closeLabel, t(isCalibration(review) ? "endCalibrationText" : "dismissText"), closeLabel, () =>
+      connection.call("QualityService/CloseReview", { requestId: newId(), reviewId, revision }).finally(reload),
+    );
+  const train = () =>
+    showForm({
+      title: t("assignTraining"),
+      submitLabel: t("assignTraining"),
+      initial: { title: "", minutes: 30 },
+      fields: [
+        field("title", t("trainingTitle"), { attributes: { required: true, maxlength: 60 } }),
+        field("minutes", t("trainingMinutes"), {
+          kind: "number",
+          attributes: { required: true, min: 15, max: 240, step: 15 },
+        }),
+      ],
+      submit: (values) =>
+        connection
+          .call("QualityService/AssignReviewTraining", { requestId: newId(), reviewId, ...values })
+          .then(reload),
+    });
   const items = [
     score !== undefined && !trainingId && { label: t("assignTraining"), icon: "user-check", onSelect: train },
-    score !== undefined && !!reading && { label: t("draftArticle"), icon: "book-open", onSelect: () => reading && draftArticle(reading) },
-    !isCalibration(review) && { label: t("calibrate"), icon: "users", onSelect: () => openReview(conversationId, true) },
+    score !== undefined &&
+      !!reading && { label: t("draftArticle"), icon: "book-open", onSelect: () => reading && draftArticle(reading) },
+    !isCalibration(review) && {
+      label: t("calibrate"),
+      icon: "users",
+      onSelect: () => openReview(conversationId, true),
+    },
     state === "REVIEW_STATE_PENDING" && { label: closeLabel, icon: "x", onSelect: close },
   ];
-  return items.some(Boolean) && html`<${Menu} class="btn square" label=${t("actions")} items=${items}>${icon("ellipsis")}<//>`;
+  return (
+    items.some(Boolean) &&
+    html`<${Menu} class="btn square" label=${t("actions")} items=${items}>${icon("ellipsis")}<//>`
+  );
 }
 
 /** Explains what the review is waiting for. @param {Found} found */
@@ -148,8 +196,10 @@ function Panes({ found, transcript, reload }) {
   const submitted = review.evaluations.filter((it) => it.score !== undefined);
   const annotate = (/** @type {api.TranscriptItem} */ item) =>
     html`<${Comments} key="c${item.sequence}" item=${item} submitted=${submitted} draft=${mayScore ? draft : undefined} onChange=${onChange} />`;
-  const [first, ...later] = submitted.map((it) =>
-    html`<${Statement} title=${t("feedbackBy", { name: it.reviewerName })} text=${it.summary} wallMs=${it.submittedWallMs} hasFailed=${it.criticalFailure} />`);
+  const [first, ...later] = submitted.map(
+    (it) =>
+      html`<${Statement} title=${t("feedbackBy", { name: it.reviewerName })} text=${it.summary} wallMs=${it.submittedWallMs} hasFailed=${it.criticalFailure} />`,
+  );
   const [note, csat] = [hint(found), transcript.data?.conversation.score];
   return html`<div class="review">
     <section class="card" aria-label=${t("conversation")}>
@@ -175,15 +225,31 @@ function Panes({ found, transcript, reload }) {
 
 /** @param {{id: string}} props */
 export function ReviewPage({ id: reviewId }) {
-  const query = useQuery(async (signal) => /** @type {Found} */ (await connection.call("QualityService/GetReview", { reviewId }, { signal })), [reviewId]);
-  const transcript = useQuery((signal) => readPages(async (cursor) => {
-    const { page } = await connection.call("QualityService/GetReviewTranscript", { reviewId, ...cursor }, { signal });
-    return /** @type {api.SupervisorServiceGetTranscriptResponse} */ (page);
-  }), [reviewId]);
+  const query = useQuery(
+    async (signal) =>
+      /** @type {Found} */ (await connection.call("QualityService/GetReview", { reviewId }, { signal })),
+    [reviewId],
+  );
+  const transcript = useQuery(
+    (signal) =>
+      readPages(async (cursor) => {
+        const { page } = await connection.call(
+          "QualityService/GetReviewTranscript",
+          { reviewId, ...cursor },
+          { signal },
+        );
+        return /** @type {api.SupervisorServiceGetTranscriptResponse} */ (page);
+      }),
+    [reviewId],
+  );
   const review = query.data?.review;
-  const actions = review && html`${stateBadge(review)}${review.score !== undefined && scoreBadge(review)}
-    ${hasRole("ROLE_SUPERVISOR") && review.agent !== me().agent && html`<${Actions} review=${review} reading=${transcript.data} reload=${query.reload} />`}`;
-  const title = review ? t(isCalibration(review) ? "calibrationOf" : "reviewOf", { id: review.conversationId }) : t("review");
+  const actions =
+    review &&
+    html`${stateBadge(review)}${review.score !== undefined && scoreBadge(review)}
+      ${hasRole("ROLE_SUPERVISOR") && review.agent !== me().agent && html`<${Actions} review=${review} reading=${transcript.data} reload=${query.reload} />`}`;
+  const title = review
+    ? t(isCalibration(review) ? "calibrationOf" : "reviewOf", { id: review.conversationId })
+    : t("review");
   return html`<${Page} title=${title} parent=${{ href: "/quality", title: t("quality") }} actions=${actions}>
     ${whenLoaded(query, (found) => html`<${Panes} found=${found} transcript=${transcript} reload=${query.reload} />`)}
   <//>`;

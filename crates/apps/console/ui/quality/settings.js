@@ -12,67 +12,117 @@ import { t } from "./messages.js";
 
 const load = () => connection.call("QualityService/GetQualitySettings", {});
 /** @param {Partial<quality.QualitySettings> | undefined} settings @param {Int64} revision */
-const save = (settings, revision) => connection.call("QualityService/SetQualitySettings", { requestId: newId(), settings, revision });
+const save = (settings, revision) =>
+  connection.call("QualityService/SetQualitySettings", { requestId: newId(), settings, revision });
 
 /** @param {Parameters<typeof t>[0]} name @param {number} min @param {number} max */
 const amount = (name, min, max) => field(name, t(name), { kind: "number", attributes: { min, max, required: true } });
 
 const groups = () => [
-  { title: t("sampling"), text: t("samplingText"), fields: [
-    amount("randomPercent", 0, 100), amount("newAgentPercent", 0, 100), amount("lowCsatMax", 0, 4), amount("longWaitSeconds", 0, 86_400),
-    amount("backlogMax", 0, 1_000),
-  ] },
+  {
+    title: t("sampling"),
+    text: t("samplingText"),
+    fields: [
+      amount("randomPercent", 0, 100),
+      amount("newAgentPercent", 0, 100),
+      amount("lowCsatMax", 0, 4),
+      amount("longWaitSeconds", 0, 86_400),
+      amount("backlogMax", 0, 1_000),
+    ],
+  },
   { title: t("deadlines"), fields: [amount("appealDays", 1, 90), amount("retentionDays", 90, 1_825)] },
 ];
 
 /** @param {quality.ReviewForm} form @param {string[]} queues @param {(form: quality.ReviewForm) => Promise<unknown>} submit */
 function editForm(form, queues, submit) {
-  const questions = form.questions.map(({ text, weight, critical }) => ({ text, weight: String(weight), critical: critical ? "1" : "" }));
+  const questions = form.questions.map(({ text, weight, critical }) => ({
+    text,
+    weight: String(weight),
+    critical: critical ? "1" : "",
+  }));
   const columns = [
     { key: "text", label: t("question"), share: 6, attributes: { required: true, maxlength: 100 } },
     { key: "weight", label: t("weight"), attributes: { type: "number", required: true, min: 0, max: 100 } },
-    { key: "critical", label: t("critical"), options: /** @type {[string, string][]} */ ([["", t("REVIEW_ANSWER_NO")], ["1", t("REVIEW_ANSWER_YES")]]) },
+    {
+      key: "critical",
+      label: t("critical"),
+      options: /** @type {[string, string][]} */ ([
+        ["", t("REVIEW_ANSWER_NO")],
+        ["1", t("REVIEW_ANSWER_YES")],
+      ]),
+    },
   ];
   const isGeneral = form.version > 0 && form.queues.length === 0;
   showForm({
-    title: form.name || t("addForm"), description: t("formText"), wide: true, initial: { ...form, questions },
+    title: form.name || t("addForm"),
+    description: t("formText"),
+    wide: true,
+    initial: { ...form, questions },
     fields: [
       field("name", t("name"), { attributes: { required: true, maxlength: 33 } }),
       ...(isGeneral ? [] : [field("queues", t("queues"), { kind: "checks", options: named(queues) })]),
-      field("questions", t("questions"), { kind: "rows", rows: { columns, addLabel: t("addQuestion"), max: 30, blank: { weight: "10" }, isOrdered: true } }),
+      field("questions", t("questions"), {
+        kind: "rows",
+        rows: { columns, addLabel: t("addQuestion"), max: 30, blank: { weight: "10" }, isOrdered: true },
+      }),
     ],
-    submit: (values) => submit({ ...values, questions: values.questions.map((it) => ({ text: it.text, weight: Number(it.weight), critical: !!it.critical })) }),
+    submit: (values) =>
+      submit({
+        ...values,
+        questions: values.questions.map((it) => ({
+          text: it.text,
+          weight: Number(it.weight),
+          critical: !!it.critical,
+        })),
+      }),
   });
 }
 
 export function Settings() {
   const query = useQuery(load, []);
-  const queues = useQuery((signal) => connection.call("DeskService/GetDirectory", {}, { signal }), []).data?.queues.map((it) => it.queue) ?? [];
+  const queues =
+    useQuery((signal) => connection.call("DeskService/GetDirectory", {}, { signal }), []).data?.queues.map(
+      (it) => it.queue,
+    ) ?? [];
   const { settings, revision = "0" } = query.data ?? {};
   const forms = settings?.forms ?? [];
-  const store = (/** @type {quality.ReviewForm[]} */ next) => save({ ...settings, forms: next }, revision).then(query.reload);
-  const add = () => editForm({ name: "", version: 0, queues: [], questions: forms[0]?.questions ?? [] }, queues, (added) => store([...forms, added]));
+  const store = (/** @type {quality.ReviewForm[]} */ next) =>
+    save({ ...settings, forms: next }, revision).then(query.reload);
+  const add = () =>
+    editForm({ name: "", version: 0, queues: [], questions: forms[0]?.questions ?? [] }, queues, (added) =>
+      store([...forms, added]),
+    );
   /** @param {quality.ReviewForm} form @returns {(import("../components/menu.js").MenuItem | false)[]} */
   const actions = (form) => [
-    { label: t("edit"), icon: "pencil", onSelect: () => editForm(form, queues, (edited) => store(forms.with(forms.indexOf(form), edited))) },
+    {
+      label: t("edit"),
+      icon: "pencil",
+      onSelect: () => editForm(form, queues, (edited) => store(forms.with(forms.indexOf(form), edited))),
+    },
     form.queues.length > 0 && {
-      label: t("remove"), icon: "trash-2", onSelect: () => confirmAction(form.name, t("formText"), t("remove"), () => store(forms.filter((it) => it !== form))),
+      label: t("remove"),
+      icon: "trash-2",
+      onSelect: () =>
+        confirmAction(form.name, t("formText"), t("remove"), () => store(forms.filter((it) => it !== form))),
     },
   ];
   return html`<${Page} title=${t("settings")} parent=${{ href: "/quality", title: t("quality") }}
     actions=${settings && html`<${AddButton} label=${t("addForm")} onClick=${add} />`}>
-    ${whenLoaded(query, (initial) => html`<div class="stack">${list({
-      label: t("forms"),
-      rows: forms,
-      name: (it) => it.name,
-      columns: [
-        [t("form"), (it) => t("formVersion", { name: it.name, version: it.version })],
-        [t("queues"), (it) => it.queues.join(", ") || t("otherQueues")],
-        [t("questions"), (it) => String(it.questions.length)],
-      ],
-      actions,
-      empty: { icon: "badge-check", title: t("forms") },
-    })}</div>
-    <${RevisionForm} key=${revision} groups=${groups()} initial=${initial} load=${load} save=${save} onSaved=${query.reload} />`)}
+    ${whenLoaded(
+      query,
+      (initial) => html`<div class="stack">${list({
+        label: t("forms"),
+        rows: forms,
+        name: (it) => it.name,
+        columns: [
+          [t("form"), (it) => t("formVersion", { name: it.name, version: it.version })],
+          [t("queues"), (it) => it.queues.join(", ") || t("otherQueues")],
+          [t("questions"), (it) => String(it.questions.length)],
+        ],
+        actions,
+        empty: { icon: "badge-check", title: t("forms") },
+      })}</div>
+        <${RevisionForm} key=${revision} groups=${groups()} initial=${initial} load=${load} save=${save} onSaved=${query.reload} />`,
+    )}
   <//>`;
 }

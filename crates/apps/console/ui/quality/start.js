@@ -10,7 +10,8 @@ import { t } from "./messages.js";
 
 /** Opens the conversation's review or calibration, which is created if necessary. @param {string} conversationId */
 export function openReview(conversationId, calibration = false) {
-  connection.call("QualityService/CreateReview", { requestId: newId(), conversationId, calibration })
+  connection
+    .call("QualityService/CreateReview", { requestId: newId(), conversationId, calibration })
     .then(({ reviewId }) => navigate(`/quality/${reviewId}`), toastError);
 }
 

@@ -12,7 +12,8 @@ const POLL_MS = 60_000;
 
 /** Shows nothing if the account's region has no profile. @param {{account: string}} props */
 export function RegionCard({ account }) {
-  const load = async (/** @type {AbortSignal} */ signal) => (account ? connection.call("RegionService/GetRegionCard", { account }, { signal }) : undefined);
+  const load = async (/** @type {AbortSignal} */ signal) =>
+    account ? connection.call("RegionService/GetRegionCard", { account }, { signal }) : undefined;
   const card = useQuery(load, [account], POLL_MS).data?.card;
   useTick(10_000);
   if (!card) return null;

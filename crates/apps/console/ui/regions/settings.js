@@ -26,30 +26,62 @@ const wait = (seconds) => (seconds ? stopwatch(seconds * 1000) : UNKNOWN);
 /** @param {regions.RegionProfile | undefined} profile @returns {import("../settings/kit/page.js").FieldGroup[]} */
 function groups(profile) {
   /** An override, which is empty while the time follows from the estimate. @param {keyof regions.RegionTimes} key */
-  const override = (key) => field(`overrides.${key}`, t(key), {
-    kind: "number", hint: t(`${key}Hint`), read: () => profile?.overrides?.[key] || undefined, attributes: { min: 1, max: 3600, placeholder: shared("automatic") },
-  });
+  const override = (key) =>
+    field(`overrides.${key}`, t(key), {
+      kind: "number",
+      hint: t(`${key}Hint`),
+      read: () => profile?.overrides?.[key] || undefined,
+      attributes: { min: 1, max: 3600, placeholder: shared("automatic") },
+    });
   const required = { required: true };
   return [
-    { title: t("card"), text: t("cardText"), fields: [
-      field("name", shared("name"), { attributes: required }),
-      field("timeZone", t("timeZone"), { options: named(["UTC", ...Intl.supportedValuesOf("timeZone")]) }),
-      field("formOfAddress", t("formOfAddress"), { kind: "textarea" }),
-      field("holidays", t("holidays"), { kind: "rows", rows: { addLabel: t("addHoliday"), max: 400, columns: [
-        { key: "date", label: t("date"), attributes: { ...required, type: "date" } },
-        { key: "name", label: t("holiday"), share: 2, attributes: required },
-      ] } }),
-    ] },
+    {
+      title: t("card"),
+      text: t("cardText"),
+      fields: [
+        field("name", shared("name"), { attributes: required }),
+        field("timeZone", t("timeZone"), { options: named(["UTC", ...Intl.supportedValuesOf("timeZone")]) }),
+        field("formOfAddress", t("formOfAddress"), { kind: "textarea" }),
+        field("holidays", t("holidays"), {
+          kind: "rows",
+          rows: {
+            addLabel: t("addHoliday"),
+            max: 400,
+            columns: [
+              { key: "date", label: t("date"), attributes: { ...required, type: "date" } },
+              { key: "name", label: t("holiday"), share: 2, attributes: required },
+            ],
+          },
+        }),
+      ],
+    },
     { title: t("target"), text: t("targetText"), fields: [override("answerWithinS")] },
-    { title: t("holdingMessage"), text: t("holdingText"), fields: [
-      field("postsHoldingMessage", t("postHoldingMessage"), { kind: "flag" }),
-      override("holdingAfterS"),
-      field("holdingMessages", t("messages"), { kind: "rows", hint: t("messagesHint"), rows: { addLabel: t("addMessage"), max: 20, isOrdered: true, columns: [
-        { key: "language", label: t("language"), attributes: { ...required, placeholder: "en" } },
-        { key: "text", label: shared("text"), share: 4, isMultiline: true, attributes: required },
-      ] } }),
-    ] },
-    { title: t("callback"), text: t("callbackText"), fields: [field("suggestsCallback", t("suggestCallback"), { kind: "flag" }), override("callbackAfterS")] },
+    {
+      title: t("holdingMessage"),
+      text: t("holdingText"),
+      fields: [
+        field("postsHoldingMessage", t("postHoldingMessage"), { kind: "flag" }),
+        override("holdingAfterS"),
+        field("holdingMessages", t("messages"), {
+          kind: "rows",
+          hint: t("messagesHint"),
+          rows: {
+            addLabel: t("addMessage"),
+            max: 20,
+            isOrdered: true,
+            columns: [
+              { key: "language", label: t("language"), attributes: { ...required, placeholder: "en" } },
+              { key: "text", label: shared("text"), share: 4, isMultiline: true, attributes: required },
+            ],
+          },
+        }),
+      ],
+    },
+    {
+      title: t("callback"),
+      text: t("callbackText"),
+      fields: [field("suggestsCallback", t("suggestCallback"), { kind: "flag" }), override("callbackAfterS")],
+    },
   ];
 }
 
@@ -61,7 +93,8 @@ function ProfilePage({ region }) {
     return { settings: found.profile, revision: found.revision };
   }
   /** @param {regions.RegionProfile} profile @param {Int64} revision */
-  const save = (profile, revision) => connection.call("RegionService/SetRegionProfile", { requestId: newId(), region, profile, revision });
+  const save = (profile, revision) =>
+    connection.call("RegionService/SetRegionProfile", { requestId: newId(), region, profile, revision });
   const query = useQuery(load, [region]);
   return html`<${Page} title=${region} parent=${{ href: PATH, title: app("regions") }}>
     ${whenLoaded(query, (initial) => html`<${RevisionForm} initial=${initial} load=${load} save=${save} onSaved=${query.reload} groups=${groups(initial.settings)} />`)}
@@ -70,34 +103,57 @@ function ProfilePage({ region }) {
 
 function RegionList() {
   const [query, action] = [useQuery(loadRegions, []), useAction()];
-  const estimate = () => action.run(() => connection.call("RegionService/EstimatePatience", { requestId: newId() }).then(query.reload));
+  const estimate = () =>
+    action.run(() => connection.call("RegionService/EstimatePatience", { requestId: newId() }).then(query.reload));
   /** @param {string} region */
-  const remove = (region) => confirmAction(shared("removeQuestion", { name: region }), shared("irreversible"), shared("remove"), () =>
-    connection.call("RegionService/DeleteRegionProfile", { requestId: newId(), region }).then(query.reload));
+  const remove = (region) =>
+    confirmAction(shared("removeQuestion", { name: region }), shared("irreversible"), shared("remove"), () =>
+      connection.call("RegionService/DeleteRegionProfile", { requestId: newId(), region }).then(query.reload),
+    );
   const actions = html`${query.data?.hasSample && badge(common("sampleData"), "outline")}
     <button type="button" class="btn" aria-busy=${action.busy} onClick=${estimate}>${icon("refresh-cw")}${t("estimateNow")}</button>`;
   return html`<${Page} title=${app("regions")} text=${t("regionsText")} actions=${actions}>
     <${ErrorBanner} error=${action.error} />
-    ${whenLoaded(query, ({ regions, missingSites, estimatedWallMs }) => html`<${PartialBanner} cells=${missingSites} />${list({
-      label: app("regions"),
-      rows: regions,
-      name: ({ region }) => region,
-      href: ({ region }) => `${PATH}/${encodeURIComponent(region)}`,
-      columns: [
-        [t("region"), ({ region, profile }) => `${profile?.name || region} (${region})`],
-        [t("abandoned"), ({ estimate }) => (estimate ? `${number(estimate.abandoned)} / ${number(estimate.offered)}` : "")],
-        [t("patience"), ({ estimate }) => (estimate?.patienceS ? wait(estimate.patienceS) : t("tooLittleData"))],
-        [t("target"), ({ times }) => wait(times?.answerWithinS)],
-        [t("holdingMessage"), ({ profile, times }) => (profile?.postsHoldingMessage ? wait(times?.holdingAfterS) : badge(shared("off")))],
-        [t("callback"), ({ profile, times }) => (profile?.suggestsCallback ? wait(times?.callbackAfterS) : badge(shared("off")))],
-      ],
-      actions: ({ region, revision }) => [
-        { label: shared("edit"), icon: "pencil", onSelect: () => navigate(`${PATH}/${encodeURIComponent(region)}`) },
-        revision !== "0" && { label: shared("remove"), icon: "trash-2", onSelect: () => remove(region) },
-      ],
-      empty: { icon: "globe", title: shared("nothingYet") },
-      footer: Number(estimatedWallMs) > 0 && html`<footer class="muted">${t("estimatedAt", { time: dateTime(estimatedWallMs) })}</footer>`,
-    })}`)}
+    ${whenLoaded(
+      query,
+      ({ regions, missingSites, estimatedWallMs }) =>
+        html`<${PartialBanner} cells=${missingSites} />${list({
+          label: app("regions"),
+          rows: regions,
+          name: ({ region }) => region,
+          href: ({ region }) => `${PATH}/${encodeURIComponent(region)}`,
+          columns: [
+            [t("region"), ({ region, profile }) => `${profile?.name || region} (${region})`],
+            [
+              t("abandoned"),
+              ({ estimate }) => (estimate ? `${number(estimate.abandoned)} / ${number(estimate.offered)}` : ""),
+            ],
+            [t("patience"), ({ estimate }) => (estimate?.patienceS ? wait(estimate.patienceS) : t("tooLittleData"))],
+            [t("target"), ({ times }) => wait(times?.answerWithinS)],
+            [
+              t("holdingMessage"),
+              ({ profile, times }) =>
+                profile?.postsHoldingMessage ? wait(times?.holdingAfterS) : badge(shared("off")),
+            ],
+            [
+              t("callback"),
+              ({ profile, times }) => (profile?.suggestsCallback ? wait(times?.callbackAfterS) : badge(shared("off"))),
+            ],
+          ],
+          actions: ({ region, revision }) => [
+            {
+              label: shared("edit"),
+              icon: "pencil",
+              onSelect: () => navigate(`${PATH}/${encodeURIComponent(region)}`),
+            },
+            revision !== "0" && { label: shared("remove"), icon: "trash-2", onSelect: () => remove(region) },
+          ],
+          empty: { icon: "globe", title: shared("nothingYet") },
+          footer:
+            Number(estimatedWallMs) > 0 &&
+            html`<footer class="muted">${t("estimatedAt", { time: dateTime(estimatedWallMs) })}</footer>`,
+        })}`,
+    )}
   <//>`;
 }
 

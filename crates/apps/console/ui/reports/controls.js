@@ -31,9 +31,13 @@ function FilterDialog({ view, onClose }) {
   const submit = async (/** @type {Record<string, string>} */ { value = "" }) => setQuery({ [property]: value });
   return html`<${Dialog} title=${t("addFilter")} submitLabel=${t("apply")} disabled=${!report.data?.rows.length} onSubmit=${submit} onClose=${onClose}>
     <${Select} label=${t("property")} value=${property} options=${PROPERTIES.map((it) => [it, t(it)])} onChange=${setProperty} />
-    ${whenLoaded(report, ({ rows }) => (rows.length === 0 ? html`<p class="muted">${t("noData")}</p>` : html`<${Field} as="select" name="value" label=${t("value")}>
-      ${rows.map(({ key }) => html`<option key=${key} value=${key || NONE}>${keyText(property, key)}</option>`)}
-    <//>`))}
+    ${whenLoaded(report, ({ rows }) =>
+      rows.length === 0
+        ? html`<p class="muted">${t("noData")}</p>`
+        : html`<${Field} as="select" name="value" label=${t("value")}>
+          ${rows.map(({ key }) => html`<option key=${key} value=${key || NONE}>${keyText(property, key)}</option>`)}
+        <//>`,
+    )}
   <//>`;
 }
 
@@ -42,7 +46,8 @@ export function Controls({ view }) {
   const [isAdding, setAdding] = useState(false);
   const { fromDate, toDate, timeZone } = view.query;
   const zones = [...new Set([timeZone, "UTC", ...Intl.supportedValuesOf("timeZone")])].sort();
-  const setPeriod = (/** @type {string} */ period) => setQuery({ period, from: period === "custom" ? fromDate : "", to: period === "custom" ? toDate : "" });
+  const setPeriod = (/** @type {string} */ period) =>
+    setQuery({ period, from: period === "custom" ? fromDate : "", to: period === "custom" ? toDate : "" });
   /** @param {"from" | "to"} name @param {string} value */
   const date = (name, value) => html`<${Field} type="date" label=${t(name)} value=${value}
     onChange=${(/** @type {ControlEvent} */ { currentTarget }) => currentTarget.value && setQuery({ [name]: currentTarget.value })} />`;

@@ -17,38 +17,66 @@ const COLUMNS = /** @type {const} */ (["queue", "agent", "topic"]);
 
 /** @param {{view: import("./state.js").View, measure: reporting.ReportMeasure, scope: ReturnType<typeof import("./state.js").readDrillDown>}} props */
 export function DrillDown({ view, measure, scope: { fromWallMs, toWallMs, hourOfWeek, filters } }) {
-  const narrowed = { ...view.query, fromWallMs, toWallMs, filters: [...view.query.filters, ...filters.map((it) => filterOf(it.property, it.value))] };
+  const narrowed = {
+    ...view.query,
+    fromWallMs,
+    toWallMs,
+    filters: [...view.query.filters, ...filters.map((it) => filterOf(it.property, it.value))],
+  };
   const request = { query: narrowed, measure: measure.id, hourOfWeek };
-  const { query, footer } = usePages((pageToken, signal) => connection.call("ReportService/DrillDownReport", { ...request, pageToken }, { signal }), (page) => page.conversations);
+  const { query, footer } = usePages(
+    (pageToken, signal) => connection.call("ReportService/DrillDownReport", { ...request, pageToken }, { signal }),
+    (page) => page.conversations,
+  );
   const at = (/** @type {number | Int64} */ wallMs) => dateTime(wallMs, { timeZone: view.timeZone });
   const description = [
     query.data && t("results", { count: query.data.total }),
     fromWallMs && toWallMs && `${at(fromWallMs)} – ${at(toWallMs)}`,
     hourOfWeek !== undefined && hourText(hourOfWeek),
     ...[...view.filters, ...filters].map(({ property, value }) => `${t(property)}: ${keyText(property, value)}`),
-  ].filter(Boolean).join(" · ");
+  ]
+    .filter(Boolean)
+    .join(" · ");
   const isCount = measure.unit === "REPORT_UNIT_COUNT";
   /** A single conversation either counts toward a share or does not. @param {number | undefined} value */
-  const own = (value) => (measure.unit === "REPORT_UNIT_RATIO" && value !== undefined ? t(value > 0 ? "yes" : "no") : valueText(measure, value));
+  const own = (value) =>
+    measure.unit === "REPORT_UNIT_RATIO" && value !== undefined
+      ? t(value > 0 ? "yes" : "no")
+      : valueText(measure, value);
   /** @param {reporting.ReportedConversation} it */
   const row = (it) => html`<tr key=${it.id}>
-    <th scope="row">${it.isSample ? html`<span class="badge outline">${common("sampleData")}</span>`
-      : html`<a class="link" href="/${it.isTicket ? "tickets" : "conversations"}/${encodeURIComponent(it.id)}">${it.id}</a>`}</th>
+    <th scope="row">${
+      it.isSample
+        ? html`<span class="badge outline">${common("sampleData")}</span>`
+        : html`<a class="link" href="/${it.isTicket ? "tickets" : "conversations"}/${encodeURIComponent(it.id)}">${it.id}</a>`
+    }</th>
     <td class="num">${at(it.openedWallMs)}</td>
     ${COLUMNS.map((property) => html`<td><span class="key clip">${it[property] ? keyText(property, it[property]) : UNKNOWN}</span></td>`)}
     ${!isCount && html`<td class="n">${own(it.values[measure.id])}</td>`}
   </tr>`;
   return html`<${Dialog} wide title=${measure.name} description=${description} onClose=${() => setQuery({ drill: "" })}>
-    ${whenLoaded(query, ({ conversations, total, missingSites, gaps }) => html`<${PartialBanner} cells=${missingSites} /><${GapBanners} gaps=${gaps} />
-      ${conversations.length === 0 ? html`<${Empty} icon="messages-square" title=${t("noData")} />` : html`<div class="card">
-        <div class="rows" role="region" aria-label=${measure.name} tabindex="0"><table class="table">
-          <thead><tr>
-            ${["ID", t("opened"), ...COLUMNS.map((it) => t(it))].map((name) => html`<th scope="col">${name}</th>`)}
-            ${!isCount && html`<th scope="col" class="n">${measure.name}</th>`}
-          </tr></thead>
-          <tbody>${conversations.map(row)}</tbody>
-        </table></div>
-        ${total > conversations.length && footer}
-      </div>`}`)}
+    ${whenLoaded(
+      query,
+      ({
+        conversations,
+        total,
+        missingSites,
+        gaps,
+      }) => html`<${PartialBanner} cells=${missingSites} /><${GapBanners} gaps=${gaps} />
+        ${
+          conversations.length === 0
+            ? html`<${Empty} icon="messages-square" title=${t("noData")} />`
+            : html`<div class="card">
+              <div class="rows" role="region" aria-label=${measure.name} tabindex="0"><table class="table">
+                <thead><tr>
+                  ${["ID", t("opened"), ...COLUMNS.map((it) => t(it))].map((name) => html`<th scope="col">${name}</th>`)}
+                  ${!isCount && html`<th scope="col" class="n">${measure.name}</th>`}
+                </tr></thead>
+                <tbody>${conversations.map(row)}</tbody>
+              </table></div>
+              ${total > conversations.length && footer}
+            </div>`
+        }`,
+    )}
   <//>`;
 }

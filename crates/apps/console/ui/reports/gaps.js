@@ -21,5 +21,7 @@ export function gapText({ site, cause, fromWallMs, toWallMs }) {
 /** @param {{gaps: reporting.ReportGap[]}} props */
 export function GapBanners({ gaps }) {
   const texts = [...new Set(gaps.map(gapText))];
-  return texts.map((text) => html`<div class="banner warn" role="status" key=${text}>${icon("triangle-alert")}<p>${text}</p></div>`);
+  return texts.map(
+    (text) => html`<div class="banner warn" role="status" key=${text}>${icon("triangle-alert")}<p>${text}</p></div>`,
+  );
 }

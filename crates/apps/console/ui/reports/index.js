@@ -45,7 +45,11 @@ export function Screen() {
   const trend = useReport({ ...view.query, interval: intervalOf(view.interval) }, true);
   const hours = useReport({ ...view.query, interval: intervalOf("hour_of_week") });
   const table = useReport(view.tableQuery);
-  const topics = useQuery((signal) => connection.call("ReportService/ListRisingTopics", { query: view.query }, { signal }), [view.query], POLL_MS);
+  const topics = useQuery(
+    (signal) => connection.call("ReportService/ListRisingTopics", { query: view.query }, { signal }),
+    [view.query],
+    POLL_MS,
+  );
   useQuery(loadAgentNames, []);
   useEffect(() => () => showDialog(), []);
   const all = [trend, hours, table, topics];
@@ -64,11 +68,16 @@ export function Screen() {
       <${ErrorBanner} error=${exporting.error ?? all.find(({ data, error }) => data && error)?.error} />
       <${PartialBanner} cells=${[...new Set(all.flatMap(({ data }) => data?.missingSites ?? []))]} />
       <${GapBanners} gaps=${all.flatMap(({ data }) => data?.gaps ?? [])} />
-      ${whenLoaded(catalog, () => whenLoaded(trend, ({ rows, total }) => html`
-        <${Tiles} measures=${measures} selected=${measure} total=${total} />
-        <${Trend} view=${view} measure=${measure} rows=${rows} />
-        <div class="pair"><${HeatMap} measure=${measure} report=${hours} /><${RisingTopics} topics=${topics} /></div>
-        <${Breakdown} view=${view} measures=${measures} report=${table} />`))}
+      ${whenLoaded(catalog, () =>
+        whenLoaded(
+          trend,
+          ({ rows, total }) => html`
+            <${Tiles} measures=${measures} selected=${measure} total=${total} />
+            <${Trend} view=${view} measure=${measure} rows=${rows} />
+            <div class="pair"><${HeatMap} measure=${measure} report=${hours} /><${RisingTopics} topics=${topics} /></div>
+            <${Breakdown} view=${view} measures=${measures} report=${table} />`,
+        ),
+      )}
       <${Subscriptions} view=${view} />
     </div>
     ${drilled && html`<${DrillDown} key=${JSON.stringify(scope)} view=${view} measure=${drilled} scope=${scope} />`}

@@ -17,7 +17,8 @@ const MONDAY_MS = Date.UTC(2024, 0, 1);
 
 /** Translates a measure. The English texts are the server's. @param {reporting.ReportMeasure} measure @returns {reporting.ReportMeasure} */
 export function translated(measure) {
-  const [name = measure.name, definition = measure.definition] = (language.value !== "en" && MEASURES[measure.id]?.[language.value]) || [];
+  const [name = measure.name, definition = measure.definition] =
+    (language.value !== "en" && MEASURES[measure.id]?.[language.value]) || [];
   return { ...measure, name, definition };
 }
 
@@ -25,7 +26,9 @@ export function translated(measure) {
 export function valueText({ unit }, value) {
   if (value === undefined) return UNKNOWN;
   if (unit === "REPORT_UNIT_RATIO") return percent(value, 1);
-  return unit === "REPORT_UNIT_SECONDS" ? stopwatch(Math.round(value) * 1000) : number(value, { maximumFractionDigits: 1 });
+  return unit === "REPORT_UNIT_SECONDS"
+    ? stopwatch(Math.round(value) * 1000)
+    : number(value, { maximumFractionDigits: 1 });
 }
 
 /** Names a group. @param {import("./state.js").Property} property @param {string} key */
@@ -63,7 +66,10 @@ export function Definition({ measure }) {
     tip.current.togglePopover(true);
     const [anchor, size] = [currentTarget.getBoundingClientRect(), tip.current.getBoundingClientRect()];
     const top = anchor.bottom + size.height > innerHeight ? anchor.top - size.height : anchor.bottom;
-    Object.assign(tip.current.style, { left: `${Math.max(8, Math.min(anchor.left, innerWidth - size.width - 8))}px`, top: `${top}px` });
+    Object.assign(tip.current.style, {
+      left: `${Math.max(8, Math.min(anchor.left, innerWidth - size.width - 8))}px`,
+      top: `${top}px`,
+    });
   }
   const hide = () => tip.current?.togglePopover(false);
   return html`<span class="definition" onPointerLeave=${hide}>

@@ -36,7 +36,11 @@ function figure(measure, value, scope) {
 
 /** The change against the previous period: in percentage points for a share, and otherwise relative. @param {Measure} measure @param {reporting.ReportLine} [total] */
 function change(measure, total) {
-  const [value, previous, isShare] = [total?.values[measure.id], total?.previous[measure.id], measure.unit === "REPORT_UNIT_RATIO"];
+  const [value, previous, isShare] = [
+    total?.values[measure.id],
+    total?.previous[measure.id],
+    measure.unit === "REPORT_UNIT_RATIO",
+  ];
   if (value === undefined || previous === undefined || (!isShare && previous === 0)) return null;
   const delta = Math.round(1000 * (isShare ? value - previous : value / previous - 1)) / 1000;
   const options = /** @type {const} */ ({ signDisplay: "exceptZero", maximumFractionDigits: 1 });
@@ -49,20 +53,26 @@ function change(measure, total) {
 
 /** @param {{measures: Measure[], selected: Measure, total?: reporting.ReportLine}} props */
 export function Tiles({ measures, selected, total }) {
-  return html`<div class="tiles">${measures.map((measure) => html`<div key=${measure.id} class="card" role="group" aria-label=${measure.name}>
-    <div class="row tight">
-      <button type="button" class="name clip" aria-pressed=${measure === selected} title=${t("showInCharts", { name: measure.name })}
-        onClick=${() => setQuery({ measure: measure.id })}>${measure.name}</button>
-      <${Definition} measure=${measure} />
-    </div>
-    <div class="values">${figure(measure, total?.values[measure.id])}${change(measure, total)}</div>
-  </div>`)}</div>`;
+  return html`<div class="tiles">${measures.map(
+    (measure) => html`<div key=${measure.id} class="card" role="group" aria-label=${measure.name}>
+      <div class="row tight">
+        <button type="button" class="name clip" aria-pressed=${measure === selected} title=${t("showInCharts", { name: measure.name })}
+          onClick=${() => setQuery({ measure: measure.id })}>${measure.name}</button>
+        <${Definition} measure=${measure} />
+      </div>
+      <div class="values">${figure(measure, total?.values[measure.id])}${change(measure, total)}</div>
+    </div>`,
+  )}</div>`;
 }
 
 /** @param {{view: View, measure: Measure, rows: reporting.ReportLine[]}} props */
 export function Trend({ view, measure, rows }) {
   const series = [
-    { name: t("thisPeriod"), kind: measure.unit === "REPORT_UNIT_COUNT" ? "bar" : "line", values: rows.map((it) => it.values[measure.id]) },
+    {
+      name: t("thisPeriod"),
+      kind: measure.unit === "REPORT_UNIT_COUNT" ? "bar" : "line",
+      values: rows.map((it) => it.values[measure.id]),
+    },
     { name: t("previousPeriod"), kind: "dashed", tone: "ink", values: rows.map((it) => it.previous[measure.id]) },
   ];
   return html`<${Card} title=${t("overTime", { name: measure.name })} class="trend"><div class="body">
@@ -120,11 +130,14 @@ export function RisingTopics({ topics }) {
     <td class="n"><span class="badge warn">${icon("trending-up")}${previousOffered ? percent(offered / previousOffered - 1) : t("new")}</span></td>
   </tr>`;
   return html`<${Card} title=${t("risingTopics")} class="rising">
-    ${whenLoaded(topics, (data) => (data.topics.length === 0 ? html`<${Empty} icon="trending-up" title=${t("noRisingTopics")} text=${t("noRisingTopicsText")} />`
-      : html`<div class="rows"><table class="table">
-        <thead><tr><th scope="col">${t("topic")}</th>${[t("before"), t("now"), t("growth")].map((name) => html`<th scope="col" class="n">${name}</th>`)}</tr></thead>
-        <tbody>${data.topics.map(row)}</tbody>
-      </table></div>`))}
+    ${whenLoaded(topics, (data) =>
+      data.topics.length === 0
+        ? html`<${Empty} icon="trending-up" title=${t("noRisingTopics")} text=${t("noRisingTopicsText")} />`
+        : html`<div class="rows"><table class="table">
+          <thead><tr><th scope="col">${t("topic")}</th>${[t("before"), t("now"), t("growth")].map((name) => html`<th scope="col" class="n">${name}</th>`)}</tr></thead>
+          <tbody>${data.topics.map(row)}</tbody>
+        </table></div>`,
+    )}
   <//>`;
 }
 
@@ -133,9 +146,13 @@ export function Breakdown({ view, measures, report }) {
   const [limit, setLimit] = useState(ROWS_STEP);
   const { group, isSplit } = view;
   const title = group ? t("by", { property: t(group) }) : t("byInterval");
-  const split = group && html`<${Checkbox} label=${t("splitByInterval")} checked=${isSplit} onChange=${() => setQuery({ split: isSplit ? "" : "1" })} />`;
-  const cells = (/** @type {reporting.ReportLine | undefined} */ line, /** @type {Parameters<typeof drillDown>[1]} */ scope) =>
-    measures.map((measure) => html`<td class="n">${figure(measure, line?.values[measure.id], scope)}</td>`);
+  const split =
+    group &&
+    html`<${Checkbox} label=${t("splitByInterval")} checked=${isSplit} onChange=${() => setQuery({ split: isSplit ? "" : "1" })} />`;
+  const cells = (
+    /** @type {reporting.ReportLine | undefined} */ line,
+    /** @type {Parameters<typeof drillDown>[1]} */ scope,
+  ) => measures.map((measure) => html`<td class="n">${figure(measure, line?.values[measure.id], scope)}</td>`);
   /** @param {reporting.ReportLine} line */
   const row = (line) => html`<tr>
     ${isSplit && html`<th scope="row">${intervalText(line.fromWallMs, view)}</th>`}
@@ -143,17 +160,20 @@ export function Breakdown({ view, measures, report }) {
     ${cells(line, { line: isSplit ? line : undefined, property: group, key: line.key })}
   </tr>`;
   return html`<${Card} title=${title} class="breakdown" aside=${split}>
-    ${whenLoaded(report, ({ rows, total }) => (rows.length === 0 ? html`<${Empty} icon="chart-column" title=${t("noData")} text=${t("noDataText")} />`
-      : html`<div class="rows"><table class="table">
-        <thead><tr>
-          ${isSplit && html`<th scope="col">${t("interval")}</th>`}${group && html`<th scope="col">${t(group)}</th>`}
-          ${measures.map(({ name, definition }) => html`<th scope="col" class="n" title=${definition}>${name}</th>`)}
-        </tr></thead>
-        <tbody>
-          ${rows.slice(0, limit).map(row)}
-          <tr class="total"><th scope="row" colspan=${isSplit && group ? 2 : 1}>${t("total")}</th>${cells(total, {})}</tr>
-        </tbody>
-      </table></div>
-      ${rows.length > limit && html`<footer><button type="button" class="btn small" onClick=${() => setLimit(limit + ROWS_STEP)}>${shared("showMore")}</button></footer>`}`))}
+    ${whenLoaded(report, ({ rows, total }) =>
+      rows.length === 0
+        ? html`<${Empty} icon="chart-column" title=${t("noData")} text=${t("noDataText")} />`
+        : html`<div class="rows"><table class="table">
+          <thead><tr>
+            ${isSplit && html`<th scope="col">${t("interval")}</th>`}${group && html`<th scope="col">${t(group)}</th>`}
+            ${measures.map(({ name, definition }) => html`<th scope="col" class="n" title=${definition}>${name}</th>`)}
+          </tr></thead>
+          <tbody>
+            ${rows.slice(0, limit).map(row)}
+            <tr class="total"><th scope="row" colspan=${isSplit && group ? 2 : 1}>${t("total")}</th>${cells(total, {})}</tr>
+          </tbody>
+        </table></div>
+        ${rows.length > limit && html`<footer><button type="button" class="btn small" onClick=${() => setLimit(limit + ROWS_STEP)}>${shared("showMore")}</button></footer>`}`,
+    )}
   <//>`;
 }

@@ -3,9 +3,27 @@
 import { route, setQuery } from "../app/router.js";
 import { connection } from "../lib/connection.js";
 
-export const PROPERTIES = /** @type {const} */ (["queue", "site", "agent", "team", "channel", "topic", "disposition", "region"]);
+export const PROPERTIES = /** @type {const} */ ([
+  "queue",
+  "site",
+  "agent",
+  "team",
+  "channel",
+  "topic",
+  "disposition",
+  "region",
+]);
 export const INTERVALS = /** @type {const} */ (["quarter_hour", "hour", "day", "week", "month"]);
-export const PERIODS = /** @type {const} */ (["today", "yesterday", "7", "30", "90", "thisMonth", "lastMonth", "custom"]);
+export const PERIODS = /** @type {const} */ ([
+  "today",
+  "yesterday",
+  "7",
+  "30",
+  "90",
+  "thisMonth",
+  "lastMonth",
+  "custom",
+]);
 /** Stands for an empty value in the address, such as "no agent". */
 export const NONE = "(none)";
 const DAY_MS = 86_400_000;
@@ -15,9 +33,11 @@ const DAY_MS = 86_400_000;
 /** @typedef {ReturnType<typeof readView>} View */
 
 /** @param {Property} property */
-export const grouping = (property) => /** @type {reporting.ReportGrouping} */ (`REPORT_GROUPING_${property.toUpperCase()}`);
+export const grouping = (property) =>
+  /** @type {reporting.ReportGrouping} */ (`REPORT_GROUPING_${property.toUpperCase()}`);
 /** @param {Interval | "hour_of_week"} interval */
-export const intervalOf = (interval) => /** @type {reporting.ReportInterval} */ (`REPORT_INTERVAL_${interval.toUpperCase()}`);
+export const intervalOf = (interval) =>
+  /** @type {reporting.ReportInterval} */ (`REPORT_INTERVAL_${interval.toUpperCase()}`);
 /** @param {Property} property @param {string} value As in the address. */
 export const filterOf = (property, value) => ({ property: grouping(property), values: [value === NONE ? "" : value] });
 
@@ -59,9 +79,29 @@ export function readView() {
   const group = read("group") === "none" ? undefined : (PROPERTIES.find((it) => it === read("group")) ?? "queue");
   const filters = PROPERTIES.filter(read).map((property) => ({ property, value: read(property) }));
   const isSplit = !group || read("split") !== "";
-  const query = { fromDate, toDate, timeZone, filters: filters.map(({ property, value }) => filterOf(property, value)) };
-  const tableQuery = { ...query, groupBy: group && grouping(group), interval: isSplit ? intervalOf(interval) : undefined };
-  return { period, timeZone, chosenInterval, interval, group, isSplit, filters, query, tableQuery, measure: read("measure") };
+  const query = {
+    fromDate,
+    toDate,
+    timeZone,
+    filters: filters.map(({ property, value }) => filterOf(property, value)),
+  };
+  const tableQuery = {
+    ...query,
+    groupBy: group && grouping(group),
+    interval: isSplit ? intervalOf(interval) : undefined,
+  };
+  return {
+    period,
+    timeZone,
+    chosenInterval,
+    interval,
+    group,
+    isSplit,
+    filters,
+    query,
+    tableQuery,
+    measure: read("measure"),
+  };
 }
 
 /**
@@ -82,6 +122,15 @@ export function readDrillDown() {
   const scope = new URLSearchParams(route.value.query.get("drill") ?? "");
   const [, fromWallMs, toWallMs] = (scope.get("span")?.match(/^(\d{1,14})-(\d{1,14})$/) ?? []).map(Number);
   const hour = scope.get("hour")?.match(/^\d{1,3}$/)?.[0];
-  const filters = PROPERTIES.filter((it) => scope.has(it)).map((property) => ({ property, value: scope.get(property) ?? "" }));
-  return { measure: scope.get("measure"), fromWallMs, toWallMs, hourOfWeek: hour === undefined ? undefined : Number(hour), filters };
+  const filters = PROPERTIES.filter((it) => scope.has(it)).map((property) => ({
+    property,
+    value: scope.get(property) ?? "",
+  }));
+  return {
+    measure: scope.get("measure"),
+    fromWallMs,
+    toWallMs,
+    hourOfWeek: hour === undefined ? undefined : Number(hour),
+    filters,
+  };
 }

@@ -27,16 +27,32 @@ function edit({ subscriptions, emailAccounts }, view, reload, existing) {
   showForm({
     title: existing ? shared("edit") : t("emailReport"),
     description: existing ? undefined : t("emailReportText"),
-    initial: { name: "", query, period: PERIODS[1], sendHour: 8, account: emailAccounts[0], recipients: [], ...existing },
+    initial: {
+      name: "",
+      query,
+      period: PERIODS[1],
+      sendHour: 8,
+      account: emailAccounts[0],
+      recipients: [],
+      ...existing,
+    },
     fields: [
       field("name", shared("name"), { attributes: { required: true, maxlength: 80, readonly: !!existing } }),
       field("period", t("frequency"), { options: PERIODS.map((it) => [it, t(it)]) }),
-      field("sendHour", t("sendHour", { zone: existing?.query?.timeZone ?? view.timeZone }), { kind: "number", attributes: { required: true, min: 0, max: 23 } }),
+      field("sendHour", t("sendHour", { zone: existing?.query?.timeZone ?? view.timeZone }), {
+        kind: "number",
+        attributes: { required: true, min: 0, max: 23 },
+      }),
       field("account", t("sender"), { options: named(emailAccounts) }),
-      field("recipients", t("recipients"), { kind: "lines", hint: shared("onePerLine"), attributes: { required: true } }),
+      field("recipients", t("recipients"), {
+        kind: "lines",
+        hint: shared("onePerLine"),
+        attributes: { required: true },
+      }),
     ],
     async submit(subscription) {
-      if (!existing && subscriptions.some(({ name }) => name === subscription.name)) throw new ApiError({ message: t("nameTaken") });
+      if (!existing && subscriptions.some(({ name }) => name === subscription.name))
+        throw new ApiError({ message: t("nameTaken") });
       await connection.call("ReportService/SetReportSubscription", { requestId: newId(), subscription });
       reload();
     },
@@ -48,8 +64,10 @@ export function Subscriptions({ view }) {
   const query = useQuery((signal) => connection.call("ReportService/ListReportSubscriptions", {}, { signal }), []);
   const { data, reload } = query;
   /** @param {string} name */
-  const remove = (name) => confirmAction(shared("removeQuestion", { name }), shared("irreversible"), shared("remove"), () =>
-    connection.call("ReportService/DeleteReportSubscription", { requestId: newId(), name }).then(reload));
+  const remove = (name) =>
+    confirmAction(shared("removeQuestion", { name }), shared("irreversible"), shared("remove"), () =>
+      connection.call("ReportService/DeleteReportSubscription", { requestId: newId(), name }).then(reload),
+    );
   /** @param {reporting.ReportSubscription} it */
   const row = (it) => html`<tr key=${it.name}>
     <th scope="row"><span class="key clip">${plain(it.name)}</span></th>
@@ -65,14 +83,16 @@ export function Subscriptions({ view }) {
     ${icon("mail")}${t("emailReport")}
   </button>`;
   return html`<${Card} title=${t("deliveries")} class="deliveries" aside=${add}>
-    ${whenLoaded(query, ({ subscriptions, emailAccounts }) => (subscriptions.length === 0
-      ? html`<p class="body muted">${t(emailAccounts.length > 0 ? "noDeliveries" : "noMailbox")}</p>`
-      : html`<div class="rows"><table class="table">
-        <thead><tr>
-          ${[shared("name"), t("frequency"), t("recipients"), t("nextEmail")].map((name) => html`<th scope="col">${name}</th>`)}
-          <th scope="col"><span class="sr">${shared("actions")}</span></th>
-        </tr></thead>
-        <tbody>${subscriptions.map(row)}</tbody>
-      </table></div>`))}
+    ${whenLoaded(query, ({ subscriptions, emailAccounts }) =>
+      subscriptions.length === 0
+        ? html`<p class="body muted">${t(emailAccounts.length > 0 ? "noDeliveries" : "noMailbox")}</p>`
+        : html`<div class="rows"><table class="table">
+          <thead><tr>
+            ${[shared("name"), t("frequency"), t("recipients"), t("nextEmail")].map((name) => html`<th scope="col">${name}</th>`)}
+            <th scope="col"><span class="sr">${shared("actions")}</span></th>
+          </tr></thead>
+          <tbody>${subscriptions.map(row)}</tbody>
+        </table></div>`,
+    )}
   <//>`;
 }

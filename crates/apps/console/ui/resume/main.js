@@ -15,14 +15,20 @@ import { t } from "./messages.js";
 
 /** @type {Record<string, Obstacle>} */
 const OBSTACLES = {
-  UNAUTHENTICATED: "used", FIELD_INVALID: "used", TOKEN_EXPIRED: "expired", CONVERSATION_NOT_FOUND: "gone", CONVERSATION_LOST: "gone",
+  UNAUTHENTICATED: "used",
+  FIELD_INVALID: "used",
+  TOKEN_EXPIRED: "expired",
+  CONVERSATION_NOT_FOUND: "gone",
+  CONVERSATION_LOST: "gone",
 };
 const obstacle = signal(/** @type {Obstacle | undefined} */ (undefined));
 
 /** Without a widget to take it from, the page has the default appearance. @param {string} account */
 async function loadAppearance(account) {
   if (!account) return;
-  widget.value = await connection.call("WidgetService/GetWidget", { account }, { anonymous: true, patienceMs: 0 }).catch(() => undefined);
+  widget.value = await connection
+    .call("WidgetService/GetWidget", { account }, { anonymous: true, patienceMs: 0 })
+    .catch(() => undefined);
 }
 
 async function open() {
@@ -49,9 +55,13 @@ function Explanation({ reason }) {
 
 function Content() {
   const current = session.value;
-  const reason = obstacle.value ?? (isIdentityRefused.value ? "expired" : current && !current.conversation.id.value ? "gone" : undefined);
+  const reason =
+    obstacle.value ??
+    (isIdentityRefused.value ? "expired" : current && !current.conversation.id.value ? "gone" : undefined);
   if (reason) return html`<${Explanation} reason=${reason} />`;
-  return current ? html`<${Chat} session=${current} />` : html`<div class="empty" role="status"><h1>${t("opening")}</h1></div>`;
+  return current
+    ? html`<${Chat} session=${current} />`
+    : html`<div class="empty" role="status"><h1>${t("opening")}</h1></div>`;
 }
 
 function Page() {

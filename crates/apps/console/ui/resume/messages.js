@@ -3,7 +3,12 @@
 import { translator } from "../lib/i18n.js";
 
 export const t = translator({
-  expired: { en: "This link has expired", de: "Dieser Link ist abgelaufen", "zh-Hans": "此链接已过期", "zh-Hant": "此連結已過期" },
+  expired: {
+    en: "This link has expired",
+    de: "Dieser Link ist abgelaufen",
+    "zh-Hans": "此链接已过期",
+    "zh-Hant": "此連結已過期",
+  },
   expiredText: {
     en: "To continue, reply to our last message, or ask us for a new link.",
     de: "Antworten Sie einfach auf unsere letzte Nachricht oder bitten Sie uns um einen neuen Link.",
@@ -34,7 +39,12 @@ export const t = translator({
     "zh-Hans": "如仍需帮助，请重新联系我们。",
     "zh-Hant": "如仍需協助，請再次與我們聯絡。",
   },
-  missing: { en: "This link is incomplete", de: "Dieser Link ist unvollständig", "zh-Hans": "链接不完整", "zh-Hant": "連結不完整" },
+  missing: {
+    en: "This link is incomplete",
+    de: "Dieser Link ist unvollständig",
+    "zh-Hans": "链接不完整",
+    "zh-Hant": "連結不完整",
+  },
   missingText: {
     en: "Open the link in our message again, or copy all of it.",
     de: "Öffnen Sie den Link in unserer Nachricht erneut oder kopieren Sie ihn vollständig.",
@@ -58,7 +68,9 @@ export const t = translator({
   usedText: {
     en: "For your security, a link works in only one browser. Continue there, reply to our last message, or ask us for a new link.",
     de: "Zu Ihrer Sicherheit funktioniert ein Link nur in einem Browser. Schreiben Sie dort weiter, antworten Sie auf unsere letzte Nachricht oder bitten Sie uns um einen neuen Link.",
-    "zh-Hans": "为保障安全，每个链接只能在一个浏览器中使用。请在该浏览器中继续、回复我们的上一条消息，或向我们索取新链接。",
-    "zh-Hant": "為保障安全，每個連結只能在一個瀏覽器中使用。請在該瀏覽器中繼續、回覆我們的上一則訊息，或向我們索取新連結。",
+    "zh-Hans":
+      "为保障安全，每个链接只能在一个浏览器中使用。请在该浏览器中继续、回复我们的上一条消息，或向我们索取新链接。",
+    "zh-Hant":
+      "為保障安全，每個連結只能在一個瀏覽器中使用。請在該瀏覽器中繼續、回覆我們的上一則訊息，或向我們索取新連結。",
   },
 });

@@ -12,32 +12,49 @@ import { clock, clocks, dayName, dayOf } from "./week.js";
 const HALF_HOUR_MS = 1_800_000;
 
 /** @param {View} view */
-const intervalsOf = ({ week, day, zone }) => week.coverage.filter((it) => dayOf(week.week, it.startWallMs, zone) === day);
+const intervalsOf = ({ week, day, zone }) =>
+  week.coverage.filter((it) => dayOf(week.week, it.startWallMs, zone) === day);
 
 /** @param {View & {place: string, children: import("../lib/preact.js").Children}} props */
 export function Coverage({ place, children, ...view }) {
   const { week, day, zone } = view;
-  const [intervals, title] = [intervalsOf(view), t("coverageOn", { day: dayName(week.week, day, { weekday: "long" }) })];
-  const labels = intervals.map(({ startWallMs }) => clocks({ startWallMs, endWallMs: Number(startWallMs) + HALF_HOUR_MS }, zone));
+  const [intervals, title] = [
+    intervalsOf(view),
+    t("coverageOn", { day: dayName(week.week, day, { weekday: "long" }) }),
+  ];
+  const labels = intervals.map(({ startWallMs }) =>
+    clocks({ startWallMs, endWallMs: Number(startWallMs) + HALF_HOUR_MS }, zone),
+  );
   /** @type {import("../components/chart.js").Series[]} */
   const series = [
     { name: t("need"), kind: "line", tone: "ink", values: intervals.map((it) => it.needed) },
     { name: t("scheduled"), kind: "bar", values: intervals.map((it) => it.needed - it.missing) },
     { name: t("gap"), kind: "bar", tone: "bad", fill: "outline", values: intervals.map((it) => it.missing) },
-    { name: t("surplus"), kind: "bar", fill: "soft", values: intervals.map((it) => Math.max(0, it.scheduled - it.needed + it.missing)) },
+    {
+      name: t("surplus"),
+      kind: "bar",
+      fill: "soft",
+      values: intervals.map((it) => Math.max(0, it.scheduled - it.needed + it.missing)),
+    },
   ];
   return html`<section class="card coverage" aria-label=${title}>
     <header><h2>${title}</h2><span class="muted sm clip">${t("byHalfHour", { place })}</span><span class="end" />${children}</header>
-    ${intervals.length === 0 ? html`<${Empty} icon="chart-column" tone="neutral" title=${t("noForecast")} text=${week.forecastError || t("noForecastText")} />`
-      : html`<div class="body"><${Chart} label=${title} labels=${labels} ticks=${intervals.map((it) => clock(it.startWallMs, zone))} series=${series} height=${210}
-        note=${(/** @type {number} */ at) => t("expectedLevel", { level: percent(intervals[at]?.serviceLevel) })} /></div>`}
+    ${
+      intervals.length === 0
+        ? html`<${Empty} icon="chart-column" tone="neutral" title=${t("noForecast")} text=${week.forecastError || t("noForecastText")} />`
+        : html`<div class="body"><${Chart} label=${title} labels=${labels} ticks=${intervals.map((it) => clock(it.startWallMs, zone))} series=${series} height=${210}
+          note=${(/** @type {number} */ at) => t("expectedLevel", { level: percent(intervals[at]?.serviceLevel) })} /></div>`
+    }
   </section>`;
 }
 
 /** @param {View} view */
 export function Outlook(view) {
   const { week, day } = view;
-  const [intervals, title] = [intervalsOf(view), t("outlookFor", { day: dayName(week.week, day, { weekday: "long" }) })];
+  const [intervals, title] = [
+    intervalsOf(view),
+    t("outlookFor", { day: dayName(week.week, day, { weekday: "long" }) }),
+  ];
   /** @param {(interval: workforce.CoverageInterval) => number} value */
   const sum = (value) => intervals.reduce((total, it) => total + value(it), 0);
   const contacts = sum((it) => it.contacts);
@@ -47,17 +64,22 @@ export function Outlook(view) {
   const tone = level === undefined ? "neutral" : level >= target ? "ok" : level >= target - 0.15 ? "warn" : "bad";
   const hours = (/** @type {number} */ halfHours) => t("hours", { hours: Math.round(halfHours / 2) });
   const facts = [
-    [t("contacts"), number(Math.round(contacts))], [t("handleTime"), stopwatch(handleSeconds && handleSeconds * 1000)],
-    [t("hoursNeeded"), hours(sum((it) => it.needed))], [t("hoursScheduled"), hours(sum((it) => it.scheduled))],
+    [t("contacts"), number(Math.round(contacts))],
+    [t("handleTime"), stopwatch(handleSeconds && handleSeconds * 1000)],
+    [t("hoursNeeded"), hours(sum((it) => it.needed))],
+    [t("hoursScheduled"), hours(sum((it) => it.scheduled))],
   ];
   return html`<section class="card outlook" aria-label=${title}>
     <header><h2>${title}</h2></header>
     <div class="body">
       <div class="level">
         <p class="row"><span class="value toned ${tone}">${percent(level)}</span><span class="soft">${t("expectedServiceLevel")}</span></p>
-        ${level !== undefined && html`<span class="meter goal ${tone}" style=${{ "--value": `${level * 100}%`, "--goal": `${target * 100}%` }} />
-          <p class="muted sm">${t("target", { target: percent(target) })}${" "}
-            ${percent(level) !== percent(mean("serviceLevelWithoutGaps")) && t("withoutGaps", { level: percent(mean("serviceLevelWithoutGaps")) })}</p>`}
+        ${
+          level !== undefined &&
+          html`<span class="meter goal ${tone}" style=${{ "--value": `${level * 100}%`, "--goal": `${target * 100}%` }} />
+            <p class="muted sm">${t("target", { target: percent(target) })}${" "}
+              ${percent(level) !== percent(mean("serviceLevelWithoutGaps")) && t("withoutGaps", { level: percent(mean("serviceLevelWithoutGaps")) })}</p>`
+        }
       </div>
       ${intervals.length > 0 && html`<dl>${facts.map(([name, value]) => html`<div><dt>${name}</dt><dd>${value}</dd></div>`)}</dl>`}
     </div>

@@ -12,24 +12,50 @@ import { clocks, dayName, dayOf, templateName, zoneOf } from "./week.js";
 /** @typedef {import("./week.js").View} View */
 
 const SHOWN_MAX = 20;
-const CAUSES = /** @type {const} */ (["no_eligible_agent", "no_template", "all_working", "unassigned", "previous_week"]);
+const CAUSES = /** @type {const} */ ([
+  "no_eligible_agent",
+  "no_template",
+  "all_working",
+  "unassigned",
+  "previous_week",
+]);
 
 /** @param {{view: View, fix: workforce.ScheduleFix, row: workforce.RosterRow}} props */
 function Fix({ view: { week, reload }, fix, row }) {
   const [isSent, setSent] = useState(false);
   const { agent, startWallMs, endWallMs, template } = fix;
   const [isShift, isCallIn] = [fix.kind === "SCHEDULE_FIX_KIND_ADD_SHIFT", fix.kind === "SCHEDULE_FIX_KIND_CALL_IN"];
-  const title = t(isShift ? "shiftFor" : isCallIn ? "callIn" : "overtimeFor", { name: row.displayName, shift: templateName(template) });
+  const title = t(isShift ? "shiftFor" : isCallIn ? "callIn" : "overtimeFor", {
+    name: row.displayName,
+    shift: templateName(template),
+  });
   // Overtime and call-ins change the published schedule.
   const canApply = isShift || week.rows.some((it) => it.published);
-  const send = () => (isShift
-    ? connection.call("ScheduleService/SetShift", { requestId: newId(), week: week.week, agent, days: [fix.day], template, revision: row.revision })
-    : connection.call("IntradayService/CreateShiftRequest", {
-      requestId: newId(), kind: isCallIn ? "SHIFT_REQUEST_KIND_CALL_IN" : "SHIFT_REQUEST_KIND_OVERTIME", recipients: [agent], startWallMs, endWallMs,
-    }));
+  const send = () =>
+    isShift
+      ? connection.call("ScheduleService/SetShift", {
+          requestId: newId(),
+          week: week.week,
+          agent,
+          days: [fix.day],
+          template,
+          revision: row.revision,
+        })
+      : connection.call("IntradayService/CreateShiftRequest", {
+          requestId: newId(),
+          kind: isCallIn ? "SHIFT_REQUEST_KIND_CALL_IN" : "SHIFT_REQUEST_KIND_OVERTIME",
+          recipients: [agent],
+          startWallMs,
+          endWallMs,
+        });
   function apply() {
     setSent(true);
-    void send().then(() => toast(t(isShift ? "draftChanged" : "agentAsked")), (error) => (setSent(false), toastError(error))).then(reload);
+    void send()
+      .then(
+        () => toast(t(isShift ? "draftChanged" : "agentAsked")),
+        (error) => (setSent(false), toastError(error)),
+      )
+      .then(reload);
   }
   const action = t(isShift || isCallIn ? "apply" : "offer");
   return html`<div class="fix">
@@ -58,8 +84,15 @@ export function Gaps(view) {
   return html`<section class="card gaps" aria-label=${t("gaps")}>
     <header><h2>${t("gaps")}</h2>
       ${week.gaps.length > 0 && html`<span class="count danger">${week.gaps.length}</span><span class="muted sm end">${t("largestFirst")}</span>`}</header>
-    ${week.gaps.length > 0 ? html`<ul tabindex="0" aria-label=${t("gaps")}>${week.gaps.toSorted((a, b) => isPast(a) - isPast(b)).slice(0, SHOWN_MAX).map(item)}</ul>`
-      : week.coverage.length > 0 ? html`<${Empty} icon="circle-check" tone="ok" title=${t("noGaps")} />`
-      : html`<${Empty} icon="chart-column" tone="neutral" title=${t("noForecast")} />`}
+    ${
+      week.gaps.length > 0
+        ? html`<ul tabindex="0" aria-label=${t("gaps")}>${week.gaps
+            .toSorted((a, b) => isPast(a) - isPast(b))
+            .slice(0, SHOWN_MAX)
+            .map(item)}</ul>`
+        : week.coverage.length > 0
+          ? html`<${Empty} icon="circle-check" tone="ok" title=${t("noGaps")} />`
+          : html`<${Empty} icon="chart-column" tone="neutral" title=${t("noForecast")} />`
+    }
   </section>`;
 }

@@ -27,11 +27,16 @@ export { badge, start } from "./intraday/index.js";
 /** @typedef {import("./week.js").Week} Week */
 
 const [POLL_MS, REFRESH_MS] = [1000, 30_000];
-const isGenerating = (/** @type {Week | undefined} */ week) => week?.generation?.state === "SCHEDULE_GENERATION_STATE_RUNNING";
+const isGenerating = (/** @type {Week | undefined} */ week) =>
+  week?.generation?.state === "SCHEDULE_GENERATION_STATE_RUNNING";
 
 /** A menu that sets a parameter of the address. @param {{name: string, value: string, options: string[][], class?: string, children?: import("../lib/preact.js").Children}} props */
 function Choice({ name, value, options, class: classes, children }) {
-  const items = options.map(([id = "", label]) => ({ label, checked: id === value, onSelect: () => setQuery({ [name]: id }) }));
+  const items = options.map(([id = "", label]) => ({
+    label,
+    checked: id === value,
+    onSelect: () => setQuery({ [name]: id }),
+  }));
   return html`<${Menu} class=${classes} items=${items}>${children}${options.find(([id]) => id === value)?.[1] ?? value}${icon("chevron-down", "s")}<//>`;
 }
 
@@ -41,11 +46,16 @@ function publish({ week, revision, violations, rows }, site, reload) {
     title: t("publish"),
     description: t("publishText", { count: rows.filter((row) => row.days.some((day) => day.changed)).length }),
     submitLabel: t("publish"),
-    intro: violations.length > 0 && html`<ul class="violations" tabindex="0" aria-label=${t("rules")}>${violations.map((it) => html`<li class="banner warn">${it.message}</li>`)}</ul>`,
+    intro:
+      violations.length > 0 &&
+      html`<ul class="violations" tabindex="0" aria-label=${t("rules")}>${violations.map((it) => html`<li class="banner warn">${it.message}</li>`)}</ul>`,
     initial: { acceptViolations: false },
     fields: violations.length > 0 ? [field("acceptViolations", t("acceptViolations"), { kind: "flag" })] : [],
-    submit: (values) => connection.call("ScheduleService/PublishSchedule", { requestId: newId(), week, site, revision, ...values })
-      .then(() => toast(t("weekPublished"))).finally(reload),
+    submit: (values) =>
+      connection
+        .call("ScheduleService/PublishSchedule", { requestId: newId(), week, site, revision, ...values })
+        .then(() => toast(t("weekPublished")))
+        .finally(reload),
   });
 }
 
@@ -53,13 +63,26 @@ function publish({ week, revision, violations, rows }, site, reload) {
 function Actions({ week, site, reload }) {
   const count = week.rows.flatMap((row) => row.days).filter((day) => day.changed).length;
   /** @param {"copyLast" | "discard"} name @param {string} fromWeek */
-  const copy = (name, fromWeek) => confirmAction(t(name), t("replacesDraft"), t(name),
-    () => connection.call("ScheduleService/CopySchedule", { requestId: newId(), week: week.week, fromWeek, site }).finally(reload));
-  const generate = () => showForm({
-    title: t("generate"), description: t("generateText"), submitLabel: t("generate"), initial: { timeLimitSeconds: 60 },
-    fields: [field("timeLimitSeconds", t("timeLimit"), { kind: "number", attributes: { min: 1, max: 300, required: true } })],
-    submit: (values) => connection.call("ScheduleService/GenerateSchedule", { requestId: newId(), week: week.week, ...values }).finally(reload),
-  });
+  const copy = (name, fromWeek) =>
+    confirmAction(t(name), t("replacesDraft"), t(name), () =>
+      connection
+        .call("ScheduleService/CopySchedule", { requestId: newId(), week: week.week, fromWeek, site })
+        .finally(reload),
+    );
+  const generate = () =>
+    showForm({
+      title: t("generate"),
+      description: t("generateText"),
+      submitLabel: t("generate"),
+      initial: { timeLimitSeconds: 60 },
+      fields: [
+        field("timeLimitSeconds", t("timeLimit"), { kind: "number", attributes: { min: 1, max: 300, required: true } }),
+      ],
+      submit: (values) =>
+        connection
+          .call("ScheduleService/GenerateSchedule", { requestId: newId(), week: week.week, ...values })
+          .finally(reload),
+    });
   const [busy, isLimited] = [isGenerating(week), me().sites.length + me().queues.length > 0];
   return html`<span class="end muted sm clip" role="status">${busy ? t("generating") : count > 0 && t("changeCount", { count })}</span>
     ${week.hasDraft && html`<button type="button" class="btn square" disabled=${busy} aria-label=${t("discard")} title=${t("discard")} onClick=${() => copy("discard", week.week)}>${icon("undo-2")}</button>`}
@@ -70,10 +93,19 @@ function Actions({ week, site, reload }) {
 
 /** @param {{week: Week, site: string, advisory: boolean}} props */
 function Selection({ week, site, advisory }) {
-  const dates = new Intl.DateTimeFormat(language.value, { dateStyle: "medium", timeZone: "UTC" }).formatRange(Date.parse(week.week), Date.parse(addDays(week.week, 6)));
-  const [state, tone] = week.hasDraft ? [t("draft"), "warn"] : week.rows.some((row) => row.published) ? [t("published"), "ok"] : [t("notPlanned"), "neutral"];
+  const dates = new Intl.DateTimeFormat(language.value, { dateStyle: "medium", timeZone: "UTC" }).formatRange(
+    Date.parse(week.week),
+    Date.parse(addDays(week.week, 6)),
+  );
+  const [state, tone] = week.hasDraft
+    ? [t("draft"), "warn"]
+    : week.rows.some((row) => row.published)
+      ? [t("published"), "ok"]
+      : [t("notPlanned"), "neutral"];
   /** @param {number} days */
-  const step = (days) => html`<button type="button" class="btn square" aria-label=${t(days < 0 ? "previousWeek" : "nextWeek")}
+  const step = (
+    days,
+  ) => html`<button type="button" class="btn square" aria-label=${t(days < 0 ? "previousWeek" : "nextWeek")}
     onClick=${() => setQuery({ week: addDays(week.week, days) })}>${icon(days < 0 ? "chevron-left" : "chevron-right")}</button>`;
   return html`<span class="badge ${tone}">${state}</span>
     ${advisory && html`<span class="badge outline" title=${t("routingText")}>${t("advisory")}</span>`}
@@ -88,17 +120,28 @@ function Selection({ week, site, advisory }) {
 function JobResult({ week: { generation, hasDraft, rows } }) {
   const unplaced = hasDraft ? (generation?.unplacedTraining ?? []) : [];
   const hasFailed = generation?.error && (hasDraft || !rows.some((row) => row.published));
-  const text = hasFailed ? t("generateFailed", { error: generation.error }) : unplaced.length > 0 && t("unplaced", { training: unplaced.join("; ") });
-  return text && html`<div class="banner job ${hasFailed ? "bad" : "warn"}" role="status">${icon("triangle-alert")}<p class="wrap">${text}</p></div>`;
+  const text = hasFailed
+    ? t("generateFailed", { error: generation.error })
+    : unplaced.length > 0 && t("unplaced", { training: unplaced.join("; ") });
+  return (
+    text &&
+    html`<div class="banner job ${hasFailed ? "bad" : "warn"}" role="status">${icon("triangle-alert")}<p class="wrap">${text}</p></div>`
+  );
 }
 
 /** @param {{tabs: import("../lib/preact.js").Children}} props */
 function Planner({ tabs }) {
   const read = (/** @type {string} */ name) => route.value.query.get(name) ?? "";
   const request = { week: read("week"), site: read("site"), queue: read("queue") };
-  const query = useQuery((signal) => Promise.all([
-    connection.call("ScheduleService/GetSchedule", request, { signal }), connection.call("ScheduleService/GetScheduleSettings", {}, { signal }),
-  ]), [request], REFRESH_MS);
+  const query = useQuery(
+    (signal) =>
+      Promise.all([
+        connection.call("ScheduleService/GetSchedule", request, { signal }),
+        connection.call("ScheduleService/GetScheduleSettings", {}, { signal }),
+      ]),
+    [request],
+    REFRESH_MS,
+  );
   const [{ reload }, [loaded, stored] = []] = [query, query.data];
   useEffect(() => {
     const timer = isGenerating(loaded) ? setTimeout(reload, POLL_MS) : undefined;
@@ -106,7 +149,10 @@ function Planner({ tabs }) {
   }, [query.data]);
   /** @param {Week} week @param {workforce.ScheduleSettings} settings */
   function cards(week, settings) {
-    const [zone, wanted] = [week.timeZone, read("day") ? Number(read("day")) : dayOf(week.week, connection.now(), week.timeZone)];
+    const [zone, wanted] = [
+      week.timeZone,
+      read("day") ? Number(read("day")) : dayOf(week.week, connection.now(), week.timeZone),
+    ];
     const view = { week, settings, zone, day: DAYS.includes(wanted) ? wanted : 0, reload };
     const place = (week.sites.find(({ id }) => id === request.site) ?? week.sites[0])?.name || zone;
     return html`<${JobResult} week=${week} /><div class="content plan">
@@ -117,8 +163,11 @@ function Planner({ tabs }) {
     </div>`;
   }
   return html`<header class="bar"><h1>${t("schedule")}</h1>
-      ${loaded && html`<${Selection} week=${loaded} site=${request.site} advisory=${!!stored?.settings?.advisory} />
-        <${Actions} week=${loaded} site=${request.site} reload=${reload} />`}
+      ${
+        loaded &&
+        html`<${Selection} week=${loaded} site=${request.site} advisory=${!!stored?.settings?.advisory} />
+          <${Actions} week=${loaded} site=${request.site} reload=${reload} />`
+      }
     </header>
     ${tabs}${whenLoaded(query, ([week, { settings }]) => settings && cards(week, settings))}`;
 }
@@ -127,15 +176,21 @@ export function Screen() {
   if (!hasRole("ROLE_SUPERVISOR")) return html`<${MySchedule} />`;
   const { segments, query } = route.value;
   const all = [
-    { id: "", label: t("planning") }, { id: "intraday", label: t("intraday"), count: badge.value }, { id: "rules", label: t("rules") },
+    { id: "", label: t("planning") },
+    { id: "intraday", label: t("intraday"), count: badge.value },
+    { id: "rules", label: t("rules") },
     ...(me().agent ? [{ id: "mine", label: t("myShifts") }] : []),
   ];
   const tab = all.find(({ id }) => id === segments[1])?.id ?? "";
   const tabs = html`<${Tabs} label=${t("schedule")} tabs=${all} selected=${tab} onSelect=${(/** @type {string} */ id) => navigate(`/schedule${id && `/${id}`}${location.search}`)} />`;
   if (tab === "mine") return html`<${MySchedule} tabs=${tabs} />`;
   return html`<main class="page schedule">
-    ${tab === "" ? html`<${Planner} tabs=${tabs} />` : html`<header class="bar"><h1>${t("schedule")}</h1></header>${tabs}
-      ${tab === "rules" ? html`<${Rules} />` : html`<${Intraday} site=${query.get("site") ?? ""} />`}`}
+    ${
+      tab === ""
+        ? html`<${Planner} tabs=${tabs} />`
+        : html`<header class="bar"><h1>${t("schedule")}</h1></header>${tabs}
+          ${tab === "rules" ? html`<${Rules} />` : html`<${Intraday} site=${query.get("site") ?? ""} />`}`
+    }
     <${CurrentDialog} />
   </main>`;
 }

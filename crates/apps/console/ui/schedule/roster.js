@@ -23,8 +23,11 @@ function editShift({ week, settings, reload }, row, day) {
   const [shift, zone] = [mainShift(row.days[day]), zoneOf(week, row.site)];
   const usable = settings.templates.filter(({ sites }) => sites.length === 0 || sites.includes(row.site));
   const initial = {
-    template: shift?.template ?? "", start: shift ? clock(shift.startWallMs, zone) : "", days: [String(day)],
-    overtimeMinutes: shift?.template ? shift.overtimeMinutes : 0, reserve: !!shift?.reserve,
+    template: shift?.template ?? "",
+    start: shift ? clock(shift.startWallMs, zone) : "",
+    days: [String(day)],
+    overtimeMinutes: shift?.template ? shift.overtimeMinutes : 0,
+    reserve: !!shift?.reserve,
   };
   const isWorked = (/** @type {unknown} */ values) => !!Object(values).template;
   const pauses = shift?.activities.map((it) => `${it.title || t("break")} ${clocks(it, zone)}`);
@@ -33,19 +36,40 @@ function editShift({ week, settings, reload }, row, day) {
     description: pauses?.join(" · "),
     initial,
     fields: [
-      field("template", t("shift"), { options: [["", t("rest")], ...usable.map(({ name }) => /** @type {[string, string]} */ ([name, templateName(name)]))] }),
-      field("days", t("days"), { kind: "checks", options: DAYS.map((it) => [String(it), dayName(week.week, it, { weekday: "short" })]) }),
+      field("template", t("shift"), {
+        options: [
+          ["", t("rest")],
+          ...usable.map(({ name }) => /** @type {[string, string]} */ ([name, templateName(name)])),
+        ],
+      }),
+      field("days", t("days"), {
+        kind: "checks",
+        options: DAYS.map((it) => [String(it), dayName(week.week, it, { weekday: "short" })]),
+      }),
       field("start", t("start"), { hint: t("startHint"), attributes: { type: "time", step: 900 }, when: isWorked }),
-      field("overtimeMinutes", t("overtimeMinutes"), { kind: "number", attributes: { min: 0, max: 240, step: 15 }, when: isWorked }),
+      field("overtimeMinutes", t("overtimeMinutes"), {
+        kind: "number",
+        attributes: { min: 0, max: 240, step: 15 },
+        when: isWorked,
+      }),
       field("reserve", t("onlyOnCall"), { kind: "flag", when: isWorked }),
     ],
     async submit({ template, start, days, overtimeMinutes, reserve }) {
       // A start that was left unchanged belongs to the old template.
       const hasStart = start && (template === initial.template || start !== initial.start);
-      const { violations } = await connection.call("ScheduleService/SetShift", {
-        requestId: newId(), week: week.week, agent: row.agent, days: days.map(Number), template, reserve, revision: row.revision,
-        startMinute: hasStart ? toMinute(start) : undefined, overtimeMinutes: reserve ? 0 : overtimeMinutes,
-      }).finally(reload);
+      const { violations } = await connection
+        .call("ScheduleService/SetShift", {
+          requestId: newId(),
+          week: week.week,
+          agent: row.agent,
+          days: days.map(Number),
+          template,
+          reserve,
+          revision: row.revision,
+          startMinute: hasStart ? toMinute(start) : undefined,
+          overtimeMinutes: reserve ? 0 : overtimeMinutes,
+        })
+        .finally(reload);
       if (violations[0]) toast(violations[0].message, "bad");
     },
   });
@@ -56,12 +80,27 @@ function cell(view, row, at) {
   const { week, settings } = view;
   const [day, zone] = [row.days[at], zoneOf(week, row.site)];
   const [shift, shifts] = [mainShift(day), day?.shifts ?? []];
-  const [look, name] = shift?.reserve ? ["reserve violet", /** @type {const} */ ("bell")] : templateLook(settings.templates.find((it) => it.name === shift?.template));
-  const text = shift ? (shift.reserve ? t("reserve") : templateName(shift.template)) : t(day?.timeOff ? "timeOff" : "rest");
+  const [look, name] = shift?.reserve
+    ? ["reserve violet", /** @type {const} */ ("bell")]
+    : templateLook(settings.templates.find((it) => it.name === shift?.template));
+  const text = shift
+    ? shift.reserve
+      ? t("reserve")
+      : templateName(shift.template)
+    : t(day?.timeOff ? "timeOff" : "rest");
   const overtime = shifts.reduce((sum, it) => sum + it.overtimeMinutes, 0);
-  const broken = week.violations.filter((it) => it.agent === row.agent && shifts.some(({ startWallMs }) => startWallMs === it.startWallMs));
+  const broken = week.violations.filter(
+    (it) => it.agent === row.agent && shifts.some(({ startWallMs }) => startWallMs === it.startWallMs),
+  );
   const isChanged = day?.changed && row.published;
-  const details = [text, ...shifts.map((it) => clocks(it, zone)), isChanged && t("unpublished"), ...broken.map((it) => it.message)].filter(Boolean).join(", ");
+  const details = [
+    text,
+    ...shifts.map((it) => clocks(it, zone)),
+    isChanged && t("unpublished"),
+    ...broken.map((it) => it.message),
+  ]
+    .filter(Boolean)
+    .join(", ");
   return html`<td class="day ${at === view.day ? "on" : ""}">
     <button type="button" class="shift ${shift ? look : day?.timeOff ? "rest off" : "rest"} ${broken.length > 0 ? "broken" : ""} ${isChanged ? "changed" : ""}" title=${details}
       aria-label="${row.displayName}, ${dayName(week.week, at, { weekday: "long" })}: ${details}" onClick=${() => editShift(view, row, at)}>
@@ -85,7 +124,9 @@ function heading({ week, zone, day: selected }, day) {
 /** @param {View} view */
 export function Roster(view) {
   const { week, settings } = view;
-  const used = settings.templates.filter(({ name }) => week.rows.some((row) => row.days.some((day) => mainShift(day)?.template === name)));
+  const used = settings.templates.filter(({ name }) =>
+    week.rows.some((row) => row.days.some((day) => mainShift(day)?.template === name)),
+  );
   /** @param {workforce.ShiftTemplate} it */
   function key(it) {
     const [look, name] = templateLook(it);
@@ -94,7 +135,11 @@ export function Roster(view) {
   /** @param {workforce.RosterRow} row */
   function line(row) {
     const hasOvertime = row.days.some((day) => day.shifts.some((it) => it.overtimeMinutes));
-    const tone = week.violations.some((it) => it.agent === row.agent) ? "toned bad" : hasOvertime ? "toned warn" : "soft";
+    const tone = week.violations.some((it) => it.agent === row.agent)
+      ? "toned bad"
+      : hasOvertime
+        ? "toned warn"
+        : "soft";
     return html`<tr key=${row.agent}>
       <th scope="row"><span class="row"><${Avatar} name=${row.displayName} size="s" /><span class="medium clip">${plain(row.displayName)}</span></span></th>
       ${DAYS.map((day) => cell(view, row, day))}<td class="n ${tone}">${hours(row.paidMinutes)}</td>
@@ -104,10 +149,14 @@ export function Roster(view) {
   return html`<section class="card roster" aria-label=${t("roster")}>
     <header><h2>${t("roster")}</h2><span class="muted sm">${t("agentCount", { count: week.rows.length })}</span>
       <ul class="legend end">${used.slice(0, 5).map(key)}<li><span class="shift reserve violet">${icon("bell", "xs")}</span>${t("reserve")}</li></ul></header>
-    ${week.rows.length === 0 ? html`<${Empty} icon="users" tone="neutral" title=${t("noAgents")} />` : html`<div class="scroll"><table class="table">
-      <thead><tr><th scope="col" class="agent">${t("agent")}</th>${DAYS.map((day) => heading(view, day))}<th scope="col" class="n total">${t("hoursHeading")}</th></tr></thead>
-      <tbody>${week.rows.map(line)}</tbody>
-    </table></div>`}
+    ${
+      week.rows.length === 0
+        ? html`<${Empty} icon="users" tone="neutral" title=${t("noAgents")} />`
+        : html`<div class="scroll"><table class="table">
+          <thead><tr><th scope="col" class="agent">${t("agent")}</th>${DAYS.map((day) => heading(view, day))}<th scope="col" class="n total">${t("hoursHeading")}</th></tr></thead>
+          <tbody>${week.rows.map(line)}</tbody>
+        </table></div>`
+    }
     <footer class="soft">
       <span class="row toned ${first ? "bad" : "ok"}">${icon(first ? "triangle-alert" : "circle-check", "s")}</span>
       <p class="grow clip" role="status" title=${first?.message}>${first ? `${t("violationCount", { count: week.violations.length })} ${first.message}` : t("rulesMet")}</p>

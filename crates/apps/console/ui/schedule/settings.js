@@ -13,8 +13,17 @@ import { toClock, toMinute } from "./week.js";
 /** The settings with their lists as rows of text. @typedef {{rules?: workforce.WorkingTimeRules, advisory: boolean, templates: Row[], contracts: Row[]}} Form */
 
 const RULES = /** @type {const} */ ([
-  "minRestHours", "minRestDays", "maxConsecutiveDays", "maxConsecutiveNights", "maxConsecutiveWeekends", "minWeeklyHours", "maxWeeklyHours",
-  "maxWeeklyHoursWithOvertime", "nightStartHour", "nightEndHour", "nightPremiumPercent",
+  "minRestHours",
+  "minRestDays",
+  "maxConsecutiveDays",
+  "maxConsecutiveNights",
+  "maxConsecutiveWeekends",
+  "minWeeklyHours",
+  "maxWeeklyHours",
+  "maxWeeklyHoursWithOvertime",
+  "nightStartHour",
+  "nightEndHour",
+  "nightPremiumPercent",
 ]);
 const BREAK = String.raw`\d+\*?@\d+-\d+`;
 
@@ -24,11 +33,21 @@ const words = (text = "") => text.split(/[\s,]+/).filter(Boolean);
 async function load() {
   const { settings, revision } = await connection.call("ScheduleService/GetScheduleSettings", {});
   const templates = (settings?.templates ?? []).map((it) => ({
-    name: it.name, start: toClock(it.startMinute), minutes: String(it.minutes), offsets: it.startOffsets.join(" "), sites: it.sites.join(" "),
-    breaks: it.breaks.map((pause) => `${pause.minutes}${pause.paid ? "" : "*"}@${pause.earliestMinute}-${pause.latestMinute}`).join(" "),
+    name: it.name,
+    start: toClock(it.startMinute),
+    minutes: String(it.minutes),
+    offsets: it.startOffsets.join(" "),
+    sites: it.sites.join(" "),
+    breaks: it.breaks
+      .map((pause) => `${pause.minutes}${pause.paid ? "" : "*"}@${pause.earliestMinute}-${pause.latestMinute}`)
+      .join(" "),
   }));
   const contracts = (settings?.contracts ?? []).map((it) => ({
-    agent: it.agent, min: String(it.minWeeklyHours), max: String(it.maxWeeklyHours), templates: it.templates.join(" "), excluded: it.excluded ? "1" : "",
+    agent: it.agent,
+    min: String(it.minWeeklyHours),
+    max: String(it.maxWeeklyHours),
+    templates: it.templates.join(" "),
+    excluded: it.excluded ? "1" : "",
   }));
   return { settings: { rules: settings?.rules, advisory: !!settings?.advisory, templates, contracts }, revision };
 }
@@ -41,13 +60,25 @@ function save(form, revision) {
     return { minutes, earliestMinute, latestMinute, paid: !text.includes("*") };
   }
   const templates = form.templates.map((it) => ({
-    name: it.name, startMinute: toMinute(it.start ?? ""), minutes: Number(it.minutes), startOffsets: words(it.offsets).map(Number),
-    sites: words(it.sites), breaks: words(it.breaks).map(toBreak),
+    name: it.name,
+    startMinute: toMinute(it.start ?? ""),
+    minutes: Number(it.minutes),
+    startOffsets: words(it.offsets).map(Number),
+    sites: words(it.sites),
+    breaks: words(it.breaks).map(toBreak),
   }));
   const contracts = form.contracts.map((it) => ({
-    agent: it.agent, minWeeklyHours: Number(it.min), maxWeeklyHours: Number(it.max), templates: words(it.templates), excluded: !!it.excluded,
+    agent: it.agent,
+    minWeeklyHours: Number(it.min),
+    maxWeeklyHours: Number(it.max),
+    templates: words(it.templates),
+    excluded: !!it.excluded,
   }));
-  return connection.call("ScheduleService/SetScheduleSettings", { requestId: newId(), settings: { ...form, templates, contracts }, revision });
+  return connection.call("ScheduleService/SetScheduleSettings", {
+    requestId: newId(),
+    settings: { ...form, templates, contracts },
+    revision,
+  });
 }
 
 /** @returns {import("../settings/kit/page.js").FieldGroup[]} */
@@ -67,17 +98,43 @@ function groups() {
     { key: "min", label: t("minWeeklyHours"), attributes: whole },
     { key: "max", label: t("maxWeeklyHours"), attributes: whole },
     { key: "templates", label: t("templates") },
-    { key: "excluded", label: t("planning"), options: [["", t("scheduled")], ["1", t("excluded")]] },
+    {
+      key: "excluded",
+      label: t("planning"),
+      options: [
+        ["", t("scheduled")],
+        ["1", t("excluded")],
+      ],
+    },
   ];
   return [
     { title: t("routing"), text: t("routingText"), fields: [field("advisory", t("advisoryFlag"), { kind: "flag" })] },
-    { title: t("rules"), text: t("rulesText"), fields: RULES.map((name) => field(["rules", name], t(name), { kind: "number", attributes: whole })) },
-    { title: t("templates"), text: t("templatesText"), fields: [
-      field("templates", t("templates"), { kind: "rows", hint: t("templatesHint"), rows: { columns: templates, addLabel: t("addTemplate"), max: 32 } }),
-    ] },
-    { title: t("contracts"), text: t("contractsText"), fields: [
-      field("contracts", t("contracts"), { kind: "rows", rows: { columns: contracts, addLabel: t("addContract"), max: 2000, blank: { min: "0", max: "20" } } }),
-    ] },
+    {
+      title: t("rules"),
+      text: t("rulesText"),
+      fields: RULES.map((name) => field(["rules", name], t(name), { kind: "number", attributes: whole })),
+    },
+    {
+      title: t("templates"),
+      text: t("templatesText"),
+      fields: [
+        field("templates", t("templates"), {
+          kind: "rows",
+          hint: t("templatesHint"),
+          rows: { columns: templates, addLabel: t("addTemplate"), max: 32 },
+        }),
+      ],
+    },
+    {
+      title: t("contracts"),
+      text: t("contractsText"),
+      fields: [
+        field("contracts", t("contracts"), {
+          kind: "rows",
+          rows: { columns: contracts, addLabel: t("addContract"), max: 2000, blank: { min: "0", max: "20" } },
+        }),
+      ],
+    },
   ];
 }
 

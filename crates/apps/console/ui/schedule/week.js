@@ -11,10 +11,12 @@ export const DAYS = [0, 1, 2, 3, 4, 5, 6];
 const TEMPLATE_NAMES = /** @type {const} */ (["early", "middle", "late", "night", "part-time"]);
 
 /** Formats a day of a week. @param {string} monday @param {number} day @param {Intl.DateTimeFormatOptions} options */
-export const dayName = (monday, day, options) => time(Date.parse(addDays(monday, day)), { hour: undefined, minute: undefined, timeZone: "UTC", ...options });
+export const dayName = (monday, day, options) =>
+  time(Date.parse(addDays(monday, day)), { hour: undefined, minute: undefined, timeZone: "UTC", ...options });
 
 /** Returns the day of a week, from 0 for Monday, on which an instant falls. @param {string} monday @param {number | Int64} wallMs @param {string} zone */
-export const dayOf = (monday, wallMs, zone) => (Date.parse(localTime(wallMs, zone).slice(0, 10)) - Date.parse(monday)) / 86_400_000;
+export const dayOf = (monday, wallMs, zone) =>
+  (Date.parse(localTime(wallMs, zone).slice(0, 10)) - Date.parse(monday)) / 86_400_000;
 
 /** Formats a time of day with 24 hours, which fits axes and legends. @param {number | Int64} wallMs @param {string} timeZone */
 export const clock = (wallMs, timeZone) => time(wallMs, { timeZone, hour: "2-digit", hourCycle: "h23" });
@@ -41,5 +43,9 @@ export function templateName(name) {
 export function templateLook(template) {
   if (!template || template.minutes <= 300) return ["neutral", "clock"];
   const hour = template.startMinute / 60;
-  return hour < 4 || hour >= 19 ? ["night", "moon"] : hour < 9 ? ["teal", "sunrise"] : [hour < 13 ? "blue" : "accent", "sun"];
+  return hour < 4 || hour >= 19
+    ? ["night", "moon"]
+    : hour < 9
+      ? ["teal", "sunrise"]
+      : [hour < 13 ? "blue" : "accent", "sun"];
 }

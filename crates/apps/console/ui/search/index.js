@@ -42,10 +42,12 @@ export function Screen() {
         <button class="btn primary">${t("submit")}</button>
       </form>
     </header>
-    ${query
-      ? html`<div key=${`${round} ${query}`} class="content">
+    ${
+      query
+        ? html`<div key=${`${round} ${query}`} class="content">
           ${[Articles, Tickets, Customers, Conversations].map((Group) => html`<${Group} query=${query} />`)}
         </div>`
-      : html`<${Empty} icon="search" title=${t("startTitle")} text=${t("startText")} />`}
+        : html`<${Empty} icon="search" title=${t("startTitle")} text=${t("startText")} />`
+    }
   </main>`;
 }

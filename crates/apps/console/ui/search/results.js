@@ -27,13 +27,19 @@ const PAGES_MAX = 5;
 function Group({ title, load }) {
   const result = useQuery(load, []);
   const count = result.data?.rows.length;
-  const summary = count === undefined ? "" : count >= ROWS_MAX ? t("first", { count: ROWS_MAX }) : t("found", { count });
+  const summary =
+    count === undefined ? "" : count >= ROWS_MAX ? t("first", { count: ROWS_MAX }) : t("found", { count });
   return html`<section class="card" aria-label=${title}>
     <header><h2 class="grow">${title}</h2><span class="muted sm" role="status">${summary}</span></header>
-    ${whenLoaded(result, ({ rows, missingCells = [] }) => html`<${PartialBanner} cells=${missingCells} />
-      ${rows.length > 0
-        ? html`<ul>${rows.slice(0, ROWS_MAX).map((row) => html`<li>${row}</li>`)}</ul>`
-        : html`<p class="muted none">${t("none")}</p>`}`)}
+    ${whenLoaded(
+      result,
+      ({ rows, missingCells = [] }) => html`<${PartialBanner} cells=${missingCells} />
+        ${
+          rows.length > 0
+            ? html`<ul>${rows.slice(0, ROWS_MAX).map((row) => html`<li>${row}</li>`)}</ul>`
+            : html`<p class="muted none">${t("none")}</p>`
+        }`,
+    )}
   </section>`;
 }
 
@@ -68,10 +74,14 @@ export function Articles({ query }) {
   /** @param {AbortSignal} signal */
   async function load(signal) {
     const { hits } = await connection.call("KnowledgeService/SearchArticles", { query, limit: ROWS_MAX }, { signal });
-    const rows = hits.map(({ article, excerpt }) => article && html`<a class="hit" href="/knowledge/${encodeURIComponent(article.articleId)}">
-      <${Hit} title=${article.title} facts=${[article.category, article.language]} text=${plain(excerpt)}
-        badge=${article.internal && html`<span class="badge warn">${t("internal")}</span>`} />
-    </a>`);
+    const rows = hits.map(
+      ({ article, excerpt }) =>
+        article &&
+        html`<a class="hit" href="/knowledge/${encodeURIComponent(article.articleId)}">
+          <${Hit} title=${article.title} facts=${[article.category, article.language]} text=${plain(excerpt)}
+            badge=${article.internal && html`<span class="badge warn">${t("internal")}</span>`} />
+        </a>`,
+    );
     return { rows };
   }
   return html`<${Group} title=${t("articles")} load=${load} />`;
@@ -79,22 +89,32 @@ export function Articles({ query }) {
 
 /** @param {{query: string}} props */
 export function Tickets({ query }) {
-  const load = (/** @type {AbortSignal} */ signal) => readPages(
-    (pageToken) => connection.call("TicketService/ListTickets", { filter: { query }, pageSize: ROWS_MAX, pageToken }, { signal }),
-    (page) => page.tickets.map((ticket) => [ticket.ticketId, html`<a class="hit" href="/tickets/${encodeURIComponent(ticket.ticketId)}">
-      <${Hit} title=${ticket.subject} facts=${[ticket.ticketId, ticket.customerName, ticket.department, ticket.assigneeName]} />
-    </a>`]),
-  );
+  const load = (/** @type {AbortSignal} */ signal) =>
+    readPages(
+      (pageToken) =>
+        connection.call("TicketService/ListTickets", { filter: { query }, pageSize: ROWS_MAX, pageToken }, { signal }),
+      (page) =>
+        page.tickets.map((ticket) => [
+          ticket.ticketId,
+          html`<a class="hit" href="/tickets/${encodeURIComponent(ticket.ticketId)}">
+            <${Hit} title=${ticket.subject} facts=${[ticket.ticketId, ticket.customerName, ticket.department, ticket.assigneeName]} />
+          </a>`,
+        ]),
+    );
   return html`<${Group} title=${t("tickets")} load=${load} />`;
 }
 
 /** @param {{query: string}} props */
 export function Customers({ query }) {
-  const load = (/** @type {AbortSignal} */ signal) => readPages(
-    (pageToken) => connection.call("CustomerService/SearchCustomers", { query, pageToken }, { signal }),
-    (page) => page.customers.map((customer) =>
-      [customer.customerId, html`<a class="hit" href=${profilePath(customer.customerId)}><${Match} customer=${customer} /></a>`]),
-  );
+  const load = (/** @type {AbortSignal} */ signal) =>
+    readPages(
+      (pageToken) => connection.call("CustomerService/SearchCustomers", { query, pageToken }, { signal }),
+      (page) =>
+        page.customers.map((customer) => [
+          customer.customerId,
+          html`<a class="hit" href=${profilePath(customer.customerId)}><${Match} customer=${customer} /></a>`,
+        ]),
+    );
   return html`<${Group} title=${t("customers")} load=${load} />`;
 }
 
@@ -125,7 +145,11 @@ export function Conversations({ query }) {
   }
   /** @param {AbortSignal} signal */
   async function load(signal) {
-    const { matches, missingCells } = await connection.call("SearchService/SearchTranscripts", { query, limit: ROWS_MAX }, { signal });
+    const { matches, missingCells } = await connection.call(
+      "SearchService/SearchTranscripts",
+      { query, limit: ROWS_MAX },
+      { signal },
+    );
     return { rows: matches.map(row), missingCells };
   }
   return html`<${Group} title=${t("conversations")} load=${load} />

@@ -13,11 +13,34 @@ import { AddButton, Page } from "./kit/page.js";
 import { t } from "./messages.js";
 
 const SCOPES = [
-  "agents:write", "audit:read", "bots:write", "channels:read", "channels:write", "cluster:read", "cluster:write",
-  "conversations:write", "customers:read", "customers:write", "events:read", "incidents:read", "incidents:write",
-  "knowledge:read", "knowledge:write", "quality:read", "quality:write", "reports:read", "reports:write",
-  "supervisor:read", "supervisor:write", "surveys:read", "tickets:read",
-  "tickets:write", "webhooks:read", "webhooks:write", "workforce:read", "workforce:write",
+  "agents:write",
+  "audit:read",
+  "bots:write",
+  "channels:read",
+  "channels:write",
+  "cluster:read",
+  "cluster:write",
+  "conversations:write",
+  "customers:read",
+  "customers:write",
+  "events:read",
+  "incidents:read",
+  "incidents:write",
+  "knowledge:read",
+  "knowledge:write",
+  "quality:read",
+  "quality:write",
+  "reports:read",
+  "reports:write",
+  "supervisor:read",
+  "supervisor:write",
+  "surveys:read",
+  "tickets:read",
+  "tickets:write",
+  "webhooks:read",
+  "webhooks:write",
+  "workforce:read",
+  "workforce:write",
 ];
 const DAY_MS = 86_400_000;
 
@@ -46,29 +69,38 @@ function createKey(reload) {
 /** @param {auth.ApiKey} key */
 function expiry({ expiresWallMs }) {
   if (expiresWallMs === "0") return t("noExpiry");
-  return Number(expiresWallMs) < connection.now() ? badge(t("expired"), "warn") : dateTime(expiresWallMs, { year: "numeric" });
+  return Number(expiresWallMs) < connection.now()
+    ? badge(t("expired"), "warn")
+    : dateTime(expiresWallMs, { year: "numeric" });
 }
 
 export function ApiKeys() {
-  const query = useQuery(() => allPages((pageToken) => connection.call("ApiKeyService/ListApiKeys", { pageToken })), []);
+  const query = useQuery(
+    () => allPages((pageToken) => connection.call("ApiKeyService/ListApiKeys", { pageToken })),
+    [],
+  );
   /** @param {auth.ApiKey} key */
-  const revoke = ({ name }) => confirmAction(t("revokeQuestion", { name }), t("revokeText"), t("revoke"), () =>
-    connection.call("ApiKeyService/RevokeApiKey", { requestId: newId(), name }).then(query.reload));
+  const revoke = ({ name }) =>
+    confirmAction(t("revokeQuestion", { name }), t("revokeText"), t("revoke"), () =>
+      connection.call("ApiKeyService/RevokeApiKey", { requestId: newId(), name }).then(query.reload),
+    );
   const add = html`<${AddButton} label=${t("createKey")} onClick=${() => createKey(query.reload)} />`;
   return html`<${Page} title=${t("apiKeys")} text=${t("apiKeysText")} actions=${add}>
-    ${whenLoaded(query, (pages) => list({
-      label: t("apiKeys"),
-      rows: pages.flatMap((page) => page.keys),
-      name: (key) => key.name,
-      columns: [
-        [t("name"), (key) => key.name],
-        [t("scopes"), (key) => key.scopes.join(", ")],
-        [t("createdBy"), (key) => key.createdBy],
-        [t("created"), (key) => dateTime(key.createdWallMs, { year: "numeric" })],
-        [t("expires"), expiry],
-      ],
-      actions: (key) => [{ label: t("revoke"), icon: "trash-2", onSelect: () => revoke(key) }],
-      empty: { icon: "key-round", title: t("nothingYet"), text: t("noKeysText") },
-    }))}
+    ${whenLoaded(query, (pages) =>
+      list({
+        label: t("apiKeys"),
+        rows: pages.flatMap((page) => page.keys),
+        name: (key) => key.name,
+        columns: [
+          [t("name"), (key) => key.name],
+          [t("scopes"), (key) => key.scopes.join(", ")],
+          [t("createdBy"), (key) => key.createdBy],
+          [t("created"), (key) => dateTime(key.createdWallMs, { year: "numeric" })],
+          [t("expires"), expiry],
+        ],
+        actions: (key) => [{ label: t("revoke"), icon: "trash-2", onSelect: () => revoke(key) }],
+        empty: { icon: "key-round", title: t("nothingYet"), text: t("noKeysText") },
+      }),
+    )}
   <//>`;
 }

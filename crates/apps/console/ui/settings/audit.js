@@ -35,7 +35,9 @@ function filterOf(query) {
 
 /** Downloads every matching entry as JSON lines. @param {Filter} filter */
 async function exportEntries(filter) {
-  const pages = await allPages((pageToken) => connection.call("AuditService/ListAuditEntries", { ...filter, pageSize: 1_000, pageToken }));
+  const pages = await allPages((pageToken) =>
+    connection.call("AuditService/ListAuditEntries", { ...filter, pageSize: 1_000, pageToken }),
+  );
   const lines = pages.flatMap((page) => page.entries).map((entry) => `${JSON.stringify(entry)}\n`);
   const href = URL.createObjectURL(new Blob(lines, { type: "application/jsonl" }));
   Object.assign(document.createElement("a"), { href, download: "audit.jsonl" }).click();
@@ -50,7 +52,11 @@ function Filters({ onSubmit }) {
   /** @param {string} name @param {string} label @param {object} [attributes] */
   const input = (name, label, attributes) =>
     html`<${Field} name=${name} label=${label} defaultValue=${query.get(name) ?? ""} ...${attributes} />`;
-  const outcomes = [["", t("any")], ["OK", t("succeeded")], ["REFUSED", t("refused")]];
+  const outcomes = [
+    ["", t("any")],
+    ["OK", t("succeeded")],
+    ["REFUSED", t("refused")],
+  ];
   return html`<form class="filters" onSubmit=${(/** @type {SubmitEvent} */ event) => (event.preventDefault(), onSubmit(formValues(event)))}>
     ${input("principal", t("actor"), { placeholder: "mia, key:crm" })}${input("action", t("action"), { placeholder: "SignIn" })}
     ${input("target", t("target"))}
@@ -72,25 +78,36 @@ function Action({ name }) {
 /** @param {{filter: Filter}} props */
 function Entries({ filter }) {
   const { query, footer } = usePages(
-    (pageToken, signal) => connection.call("AuditService/ListAuditEntries", { ...filter, pageSize: PAGE_SIZE, pageToken }, { signal }),
+    (pageToken, signal) =>
+      connection.call("AuditService/ListAuditEntries", { ...filter, pageSize: PAGE_SIZE, pageToken }, { signal }),
     (page) => page.entries,
   );
-  return whenLoaded(query, ({ entries, missingGroups }) => html`<${PartialBanner} cells=${missingGroups} />${list({
-    label: t("audit"),
-    rows: entries,
-    name: (entry) => entry.id,
-    columns: [
-      [t("time"), (entry) => html`<time>${dateTime(entry.wallMs, { second: "2-digit", timeZoneName: "short" })}</time>`],
-      [t("actor"), (entry) => html`<span class="clip actor" title=${entry.principal}>${plain(entry.principal || "–")}</span>`],
-      [t("action"), (entry) => html`<${Action} name=${entry.action} />`],
-      [t("target"), (entry) => entry.target],
-      [t("outcome"), (entry) => badge(entry.outcome, entry.outcome === "OK" ? "ok" : "bad")],
-      [t("details"), (entry) => entry.details.map(({ name, value }) => `${name}: ${value}`).join(", ")],
-      [t("address"), (entry) => entry.address],
-    ],
-    empty: { icon: "scroll-text", title: t("noMatches") },
-    footer,
-  })}`);
+  return whenLoaded(
+    query,
+    ({ entries, missingGroups }) =>
+      html`<${PartialBanner} cells=${missingGroups} />${list({
+        label: t("audit"),
+        rows: entries,
+        name: (entry) => entry.id,
+        columns: [
+          [
+            t("time"),
+            (entry) => html`<time>${dateTime(entry.wallMs, { second: "2-digit", timeZoneName: "short" })}</time>`,
+          ],
+          [
+            t("actor"),
+            (entry) => html`<span class="clip actor" title=${entry.principal}>${plain(entry.principal || "–")}</span>`,
+          ],
+          [t("action"), (entry) => html`<${Action} name=${entry.action} />`],
+          [t("target"), (entry) => entry.target],
+          [t("outcome"), (entry) => badge(entry.outcome, entry.outcome === "OK" ? "ok" : "bad")],
+          [t("details"), (entry) => entry.details.map(({ name, value }) => `${name}: ${value}`).join(", ")],
+          [t("address"), (entry) => entry.address],
+        ],
+        empty: { icon: "scroll-text", title: t("noMatches") },
+        footer,
+      })}`,
+  );
 }
 
 export function Audit() {

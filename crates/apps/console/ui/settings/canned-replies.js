@@ -28,12 +28,16 @@ function editReply(reload, existing) {
     title: t(isNew ? "addReply" : "editReply"),
     initial: { shortcut: "", text: "", ...existing, shared: canShare && !!existing?.shared },
     fields: [
-      field("shortcut", t("shortcut"), { hint: t("shortcutHint"), attributes: { required: true, maxlength: 64, readonly: !isNew } }),
+      field("shortcut", t("shortcut"), {
+        hint: t("shortcutHint"),
+        attributes: { required: true, maxlength: 64, readonly: !isNew },
+      }),
       field("text", t("text"), { kind: "textarea", hint, attributes: { required: true, rows: 6 } }),
       field("shared", t("shareReply"), { kind: "flag", when: () => canShare && isNew }),
     ],
     async submit(reply) {
-      const isSame = (/** @type {desk.CannedReply} */ other) => other.shared === reply.shared && other.shortcut === reply.shortcut;
+      const isSame = (/** @type {desk.CannedReply} */ other) =>
+        other.shared === reply.shared && other.shortcut === reply.shortcut;
       if (isNew && (await loadReplies()).some(isSame)) throw new ApiError({ message: t("shortcutTaken") });
       await connection.call("DeskService/SetCannedReply", { requestId: newId(), reply });
       reload();
@@ -46,26 +50,33 @@ export function CannedReplies() {
   /** @param {desk.CannedReply} reply */
   const remove = ({ shortcut, shared }) =>
     confirmAction(t("removeQuestion", { name: `/${shortcut}` }), t("irreversible"), t("remove"), () =>
-      connection.call("DeskService/DeleteCannedReply", { requestId: newId(), shortcut, shared }).then(query.reload));
+      connection.call("DeskService/DeleteCannedReply", { requestId: newId(), shortcut, shared }).then(query.reload),
+    );
   const add = html`<${AddButton} label=${t("addReply")} onClick=${() => editReply(query.reload)} />`;
   return html`<${Page} title=${t("cannedReplies")} text=${t("cannedRepliesText")} actions=${add}>
-    ${whenLoaded(query, (rows) => list({
-      label: t("cannedReplies"),
-      rows,
-      name: ({ shortcut, shared }) => `/${shortcut} (${t(shared ? "shared" : "personal")})`,
-      columns: [
-        [t("shortcut"), (reply) => `/${reply.shortcut}`],
-        [t("text"), (reply) => reply.text],
-        [t("visibility"), (reply) => (reply.shared ? badge(t("shared"), "accent") : badge(t("personal")))],
-      ],
-      actions(reply) {
-        const isMine = !reply.shared || hasRole("ROLE_SUPERVISOR");
-        return [
-          { label: t(isMine ? "edit" : "personalCopy"), icon: isMine ? "pencil" : "copy", onSelect: () => editReply(query.reload, reply) },
-          isMine && { label: t("remove"), icon: "trash-2", onSelect: () => remove(reply) },
-        ];
-      },
-      empty: { icon: "file-text", title: t("nothingYet"), text: t("noRepliesText") },
-    }))}
+    ${whenLoaded(query, (rows) =>
+      list({
+        label: t("cannedReplies"),
+        rows,
+        name: ({ shortcut, shared }) => `/${shortcut} (${t(shared ? "shared" : "personal")})`,
+        columns: [
+          [t("shortcut"), (reply) => `/${reply.shortcut}`],
+          [t("text"), (reply) => reply.text],
+          [t("visibility"), (reply) => (reply.shared ? badge(t("shared"), "accent") : badge(t("personal")))],
+        ],
+        actions(reply) {
+          const isMine = !reply.shared || hasRole("ROLE_SUPERVISOR");
+          return [
+            {
+              label: t(isMine ? "edit" : "personalCopy"),
+              icon: isMine ? "pencil" : "copy",
+              onSelect: () => editReply(query.reload, reply),
+            },
+            isMine && { label: t("remove"), icon: "trash-2", onSelect: () => remove(reply) },
+          ];
+        },
+        empty: { icon: "file-text", title: t("nothingYet"), text: t("noRepliesText") },
+      }),
+    )}
   <//>`;
 }

@@ -10,10 +10,13 @@ import { t } from "./messages.js";
 
 const load = () => connection.call("DeskService/GetDeskSettings", {});
 /** @param {desk.DeskSettings} settings @param {Int64} revision */
-const save = (settings, revision) => connection.call("DeskService/SetDeskSettings", { requestId: newId(), settings, revision });
+const save = (settings, revision) =>
+  connection.call("DeskService/SetDeskSettings", { requestId: newId(), settings, revision });
 
 export function DeskLists() {
-  const choices = (/** @type {string} */ path) => [field(path, t("codesAndLabels"), { kind: "choices", hint: t("choicesHint") })];
+  const choices = (/** @type {string} */ path) => [
+    field(path, t("codesAndLabels"), { kind: "choices", hint: t("choicesHint") }),
+  ];
   const tags = field("suggestedTags", t("tags"), { kind: "lines", hint: t("onePerLine"), attributes: { rows: 5 } });
   const groups = [
     { title: t("dispositions"), text: t("dispositionsText"), fields: choices("dispositions") },

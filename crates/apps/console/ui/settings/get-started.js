@@ -64,9 +64,16 @@ const linkAgent = () => setRights({ ...me(), agent: me().name });
 /** @param {string} account @param {string} [title] */
 async function enableWidget(account, title) {
   const { settings, revision } = await loadWidget(account);
-  const appearance = title ? { ...settings?.appearance, texts: { en: { title }, ...settings?.appearance?.texts } } : settings?.appearance;
+  const appearance = title
+    ? { ...settings?.appearance, texts: { en: { title }, ...settings?.appearance?.texts } }
+    : settings?.appearance;
   const enabled = { ...settings, appearance, enabled: true };
-  await connection.call("WidgetService/SetWidgetSettings", { requestId: newId(), account, revision, settings: enabled });
+  await connection.call("WidgetService/SetWidgetSettings", {
+    requestId: newId(),
+    account,
+    revision,
+    settings: enabled,
+  });
 }
 
 /** @param {{progress: Progress, reload: () => void}} props */
@@ -82,10 +89,19 @@ function SetupForm({ progress, reload }) {
   const draft = useDraft({ company: "", name: me().displayName || me().name, site, time_zone: timeZone }, fields);
   const action = useAction();
   // If one of these steps fails, the checklist offers it again.
-  const onApplied = () => linkAgent().then(() => enableWidget(ACCOUNT, draft.values.company)).catch(toastError).finally(reload);
+  const onApplied = () =>
+    linkAgent()
+      .then(() => enableWidget(ACCOUNT, draft.values.company))
+      .catch(toastError)
+      .finally(reload);
   async function propose() {
     const base = progress.routing;
-    review({ base, toml: await editToml(base.toml, missingEntries(progress, draft.values)), onRebase: reload, onApplied });
+    review({
+      base,
+      toml: await editToml(base.toml, missingEntries(progress, draft.values)),
+      onRebase: reload,
+      onApplied,
+    });
   }
   return html`<form class="fields" onSubmit=${(/** @type {SubmitEvent} */ event) => (event.preventDefault(), action.run(propose))}>
     <${Controls} fields=${fields} draft=${draft} />
@@ -100,25 +116,49 @@ function Checklist({ progress, reload }) {
   /** @param {string} label @param {() => Promise<unknown>} action */
   const button = (label, action) =>
     html`<button type="button" class="btn primary" onClick=${() => action().then(reload, toastError)}>${label}</button>`;
-  const link = (/** @type {string} */ label, /** @type {string} */ href) => html`<a class="btn" href=${href}>${label}</a>`;
+  const link = (/** @type {string} */ label, /** @type {string} */ href) =>
+    html`<a class="btn" href=${href}>${label}</a>`;
   const isEnabled = !!widget?.settings?.enabled;
   const linking = namesIn(routing.config, "agent").includes(me().name)
     ? button(t("linkMe"), linkAgent)
     : html`${link(routingText("addAgent"), "/settings/agents?new")}${link(t("users"), "/settings/users")}`;
   const first = isServing && sites.length < SITES_MIN ? "stepSingleNode" : "stepSites";
   const steps = [
-    { title: t(first), text: t(`${first}Text`, { sites: sites.join(", ") }), isDone: isServing,
-      content: first === "stepSingleNode" && link(backupText("open"), "/settings/backups") },
-    { title: t("stepRouting"), text: t("stepRoutingText"), isDone: !!widget,
-      content: widget ? link(routingText("queues"), "/settings/queues") : html`<${SetupForm} progress=${progress} reload=${reload} />` },
+    {
+      title: t(first),
+      text: t(`${first}Text`, { sites: sites.join(", ") }),
+      isDone: isServing,
+      content: first === "stepSingleNode" && link(backupText("open"), "/settings/backups"),
+    },
+    {
+      title: t("stepRouting"),
+      text: t("stepRoutingText"),
+      isDone: !!widget,
+      content: widget
+        ? link(routingText("queues"), "/settings/queues")
+        : html`<${SetupForm} progress=${progress} reload=${reload} />`,
+    },
     { title: t("stepAgent"), text: t("stepAgentText"), isDone: isLinked, content: widget && !isLinked && linking },
-    { title: t("stepWidget"), text: t("stepWidgetText"), isDone: isEnabled,
-      content: widget && (isEnabled
-        ? link(t("customizeWidget"), widgetSettingsPath(widget.account))
-        : button(t("enableWidget"), () => enableWidget(widget.account))) },
-    { title: t("stepChat"), text: t("stepChatText"), isDone: hasAnswered,
-      content: widget && isEnabled && isLinked
-        && html`<${TryWidgetLink} account=${widget.account} /><a class="btn primary" href="/desk">${t("openDesk")}</a>` },
+    {
+      title: t("stepWidget"),
+      text: t("stepWidgetText"),
+      isDone: isEnabled,
+      content:
+        widget &&
+        (isEnabled
+          ? link(t("customizeWidget"), widgetSettingsPath(widget.account))
+          : button(t("enableWidget"), () => enableWidget(widget.account))),
+    },
+    {
+      title: t("stepChat"),
+      text: t("stepChatText"),
+      isDone: hasAnswered,
+      content:
+        widget &&
+        isEnabled &&
+        isLinked &&
+        html`<${TryWidgetLink} account=${widget.account} /><a class="btn primary" href="/desk">${t("openDesk")}</a>`,
+    },
   ];
   const done = steps.filter((step) => step.isDone).length;
   return html`<div class="card checklist">
@@ -127,10 +167,12 @@ function Checklist({ progress, reload }) {
       <span class="end muted" role="status">${t("stepsDone", { done, total: steps.length })}</span>
       <span class="meter ok" style=${{ "--value": `${(100 * done) / steps.length}%` }} />
     </header>
-    <ol>${steps.map(({ title, text, isDone, content }, at) => html`<li>
-      <span class="tile ${isDone ? "ok" : "accent"}">${isDone ? html`${icon("check")}<span class="sr">${t("done")}</span>` : at + 1}</span>
-      <div class="grow"><h3>${title}</h3><p class="soft wrap">${text}</p>${content && html`<div class="row">${content}</div>`}</div>
-    </li>`)}</ol>
+    <ol>${steps.map(
+      ({ title, text, isDone, content }, at) => html`<li>
+        <span class="tile ${isDone ? "ok" : "accent"}">${isDone ? html`${icon("check")}<span class="sr">${t("done")}</span>` : at + 1}</span>
+        <div class="grow"><h3>${title}</h3><p class="soft wrap">${text}</p>${content && html`<div class="row">${content}</div>`}</div>
+      </li>`,
+    )}</ol>
   </div>`;
 }
 

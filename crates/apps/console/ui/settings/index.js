@@ -52,43 +52,67 @@ import { Widgets } from "./widgets.js";
 
 /** @returns {{title?: string, isPersonal?: boolean, sections: Section[]}[]} */
 function sectionGroups() {
-  const entries = Object.entries(SCHEMAS).map(([name, schema]) =>
-    ({ name, title: routing(schema.texts[0]), icon: schema.icon, View: Entries, schema }));
+  const entries = Object.entries(SCHEMAS).map(([name, schema]) => ({
+    name,
+    title: routing(schema.texts[0]),
+    icon: schema.icon,
+    View: Entries,
+    schema,
+  }));
   return [
     { sections: [{ name: "start", title: t("getStarted"), icon: "zap", View: GetStarted }] },
-    { title: t("personal"), isPersonal: true, sections: [
-      { name: "preferences", title: app("preferences"), icon: "sliders-horizontal", View: Preferences },
-      { name: "replies", title: t("cannedReplies"), icon: "file-text", View: CannedReplies },
-    ] },
-    { title: routing("routing"), sections: [
-      ...entries,
-      { name: "editor", title: routing("editor"), icon: "code", View: Editor },
-      { name: "history", title: routing("history"), icon: "history", View: History },
-    ] },
-    { title: channels("channels"), sections: [
-      { name: "channels", title: channels("channels"), icon: "plug", View: Channels },
-      { name: "rejected", title: channels("rejected"), icon: "mail-warning", View: Rejected },
-      { name: "hotlines", title: channels("hotlines"), icon: "phone", View: Hotlines },
-      { name: "callbacks", title: channels("callbacks"), icon: "phone-outgoing", View: Callbacks },
-      { name: "regions", title: app("regions"), icon: "globe", View: RegionSettings },
-      { name: "surveys", title: app("surveys"), icon: "star", View: SurveySettings },
-      { name: "attachments", title: channels("attachments"), icon: "paperclip", View: Attachments },
-    ] },
+    {
+      title: t("personal"),
+      isPersonal: true,
+      sections: [
+        { name: "preferences", title: app("preferences"), icon: "sliders-horizontal", View: Preferences },
+        { name: "replies", title: t("cannedReplies"), icon: "file-text", View: CannedReplies },
+      ],
+    },
+    {
+      title: routing("routing"),
+      sections: [
+        ...entries,
+        { name: "editor", title: routing("editor"), icon: "code", View: Editor },
+        { name: "history", title: routing("history"), icon: "history", View: History },
+      ],
+    },
+    {
+      title: channels("channels"),
+      sections: [
+        { name: "channels", title: channels("channels"), icon: "plug", View: Channels },
+        { name: "rejected", title: channels("rejected"), icon: "mail-warning", View: Rejected },
+        { name: "hotlines", title: channels("hotlines"), icon: "phone", View: Hotlines },
+        { name: "callbacks", title: channels("callbacks"), icon: "phone-outgoing", View: Callbacks },
+        { name: "regions", title: app("regions"), icon: "globe", View: RegionSettings },
+        { name: "surveys", title: app("surveys"), icon: "star", View: SurveySettings },
+        { name: "attachments", title: channels("attachments"), icon: "paperclip", View: Attachments },
+      ],
+    },
     ticketSections(),
-    { title: t("workspace"), sections: [
-      { name: "widget", title: t("widget"), icon: "message-circle", View: Widgets },
-      { name: "bots", title: bots("bots"), icon: "bot", View: Bots },
-      { name: "models", title: assist("title"), icon: "sparkles", View: Models },
-      { name: "desk", title: t("deskLists"), icon: "list", View: DeskLists },
-    ] },
-    { title: t("access"), sections: [
-      { name: "users", title: t("users"), icon: "users", View: Users },
-      { name: "keys", title: t("apiKeys"), icon: "key-round", View: ApiKeys },
-      { name: "webhooks", title: t("webhooks"), icon: "webhook", View: Webhooks },
-      { name: "crm", title: "CRM", icon: "database", View: Crm },
-      { name: "audit", title: t("audit"), icon: "scroll-text", View: Audit },
-    ] },
-    { title: backups("operations"), sections: [{ name: "backups", title: backups("backups"), icon: "package", View: Backups }] },
+    {
+      title: t("workspace"),
+      sections: [
+        { name: "widget", title: t("widget"), icon: "message-circle", View: Widgets },
+        { name: "bots", title: bots("bots"), icon: "bot", View: Bots },
+        { name: "models", title: assist("title"), icon: "sparkles", View: Models },
+        { name: "desk", title: t("deskLists"), icon: "list", View: DeskLists },
+      ],
+    },
+    {
+      title: t("access"),
+      sections: [
+        { name: "users", title: t("users"), icon: "users", View: Users },
+        { name: "keys", title: t("apiKeys"), icon: "key-round", View: ApiKeys },
+        { name: "webhooks", title: t("webhooks"), icon: "webhook", View: Webhooks },
+        { name: "crm", title: "CRM", icon: "database", View: Crm },
+        { name: "audit", title: t("audit"), icon: "scroll-text", View: Audit },
+      ],
+    },
+    {
+      title: backups("operations"),
+      sections: [{ name: "backups", title: backups("backups"), icon: "package", View: Backups }],
+    },
   ];
 }
 
@@ -98,7 +122,8 @@ export function Screen() {
   const groups = all.filter((group) => group.isPersonal || hasRole("ROLE_ADMIN"));
   const allowed = groups.flatMap((group) => group.sections);
   const [, name, record] = route.value.segments;
-  const section = all.flatMap((group) => group.sections).find((other) => other.name === name) ?? /** @type {Section} */ (allowed[0]);
+  const section =
+    all.flatMap((group) => group.sections).find((other) => other.name === name) ?? /** @type {Section} */ (allowed[0]);
   const place = `${section.name}/${record}/${route.value.query.has("new")}`;
   useLayoutEffect(() => {
     // The link or the dialog that led here may be gone, and the focus with it.
@@ -109,18 +134,24 @@ export function Screen() {
   return html`<main ref=${main} class="settings">
     <nav class="sections" aria-label=${app("settings")}>
       <p class="bar">${app("settings")}</p>
-      <div class="scroll">${groups.map(({ title, sections }) => html`
-        ${title && html`<p class="group">${title}</p>`}
-        <ul aria-label=${title}>${sections.map((item) => html`<li key=${item.name}>
-          <a href="/settings/${item.name}" aria-current=${item === section ? "page" : undefined}>${icon(item.icon)}${item.title}</a>
-        </li>`)}</ul>`)}
+      <div class="scroll">${groups.map(
+        ({ title, sections }) => html`
+          ${title && html`<p class="group">${title}</p>`}
+          <ul aria-label=${title}>${sections.map(
+            (item) => html`<li key=${item.name}>
+              <a href="/settings/${item.name}" aria-current=${item === section ? "page" : undefined}>${icon(item.icon)}${item.title}</a>
+            </li>`,
+          )}</ul>`,
+      )}
       </div>
     </nav>
-    ${allowed.includes(section)
-      ? html`<${section.View} key=${place} record=${record} schema=${section.schema} path="/settings/${section.name}" />`
-      : html`<${Page} title=${section.title}>
+    ${
+      allowed.includes(section)
+        ? html`<${section.View} key=${place} record=${record} schema=${section.schema} path="/settings/${section.name}" />`
+        : html`<${Page} title=${section.title}>
           <${Empty} icon="lock" tone="neutral" title=${common("notPermitted")} text=${app("needsRole", { role: app("ROLE_ADMIN") })} />
-        <//>`}
+        <//>`
+    }
     <${CurrentDialog} />
   </main>`;
 }

@@ -22,7 +22,9 @@ export function newPasswordField(path, label = t("newPassword")) {
 
 /** @param {string} path */
 function currentPasswordField(path) {
-  return field(path, t("currentPassword"), { attributes: { type: "password", required: true, autocomplete: "current-password" } });
+  return field(path, t("currentPassword"), {
+    attributes: { type: "password", required: true, autocomplete: "current-password" },
+  });
 }
 
 function changePassword() {
@@ -46,7 +48,11 @@ function confirmSecondFactor({ secret, uri }) {
     submitLabel: t("turnOn"),
     intro: html`<${Copyable} label=${t("totpSecret")} text=${secret} /><p><a class="link" href=${uri}>${t("openAuthenticator")}</a></p>`,
     initial: {},
-    fields: [field("code", app("code"), { attributes: { required: true, inputmode: "numeric", autocomplete: "one-time-code" } })],
+    fields: [
+      field("code", app("code"), {
+        attributes: { required: true, inputmode: "numeric", autocomplete: "one-time-code" },
+      }),
+    ],
     async submit(values) {
       await connection.call("UserService/ConfirmTotp", { requestId: newId(), ...values });
       toast(t("totpOn"));
@@ -60,7 +66,8 @@ function enrollSecondFactor() {
     submitLabel: t("next"),
     initial: {},
     fields: [currentPasswordField("password")],
-    submit: (values) => connection.call("UserService/EnrollTotp", { requestId: newId(), ...values }).then(confirmSecondFactor),
+    submit: (values) =>
+      connection.call("UserService/EnrollTotp", { requestId: newId(), ...values }).then(confirmSecondFactor),
   });
 }
 

@@ -30,7 +30,8 @@ function rightsOf({ name, role, agent, sites, queues }) {
  */
 export async function setRights(rights) {
   await connection.call("UserService/SetUserRole", { requestId: newId(), ...rightsOf(rights) });
-  if (rights.name === me().name) startSession({ token: connection.token, ...(await connection.call("AuthService/GetIdentity", {})) });
+  if (rights.name === me().name)
+    startSession({ token: connection.token, ...(await connection.call("AuthService/GetIdentity", {})) });
 }
 
 /** @param {unknown} config */
@@ -38,9 +39,17 @@ function rightsFields(config) {
   const when = (/** @type {unknown} */ values) => valueAt(values, ["role"]) === "ROLE_SUPERVISOR";
   return [
     field("role", t("role"), { options: ROLES.map((role) => [role, app(role)]) }),
-    field("agent", t("linkedAgent"), { hint: t("linkedAgentHint"), options: [["", t("none")], ...named(namesIn(config, "agent"))] }),
+    field("agent", t("linkedAgent"), {
+      hint: t("linkedAgentHint"),
+      options: [["", t("none")], ...named(namesIn(config, "agent"))],
+    }),
     field("sites", t("siteLimit"), { kind: "checks", options: named(namesIn(config, "site")), when }),
-    field("queues", t("queueLimit"), { kind: "checks", hint: t("limitHint"), options: named(namesIn(config, "queue")), when }),
+    field("queues", t("queueLimit"), {
+      kind: "checks",
+      hint: t("limitHint"),
+      options: named(namesIn(config, "queue")),
+      when,
+    }),
   ];
 }
 
@@ -49,7 +58,15 @@ function addUser(config, reload) {
   showForm({
     title: t("addUser"),
     submitLabel: t("add"),
-    initial: { name: "", displayName: "", password: "", role: /** @type {api.Role} */ ("ROLE_AGENT"), agent: "", sites: [], queues: [] },
+    initial: {
+      name: "",
+      displayName: "",
+      password: "",
+      role: /** @type {api.Role} */ ("ROLE_AGENT"),
+      agent: "",
+      sites: [],
+      queues: [],
+    },
     fields: [
       field("name", app("userName"), { attributes: { required: true, maxlength: 128, autocapitalize: "none" } }),
       field("displayName", app("displayName")),
@@ -57,7 +74,9 @@ function addUser(config, reload) {
       ...rightsFields(config),
     ],
     submit: ({ displayName, password, ...rights }) =>
-      connection.call("UserService/AddUser", { requestId: newId(), displayName, password, ...rightsOf(rights) }).then(reload),
+      connection
+        .call("UserService/AddUser", { requestId: newId(), displayName, password, ...rightsOf(rights) })
+        .then(reload),
   });
 }
 
@@ -71,16 +90,25 @@ function userActions(user, config, reload) {
   /** @param {"DisableUser" | "EnableUser" | "ResetTotp"} method */
   const call = (method) => connection.call(`UserService/${method}`, { requestId: newId(), name }).then(done);
   const editRole = () =>
-    showForm({ title: t("roleOf", { name }), initial: user, fields: rightsFields(config), submit: (next) => setRights(next).then(done) });
-  const resetPassword = () => showForm({
-    title: t("resetPasswordOf", { name }),
-    description: t("signsOut"),
-    initial: {},
-    fields: [newPasswordField("password")],
-    submit: (values) => connection.call("UserService/ResetPassword", { requestId: newId(), name, ...values }).then(done),
-  });
-  const resetTotp = () => confirmAction(t("resetTotpOf", { name }), t("signsOut"), t("remove"), () => call("ResetTotp"));
-  const disable = () => confirmAction(t("disableQuestion", { name }), t("disableText"), t("disable"), () => call("DisableUser"));
+    showForm({
+      title: t("roleOf", { name }),
+      initial: user,
+      fields: rightsFields(config),
+      submit: (next) => setRights(next).then(done),
+    });
+  const resetPassword = () =>
+    showForm({
+      title: t("resetPasswordOf", { name }),
+      description: t("signsOut"),
+      initial: {},
+      fields: [newPasswordField("password")],
+      submit: (values) =>
+        connection.call("UserService/ResetPassword", { requestId: newId(), name, ...values }).then(done),
+    });
+  const resetTotp = () =>
+    confirmAction(t("resetTotpOf", { name }), t("signsOut"), t("remove"), () => call("ResetTotp"));
+  const disable = () =>
+    confirmAction(t("disableQuestion", { name }), t("disableText"), t("disable"), () => call("DisableUser"));
   return [
     { label: t("editRole"), icon: "pencil", onSelect: editRole },
     !user.sso && { label: t("resetPassword"), icon: "key-round", onSelect: resetPassword },
@@ -105,22 +133,26 @@ export function Users() {
     const { config } = await loadRouting();
     return { users: pages.flatMap((page) => page.users), config };
   }, []);
-  const add = query.data && html`<${AddButton} label=${t("addUser")} onClick=${() => addUser(query.data?.config, query.reload)} />`;
+  const add =
+    query.data &&
+    html`<${AddButton} label=${t("addUser")} onClick=${() => addUser(query.data?.config, query.reload)} />`;
   return html`<${Page} title=${t("users")} text=${t("usersText")} actions=${add}>
-    ${whenLoaded(query, ({ users, config }) => list({
-      label: t("users"),
-      rows: users,
-      name: (user) => user.name,
-      columns: [
-        [app("userName"), (user) => user.name],
-        [app("displayName"), (user) => user.displayName],
-        [t("role"), (user) => app(/** @type {typeof ROLES[number]} */ (user.role))],
-        [t("linkedAgent"), (user) => user.agent],
-        [t("limits"), (user) => [...user.sites, ...user.queues].join(", ")],
-        [t("status"), (user) => status(user, config)],
-      ],
-      actions: (user) => userActions(user, config, query.reload),
-      empty: { icon: "users", title: t("nothingYet") },
-    }))}
+    ${whenLoaded(query, ({ users, config }) =>
+      list({
+        label: t("users"),
+        rows: users,
+        name: (user) => user.name,
+        columns: [
+          [app("userName"), (user) => user.name],
+          [app("displayName"), (user) => user.displayName],
+          [t("role"), (user) => app(/** @type {typeof ROLES[number]} */ (user.role))],
+          [t("linkedAgent"), (user) => user.agent],
+          [t("limits"), (user) => [...user.sites, ...user.queues].join(", ")],
+          [t("status"), (user) => status(user, config)],
+        ],
+        actions: (user) => userActions(user, config, query.reload),
+        empty: { icon: "users", title: t("nothingYet") },
+      }),
+    )}
   <//>`;
 }

@@ -17,8 +17,9 @@ import { t } from "./messages.js";
 const PATH = "/settings/webhooks";
 const REFRESH_MS = 10_000;
 const EVENT_TYPES = [
-  ...["opened", "assigned", "transferred", "closed", "abandoned", "rated", "tagged", "disposition_set"]
-    .map((name) => `conversation.${name}`),
+  ...["opened", "assigned", "transferred", "closed", "abandoned", "rated", "tagged", "disposition_set"].map(
+    (name) => `conversation.${name}`,
+  ),
   "message.created",
   "message.unread",
   "notice.created",
@@ -36,7 +37,9 @@ function addWebhook(reload) {
     submitLabel: t("add"),
     initial: {},
     fields: [
-      field("url", "URL", { attributes: { type: "url", required: true, placeholder: "https://crm.example.com/events" } }),
+      field("url", "URL", {
+        attributes: { type: "url", required: true, placeholder: "https://crm.example.com/events" },
+      }),
       field("description", t("description")),
       field("eventTypes", t("events"), { kind: "checks", hint: t("eventsHint"), options: named(EVENT_TYPES) }),
     ],
@@ -50,7 +53,11 @@ function addWebhook(reload) {
 
 /** @param {string} webhookId */
 async function sendTest(webhookId) {
-  const { delivered, httpStatus, error } = await connection.call("WebhookService/TestWebhook", { webhookId }, { timeoutMs: 10_000 });
+  const { delivered, httpStatus, error } = await connection.call(
+    "WebhookService/TestWebhook",
+    { webhookId },
+    { timeoutMs: 10_000 },
+  );
   if (delivered) toast(t("testDelivered", { status: httpStatus }));
   else toast(t("testFailed", { error }), "bad");
 }
@@ -61,29 +68,43 @@ const countText = (deliveries) => number(deliveries?.count) + (deliveries?.more 
 function WebhookList() {
   const query = useQuery((signal) => connection.call("WebhookService/ListWebhooks", {}, { signal }), [], REFRESH_MS);
   /** @param {webhooks.Webhook} webhook */
-  const remove = ({ webhookId, origin }) => confirmAction(t("removeQuestion", { name: origin }), t("removeWebhookText"), t("remove"), () =>
-    connection.call("WebhookService/RemoveWebhook", { requestId: newId(), webhookId }).then(query.reload));
+  const remove = ({ webhookId, origin }) =>
+    confirmAction(t("removeQuestion", { name: origin }), t("removeWebhookText"), t("remove"), () =>
+      connection.call("WebhookService/RemoveWebhook", { requestId: newId(), webhookId }).then(query.reload),
+    );
   const add = html`<${AddButton} label=${t("addWebhook")} onClick=${() => addWebhook(query.reload)} />`;
   return html`<${Page} title=${t("webhooks")} text=${t("webhooksText")} actions=${add}>
-    ${whenLoaded(query, ({ webhooks, missingGroups }) => html`<${PartialBanner} cells=${missingGroups} />${list({
-      label: t("webhooks"),
-      rows: webhooks.flatMap(({ webhook, ...backlog }) => (webhook ? [{ ...webhook, ...backlog }] : [])),
-      name: (row) => `${row.origin} (${row.webhookId})`,
-      columns: [
-        [t("endpoint"), (row) => row.origin],
-        [t("description"), (row) => row.description],
-        [t("events"), (row) => row.eventTypes.join(", ") || t("defaultEvents")],
-        [t("pending"), (row) => countText(row.pending)],
-        [t("failed"), (row) => (row.failed?.count ? badge(countText(row.failed), "bad") : countText(row.failed))],
-        [t("lastError"), (row) => row.lastError],
-      ],
-      actions: (row) => [
-        { label: t("sendTest"), icon: "send-horizontal", onSelect: () => sendTest(row.webhookId).catch(toastError) },
-        { label: t("failedDeliveries"), icon: "triangle-alert", onSelect: () => navigate(`${PATH}/${row.webhookId}`) },
-        { label: t("remove"), icon: "trash-2", onSelect: () => remove(row) },
-      ],
-      empty: { icon: "webhook", title: t("nothingYet"), text: t("noWebhooksText") },
-    })}`)}
+    ${whenLoaded(
+      query,
+      ({ webhooks, missingGroups }) =>
+        html`<${PartialBanner} cells=${missingGroups} />${list({
+          label: t("webhooks"),
+          rows: webhooks.flatMap(({ webhook, ...backlog }) => (webhook ? [{ ...webhook, ...backlog }] : [])),
+          name: (row) => `${row.origin} (${row.webhookId})`,
+          columns: [
+            [t("endpoint"), (row) => row.origin],
+            [t("description"), (row) => row.description],
+            [t("events"), (row) => row.eventTypes.join(", ") || t("defaultEvents")],
+            [t("pending"), (row) => countText(row.pending)],
+            [t("failed"), (row) => (row.failed?.count ? badge(countText(row.failed), "bad") : countText(row.failed))],
+            [t("lastError"), (row) => row.lastError],
+          ],
+          actions: (row) => [
+            {
+              label: t("sendTest"),
+              icon: "send-horizontal",
+              onSelect: () => sendTest(row.webhookId).catch(toastError),
+            },
+            {
+              label: t("failedDeliveries"),
+              icon: "triangle-alert",
+              onSelect: () => navigate(`${PATH}/${row.webhookId}`),
+            },
+            { label: t("remove"), icon: "trash-2", onSelect: () => remove(row) },
+          ],
+          empty: { icon: "webhook", title: t("nothingYet"), text: t("noWebhooksText") },
+        })}`,
+    )}
   <//>`;
 }
 
@@ -95,29 +116,40 @@ function FailedDeliveries({ webhookId }) {
   );
   /** Replays one event, or as many as the endpoint's backlog allows. */
   async function replay(eventId = "") {
-    const { replayed, more } = await connection.call("WebhookService/ReplayDeliveries", { requestId: newId(), webhookId, eventId });
+    const { replayed, more } = await connection.call("WebhookService/ReplayDeliveries", {
+      requestId: newId(),
+      webhookId,
+      eventId,
+    });
     toast(t(more ? "replayedSome" : "replayed", { count: replayed }));
     query.reload();
   }
-  const replayAll = !!query.data?.deliveries.length
-    && html`<button type="button" class="btn" onClick=${() => replay().catch(toastError)}>${icon("refresh-cw")}${t("replayAll")}</button>`;
+  const replayAll =
+    !!query.data?.deliveries.length &&
+    html`<button type="button" class="btn" onClick=${() => replay().catch(toastError)}>${icon("refresh-cw")}${t("replayAll")}</button>`;
   return html`<${Page} title=${t("failedDeliveries")} text=${t("failedText", { id: webhookId })}
     parent=${{ href: PATH, title: t("webhooks") }} actions=${replayAll}>
-    ${whenLoaded(query, ({ deliveries, missingGroups }) => html`<${PartialBanner} cells=${missingGroups} />${list({
-      label: t("failedDeliveries"),
-      rows: deliveries,
-      name: (row) => row.eventId,
-      columns: [
-        ["ID", (row) => row.eventId],
-        [t("event"), (row) => row.eventType],
-        [t("time"), (row) => dateTime(row.failedWallMs)],
-        [t("attempts"), (row) => number(row.attempts)],
-        [t("lastError"), (row) => row.error],
-      ],
-      actions: (row) => [{ label: t("replay"), icon: "refresh-cw", onSelect: () => replay(row.eventId).catch(toastError) }],
-      empty: { icon: "circle-check", title: t("noFailures") },
-      footer,
-    })}`)}
+    ${whenLoaded(
+      query,
+      ({ deliveries, missingGroups }) =>
+        html`<${PartialBanner} cells=${missingGroups} />${list({
+          label: t("failedDeliveries"),
+          rows: deliveries,
+          name: (row) => row.eventId,
+          columns: [
+            ["ID", (row) => row.eventId],
+            [t("event"), (row) => row.eventType],
+            [t("time"), (row) => dateTime(row.failedWallMs)],
+            [t("attempts"), (row) => number(row.attempts)],
+            [t("lastError"), (row) => row.error],
+          ],
+          actions: (row) => [
+            { label: t("replay"), icon: "refresh-cw", onSelect: () => replay(row.eventId).catch(toastError) },
+          ],
+          empty: { icon: "circle-check", title: t("noFailures") },
+          footer,
+        })}`,
+    )}
   <//>`;
 }
 

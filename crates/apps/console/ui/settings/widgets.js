@@ -24,9 +24,14 @@ export const loadWidget = (account) => connection.call("WidgetService/GetWidgetS
 
 /** Returns the channel accounts that can have a chat widget, with its state. @param {unknown} config */
 export function loadWidgets(config) {
-  const key = (/** @type {string} */ account, /** @type {string} */ name) => String(valueAt(config, ["channel_account", account, name]));
-  const accounts = namesIn(config, "channel_account").filter((account) => !["email", "voice"].includes(key(account, "channel")));
-  return Promise.all(accounts.map(async (account) => ({ account, queue: key(account, "queue"), ...(await loadWidget(account)) })));
+  const key = (/** @type {string} */ account, /** @type {string} */ name) =>
+    String(valueAt(config, ["channel_account", account, name]));
+  const accounts = namesIn(config, "channel_account").filter(
+    (account) => !["email", "voice"].includes(key(account, "channel")),
+  );
+  return Promise.all(
+    accounts.map(async (account) => ({ account, queue: key(account, "queue"), ...(await loadWidget(account)) })),
+  );
 }
 
 /** @param {{account: string}} props */
@@ -49,24 +54,41 @@ function widgetGroups() {
     text: tag === "en" ? t("textsFallback") : undefined,
     fields: [
       field(`appearance.texts.${tag}.title`, t("widgetTitle"), { attributes: { lang: tag } }),
-      field(`appearance.texts.${tag}.greeting`, routing("greeting"), { kind: "textarea", attributes: { lang: tag, rows: 2 } }),
-      field(`appearance.texts.${tag}.closed`, routing("closed"), { kind: "textarea", attributes: { lang: tag, rows: 2 } }),
+      field(`appearance.texts.${tag}.greeting`, routing("greeting"), {
+        kind: "textarea",
+        attributes: { lang: tag, rows: 2 },
+      }),
+      field(`appearance.texts.${tag}.closed`, routing("closed"), {
+        kind: "textarea",
+        attributes: { lang: tag, rows: 2 },
+      }),
     ],
   }));
-  const origins = { kind: /** @type {const} */ ("lines"), hint: t("originsHint"), attributes: { placeholder: "https://www.example.com" } };
+  const origins = {
+    kind: /** @type {const} */ ("lines"),
+    hint: t("originsHint"),
+    attributes: { placeholder: "https://www.example.com" },
+  };
   return [
-    { title: t("availability"), fields: [
-      field("enabled", t("enableWidget"), { kind: "flag" }),
-      field("allowedOrigins", t("origins"), origins),
-    ] },
-    { title: t("appearance"), fields: [
-      field("appearance.color", t("color"), { attributes: { type: "color" } }),
-      field("appearance.logo", t("logo"), { kind: "image", hint: t("logoHint") }),
-    ] },
-    { title: t("preChat"), text: t("preChatText"), fields: [
-      field("appearance.askName", t("askName"), { kind: "flag" }),
-      field("appearance.askEmail", t("askEmail"), { kind: "flag" }),
-    ] },
+    {
+      title: t("availability"),
+      fields: [field("enabled", t("enableWidget"), { kind: "flag" }), field("allowedOrigins", t("origins"), origins)],
+    },
+    {
+      title: t("appearance"),
+      fields: [
+        field("appearance.color", t("color"), { attributes: { type: "color" } }),
+        field("appearance.logo", t("logo"), { kind: "image", hint: t("logoHint") }),
+      ],
+    },
+    {
+      title: t("preChat"),
+      text: t("preChatText"),
+      fields: [
+        field("appearance.askName", t("askName"), { kind: "flag" }),
+        field("appearance.askEmail", t("askEmail"), { kind: "flag" }),
+      ],
+    },
     ...texts,
   ];
 }
@@ -85,28 +107,33 @@ function WidgetPage({ account }) {
   const query = useQuery(load, [account]);
   const actions = query.data?.settings.enabled && html`<${TryWidgetLink} account=${account} />`;
   return html`<${Page} title=${account} parent=${{ href: PATH, title: t("widget") }} actions=${actions}>
-    ${whenLoaded(query, (initial) => html`
-      <${Panel} title=${t("embedCode")} text=${t("embedText")}><${Copyable} label=${t("embedCode")} text=${embedCode(account)} /><//>
-      <${RevisionForm} groups=${widgetGroups()} initial=${initial} load=${load} save=${save} onSaved=${query.reload} />`)}
+    ${whenLoaded(
+      query,
+      (initial) => html`
+        <${Panel} title=${t("embedCode")} text=${t("embedText")}><${Copyable} label=${t("embedCode")} text=${embedCode(account)} /><//>
+        <${RevisionForm} groups=${widgetGroups()} initial=${initial} load=${load} save=${save} onSaved=${query.reload} />`,
+    )}
   <//>`;
 }
 
 function WidgetList() {
   const query = useQuery(async () => loadWidgets((await loadRouting()).config), []);
   return html`<${Page} title=${t("widget")} text=${t("widgetText")}>
-    ${whenLoaded(query, (rows) => list({
-      label: t("widget"),
-      rows,
-      name: ({ account }) => account,
-      href: ({ account }) => widgetSettingsPath(account),
-      columns: [
-        [t("channelAccount"), ({ account }) => account],
-        [t("status"), ({ settings }) => (settings?.enabled ? badge(t("on"), "ok") : badge(t("off")))],
-        [routing("queue"), ({ queue }) => queue],
-        [t("origins"), ({ settings }) => settings?.allowedOrigins.join(", ") ?? ""],
-      ],
-      empty: { icon: "message-circle", title: t("nothingYet"), text: t("noWidgetsText") },
-    }))}
+    ${whenLoaded(query, (rows) =>
+      list({
+        label: t("widget"),
+        rows,
+        name: ({ account }) => account,
+        href: ({ account }) => widgetSettingsPath(account),
+        columns: [
+          [t("channelAccount"), ({ account }) => account],
+          [t("status"), ({ settings }) => (settings?.enabled ? badge(t("on"), "ok") : badge(t("off")))],
+          [routing("queue"), ({ queue }) => queue],
+          [t("origins"), ({ settings }) => settings?.allowedOrigins.join(", ") ?? ""],
+        ],
+        empty: { icon: "message-circle", title: t("nothingYet"), text: t("noWidgetsText") },
+      }),
+    )}
   <//>`;
 }
 

@@ -14,9 +14,17 @@ const REFRESH_MS = 5_000;
 
 /** @param {AbortSignal} signal */
 async function loadStatus(signal) {
-  const { notices } = await connection.call("IncidentService/GetStatusPage", { language: language.value }, { signal, anonymous: true });
+  const { notices } = await connection.call(
+    "IncidentService/GetStatusPage",
+    { language: language.value },
+    { signal, anonymous: true },
+  );
   const isResolved = (/** @type {incidents.CustomerNotice} */ notice) => Number(notice.resolvedWallMs) > 0;
-  return { open: notices.filter((notice) => !isResolved(notice)), resolved: notices.filter(isResolved), wallMs: connection.now() };
+  return {
+    open: notices.filter((notice) => !isResolved(notice)),
+    resolved: notices.filter(isResolved),
+    wallMs: connection.now(),
+  };
 }
 
 function LanguageMenu() {
@@ -39,14 +47,21 @@ function overall(open, isStale) {
   if (!open || isStale) return ["neutral", "wifi-off", t("unknown")];
   if (open.length === 0) return ["ok", "circle-check", t("allWell")];
   const tone = open.some(({ severity }) => severity === "SEVERITY_CRITICAL") ? "bad" : "warn";
-  return [tone, "triangle-alert", t(open.every(({ kind }) => kind === "INCIDENT_KIND_PLANNED_PEAK") ? "busy" : "disrupted")];
+  return [
+    tone,
+    "triangle-alert",
+    t(open.every(({ kind }) => kind === "INCIDENT_KIND_PLANNED_PEAK") ? "busy" : "disrupted"),
+  ];
 }
 
 /** @param {incidents.CustomerNotice} notice */
 function item(notice) {
   const start = dateTime(notice.openedWallMs, { timeZoneName: "short" });
   const lastedMs = Number(notice.resolvedWallMs) - Number(notice.openedWallMs);
-  const period = Number(notice.resolvedWallMs) > 0 ? t("lasted", { start, duration: duration(lastedMs, "long") }) : t("since", { start });
+  const period =
+    Number(notice.resolvedWallMs) > 0
+      ? t("lasted", { start, duration: duration(lastedMs, "long") })
+      : t("since", { start });
   return html`<li key=${notice.incidentId}><${Notice} notice=${notice}><p class="soft sm">${period}</p><//></li>`;
 }
 
@@ -57,17 +72,28 @@ function StatusPage() {
   const checked = data && t("checked", { time: time(data.wallMs, { timeZoneName: "short" }) });
   return html`<main class="status-page">
     <header class="row"><h1 class="grow">${t("title")}</h1><${LanguageMenu} /></header>
-    ${data || isStale ? html`<div class="card overall">
-      <span class="tile ${tone}">${icon(symbol)}</span>
-      <div class="grow"><p class="verdict" role="status">${text}</p><p class="muted sm">${checked} ${t("refreshes")}</p></div>
-    </div>` : html`<${Loading} />`}
-    ${data && data.open.length > 0 && html`<section aria-labelledby="open">
-      <h2 id="open">${t("current")}</h2><ul aria-live="polite">${data.open.map(item)}</ul>
-    </section>`}
-    ${data && html`<section class="history" aria-labelledby="history">
-      <h2 id="history">${t("history")}</h2>
-      ${data.resolved.length > 0 ? html`<ul>${data.resolved.map(item)}</ul>` : html`<p class="muted">${t("noHistory")}</p>`}
-    </section>`}
+    ${
+      data || isStale
+        ? html`<div class="card overall">
+          <span class="tile ${tone}">${icon(symbol)}</span>
+          <div class="grow"><p class="verdict" role="status">${text}</p><p class="muted sm">${checked} ${t("refreshes")}</p></div>
+        </div>`
+        : html`<${Loading} />`
+    }
+    ${
+      data &&
+      data.open.length > 0 &&
+      html`<section aria-labelledby="open">
+        <h2 id="open">${t("current")}</h2><ul aria-live="polite">${data.open.map(item)}</ul>
+      </section>`
+    }
+    ${
+      data &&
+      html`<section class="history" aria-labelledby="history">
+        <h2 id="history">${t("history")}</h2>
+        ${data.resolved.length > 0 ? html`<ul>${data.resolved.map(item)}</ul>` : html`<p class="muted">${t("noHistory")}</p>`}
+      </section>`
+    }
   </main>`;
 }
 

@@ -15,9 +15,19 @@ export const t = translator({
     "zh-Hans": "等待时间比平时长",
     "zh-Hant": "等候時間比平常長",
   },
-  checked: { en: "Last checked at {time}.", de: "Zuletzt geprüft um {time}.", "zh-Hans": "上次检查：{time}。", "zh-Hant": "上次檢查：{time}。" },
+  checked: {
+    en: "Last checked at {time}.",
+    de: "Zuletzt geprüft um {time}.",
+    "zh-Hans": "上次检查：{time}。",
+    "zh-Hant": "上次檢查：{time}。",
+  },
   current: { en: "Current notices", de: "Aktuelle Hinweise", "zh-Hans": "当前公告", "zh-Hant": "目前公告" },
-  disrupted: { en: "Some services are affected", de: "Einige Dienste sind beeinträchtigt", "zh-Hans": "部分服务受到影响", "zh-Hant": "部分服務受到影響" },
+  disrupted: {
+    en: "Some services are affected",
+    de: "Einige Dienste sind beeinträchtigt",
+    "zh-Hans": "部分服务受到影响",
+    "zh-Hant": "部分服務受到影響",
+  },
   history: { en: "Last seven days", de: "Letzte sieben Tage", "zh-Hans": "最近七天", "zh-Hant": "最近七天" },
   language: { en: "Language", de: "Sprache", "zh-Hans": "语言", "zh-Hant": "語言" },
   lasted: {
@@ -26,7 +36,12 @@ export const t = translator({
     "zh-Hans": "{start} · 持续 {duration}",
     "zh-Hant": "{start} · 持續 {duration}",
   },
-  noHistory: { en: "There are no earlier notices.", de: "Es gibt keine früheren Hinweise.", "zh-Hans": "没有历史公告。", "zh-Hant": "沒有先前的公告。" },
+  noHistory: {
+    en: "There are no earlier notices.",
+    de: "Es gibt keine früheren Hinweise.",
+    "zh-Hans": "没有历史公告。",
+    "zh-Hant": "沒有先前的公告。",
+  },
   refreshes: {
     en: "This page updates automatically.",
     de: "Diese Seite aktualisiert sich automatisch.",

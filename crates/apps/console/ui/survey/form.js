@@ -13,7 +13,13 @@ export { t };
 /** @typedef {{survey?: surveys.CustomerSurvey}} Response */
 /** @typedef {(typeof DETAILS)[number] | "score"} Question */
 
-const SCORES = /** @type {const} */ ([["angry", "bad"], ["frown", "poor"], ["meh", "okay"], ["smile", "good"], ["laugh", "great"]]);
+const SCORES = /** @type {const} */ ([
+  ["angry", "bad"],
+  ["frown", "poor"],
+  ["meh", "okay"],
+  ["smile", "good"],
+  ["laugh", "great"],
+]);
 const DETAILS = /** @type {const} */ (["speed", "resolution", "attitude"]);
 const RETRY_MS = 3_000;
 
@@ -21,9 +27,11 @@ const RETRY_MS = 3_000;
 function Scale({ name, labelId }) {
   const isOverall = name === "score";
   return html`<div class="scale" role="radiogroup" aria-labelledby=${labelId}>
-    ${SCORES.map(([face, label], at) => html`<label>
-      <input type="radio" name=${name} value=${at + 1} required=${isOverall} />${isOverall && extraIcon(face)}${t(label)}
-    </label>`)}
+    ${SCORES.map(
+      ([face, label], at) => html`<label>
+        <input type="radio" name=${name} value=${at + 1} required=${isOverall} />${isOverall && extraIcon(face)}${t(label)}
+      </label>`,
+    )}
   </div>`;
 }
 
@@ -47,9 +55,11 @@ function Step({ title, questions, asksComment, onSkip, send }) {
   // The form takes the focus, so that the keys of a customer who was still typing choose nothing.
   return html`<form class="box lift stack" tabindex="-1" ref=${catchFocus} aria-labelledby=${id} onSubmit=${submit}>
     <h2 id=${id} class="wrap">${title}</h2>
-    ${questions.map((name) => name === "score"
-      ? html`<${Scale} name=${name} labelId=${id} />`
-      : html`<div key=${name} class="field"><p id=${id + name}>${t(name)}</p><${Scale} name=${name} labelId=${id + name} /></div>`)}
+    ${questions.map((name) =>
+      name === "score"
+        ? html`<${Scale} name=${name} labelId=${id} />`
+        : html`<div key=${name} class="field"><p id=${id + name}>${t(name)}</p><${Scale} name=${name} labelId=${id + name} /></div>`,
+    )}
     ${asksComment && html`<${Field} label=${t("comment")} name="comment" maxlength="1000" dir="auto" autocomplete="off" />`}
     ${(isEmpty || action.error) && html`<${Problem} text=${t(isEmpty ? "empty" : action.error?.reason === "NOT_ALLOWED" ? "tooLate" : "failed")} />`}
     <div class="row">
@@ -69,7 +79,8 @@ function Step({ title, questions, asksComment, onSkip, send }) {
 export function Survey({ title, version, isPatient, onSkip, load, answer, fallback }) {
   const [survey, setSurvey] = useState(/** @type {surveys.CustomerSurvey | undefined} */ (undefined));
   const [wantsDetails, setWantsDetails] = useState(false);
-  const refresh = (/** @type {AbortSignal} */ signal) => load(signal).then((found) => signal.aborted || setSurvey(found.survey));
+  const refresh = (/** @type {AbortSignal} */ signal) =>
+    load(signal).then((found) => signal.aborted || setSurvey(found.survey));
   const query = useQuery(refresh, [version], isPatient && !survey ? RETRY_MS : 0);
   if (!survey?.answers) return fallback?.(query) ?? null;
   const { answers: given, open, followUp } = survey;
@@ -83,13 +94,20 @@ export function Survey({ title, version, isPatient, onSkip, load, answer, fallba
     setSurvey(stored.survey);
     setWantsDetails(!!answers.score);
   }
-  if (!given.score) return open && html`<${Step} title=${title} questions=${["score"]} asksComment=${!given.comment} onSkip=${onSkip} send=${send} />`;
+  if (!given.score)
+    return (
+      open &&
+      html`<${Step} title=${title} questions=${["score"]} asksComment=${!given.comment} onSkip=${onSkip} send=${send} />`
+    );
   const missing = DETAILS.filter((name) => !given[name]);
   const hasMore = open && (missing.length > 0 || !given.comment);
   return html`<div key=${wantsDetails} class="stack" tabindex="-1" ref=${catchFocus}>
     <p class="banner ok" role="status">${icon("circle-check")}<span>${t("thanks")} ${followUp && t("followUp")}</span></p>
-    ${hasMore && (wantsDetails
-      ? html`<${Step} title=${t("more")} questions=${missing} asksComment=${!given.comment} send=${send} />`
-      : html`<button type="button" class="btn big" onClick=${() => setWantsDetails(true)}>${t("more")}</button>`)}
+    ${
+      hasMore &&
+      (wantsDetails
+        ? html`<${Step} title=${t("more")} questions=${missing} asksComment=${!given.comment} send=${send} />`
+        : html`<button type="button" class="btn big" onClick=${() => setWantsDetails(true)}>${t("more")}</button>`)
+    }
   </div>`;
 }

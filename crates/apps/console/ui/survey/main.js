@@ -20,7 +20,8 @@ async function load(signal) {
 }
 
 /** @param {{requestId: string, answers: Partial<surveys.SurveyAnswers>}} request */
-const answer = (request) => connection.call("SurveyService/AnswerLinkedSurvey", { ...request, token }, { anonymous: true });
+const answer = (request) =>
+  connection.call("SurveyService/AnswerLinkedSurvey", { ...request, token }, { anonymous: true });
 
 /** @param {import("../lib/hooks.js").Query<unknown>} query */
 function fallback({ error, reload }) {

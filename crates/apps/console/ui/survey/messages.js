@@ -3,7 +3,12 @@
 import { translator } from "../lib/i18n.js";
 
 export const t = translator({
-  attitude: { en: "How friendly were we?", de: "Wie freundlich waren wir?", "zh-Hans": "您对服务态度满意吗？", "zh-Hant": "您對服務態度滿意嗎？" },
+  attitude: {
+    en: "How friendly were we?",
+    de: "Wie freundlich waren wir?",
+    "zh-Hans": "您对服务态度满意吗？",
+    "zh-Hant": "您對服務態度滿意嗎？",
+  },
   bad: { en: "Bad", de: "Schlecht", "zh-Hans": "很差", "zh-Hant": "很差" },
   closed: {
     en: "This survey has closed. Thank you for your time.",
@@ -11,7 +16,12 @@ export const t = translator({
     "zh-Hans": "本次调查已结束，感谢您的关注。",
     "zh-Hant": "這份問卷已截止，感謝您的關注。",
   },
-  comment: { en: "Comment (optional)", de: "Kommentar (optional)", "zh-Hans": "评价内容（选填）", "zh-Hant": "意見（選填）" },
+  comment: {
+    en: "Comment (optional)",
+    de: "Kommentar (optional)",
+    "zh-Hans": "评价内容（选填）",
+    "zh-Hant": "意見（選填）",
+  },
   empty: {
     en: "Choose an answer or write a comment.",
     de: "Wählen Sie eine Antwort oder schreiben Sie einen Kommentar.",
@@ -44,7 +54,12 @@ export const t = translator({
     "zh-Hans": "您对本次服务满意吗？",
     "zh-Hant": "您對這次的服務滿意嗎？",
   },
-  howWasTicket: { en: "How did we handle your request?", de: "Wie haben wir Ihr Anliegen bearbeitet?", "zh-Hans": "您对本次处理满意吗？", "zh-Hant": "您對這次的處理滿意嗎？" },
+  howWasTicket: {
+    en: "How did we handle your request?",
+    de: "Wie haben wir Ihr Anliegen bearbeitet?",
+    "zh-Hans": "您对本次处理满意吗？",
+    "zh-Hant": "您對這次的處理滿意嗎？",
+  },
   invalid: {
     en: "This link is not valid. Open the link in our message again, or copy all of it.",
     de: "Dieser Link ist ungültig. Öffnen Sie den Link in unserer Nachricht erneut oder kopieren Sie ihn vollständig.",
@@ -55,12 +70,32 @@ export const t = translator({
   more: { en: "Tell us more", de: "Erzählen Sie uns mehr", "zh-Hans": "补充评价", "zh-Hant": "補充意見" },
   okay: { en: "Okay", de: "Okay", "zh-Hans": "一般", "zh-Hant": "普通" },
   poor: { en: "Poor", de: "Mäßig", "zh-Hans": "不满意", "zh-Hant": "不滿意" },
-  resolution: { en: "How well did we solve your request?", de: "Wie gut haben wir Ihr Anliegen gelöst?", "zh-Hans": "您对处理结果满意吗？", "zh-Hant": "您對處理結果滿意嗎？" },
+  resolution: {
+    en: "How well did we solve your request?",
+    de: "Wie gut haben wir Ihr Anliegen gelöst?",
+    "zh-Hans": "您对处理结果满意吗？",
+    "zh-Hant": "您對處理結果滿意嗎？",
+  },
   sendDetails: { en: "Send answers", de: "Antworten senden", "zh-Hans": "提交", "zh-Hant": "送出" },
   sendRating: { en: "Send rating", de: "Bewertung senden", "zh-Hans": "提交评价", "zh-Hant": "送出評分" },
   skip: { en: "Skip", de: "Überspringen", "zh-Hans": "跳过", "zh-Hant": "略過" },
-  speed: { en: "How quickly did we help you?", de: "Wie schnell haben wir Ihnen geholfen?", "zh-Hans": "您对响应速度满意吗？", "zh-Hant": "您對回應速度滿意嗎？" },
-  thanks: { en: "Thank you for your feedback.", de: "Vielen Dank für Ihre Bewertung.", "zh-Hans": "感谢您的评价。", "zh-Hant": "感謝您的評分。" },
+  speed: {
+    en: "How quickly did we help you?",
+    de: "Wie schnell haben wir Ihnen geholfen?",
+    "zh-Hans": "您对响应速度满意吗？",
+    "zh-Hant": "您對回應速度滿意嗎？",
+  },
+  thanks: {
+    en: "Thank you for your feedback.",
+    de: "Vielen Dank für Ihre Bewertung.",
+    "zh-Hans": "感谢您的评价。",
+    "zh-Hant": "感謝您的評分。",
+  },
   title: { en: "Your feedback", de: "Ihre Bewertung", "zh-Hans": "服务评价", "zh-Hant": "服務評分" },
-  tooLate: { en: "This answer can no longer be given.", de: "Diese Antwort ist nicht mehr möglich.", "zh-Hans": "已无法提交此评价。", "zh-Hant": "已無法送出這項評分。" },
+  tooLate: {
+    en: "This answer can no longer be given.",
+    de: "Diese Antwort ist nicht mehr möglich.",
+    "zh-Hans": "已无法提交此评价。",
+    "zh-Hant": "已無法送出這項評分。",
+  },
 });

@@ -20,10 +20,13 @@ export const toneOf = (score) => (score >= 4 ? "ok" : score === 3 ? "warn" : sco
 export function AnswerDetails({ survey: { answers, language, followUpTicketId } }) {
   const details = QUESTIONS.slice(1).filter((name) => answers?.[name]);
   return html`${answers?.comment && html`<div class="soft"><${FoldedText} text=${answers.comment} lang=${language} characters=${200} lines=${4} /></div>`}
-    ${(details.length > 0 || followUpTicketId) && html`<p class="survey-details">
-      ${details.map((name) => html`<span key=${name} class="badge outline">${t(name)} ${answers?.[name]}/5</span>`)}
-      ${followUpTicketId && html`<a class="link sm" href="/tickets/${followUpTicketId}">${t("followUp", { id: followUpTicketId })}</a>`}
-    </p>`}`;
+    ${
+      (details.length > 0 || followUpTicketId) &&
+      html`<p class="survey-details">
+        ${details.map((name) => html`<span key=${name} class="badge outline">${t(name)} ${answers?.[name]}/5</span>`)}
+        ${followUpTicketId && html`<a class="link sm" href="/tickets/${followUpTicketId}">${t("followUp", { id: followUpTicketId })}</a>`}
+      </p>`
+    }`;
 }
 
 /** @param {{survey: surveys.Survey}} props */
@@ -48,18 +51,30 @@ function Answer({ survey }) {
 export function Answers({ filter }) {
   const [tokens, setTokens] = useState(/** @type {string[]} */ ([]));
   const pageToken = tokens.at(-1) ?? "";
-  const load = (/** @type {AbortSignal} */ signal) => connection.call("SurveyService/ListSurveys", { filter: filter(), pageToken }, { signal });
+  const load = (/** @type {AbortSignal} */ signal) =>
+    connection.call("SurveyService/ListSurveys", { filter: filter(), pageToken }, { signal });
   const query = useQuery(load, [pageToken], pageToken ? 0 : POLL_MS);
   const next = query.data?.nextPageToken;
   return html`<section class="card" aria-label=${t("answers")}>
     <header><h2>${t("answers")}</h2></header>
-    ${whenLoaded(query, ({ surveys, missingCells }) => html`<${ErrorBanner} error=${query.error} /><${PartialBanner} cells=${missingCells} />
-      ${surveys.length === 0
-        ? html`<${Empty} icon="star" title=${t("empty")} text=${t("emptyText")} />`
-        : html`<ul>${surveys.map((survey) => html`<${Answer} key=${survey.surveyId} survey=${survey} />`)}</ul>`}`)}
-    ${(pageToken || next) && html`<footer>
-      <button type="button" class="btn small" disabled=${!pageToken} onClick=${() => setTokens(tokens.slice(0, -1))}>${icon("chevron-left")}${t("newer")}</button>
-      <button type="button" class="btn small" disabled=${!next} onClick=${() => next && setTokens([...tokens, next])}>${t("older")}${icon("chevron-right")}</button>
-    </footer>`}
+    ${whenLoaded(
+      query,
+      ({
+        surveys,
+        missingCells,
+      }) => html`<${ErrorBanner} error=${query.error} /><${PartialBanner} cells=${missingCells} />
+        ${
+          surveys.length === 0
+            ? html`<${Empty} icon="star" title=${t("empty")} text=${t("emptyText")} />`
+            : html`<ul>${surveys.map((survey) => html`<${Answer} key=${survey.surveyId} survey=${survey} />`)}</ul>`
+        }`,
+    )}
+    ${
+      (pageToken || next) &&
+      html`<footer>
+        <button type="button" class="btn small" disabled=${!pageToken} onClick=${() => setTokens(tokens.slice(0, -1))}>${icon("chevron-left")}${t("newer")}</button>
+        <button type="button" class="btn small" disabled=${!next} onClick=${() => next && setTokens([...tokens, next])}>${t("older")}${icon("chevron-right")}</button>
+      </footer>`
+    }
   </section>`;
 }

@@ -13,7 +13,11 @@ import { Summary } from "./summary.js";
 
 const DAY_MS = 86_400_000;
 const PERIODS = ["1", "7", "30", "90"];
-const SCORES = new Map([["bad", [1, 2]], ["okay", [3]], ["good", [4, 5]]]);
+const SCORES = new Map([
+  ["bad", [1, 2]],
+  ["okay", [3]],
+  ["good", [4, 5]],
+]);
 
 /** @param {{name: string, label: string, value: string, options: string[][]}} props */
 function Select({ name, label, value, options }) {
@@ -27,28 +31,44 @@ function Select({ name, label, value, options }) {
 export function Screen() {
   const { query } = route.value;
   const read = (/** @type {string} */ name) => query.get(name) ?? "";
-  const [surveyId, queue, agent, score, commented] = [read("id"), read("queue"), read("agent"), read("score"), read("commented")];
+  const [surveyId, queue, agent, score, commented] = [
+    read("id"),
+    read("queue"),
+    read("agent"),
+    read("score"),
+    read("commented"),
+  ];
   const days = PERIODS.find((period) => period === query.get("days")) ?? "7";
   const directory = useQuery((signal) => connection.call("DeskService/GetDirectory", {}, { signal }), []).data;
   const agents = (directory?.colleagues ?? []).filter((it) => it.agent).map((it) => [it.agent, it.displayName]);
   // The period is counted back from each request.
-  const filter = () => (surveyId ? { surveyId } : {
-    fromWallMs: Math.round(connection.now() - Number(days) * DAY_MS), queue, agent, scores: SCORES.get(score), commented: !!commented,
-  });
+  const filter = () =>
+    surveyId
+      ? { surveyId }
+      : {
+          fromWallMs: Math.round(connection.now() - Number(days) * DAY_MS),
+          queue,
+          agent,
+          scores: SCORES.get(score),
+          commented: !!commented,
+        };
   const everything = ["", t("all")];
   return html`<main class="page surveys">
     <header class="bar"><h1>${t("surveys")}</h1></header>
     <div class="content">
-      ${surveyId ? html`<p class="row"><b class="clip">${plain(surveyId)}</b><a class="link row tight" href="/surveys">${icon("x", "s")}${t("showAll")}</a></p>`
-        : html`<div class="filters" role="group" aria-label=${t("filters")}>
-          <${Select} name="days" label=${t("period")} value=${days} options=${PERIODS.map((it) => [it, t(it === "1" ? "lastDay" : "lastDays", { count: Number(it) })])} />
-          <${Select} name="score" label=${t("score")} value=${score}
-            options=${[everything, ["bad", t("badScores")], ["okay", t("okayScores")], ["good", t("goodScores")]]} />
-          <${Select} name="queue" label=${t("queue")} value=${queue} options=${[everything, ...(directory?.queues ?? []).map((it) => [it.queue, it.queue])]} />
-          <${Select} name="agent" label=${t("agent")} value=${agent} options=${[everything, ...agents]} />
-          <${Checkbox} label=${t("commented")} checked=${!!commented} onChange=${() => setQuery({ commented: commented ? "" : "1" })} />
-        </div>
-        <${Summary} key="summary ${query}" filter=${filter} />`}
+      ${
+        surveyId
+          ? html`<p class="row"><b class="clip">${plain(surveyId)}</b><a class="link row tight" href="/surveys">${icon("x", "s")}${t("showAll")}</a></p>`
+          : html`<div class="filters" role="group" aria-label=${t("filters")}>
+            <${Select} name="days" label=${t("period")} value=${days} options=${PERIODS.map((it) => [it, t(it === "1" ? "lastDay" : "lastDays", { count: Number(it) })])} />
+            <${Select} name="score" label=${t("score")} value=${score}
+              options=${[everything, ["bad", t("badScores")], ["okay", t("okayScores")], ["good", t("goodScores")]]} />
+            <${Select} name="queue" label=${t("queue")} value=${queue} options=${[everything, ...(directory?.queues ?? []).map((it) => [it.queue, it.queue])]} />
+            <${Select} name="agent" label=${t("agent")} value=${agent} options=${[everything, ...agents]} />
+            <${Checkbox} label=${t("commented")} checked=${!!commented} onChange=${() => setQuery({ commented: commented ? "" : "1" })} />
+          </div>
+          <${Summary} key="summary ${query}" filter=${filter} />`
+      }
       <${Answers} key="answers ${query}" filter=${filter} />
     </div>
   </main>`;

@@ -21,13 +21,29 @@ const limitText = (score) => (score ? t("scoreOrLower", { score }) : t("never"))
 /** @param {boolean} canInvite @returns {import("../settings/kit/page.js").FieldGroup[]} */
 function groups(canInvite) {
   return [
-    { title: t("invitations"), text: t("invitationsText"), fields: !canInvite ? [] : [
-      field("invitations", t("sendInvitations"), { kind: "flag" }),
-      field("invitationIntervalHours", t("interval"), { kind: "number", attributes: { min: 0, max: 2160, required: true } }),
-    ] },
-    { title: t("followUps"), text: t("followUpsText"), fields: [
-      field("followUpScoreMax", t("followUpFor"), { kind: "number", options: [0, 1, 2, 3].map((score) => [String(score), limitText(score)]) }),
-    ] },
+    {
+      title: t("invitations"),
+      text: t("invitationsText"),
+      fields: !canInvite
+        ? []
+        : [
+            field("invitations", t("sendInvitations"), { kind: "flag" }),
+            field("invitationIntervalHours", t("interval"), {
+              kind: "number",
+              attributes: { min: 0, max: 2160, required: true },
+            }),
+          ],
+    },
+    {
+      title: t("followUps"),
+      text: t("followUpsText"),
+      fields: [
+        field("followUpScoreMax", t("followUpFor"), {
+          kind: "number",
+          options: [0, 1, 2, 3].map((score) => [String(score), limitText(score)]),
+        }),
+      ],
+    },
   ];
 }
 
@@ -35,30 +51,49 @@ function groups(canInvite) {
 function AccountPage({ account }) {
   const load = () => loadSettings(account);
   /** @param {surveys.SurveySettings} settings @param {Int64} revision */
-  const save = (settings, revision) => connection.call("SurveyService/SetSurveySettings", { requestId: newId(), account, settings, revision });
+  const save = (settings, revision) =>
+    connection.call("SurveyService/SetSurveySettings", { requestId: newId(), account, settings, revision });
   const query = useQuery((signal) => Promise.all([load(), refreshAccounts(signal)]), [account]);
   return html`<${Page} title=${account} parent=${{ href: PATH, title: t("surveys") }}>
-    ${whenLoaded(query, ([initial, accounts]) => html`<${RevisionForm} initial=${initial} load=${load} save=${save}
-      groups=${groups(!!initial.settings?.invitations || accounts.some((it) => it.account === account && it.adapter))} />`)}
+    ${whenLoaded(
+      query,
+      ([initial, accounts]) => html`<${RevisionForm} initial=${initial} load=${load} save=${save}
+        groups=${groups(!!initial.settings?.invitations || accounts.some((it) => it.account === account && it.adapter))} />`,
+    )}
   <//>`;
 }
 
 function AccountList() {
-  const query = useQuery(async (signal) =>
-    Promise.all((await refreshAccounts(signal)).map(async ({ account, adapter }) => ({ account, adapter, ...(await loadSettings(account)) }))), []);
+  const query = useQuery(
+    async (signal) =>
+      Promise.all(
+        (await refreshAccounts(signal)).map(async ({ account, adapter }) => ({
+          account,
+          adapter,
+          ...(await loadSettings(account)),
+        })),
+      ),
+    [],
+  );
   return html`<${Page} title=${t("surveys")} text=${t("settingsText")}>
-    ${whenLoaded(query, (rows) => list({
-      label: t("surveys"),
-      rows,
-      name: ({ account }) => account,
-      href: ({ account }) => `${PATH}/${encodeURIComponent(account)}`,
-      columns: [
-        [shared("channelAccount"), ({ account }) => account],
-        [t("invitations"), ({ adapter, settings }) => (settings?.invitations ? badge(shared("on"), "ok") : adapter && badge(shared("off")))],
-        [t("followUpFor"), ({ settings }) => limitText(settings?.followUpScoreMax ?? 0)],
-      ],
-      empty: { icon: "star", title: shared("nothingYet") },
-    }))}
+    ${whenLoaded(query, (rows) =>
+      list({
+        label: t("surveys"),
+        rows,
+        name: ({ account }) => account,
+        href: ({ account }) => `${PATH}/${encodeURIComponent(account)}`,
+        columns: [
+          [shared("channelAccount"), ({ account }) => account],
+          [
+            t("invitations"),
+            ({ adapter, settings }) =>
+              settings?.invitations ? badge(shared("on"), "ok") : adapter && badge(shared("off")),
+          ],
+          [t("followUpFor"), ({ settings }) => limitText(settings?.followUpScoreMax ?? 0)],
+        ],
+        empty: { icon: "star", title: shared("nothingYet") },
+      }),
+    )}
   <//>`;
 }
 

@@ -31,8 +31,15 @@ function Question({ title, summary }) {
 
 /** @param {{filter: () => Partial<surveys.SurveyFilter>}} props */
 export function Summary({ filter }) {
-  const query = useQuery((signal) => connection.call("SurveyService/SummarizeSurveys", { filter: filter() }, { signal }), [], POLL_MS);
-  return whenLoaded(query, (found) => html`<${PartialBanner} cells=${found.missingCells} />
-    ${found.truncated && html`<p class="banner warn" role="status">${t("truncated")}</p>`}
-    <div class="questions">${QUESTIONS.map((name) => html`<${Question} key=${name} title=${t(name)} summary=${found[name]} />`)}</div>`);
+  const query = useQuery(
+    (signal) => connection.call("SurveyService/SummarizeSurveys", { filter: filter() }, { signal }),
+    [],
+    POLL_MS,
+  );
+  return whenLoaded(
+    query,
+    (found) => html`<${PartialBanner} cells=${found.missingCells} />
+      ${found.truncated && html`<p class="banner warn" role="status">${t("truncated")}</p>`}
+      <div class="questions">${QUESTIONS.map((name) => html`<${Question} key=${name} title=${t(name)} summary=${found[name]} />`)}</div>`,
+  );
 }

@@ -22,7 +22,12 @@ export function Presence({ colleague: { agent, online, available } }) {
 /** @param {{colleague: desk.Colleague, onSelect: () => void}} props */
 function Match({ colleague, onSelect }) {
   const { user, displayName, role, team, site } = colleague;
-  const details = [user, (role === "ROLE_SUPERVISOR" || role === "ROLE_ADMIN") && t(role), team, site && connection.siteName(site)];
+  const details = [
+    user,
+    (role === "ROLE_SUPERVISOR" || role === "ROLE_ADMIN") && t(role),
+    team,
+    site && connection.siteName(site),
+  ];
   return html`<li><a href=${roomPath(directRoom(user))} onClick=${onSelect}>
     <${Avatar} name=${displayName || user} />
     <span class="grow">
@@ -37,10 +42,13 @@ function Match({ colleague, onSelect }) {
 export function NewMessageDialog({ onClose }) {
   const [query, setQuery] = useState("");
   const results = useRef(/** @type {HTMLElement | null} */ (null));
-  const directory = useQuery(async (signal) => {
-    await sleep(query ? TYPING_PAUSE_MS : 0, signal);
-    return connection.call("DeskService/GetDirectory", { query }, { signal });
-  }, [query]);
+  const directory = useQuery(
+    async (signal) => {
+      await sleep(query ? TYPING_PAUSE_MS : 0, signal);
+      return connection.call("DeskService/GetDirectory", { query }, { signal });
+    },
+    [query],
+  );
   /** Enter opens the first match. @param {KeyboardEvent} event */
   function onKeyDown(event) {
     if (!isSendKey(event)) return;

@@ -35,7 +35,11 @@ export class RoomHistory {
   /** Returns true if more new messages remain. @param {AbortSignal} signal */
   async #loadNewer(signal) {
     const afterNumber = this.messages.peek()?.at(-1)?.number;
-    const page = await connection.call("TeamChatService/ListTeamMessages", { room: this.room, afterNumber }, { signal });
+    const page = await connection.call(
+      "TeamChatService/ListTeamMessages",
+      { room: this.room, afterNumber },
+      { signal },
+    );
     const known = this.messages.peek();
     batch(() => {
       if (!known || page.messages.length > 0) this.messages.value = [...(known ?? []), ...page.messages];

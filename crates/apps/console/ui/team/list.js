@@ -10,7 +10,9 @@ import { ANNOUNCEMENTS, directUser, roomName, roomPath } from "./rooms.js";
 /** @param {{room: string, name: string}} props */
 export function RoomIcon({ room, name }) {
   if (directUser(room)) return html`<${Avatar} name=${name} />`;
-  return room === ANNOUNCEMENTS ? html`<span class="tile accent">${icon("megaphone")}</span>` : html`<span class="tile neutral">${icon("hash")}</span>`;
+  return room === ANNOUNCEMENTS
+    ? html`<span class="tile accent">${icon("megaphone")}</span>`
+    : html`<span class="tile neutral">${icon("hash")}</span>`;
 }
 
 /** @param {teamchat.Room} room */
@@ -39,8 +41,12 @@ export function RoomList({ rooms, openRoom }) {
   const isInUse = list.current?.matches(":hover, :has(:focus-visible)");
   order.current = [...new Set([...(isInUse ? order.current : []), ...rooms.map(({ room }) => room)])];
   const sorted = order.current.flatMap((id) => rooms.find(({ room }) => room === id) ?? []);
-  const [shared, direct] = [sorted.filter(({ room }) => !directUser(room)), sorted.filter(({ room }) => directUser(room))];
-  const link = (/** @type {teamchat.Room} */ room) => html`<${RoomLink} key=${room.room} room=${room} isOpen=${room.room === openRoom} />`;
+  const [shared, direct] = [
+    sorted.filter(({ room }) => !directUser(room)),
+    sorted.filter(({ room }) => directUser(room)),
+  ];
+  const link = (/** @type {teamchat.Room} */ room) =>
+    html`<${RoomLink} key=${room.room} room=${room} isOpen=${room.room === openRoom} />`;
   return html`<nav class="scroll" ref=${list} aria-label=${t("teamChat")}>
     <h2>${t("rooms")}</h2>
     <ul>${shared.map(link)}</ul>

@@ -25,7 +25,9 @@ document.addEventListener("visibilitychange", () => (isPageVisible.value = !docu
 /** Links conversation IDs, if the user may open any conversation. @param {string} text */
 function linkConversations(text) {
   if (!hasRole("ROLE_SUPERVISOR")) return text;
-  return text.split(CONVERSATION_ID).map((part, at) => (at % 2 ? html`<a href="/conversations/${part}">${part}</a>` : part));
+  return text
+    .split(CONVERSATION_ID)
+    .map((part, at) => (at % 2 ? html`<a href="/conversations/${part}">${part}</a>` : part));
 }
 
 /** @param {{name: string, note: import("../lib/preact.js").Children, text: string, hasHeading: boolean, children?: import("../lib/preact.js").Children}} props */
@@ -43,7 +45,8 @@ function posts(messages, firstUnread) {
     const [previous, day] = [messages[at - 1], days.format(Number(wallMs))];
     const isNewDay = !previous || days.format(Number(previous.wallMs)) !== day;
     const isFirstUnread = Number(number) === firstUnread;
-    const hasHeading = isNewDay || isFirstUnread || previous.user !== user || Number(wallMs) - Number(previous.wallMs) > GROUP_MS;
+    const hasHeading =
+      isNewDay || isFirstUnread || previous.user !== user || Number(wallMs) - Number(previous.wallMs) > GROUP_MS;
     const sent = html`<time title=${time(wallMs, { timeZoneName: "long" })}>${time(wallMs)}</time>`;
     return html`<${Fragment} key=${number}>
       ${isNewDay && html`<h3 class="rule">${day}</h3>`}
@@ -57,11 +60,14 @@ function posts(messages, firstUnread) {
 function PendingPost({ pending, onAction }) {
   const { state, text, error } = pending;
   return html`<${Post} name=${me().displayName || me().name} note=${state === "sending" && t("sending")} text=${text} hasHeading>
-    ${state === "failed" && html`<div class="failure row sm">
-      <p class="toned bad wrap" role="alert">${t("notSent")} ${error && errorText(error)}</p>
-      <button type="button" class="btn small" onClick=${() => (deliver(pending), onAction())}>${t("retry")}</button>
-      <button type="button" class="btn small" onClick=${() => (takeBack(pending), onAction())}>${t("edit")}</button>
-    </div>`}
+    ${
+      state === "failed" &&
+      html`<div class="failure row sm">
+        <p class="toned bad wrap" role="alert">${t("notSent")} ${error && errorText(error)}</p>
+        <button type="button" class="btn small" onClick=${() => (deliver(pending), onAction())}>${t("retry")}</button>
+        <button type="button" class="btn small" onClick=${() => (takeBack(pending), onAction())}>${t("edit")}</button>
+      </div>`
+    }
   <//>`;
 }
 
@@ -76,7 +82,8 @@ function useScroll(oldest, pendingCount) {
     if (!log) return;
     const wasAtEnd = last.current.height - log.scrollTop - log.clientHeight < END_PIXELS;
     if (oldest < last.current.oldest) log.scrollTop += log.scrollHeight - last.current.height;
-    else if (pendingCount > last.current.pendingCount || (wasAtEnd && log.scrollHeight !== last.current.height)) toEnd();
+    else if (pendingCount > last.current.pendingCount || (wasAtEnd && log.scrollHeight !== last.current.height))
+      toEnd();
     last.current = { oldest, pendingCount, height: log.scrollHeight };
   });
   // The log gets shorter when the composer grows.
@@ -91,7 +98,8 @@ function useScroll(oldest, pendingCount) {
     observer.observe(ref.current);
     return () => observer.disconnect();
   }, [isAtEnd]);
-  const onScroll = () => ref.current && setAtEnd(ref.current.scrollHeight - ref.current.scrollTop - ref.current.clientHeight < END_PIXELS);
+  const onScroll = () =>
+    ref.current && setAtEnd(ref.current.scrollHeight - ref.current.scrollTop - ref.current.clientHeight < END_PIXELS);
   return { ref, isAtEnd, toEnd, onScroll };
 }
 
@@ -105,7 +113,10 @@ export function Log({ room, history, focusComposer }) {
   const earlier = useAction();
   const isReading = scroll.isAtEnd && isPageVisible.value;
   const isBehind = unread > 0 || newest > Number(room.lastMessage?.number ?? 0);
-  useEffect(() => void (isReading && isBehind && newest > 0 && markRead(room.room, newest)), [isReading, isBehind, newest]);
+  useEffect(
+    () => void (isReading && isBehind && newest > 0 && markRead(room.room, newest)),
+    [isReading, isBehind, newest],
+  );
   async function showEarlier() {
     await earlier.run(() => history.loadEarlier().catch(toastError));
     if (!history.hasEarlier.peek()) scroll.ref.current?.focus();
@@ -118,8 +129,12 @@ export function Log({ room, history, focusComposer }) {
       ${rendered}
       ${pending.map((it) => html`<${PendingPost} key=${it.requestId} pending=${it} onAction=${focusComposer} />`)}
     </div>
-    ${!scroll.isAtEnd && isBehind && html`<button type="button" class="btn small primary jump" onClick=${() => (scroll.toEnd(), focusComposer())}>
-      ${icon("arrow-down")}${t("jumpToNew")}
-    </button>`}
+    ${
+      !scroll.isAtEnd &&
+      isBehind &&
+      html`<button type="button" class="btn small primary jump" onClick=${() => (scroll.toEnd(), focusComposer())}>
+        ${icon("arrow-down")}${t("jumpToNew")}
+      </button>`
+    }
   </div>`;
 }

@@ -17,11 +17,19 @@ const OUTBOX_KEY = `team.outbox.${me().name}`;
 /** The text in each room's composer. */
 export const drafts = storedSignal(`team.drafts.${me().name}`, /** @type {Record<string, string>} */ ({}));
 /** This tab's pending messages, oldest first. */
-export const outbox = signal(load(OUTBOX_KEY, /** @type {Post[]} */ ([]), "sessionStorage").map((post) => /** @type {Pending} */ ({ ...post, state: "failed" })));
+export const outbox = signal(
+  load(OUTBOX_KEY, /** @type {Post[]} */ ([]), "sessionStorage").map(
+    (post) => /** @type {Pending} */ ({ ...post, state: "failed" }),
+  ),
+);
 
 effect(() => {
   const unconfirmed = outbox.value.filter(({ state }) => state !== "stored");
-  save(OUTBOX_KEY, unconfirmed.map(({ requestId, room, text }) => ({ requestId, room, text })), "sessionStorage");
+  save(
+    OUTBOX_KEY,
+    unconfirmed.map(({ requestId, room, text }) => ({ requestId, room, text })),
+    "sessionStorage",
+  );
 });
 
 /** Messages are posted one at a time, to keep their order. */
@@ -35,7 +43,9 @@ export function setDraft(room, text) {
 
 /** @param {string} requestId @param {Partial<Pending>} change */
 function update(requestId, change) {
-  outbox.value = outbox.peek().map((pending) => (pending.requestId === requestId ? { ...pending, ...change } : pending));
+  outbox.value = outbox
+    .peek()
+    .map((pending) => (pending.requestId === requestId ? { ...pending, ...change } : pending));
 }
 
 /** Posts a message from the outbox. @param {Post} post */
@@ -69,7 +79,8 @@ export function takeBack({ requestId, room, text }) {
 /** Forgets the pending messages that a room now has, even those whose confirmation was lost. @param {string} room @param {teamchat.TeamMessage[]} messages */
 export function settle(room, messages) {
   const newest = Number(messages.at(-1)?.number ?? 0);
-  const hasArrived = (/** @type {Pending} */ { requestId, number = Infinity }) => number <= newest || messages.some((it) => it.requestId === requestId);
+  const hasArrived = (/** @type {Pending} */ { requestId, number = Infinity }) =>
+    number <= newest || messages.some((it) => it.requestId === requestId);
   const remaining = outbox.peek().filter((pending) => pending.room !== room || !hasArrived(pending));
   if (remaining.length < outbox.peek().length) outbox.value = remaining;
 }

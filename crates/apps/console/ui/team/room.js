@@ -77,8 +77,10 @@ export function OpenRoom({ room }) {
     </header>
     ${data && html`<${ErrorBanner} error=${error} />`}
     ${whenLoaded({ data, error, reload: () => (history.error.value = undefined) }, () => html`<${Log} room=${room} history=${history} focusComposer=${focusComposer} />`)}
-    ${room.canPost
-      ? html`<${Composer} room=${room.room} name=${name} input=${input} />`
-      : html`<p class="read-only row soft">${icon("lock", "s")}${t(user ? "removedUser" : "readOnly")}</p>`}
+    ${
+      room.canPost
+        ? html`<${Composer} room=${room.room} name=${name} input=${input} />`
+        : html`<p class="read-only row soft">${icon("lock", "s")}${t(user ? "removedUser" : "readOnly")}</p>`
+    }
   </section>`;
 }

@@ -50,7 +50,8 @@ function notify(before, after) {
     const known = Number(before.find((it) => it.room === room)?.lastMessage?.number ?? 0);
     if (!last || Number(last.number) <= known || Number(unread) === 0 || last.user === me().name) continue;
     const characters = [...last.text];
-    const text = characters.slice(0, TOAST_CHARACTERS_MAX).join("") + (characters.length > TOAST_CHARACTERS_MAX ? "…" : "");
+    const text =
+      characters.slice(0, TOAST_CHARACTERS_MAX).join("") + (characters.length > TOAST_CHARACTERS_MAX ? "…" : "");
     const values = { name: last.displayName || last.user, text };
     if (room === ANNOUNCEMENTS) toast(t("announcementToast", values), "accent");
     else if (directUser(room)) toast(t("directToast", values), "accent");
@@ -76,5 +77,7 @@ export async function pollRooms() {
 
 /** Records how far the user has read. After a failure, the room just stays unread. @param {string} room @param {number} number */
 export function markRead(room, number) {
-  return connection.call("TeamChatService/MarkRoomRead", { requestId: newId(), room, number }).then(refreshRooms, () => {});
+  return connection
+    .call("TeamChatService/MarkRoomRead", { requestId: newId(), room, number })
+    .then(refreshRooms, () => {});
 }

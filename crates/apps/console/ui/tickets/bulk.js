@@ -19,13 +19,19 @@ import { problemOptions } from "./related.js";
 
 /** @param {tickets.Ticket[]} chosen @param {tickets.BulkUpdateTicketsResponse} outcome */
 function showFailures(chosen, { updated, failures }) {
-  showDialog((onClose) => html`<${Dialog} title=${t("bulkFailed", { count: failures.length })} description=${t("bulkUpdated", { count: updated })}
-    onClose=${onClose}>
-    ${failures.map((failure) => html`<div class="wrap">
-      <b>${failure.ticketId} · ${plain(chosen.find(({ ticketId }) => ticketId === failure.ticketId)?.subject ?? "")}</b>
-      <p class="soft">${failure.reason === "CONFLICT" ? t("bulkConflict") : errorText(new ApiError(failure))}</p>
-    </div>`)}
-  <//>`);
+  showDialog(
+    (
+      onClose,
+    ) => html`<${Dialog} title=${t("bulkFailed", { count: failures.length })} description=${t("bulkUpdated", { count: updated })}
+      onClose=${onClose}>
+      ${failures.map(
+        (failure) => html`<div class="wrap">
+          <b>${failure.ticketId} · ${plain(chosen.find(({ ticketId }) => ticketId === failure.ticketId)?.subject ?? "")}</b>
+          <p class="soft">${failure.reason === "CONFLICT" ? t("bulkConflict") : errorText(new ApiError(failure))}</p>
+        </div>`,
+      )}
+    <//>`,
+  );
 }
 
 /** `onDone` receives the IDs of the tickets that were not changed. @param {{chosen: tickets.Ticket[], onDone: (failed: string[]) => void}} props */
@@ -35,7 +41,11 @@ export function BulkActions({ chosen, onDone }) {
   async function apply({ changes, comment }) {
     if (!changes && !comment?.text) throw new ApiError({ message: t("nothingToChange") });
     const revisions = chosen.map(({ ticketId, revision }) => ({ ticketId, revision }));
-    const outcome = await write("TicketService/BulkUpdateTickets", { tickets: revisions, changes, comment: comment?.text ? comment : undefined });
+    const outcome = await write("TicketService/BulkUpdateTickets", {
+      tickets: revisions,
+      changes,
+      comment: comment?.text ? comment : undefined,
+    });
     onDone(outcome.failures.map(({ ticketId }) => ticketId));
     if (outcome.failures.length > 0) showFailures(chosen, outcome);
     else toast(t("bulkUpdated", { count: outcome.updated }));
@@ -43,7 +53,10 @@ export function BulkActions({ chosen, onDone }) {
   async function edit() {
     const options = [/** @type {[string, string]} */ (["", t("unchanged")]), ...(await problemOptions())];
     showForm({
-      title: t("bulkEdit", { count: chosen.length }), wide: true, initial: /** @type {Update} */ ({}), submit: apply,
+      title: t("bulkEdit", { count: chosen.length }),
+      wide: true,
+      initial: /** @type {Update} */ ({}),
+      submit: apply,
       fields: [
         ...Object.values(changeFields(t("unchanged"))),
         field("changes.problemId", t("problem"), { options }),

@@ -17,7 +17,8 @@ import { conversationLink, sectionButton } from "./related.js";
 const TIER_MAX = 3;
 
 /** @param {"reason" | "note"} name */
-const textField = (name, required = true) => field(name, t(name), { kind: "textarea", attributes: { required, maxlength: 1_024 } });
+const textField = (name, required = true) =>
+  field(name, t(name), { kind: "textarea", attributes: { required, maxlength: 1_024 } });
 
 /** @param {tickets.Ticket} ticket */
 export function escalate({ ticketId, tier, withSupervisor }) {
@@ -26,9 +27,13 @@ export function escalate({ ticketId, tier, withSupervisor }) {
   if (tier < TIER_MAX) options.push(["tier", t("tierNumber", { tier: tier + 1 })]);
   if (!withSupervisor) options.push(["supervisor", t("supervisors")]);
   showForm({
-    title: t("escalate"), description: t("escalateText"), submitLabel: t("escalate"), initial: { target: options[0]?.[0], reason: "" },
+    title: t("escalate"),
+    description: t("escalateText"),
+    submitLabel: t("escalate"),
+    initial: { target: options[0]?.[0], reason: "" },
     fields: [field("target", t("escalateTo"), { options }), textField("reason")],
-    submit: ({ target, reason }) => write("TicketService/EscalateTicket", { ticketId, toSupervisor: target === "supervisor", reason }),
+    submit: ({ target, reason }) =>
+      write("TicketService/EscalateTicket", { ticketId, toSupervisor: target === "supervisor", reason }),
   });
 }
 
@@ -37,18 +42,30 @@ function requestCompensation(ticketId) {
   const { currency = "EUR", compensationLimitMinor = "0" } = catalog.value?.settings ?? {};
   const step = 1 / minorUnits(currency);
   showForm({
-    title: t("addCompensation"), description: t("compensationText", { limit: money(compensationLimitMinor, currency) }),
+    title: t("addCompensation"),
+    description: t("compensationText", { limit: money(compensationLimitMinor, currency) }),
     initial: /** @type {{amount?: number, reason?: string}} */ ({}),
-    fields: [field("amount", t("amountIn", { currency }), { kind: "number", attributes: { required: true, min: step, max: 1e9, step } }), textField("reason")],
-    submit: ({ amount = 0, reason }) => write("TicketService/RequestCompensation", { ticketId, amountMinor: Math.round(amount / step), reason }),
+    fields: [
+      field("amount", t("amountIn", { currency }), {
+        kind: "number",
+        attributes: { required: true, min: step, max: 1e9, step },
+      }),
+      textField("reason"),
+    ],
+    submit: ({ amount = 0, reason }) =>
+      write("TicketService/RequestCompensation", { ticketId, amountMinor: Math.round(amount / step), reason }),
   });
 }
 
 /** @param {string} ticketId @param {tickets.Compensation} compensation @param {boolean} approve */
 function decide(ticketId, { number, amountMinor, currency, reason }, approve) {
   showForm({
-    title: t(approve ? "approveQuestion" : "rejectQuestion", { amount: money(amountMinor, currency) }), intro: html`<${MessageText} text=${reason} />`,
-    submitLabel: t(approve ? "approve" : "reject"), danger: !approve, initial: { ticketId, number, approve }, fields: [textField("note", false)],
+    title: t(approve ? "approveQuestion" : "rejectQuestion", { amount: money(amountMinor, currency) }),
+    intro: html`<${MessageText} text=${reason} />`,
+    submitLabel: t(approve ? "approve" : "reject"),
+    danger: !approve,
+    initial: { ticketId, number, approve },
+    fields: [textField("note", false)],
     submit: (request) => write("TicketService/DecideCompensation", request),
   });
 }
@@ -59,17 +76,22 @@ export function Compensations({ ticket }) {
   const canDecide = (/** @type {tickets.Compensation} */ { state, requestedBy }) =>
     state === "COMPENSATION_STATE_PENDING" && hasRole("ROLE_SUPERVISOR") && requestedBy !== me().name;
   return html`<${Section} title=${t("compensation")} aside=${sectionButton(ticket, t("addCompensation"), () => requestCompensation(ticketId))}>
-    ${compensations.map((it) => html`<div key=${it.number} class="record">
-      <p class="row"><b class="grow num">${money(it.amountMinor, it.currency)}</b>${stateBadge(it.state)}</p>
-      <${MessageText} text=${it.reason} />
-      <p class="muted sm wrap">
-        ${t("requestedBy", { name: userName(it.requestedBy) })}${it.decidedBy && ` · ${t("decidedBy", { name: userName(it.decidedBy) })}`}
-      </p>
-      ${canDecide(it) && html`<p class="row">
-        <button type="button" class="btn small primary" onClick=${() => decide(ticketId, it, true)}>${t("approve")}</button>
-        <button type="button" class="btn small" onClick=${() => decide(ticketId, it, false)}>${t("reject")}</button>
-      </p>`}
-    </div>`)}
+    ${compensations.map(
+      (it) => html`<div key=${it.number} class="record">
+        <p class="row"><b class="grow num">${money(it.amountMinor, it.currency)}</b>${stateBadge(it.state)}</p>
+        <${MessageText} text=${it.reason} />
+        <p class="muted sm wrap">
+          ${t("requestedBy", { name: userName(it.requestedBy) })}${it.decidedBy && ` · ${t("decidedBy", { name: userName(it.decidedBy) })}`}
+        </p>
+        ${
+          canDecide(it) &&
+          html`<p class="row">
+            <button type="button" class="btn small primary" onClick=${() => decide(ticketId, it, true)}>${t("approve")}</button>
+            <button type="button" class="btn small" onClick=${() => decide(ticketId, it, false)}>${t("reject")}</button>
+          </p>`
+        }
+      </div>`,
+    )}
   <//>`;
 }
 
@@ -77,30 +99,39 @@ export function Compensations({ ticket }) {
 function scheduleFollowUp({ ticketId, assignee }) {
   const hint = Intl.DateTimeFormat().resolvedOptions().timeZone;
   showForm({
-    title: t("scheduleFollowUp"), description: t("followUpText"), initial: { due: "", user: assignee || me().name, note: "" },
+    title: t("scheduleFollowUp"),
+    description: t("followUpText"),
+    initial: { due: "", user: assignee || me().name, note: "" },
     fields: [
       field("due", t("due"), { hint, attributes: { type: "datetime-local", required: true } }),
       field("user", t("contactBy"), { options: staffOptions() }),
       textField("note"),
     ],
-    submit: ({ due, ...rest }) => write("TicketService/ScheduleFollowUp", { ticketId, dueWallMs: Math.max(0, Date.parse(due)), ...rest }),
+    submit: ({ due, ...rest }) =>
+      write("TicketService/ScheduleFollowUp", { ticketId, dueWallMs: Math.max(0, Date.parse(due)), ...rest }),
   });
 }
 
 /** @param {{ticket: tickets.Ticket}} props */
 export function FollowUps({ ticket }) {
-  const cancel = (/** @type {number} */ number) => write("TicketService/CancelFollowUp", { ticketId: ticket.ticketId, number }).catch(toastError);
+  const cancel = (/** @type {number} */ number) =>
+    write("TicketService/CancelFollowUp", { ticketId: ticket.ticketId, number }).catch(toastError);
   return html`<${Section} title=${t("followUps")} aside=${sectionButton(ticket, t("scheduleFollowUp"), () => scheduleFollowUp(ticket))}>
-    ${ticket.followUps.map((it) => html`<div key=${it.number} class="record">
-      <p class="row"><b class="grow">${dateTime(it.dueWallMs, { timeZoneName: "short" })}</b>${stateBadge(it.state)}</p>
-      <${MessageText} text=${it.note} />
-      <p class="row muted sm">
-        <span class="grow clip">${plain(userName(it.user))}</span>
-        ${it.state === "TICKET_FOLLOW_UP_STATE_SCHEDULED" && html`<button type="button" class="btn small" onClick=${() => cancel(it.number)}>
-          ${t("cancelFollowUp")}
-        </button>`}
-      </p>
-      ${it.conversationId && conversationLink(it.conversationId)}
-    </div>`)}
+    ${ticket.followUps.map(
+      (it) => html`<div key=${it.number} class="record">
+        <p class="row"><b class="grow">${dateTime(it.dueWallMs, { timeZoneName: "short" })}</b>${stateBadge(it.state)}</p>
+        <${MessageText} text=${it.note} />
+        <p class="row muted sm">
+          <span class="grow clip">${plain(userName(it.user))}</span>
+          ${
+            it.state === "TICKET_FOLLOW_UP_STATE_SCHEDULED" &&
+            html`<button type="button" class="btn small" onClick=${() => cancel(it.number)}>
+              ${t("cancelFollowUp")}
+            </button>`
+          }
+        </p>
+        ${it.conversationId && conversationLink(it.conversationId)}
+      </div>`,
+    )}
   <//>`;
 }

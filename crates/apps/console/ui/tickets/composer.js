@@ -35,7 +35,8 @@ function useFiles(ticketId, isPublic) {
   async function upload(file) {
     setAll((old) => [...old, { file, isPublic }]);
     const result = await uploadTicketFile(ticketId, file).catch(toApiError);
-    if (!(result instanceof ApiError)) return setAll((old) => old.map((it) => (it.file === file ? { ...it, id: result.id } : it)));
+    if (!(result instanceof ApiError))
+      return setAll((old) => old.map((it) => (it.file === file ? { ...it, id: result.id } : it)));
     remove([file]);
     toast(problemText(file.name, result), "bad");
   }
@@ -49,12 +50,17 @@ function useFiles(ticketId, isPublic) {
 
 /** A text area that completes `@` to a staff user. @param {{draftKey: string, name: string, hint: string, mentions: boolean, onSend: () => void}} props */
 function Editor({ draftKey, name, hint, mentions, onSend }) {
-  const [trigger, setTrigger] = useState(/** @type {import("../desk/completion.js").Trigger | undefined} */ (undefined));
+  const [trigger, setTrigger] = useState(
+    /** @type {import("../desk/completion.js").Trigger | undefined} */ (undefined),
+  );
   const [highlighted, setHighlighted] = useState(0);
   const [field, listId] = [useRef(/** @type {HTMLTextAreaElement | null} */ (null)), useId()];
   const suggestions = (trigger ? (catalog.value?.staff ?? []) : [])
-    .filter(({ user, displayName }) => `${user}\n${displayName}`.toLowerCase().includes(trigger?.query.toLowerCase() ?? ""))
-    .slice(0, SUGGESTIONS_MAX).map(({ user, displayName }) => ({ title: displayName || user, detail: `@${user}`, text: `@${user} ` }));
+    .filter(({ user, displayName }) =>
+      `${user}\n${displayName}`.toLowerCase().includes(trigger?.query.toLowerCase() ?? ""),
+    )
+    .slice(0, SUGGESTIONS_MAX)
+    .map(({ user, displayName }) => ({ title: displayName || user, detail: `@${user}`, text: `@${user} ` }));
   const active = Math.min(highlighted, suggestions.length - 1);
   function onInput() {
     const { value, selectionStart } = /** @type {HTMLTextAreaElement} */ (field.current);
@@ -94,29 +100,36 @@ export function Composer({ ticket, editor }) {
   const [action, key, { files, add, remove }] = [useAction(), keyOf(isPublic), useFiles(ticketId, isPublic)];
   const root = useRef(/** @type {HTMLElement | null} */ (null));
   const focus = () => root.current?.querySelector("textarea")?.focus();
-  if (isClosed(ticket) && !readDraft(key).text) return html`<p class="observed-ended muted sm">${icon("lock", "s")}${t("closedReadOnly")}</p>`;
+  if (isClosed(ticket) && !readDraft(key).text)
+    return html`<p class="observed-ended muted sm">${icon("lock", "s")}${t("closedReadOnly")}</p>`;
 
   /** Sends the draft with the unsaved properties. @param {tickets.TicketStatus} [status] */
-  const send = (status) => action.run(async () => {
-    const { text, requestId } = readDraft(key);
-    const attachmentIds = files.flatMap(({ id }) => id ?? []);
-    const comment = text.trim() || files.length > 0 ? { text: text.trim(), public: isPublic, attachmentIds } : undefined;
-    focus();
-    if (attachmentIds.length < files.length) throw new ApiError({ message: desk("stillUploading") });
-    if (!comment && !status) return;
-    // The revision already keeps an update with changes from being applied twice.
-    const isOnlyText = !status && editor.draft.changes.length === 0 && files.length === 0;
-    if (!(await editor.save({ requestId: isOnlyText ? requestId : newId(), comment, status }))) return;
-    removeSent(key, text);
-    remove(files.map(({ file }) => file));
-  });
+  const send = (status) =>
+    action.run(async () => {
+      const { text, requestId } = readDraft(key);
+      const attachmentIds = files.flatMap(({ id }) => id ?? []);
+      const comment =
+        text.trim() || files.length > 0 ? { text: text.trim(), public: isPublic, attachmentIds } : undefined;
+      focus();
+      if (attachmentIds.length < files.length) throw new ApiError({ message: desk("stillUploading") });
+      if (!comment && !status) return;
+      // The revision already keeps an update with changes from being applied twice.
+      const isOnlyText = !status && editor.draft.changes.length === 0 && files.length === 0;
+      if (!(await editor.save({ requestId: isOnlyText ? requestId : newId(), comment, status }))) return;
+      removeSent(key, text);
+      remove(files.map(({ file }) => file));
+    });
   const resolvesOnly = problem && isPublic;
-  const [replyName, hasDraft] = [t(problem ? "resolution" : "publicReply"), !!readDraft(key).text.trim() || files.length > 0];
+  const [replyName, hasDraft] = [
+    t(problem ? "resolution" : "publicReply"),
+    !!readDraft(key).text.trim() || files.length > 0,
+  ];
   /** @param {boolean} isReply @param {import("../lib/preact.js").Children} name */
   const modeButton = (isReply, name) =>
     html`<button type="button" aria-pressed=${isReply === isPublic} onClick=${() => (setWantsReply(isReply), focus())}>${name}</button>`;
   /** @param {tickets.TicketStatus} status @param {string} name */
-  const statusButton = (status, name) => html`<button type="button" class="btn" onClick=${() => send(status)}>${name}</button>`;
+  const statusButton = (status, name) =>
+    html`<button type="button" class="btn" onClick=${() => send(status)}>${name}</button>`;
   return html`<div ref=${root} class="ticket-composer ${isPublic ? "" : "internal"}">
     <div class="row">
       <div class="segments">${canReply && modeButton(true, replyName)}${modeButton(false, html`${icon("lock", "xs")}${t("internalComment")}`)}</div>
@@ -124,19 +137,27 @@ export function Composer({ ticket, editor }) {
     </div>
     <${Editor} draftKey=${key} name=${isPublic ? replyName : t("internalComment")} hint=${t(isPublic ? "replyPlaceholder" : "commentPlaceholder")}
       mentions=${!isPublic} onSend=${() => resolvesOnly || send()} />
-    ${files.length > 0 && html`<ul class="files" aria-label=${desk("attachedFiles")}>${files.map(({ file, id }) => html`<li key=${file} class="row sm">
-      <span class="clip medium">${plain(file.name)}</span> <span class="muted num">${id ? fileSize(file.size) : t("uploading")}</span>
-      <button type="button" class="btn small square ghost" aria-label=${desk("removeFile", { name: file.name })}
-        onClick=${() => (remove([file]), focus())}>${icon("x")}</button>
-    </li>`)}</ul>`}
+    ${
+      files.length > 0 &&
+      html`<ul class="files" aria-label=${desk("attachedFiles")}>${files.map(
+        ({ file, id }) => html`<li key=${file} class="row sm">
+          <span class="clip medium">${plain(file.name)}</span> <span class="muted num">${id ? fileSize(file.size) : t("uploading")}</span>
+          <button type="button" class="btn small square ghost" aria-label=${desk("removeFile", { name: file.name })}
+            onClick=${() => (remove([file]), focus())}>${icon("x")}</button>
+        </li>`,
+      )}</ul>`
+    }
     <${ErrorBanner} error=${action.error} />
     <div class="row">
       ${!problem && html`<${AttachButton} onFiles=${add} />`}<span class="grow" />
       ${isPublic && !problem && ticket.status !== "TICKET_STATUS_PENDING" && hasDraft && statusButton("TICKET_STATUS_PENDING", t("sendAndWait"))}
       ${isActive(ticket) && statusButton("TICKET_STATUS_RESOLVED", t(hasDraft ? "sendAndResolve" : "resolve"))}
-      ${!resolvesOnly && html`<button type="button" class="btn primary" aria-busy=${action.busy} onClick=${() => send()}>
-        ${t(isPublic ? "sendReply" : "addComment")}${icon("send-horizontal")}
-      </button>`}
+      ${
+        !resolvesOnly &&
+        html`<button type="button" class="btn primary" aria-busy=${action.busy} onClick=${() => send()}>
+          ${t(isPublic ? "sendReply" : "addComment")}${icon("send-horizontal")}
+        </button>`
+      }
     </div>
   </div>`;
 }

@@ -24,15 +24,36 @@ const hasCustomer = (values) => Object(values).kind !== "problem" && !Object(val
 /** Returns the fields that say who the ticket is for. @param {Origin} origin */
 function customerFields({ conversationId, parentId, profile }) {
   if (conversationId || parentId) return [];
-  const level = field("changes.customerLevel", t("customerLevel"), { when: hasCustomer, attributes: { maxlength: 128 } });
+  const level = field("changes.customerLevel", t("customerLevel"), {
+    when: hasCustomer,
+    attributes: { maxlength: 128 },
+  });
   if (profile) {
-    return [field("identity", t("customer"), { options: profile.identities.map((it, at) => [String(at), `${addressText(it)} · ${it.account}`]) }), level];
+    return [
+      field("identity", t("customer"), {
+        options: profile.identities.map((it, at) => [String(at), `${addressText(it)} · ${it.account}`]),
+      }),
+      level,
+    ];
   }
   const options = named(catalog.value?.accounts ?? []);
   return [
-    field("kind", t("kind"), { options: [["", t("kindCustomer")], ["problem", t("kindProblem")]] }),
-    field("account", t("account"), { when: hasCustomer, options: [["", "–"], ...options], attributes: { required: true } }),
-    field("customer", t("customerAddress"), { when: hasCustomer, hint: t("customerAddressHint"), attributes: REQUIRED }),
+    field("kind", t("kind"), {
+      options: [
+        ["", t("kindCustomer")],
+        ["problem", t("kindProblem")],
+      ],
+    }),
+    field("account", t("account"), {
+      when: hasCustomer,
+      options: [["", "–"], ...options],
+      attributes: { required: true },
+    }),
+    field("customer", t("customerAddress"), {
+      when: hasCustomer,
+      hint: t("customerAddressHint"),
+      attributes: REQUIRED,
+    }),
     field("customerName", t("customerName"), { when: hasCustomer, attributes: { maxlength: 128 } }),
     level,
   ];
@@ -41,10 +62,15 @@ function customerFields({ conversationId, parentId, profile }) {
 /** @param {Values} values @param {customers.Customer} [profile] @returns {Input<tickets.CreateTicketRequest>} */
 function toRequest({ kind, identity, description, ...values }, profile) {
   const [{ subject }, changes] = [values, { ...values.changes, customerLevel: undefined }];
-  if (kind === "problem") return { problem: true, subject, changes, description: description?.text ? { text: description.text } : undefined };
+  if (kind === "problem")
+    return { problem: true, subject, changes, description: description?.text ? { text: description.text } : undefined };
   const chosen = profile?.identities[Number(identity)];
   const customer = chosen && { account: chosen.account, customer: chosen.address, customerName: profile.details?.name };
-  return { ...values, ...customer, description: description?.text ? { ...description, public: description.public && !values.internal } : undefined };
+  return {
+    ...values,
+    ...customer,
+    description: description?.text ? { ...description, public: description.public && !values.internal } : undefined,
+  };
 }
 
 /** A ticket from a conversation or a parent stays in the background. Any other one opens. @param {Origin & {onClose: () => void}} props */
@@ -56,16 +82,30 @@ export function CreateDialog({ onClose, ...origin }) {
     ...customerFields(origin),
     field("subject", t("subject"), { attributes: { ...REQUIRED, maxlength: 256, dir: "auto", "data-wide": "" } }),
     field("description.text", t("description"), { kind: "textarea", attributes: { rows: 4 } }),
-    field("description.public", t("publicDescription"), { kind: "flag", when: (values) => hasCustomer(values) && !Object(values).internal }),
+    field("description.public", t("publicDescription"), {
+      kind: "flag",
+      when: (values) => hasCustomer(values) && !Object(values).internal,
+    }),
     field("internal", t("hideFromCustomer"), { kind: "flag", when: hasCustomer }),
-    type, priority, department, assignee, addTags,
+    type,
+    priority,
+    department,
+    assignee,
+    addTags,
     ...(parentId ? [] : customFields(["changes", "fields"])),
   ];
-  const hotline = conversationId || parentId || profile ? undefined : accounts.peek().find(({ channel }) => channel.startsWith("voice"));
+  const hotline =
+    conversationId || parentId || profile
+      ? undefined
+      : accounts.peek().find(({ channel }) => channel.startsWith("voice"));
   const changes = { customerLevel: profile?.details?.level };
-  const draft = useDraft(/** @type {Values} */ ({ conversationId, parentId, account: hotline?.account, identity: "0", changes }), fields);
+  const draft = useDraft(
+    /** @type {Values} */ ({ conversationId, parentId, account: hotline?.account, identity: "0", changes }),
+    fields,
+  );
   async function submit() {
-    const ticketId = (await write("TicketService/CreateTicket", toRequest(draft.values, profile))).ticket?.ticketId ?? "";
+    const ticketId =
+      (await write("TicketService/CreateTicket", toRequest(draft.values, profile))).ticket?.ticketId ?? "";
     toast(t("ticketCreated", { id: ticketId }));
     if (!conversationId && !parentId) navigate(ticketPath(ticketId));
   }

@@ -46,7 +46,9 @@ export async function markRead(ticketId = "") {
  * @template {keyof Calls} Method @param {Method} method @param {Input<Calls[Method]["request"]>} request
  */
 export function write(method, request) {
-  return connection.call(method, /** @type {CallRequest<Method>} */ ({ requestId: newId(), ...Object(request) })).finally(() => writes.value++);
+  return connection
+    .call(method, /** @type {CallRequest<Method>} */ ({ requestId: newId(), ...Object(request) }))
+    .finally(() => writes.value++);
 }
 
 /** Calls `reload` after each write. @param {() => void} reload */

@@ -8,7 +8,16 @@ import { connection } from "../lib/connection.js";
 import { useRef, useState } from "../lib/preact.js";
 import { field, useDraft } from "../settings/kit/draft.js";
 import { write } from "./data.js";
-import { REQUIRED, customFields, enumOptions, optionsIn, priorityOptions, splitList, staffOptions, statusOptions } from "./fields.js";
+import {
+  REQUIRED,
+  customFields,
+  enumOptions,
+  optionsIn,
+  priorityOptions,
+  splitList,
+  staffOptions,
+  statusOptions,
+} from "./fields.js";
 import { t } from "./messages.js";
 
 /** @typedef {tickets.GetTicketResponse & {ticket: tickets.Ticket}} Page */
@@ -25,7 +34,10 @@ function propertyFields({ status, tags, problem }) {
     field("department", t("department"), { options: optionsIn("departments") }),
     field("assignee", t("assignee"), { options: [["", t("unassigned")], ...staffOptions()] }),
     field("customerLevel", t("customerLevel"), { when: () => !problem, attributes: { maxlength: 128 } }),
-    field("tags", t("tags"), { read: () => tags.join(", "), attributes: { placeholder: t("commas"), "data-wide": "" } }),
+    field("tags", t("tags"), {
+      read: () => tags.join(", "),
+      attributes: { placeholder: t("commas"), "data-wide": "" },
+    }),
     ...customFields(["fields"]),
   ];
 }
@@ -34,7 +46,10 @@ function propertyFields({ status, tags, problem }) {
 function toChanges(edits, tags) {
   /** @type {Input<tickets.TicketChanges>} */
   const changes = {};
-  for (const { path: [name = "", key = ""], value = "" } of edits) {
+  for (const {
+    path: [name = "", key = ""],
+    value = "",
+  } of edits) {
     if (name === "fields") changes.fields = { ...changes.fields, [key]: String(value) };
     else if (name !== "tags") Object.assign(changes, { [name]: value });
     else {
@@ -55,20 +70,31 @@ export function useEditor(page) {
   const [conflict, setConflict] = useState(/** @type {tickets.TicketEntry[] | undefined} */ (undefined));
   const base = useRef(page);
   const tagsBefore = useRef(page.ticket.tags);
-  if (draft.changes.length === 0 && Number(page.ticket.revision) >= Number(base.current.ticket.revision)) base.current = page;
+  if (draft.changes.length === 0 && Number(page.ticket.revision) >= Number(base.current.ticket.revision))
+    base.current = page;
   if (!draft.changes.some(({ path }) => path[0] === "tags")) tagsBefore.current = page.ticket.tags;
 
   /** Saves the changes together with `update`. Returns false after a conflict, which keeps them. @param {Update} [update] */
   async function save({ status, ...update } = {}) {
-    const changes = status || draft.changes.length > 0 ? { ...toChanges(draft.changes, tagsBefore.current), ...(status && { status }) } : undefined;
-    const { ticket: { revision }, entries } = base.current;
+    const changes =
+      status || draft.changes.length > 0
+        ? { ...toChanges(draft.changes, tagsBefore.current), ...(status && { status }) }
+        : undefined;
+    const {
+      ticket: { revision },
+      entries,
+    } = base.current;
     try {
       const { ticket } = await write("TicketService/UpdateTicket", { ticketId, revision, changes, ...update });
       if (ticket) base.current = { ...base.current, ticket };
     } catch (error) {
       if (!(error instanceof ApiError && error.reason === "CONFLICT")) throw error;
       base.current = /** @type {Page} */ (await connection.call("TicketService/GetTicket", { ticketId }));
-      setConflict(base.current.entries.filter((entry) => entry.sequence > (entries.at(-1)?.sequence ?? 0) && entry.changes.length > 0));
+      setConflict(
+        base.current.entries.filter(
+          (entry) => entry.sequence > (entries.at(-1)?.sequence ?? 0) && entry.changes.length > 0,
+        ),
+      );
       return false;
     }
     if (changes) draft.reset();

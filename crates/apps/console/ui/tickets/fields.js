@@ -23,11 +23,19 @@ export const priorityOptions = () => enumOptions("TICKET_PRIORITY", ["LOW", "NOR
 /** @param {"departments" | "types"} list @returns {Option[]} */
 export const optionsIn = (list) => catalog.value?.settings?.[list].map(({ key, name }) => [key, name]) ?? [];
 /** @returns {Option[]} */
-export const staffOptions = () => catalog.value?.staff.map(({ user, displayName }) => [user, displayName || user]) ?? [];
+export const staffOptions = () =>
+  catalog.value?.staff.map(({ user, displayName }) => [user, displayName || user]) ?? [];
 
 /** Splits a list that is separated by commas. @param {unknown} text */
 export function splitList(text) {
-  return [...new Set(String(text ?? "").split(/[,，、]/).map((item) => item.trim()).filter(Boolean))];
+  return [
+    ...new Set(
+      String(text ?? "")
+        .split(/[,，、]/)
+        .map((item) => item.trim())
+        .filter(Boolean),
+    ),
+  ];
 }
 
 /** A text field for a list of short values. @param {string} path @param {string} title @param {string[]} [stored] */
@@ -39,9 +47,11 @@ export function listField(path, title, stored = []) {
 /** The fields that set the values under `changes`. An empty one sets nothing. @param {string} blank @param {Input<tickets.TicketChanges>} [stored] */
 export function changeFields(blank, stored = {}) {
   /** @param {"status" | "priority" | "type" | "department"} name @param {Option[]} options */
-  const select = (name, options) => field(`changes.${name}`, t(name), {
-    options: [["", blank], ...options], read: () => stored[name]?.replace(/^TICKET_.*_UNSPECIFIED$/, ""),
-  });
+  const select = (name, options) =>
+    field(`changes.${name}`, t(name), {
+      options: [["", blank], ...options],
+      read: () => stored[name]?.replace(/^TICKET_.*_UNSPECIFIED$/, ""),
+    });
   return {
     status: select("status", statusOptions()),
     priority: select("priority", priorityOptions()),
@@ -76,9 +86,16 @@ export function conditionFields(path, stored = {}) {
 
 /** The custom fields, whose values are in the map at `path`. @param {string[]} path @returns {FieldSpec[]} */
 export function customFields(path) {
-  return (catalog.value?.settings?.fields ?? []).map(({ key, name, kind, options, required }) => field([...path, key], name, {
-    hint: required ? t("requiredToResolve") : undefined,
-    options: kind === "FIELD_KIND_CHOICE" ? [["", "–"], ...named(options)] : undefined,
-    attributes: kind === "FIELD_KIND_DATE" ? { type: "date" } : kind === "FIELD_KIND_NUMBER" ? { type: "number", step: "any" } : { maxlength: 512 },
-  }));
+  return (catalog.value?.settings?.fields ?? []).map(({ key, name, kind, options, required }) =>
+    field([...path, key], name, {
+      hint: required ? t("requiredToResolve") : undefined,
+      options: kind === "FIELD_KIND_CHOICE" ? [["", "–"], ...named(options)] : undefined,
+      attributes:
+        kind === "FIELD_KIND_DATE"
+          ? { type: "date" }
+          : kind === "FIELD_KIND_NUMBER"
+            ? { type: "number", step: "any" }
+            : { maxlength: 512 },
+    }),
+  );
 }

@@ -23,15 +23,23 @@ export function start() {
 }
 
 export function Screen() {
-  const { segments: [, selected], query } = route.value;
+  const {
+    segments: [, selected],
+    query,
+  } = route.value;
   const main = useRef(/** @type {HTMLElement | null} */ (null));
   const settings = useQuery(refreshCatalog, [], CATALOG_POLL_MS);
-  const views = useLiveQuery((signal) => connection.call("TicketService/ListTicketViews", {}, { signal }), [], VIEWS_POLL_MS);
+  const views = useLiveQuery(
+    (signal) => connection.call("TicketService/ListTicketViews", {}, { signal }),
+    [],
+    VIEWS_POLL_MS,
+  );
   const text = query.get("q") ?? "";
   const viewId = query.get("view") ?? (selected || text.trim() ? "" : hasRole("ROLE_SUPERVISOR") ? "active" : "mine");
   useLayoutEffect(() => {
     // The link that led here is gone, and the focus with it.
-    if (document.activeElement === document.body) /** @type {HTMLElement | null | undefined} */ (main.current?.querySelector(".subject"))?.focus();
+    if (document.activeElement === document.body)
+      /** @type {HTMLElement | null | undefined} */ (main.current?.querySelector(".subject"))?.focus();
     return () => showDialog();
   }, [selected]);
   function content() {

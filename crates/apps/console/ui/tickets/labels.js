@@ -12,11 +12,20 @@ import { TEXTS, t } from "./messages.js";
 
 /** The tones of the enum values that are not neutral. @type {Record<string, string>} */
 const TONES = {
-  TICKET_STATUS_NEW: "accent", TICKET_STATUS_OPEN: "blue", TICKET_STATUS_PENDING: "violet", TICKET_STATUS_RESOLVED: "ok",
-  TICKET_PRIORITY_HIGH: "warn", TICKET_PRIORITY_URGENT: "bad",
-  SLA_STATE_WARNING: "warn", SLA_STATE_MET: "ok", SLA_STATE_BREACHED: "bad",
-  COMPENSATION_STATE_PENDING: "warn", COMPENSATION_STATE_APPROVED: "ok", COMPENSATION_STATE_REJECTED: "bad",
-  TICKET_FOLLOW_UP_STATE_SCHEDULED: "accent", TICKET_FOLLOW_UP_STATE_STARTED: "ok",
+  TICKET_STATUS_NEW: "accent",
+  TICKET_STATUS_OPEN: "blue",
+  TICKET_STATUS_PENDING: "violet",
+  TICKET_STATUS_RESOLVED: "ok",
+  TICKET_PRIORITY_HIGH: "warn",
+  TICKET_PRIORITY_URGENT: "bad",
+  SLA_STATE_WARNING: "warn",
+  SLA_STATE_MET: "ok",
+  SLA_STATE_BREACHED: "bad",
+  COMPENSATION_STATE_PENDING: "warn",
+  COMPENSATION_STATE_APPROVED: "ok",
+  COMPENSATION_STATE_REJECTED: "bad",
+  TICKET_FOLLOW_UP_STATE_SCHEDULED: "accent",
+  TICKET_FOLLOW_UP_STATE_STARTED: "ok",
 };
 
 /** @param {string} ticketId */
@@ -56,7 +65,9 @@ export function viewName({ viewId, name, standard }) {
 
 /** Returns how many minor units, such as cents, make one unit of a currency. @param {string} currency */
 export function minorUnits(currency) {
-  return 10 ** (new Intl.NumberFormat("en", { style: "currency", currency }).resolvedOptions().maximumFractionDigits ?? 2);
+  return (
+    10 ** (new Intl.NumberFormat("en", { style: "currency", currency }).resolvedOptions().maximumFractionDigits ?? 2)
+  );
 }
 
 /** @param {Int64} amountMinor @param {string} currency */
@@ -82,8 +93,11 @@ export function SlaBadge({ target }) {
 /** Returns the target with the next deadline, or else a missed one, or else the last one. @param {tickets.Ticket} ticket */
 export function urgentTarget({ sla }) {
   const targets = [sla?.firstResponse, sla?.resolution].filter((target) => !!target);
-  return targets.find(({ dueWallMs }) => Number(dueWallMs) > 0 && dueWallMs === sla?.dueWallMs)
-    ?? targets.find(({ state }) => state === "SLA_STATE_BREACHED") ?? targets.at(-1);
+  return (
+    targets.find(({ dueWallMs }) => Number(dueWallMs) > 0 && dueWallMs === sla?.dueWallMs) ??
+    targets.find(({ state }) => state === "SLA_STATE_BREACHED") ??
+    targets.at(-1)
+  );
 }
 
 /** The badges that set a ticket apart from an ordinary one. @param {tickets.Ticket} ticket */
@@ -96,8 +110,10 @@ export function marks({ problem, parentId, internal, tier, withSupervisor }) {
 
 /** A short list of tickets for a side panel. @param {{rows: tickets.Ticket[]}} props */
 export function TicketLinks({ rows }) {
-  return html`<ul class="ticket-links">${rows.map((ticket) => html`<li key=${ticket.ticketId}><a href=${ticketPath(ticket.ticketId)}>
-    <span class="row"><span class="grow clip medium">${plain(ticket.subject)}</span>${stateBadge(ticket.status)}</span>
-    <span class="clip muted sm">${ticket.ticketId} · ${plain(ticket.assigneeName || nameIn("departments", ticket.department))}</span>
-  </a></li>`)}</ul>`;
+  return html`<ul class="ticket-links">${rows.map(
+    (ticket) => html`<li key=${ticket.ticketId}><a href=${ticketPath(ticket.ticketId)}>
+      <span class="row"><span class="grow clip medium">${plain(ticket.subject)}</span>${stateBadge(ticket.status)}</span>
+      <span class="clip muted sm">${ticket.ticketId} · ${plain(ticket.assigneeName || nameIn("departments", ticket.department))}</span>
+    </a></li>`,
+  )}</ul>`;
 }

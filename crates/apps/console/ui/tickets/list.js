@@ -11,7 +11,17 @@ import { html, useEffect, useRef, useState } from "../lib/preact.js";
 import { usePages } from "../settings/kit/list.js";
 import { BulkActions } from "./bulk.js";
 import { useReloadAfterWrites } from "./data.js";
-import { SlaBadge, customerOf, isClosed, marks, nameIn, stateBadge, ticketPath, urgentTarget, viewName } from "./labels.js";
+import {
+  SlaBadge,
+  customerOf,
+  isClosed,
+  marks,
+  nameIn,
+  stateBadge,
+  ticketPath,
+  urgentTarget,
+  viewName,
+} from "./labels.js";
 import { t } from "./messages.js";
 import { deleteView, editView } from "./views.js";
 
@@ -44,7 +54,8 @@ function Row({ ticket, isSelected, onToggle }) {
 function Table({ title, rows, selected, onSelect }) {
   const editable = rows.filter((ticket) => !isClosed(ticket)).map(({ ticketId }) => ticketId);
   const hasAll = editable.length > 0 && editable.every((id) => selected.includes(id));
-  const toggle = (/** @type {string} */ id) => onSelect(selected.includes(id) ? selected.filter((other) => other !== id) : [...selected, id]);
+  const toggle = (/** @type {string} */ id) =>
+    onSelect(selected.includes(id) ? selected.filter((other) => other !== id) : [...selected, id]);
   return html`<table class="table" aria-label=${title}>
     <thead><tr>
       <td><label class="checkbox">
@@ -53,14 +64,17 @@ function Table({ title, rows, selected, onSelect }) {
       ${[t("subject"), t("status"), t("priority"), "SLA", t("assignee")].map((heading) => html`<th scope="col">${heading}</th>`)}
       <th scope="col" class="n">${t("updated")}</th>
     </tr></thead>
-    <tbody>${rows.map((ticket) => html`<${Row} key=${ticket.ticketId} ticket=${ticket} isSelected=${selected.includes(ticket.ticketId)}
-      onToggle=${() => toggle(ticket.ticketId)} />`)}</tbody>
+    <tbody>${rows.map(
+      (ticket) => html`<${Row} key=${ticket.ticketId} ticket=${ticket} isSelected=${selected.includes(ticket.ticketId)}
+        onToggle=${() => toggle(ticket.ticketId)} />`,
+    )}</tbody>
   </table>`;
 }
 
 /** @param {{view?: tickets.TicketView, query: string}} props */
 function ViewActions({ view, query }) {
-  if (query) return html`<button type="button" class="btn" onClick=${() => editView({ filter: { query } })}>${t("saveAsView")}</button>`;
+  if (query)
+    return html`<button type="button" class="btn" onClick=${() => editView({ filter: { query } })}>${t("saveAsView")}</button>`;
   if (!view || view.standard || (view.shared && !hasRole("ROLE_SUPERVISOR"))) return null;
   const items = [
     { label: t("editView"), icon: "pencil", onSelect: () => editView(view) },
@@ -73,10 +87,13 @@ function ViewActions({ view, query }) {
 export function TicketList({ viewId, view, query }) {
   const [selected, setSelected] = useState(/** @type {string[]} */ ([]));
   const root = useRef(/** @type {HTMLElement | null} */ (null));
-  const { query: page, footer } = usePages(async (pageToken, signal) => {
-    if (query) await sleep(TYPING_MS, signal);
-    return connection.call("TicketService/ListTickets", { viewId, filter: { query }, pageToken }, { signal });
-  }, ({ tickets }) => tickets);
+  const { query: page, footer } = usePages(
+    async (pageToken, signal) => {
+      if (query) await sleep(TYPING_MS, signal);
+      return connection.call("TicketService/ListTickets", { viewId, filter: { query }, pageToken }, { signal });
+    },
+    ({ tickets }) => tickets,
+  );
   useReloadAfterWrites(page.reload);
   useEffect(() => {
     // No row moves under the pointer, and a bulk action applies to the revisions that the user has seen.
@@ -90,14 +107,19 @@ export function TicketList({ viewId, view, query }) {
       <h2 class="grow clip">${plain(title)}</h2>
       ${chosen.length > 0 ? html`<${BulkActions} chosen=${chosen} onDone=${setSelected} />` : html`<${ViewActions} view=${view} query=${query} />`}
     </header>
-    <div ref=${root} class="scroll listing">${whenLoaded(page, ({ tickets, missingCells }) => html`
-      <${ErrorBanner} error=${page.error} /><${PartialBanner} cells=${missingCells} />
-      <p class="sr" role="status">${t("ticketCount", { count: tickets.length })}</p>
-      ${tickets.length > 0
-        ? html`<${Table} title=${title} rows=${tickets} selected=${selected} onSelect=${setSelected} />`
-        : query
-          ? html`<${Empty} icon="search" tone="neutral" title=${t("noMatches")} text=${t("noMatchesText")} />`
-          : html`<${Empty} icon="ticket" title=${t("emptyView")} text=${t("emptyViewText")} />`}`)}
+    <div ref=${root} class="scroll listing">${whenLoaded(
+      page,
+      ({ tickets, missingCells }) => html`
+        <${ErrorBanner} error=${page.error} /><${PartialBanner} cells=${missingCells} />
+        <p class="sr" role="status">${t("ticketCount", { count: tickets.length })}</p>
+        ${
+          tickets.length > 0
+            ? html`<${Table} title=${title} rows=${tickets} selected=${selected} onSelect=${setSelected} />`
+            : query
+              ? html`<${Empty} icon="search" tone="neutral" title=${t("noMatches")} text=${t("noMatchesText")} />`
+              : html`<${Empty} icon="ticket" title=${t("emptyView")} text=${t("emptyViewText")} />`
+        }`,
+    )}
     </div>
     ${!query && footer}`;
 }

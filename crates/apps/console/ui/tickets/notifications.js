@@ -26,10 +26,15 @@ export function Notifications() {
       <h2 class="grow">${t("notifications")}</h2>
       <button type="button" class="btn" aria-disabled=${unreadCount.value === 0} onClick=${() => markRead().catch(toastError)}>${t("markAllRead")}</button>
     </header>
-    <div class="scroll listing">${whenLoaded({ data, error, reload: refreshNotifications }, ({ notifications: all, missingCells }) => html`
-      <${ErrorBanner} error=${error} /><${PartialBanner} cells=${missingCells} />
-      ${all.length > 0
-        ? html`<ul class="notifications" aria-label=${t("notifications")}>${all.map(row)}</ul>`
-        : html`<${Empty} icon="bell" title=${t("noNotifications")} text=${t("noNotificationsText")} />`}`)}
+    <div class="scroll listing">${whenLoaded(
+      { data, error, reload: refreshNotifications },
+      ({ notifications: all, missingCells }) => html`
+        <${ErrorBanner} error=${error} /><${PartialBanner} cells=${missingCells} />
+        ${
+          all.length > 0
+            ? html`<ul class="notifications" aria-label=${t("notifications")}>${all.map(row)}</ul>`
+            : html`<${Empty} icon="bell" title=${t("noNotifications")} text=${t("noNotificationsText")} />`
+        }`,
+    )}
     </div>`;
 }

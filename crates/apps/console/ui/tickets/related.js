@@ -20,14 +20,24 @@ const LINKED_POLL_MS = 8_000;
 const PAGE_SIZE_MAX = 100;
 
 /** The button in a section's heading. A closed ticket has none. @param {tickets.Ticket} ticket @param {string} name @param {() => unknown} onClick */
-export function sectionButton(ticket, name, onClick, /** @type {import("../components/icon.js").IconName} */ symbol = "plus") {
-  return !isClosed(ticket)
-    && html`<button type="button" class="btn small square ghost" aria-label=${name} title=${name} onClick=${onClick}>${icon(symbol)}</button>`;
+export function sectionButton(
+  ticket,
+  name,
+  onClick,
+  /** @type {import("../components/icon.js").IconName} */ symbol = "plus",
+) {
+  return (
+    !isClosed(ticket) &&
+    html`<button type="button" class="btn small square ghost" aria-label=${name} title=${name} onClick=${onClick}>${icon(symbol)}</button>`
+  );
 }
 
 /** Returns the active problems. @returns {Promise<import("../settings/kit/draft.js").Option[]>} */
 export async function problemOptions() {
-  const { tickets } = await connection.call("TicketService/ListTickets", { viewId: "problems", pageSize: PAGE_SIZE_MAX });
+  const { tickets } = await connection.call("TicketService/ListTickets", {
+    viewId: "problems",
+    pageSize: PAGE_SIZE_MAX,
+  });
   return tickets.map(({ ticketId, subject }) => [ticketId, `${subject} (${ticketId})`]);
 }
 
@@ -36,24 +46,33 @@ export async function problemOptions() {
  * @param {tickets.Ticket} ticket @returns {(changes: Input<tickets.TicketChanges>) => Promise<unknown>}
  */
 function linker({ ticketId, revision }) {
-  return (changes) => write("TicketService/UpdateTicket", { ticketId, revision, changes }).catch(async (error) => {
-    if (error.reason === "CONFLICT") revision = (await connection.call("TicketService/GetTicket", { ticketId })).ticket?.revision ?? revision;
-    throw error;
-  });
+  return (changes) =>
+    write("TicketService/UpdateTicket", { ticketId, revision, changes }).catch(async (error) => {
+      if (error.reason === "CONFLICT")
+        revision = (await connection.call("TicketService/GetTicket", { ticketId })).ticket?.revision ?? revision;
+      throw error;
+    });
 }
 
 /** @param {tickets.Ticket} ticket */
 export function reportProblem({ ticketId }) {
   showForm({
-    title: t("reportProblem"), description: t("reportProblemText"), submitLabel: t("report"), initial: { ticketId },
-    fields: [field("note", t("note"), { kind: "textarea" })], submit: (request) => write("TicketService/ReportProblem", request),
+    title: t("reportProblem"),
+    description: t("reportProblemText"),
+    submitLabel: t("report"),
+    initial: { ticketId },
+    fields: [field("note", t("note"), { kind: "textarea" })],
+    submit: (request) => write("TicketService/ReportProblem", request),
   });
 }
 
 /** Another ticket, or only its ID if the user may not see it. @param {{ticketId: string}} props */
 function Linked({ ticketId }) {
-  const ticket = useQuery((signal) => connection.call("TicketService/GetTicket", { ticketId }, { signal }), [ticketId]).data?.ticket;
-  return ticket ? html`<${TicketLinks} rows=${[ticket]} />` : html`<a class="link" href=${ticketPath(ticketId)}>${ticketId}</a>`;
+  const ticket = useQuery((signal) => connection.call("TicketService/GetTicket", { ticketId }, { signal }), [ticketId])
+    .data?.ticket;
+  return ticket
+    ? html`<${TicketLinks} rows=${[ticket]} />`
+    : html`<a class="link" href=${ticketPath(ticketId)}>${ticketId}</a>`;
 }
 
 /** @param {{ticket: tickets.Ticket, subtasks: tickets.Ticket[]}} props */
@@ -68,11 +87,18 @@ export function Subtasks({ ticket, subtasks }) {
 /** @param {{problemId: string}} props */
 function Affected({ problemId }) {
   const request = { filter: { problemId }, pageSize: PAGE_SIZE_MAX };
-  const query = useLiveQuery((signal) => connection.call("TicketService/ListTickets", request, { signal }), [problemId], LINKED_POLL_MS);
-  return html`<${Section} title=${t("linkedTickets")}>${sectionBody(query, ({ tickets, nextPageToken, missingCells }) => html`
-    <${PartialBanner} cells=${missingCells} />
-    <p class="muted sm">${t(nextPageToken ? "firstTickets" : "ticketCount", { count: tickets.length })}</p>
-    <${TicketLinks} rows=${tickets} />`)}
+  const query = useLiveQuery(
+    (signal) => connection.call("TicketService/ListTickets", request, { signal }),
+    [problemId],
+    LINKED_POLL_MS,
+  );
+  return html`<${Section} title=${t("linkedTickets")}>${sectionBody(
+    query,
+    ({ tickets, nextPageToken, missingCells }) => html`
+      <${PartialBanner} cells=${missingCells} />
+      <p class="muted sm">${t(nextPageToken ? "firstTickets" : "ticketCount", { count: tickets.length })}</p>
+      <${TicketLinks} rows=${tickets} />`,
+  )}
   <//>`;
 }
 
@@ -83,7 +109,9 @@ export function Problem({ ticket }) {
   async function link() {
     const [save, problems] = [linker(ticket), await problemOptions()];
     showForm({
-      title: t("linkProblem"), description: t("linkProblemText"), initial: { problemId },
+      title: t("linkProblem"),
+      description: t("linkProblemText"),
+      initial: { problemId },
       fields: [field("problemId", t("problem"), { options: [["", t("noProblem")], ...problems] })],
       submit: (values) => save({ problemId: values.problemId ?? "" }),
     });
@@ -101,10 +129,13 @@ export function conversationLink(conversationId) {
 
 /** @param {{ticket: tickets.Ticket}} props */
 export function Conversations({ ticket }) {
-  const link = () => showForm({
-    title: t("linkConversation"), initial: {}, submit: linker(ticket),
-    fields: [field("linkConversationId", t("conversationId"), { attributes: REQUIRED })],
-  });
+  const link = () =>
+    showForm({
+      title: t("linkConversation"),
+      initial: {},
+      submit: linker(ticket),
+      fields: [field("linkConversationId", t("conversationId"), { attributes: REQUIRED })],
+    });
   return html`<${Section} title=${t("conversationIds")} aside=${sectionButton(ticket, t("linkConversation"), link, "link")}>
     ${ticket.conversationIds.map(conversationLink)}
   <//>`;

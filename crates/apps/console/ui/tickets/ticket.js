@@ -35,9 +35,13 @@ function Header({ ticket }) {
       <p class="row tight muted sm"><span class="num">${ticketId}</span>${stateBadge(ticket.status)}${marks(ticket)}</p>
     </div>
     ${isActive(ticket) && problem && html`<button type="button" class="btn" onClick=${() => reportProblem(ticket)}>${t("reportProblem")}</button>`}
-    ${isActive(ticket) && (tier < 3 || !withSupervisor) && html`<button type="button" class="btn" onClick=${() => escalate(ticket)}>
-      ${icon("trending-up")}${t("escalate")}
-    </button>`}
+    ${
+      isActive(ticket) &&
+      (tier < 3 || !withSupervisor) &&
+      html`<button type="button" class="btn" onClick=${() => escalate(ticket)}>
+        ${icon("trending-up")}${t("escalate")}
+      </button>`
+    }
   </header>`;
 }
 
@@ -65,19 +69,32 @@ function Properties({ ticket, editor: { fields, draft, save, discard } }) {
     <fieldset class="properties" disabled=${isClosed(ticket)}><${Controls} fields=${fields} draft=${draft} /></fieldset>
     ${retired.length > 0 && html`<dl class="facts">${retired.map(([key, value]) => fact(nameIn("fields", key), value))}</dl>`}
     ${isChanged && html`<${ErrorBanner} error=${action.error} />`}
-    ${!isClosed(ticket) && html`<div class="row">
-      <button class="btn grow ${isChanged ? "primary" : ""}" aria-disabled=${!isChanged} aria-busy=${action.busy}>${common("save")}</button>
-      ${isChanged && html`<button type="button" class="btn" onClick=${discard}>${t("discard")}</button>`}
-    </div>`}
+    ${
+      !isClosed(ticket) &&
+      html`<div class="row">
+        <button class="btn grow ${isChanged ? "primary" : ""}" aria-disabled=${!isChanged} aria-busy=${action.busy}>${common("save")}</button>
+        ${isChanged && html`<button type="button" class="btn" onClick=${discard}>${t("discard")}</button>`}
+      </div>`
+    }
   </form>`;
 }
 
 /** @param {{ticket: tickets.Ticket}} props */
 function Summary({ ticket }) {
   const { account, customer, sla } = ticket;
-  const profile = useQuery(async (signal) =>
-    (customer ? (await connection.call("CustomerService/GetCustomer", { identity: { account, address: customer } }, { signal })).customer : undefined),
-  [account, customer]).data;
+  const profile = useQuery(
+    async (signal) =>
+      customer
+        ? (
+            await connection.call(
+              "CustomerService/GetCustomer",
+              { identity: { account, address: customer } },
+              { signal },
+            )
+          ).customer
+        : undefined,
+    [account, customer],
+  ).data;
   const name = customer && customerOf(ticket);
   return html`<${Section} title=${t("overview")}><dl class="facts">
     ${fact(t("customer"), name, profile && html`<a class="link" href=${profilePath(profile.customerId)}>${plain(name)}</a>`)}
@@ -95,7 +112,9 @@ function Summary({ ticket }) {
 /** @param {{page: import("./editor.js").Page, error?: import("../lib/connect.js").ApiError}} props */
 function Loaded({ page, error }) {
   const [{ ticket }, editor] = [page, useEditor(page)];
-  const unreadId = notifications.value.data?.notifications.find(({ ticketId, read }) => ticketId === ticket.ticketId && !read)?.notificationId;
+  const unreadId = notifications.value.data?.notifications.find(
+    ({ ticketId, read }) => ticketId === ticket.ticketId && !read,
+  )?.notificationId;
   useEffect(() => {
     const mark = () => void (unreadId && !document.hidden && markRead(ticket.ticketId).catch(() => {}));
     mark();
@@ -123,7 +142,11 @@ function Loaded({ page, error }) {
 
 /** @param {{ticketId: string}} props */
 export function TicketPage({ ticketId }) {
-  const query = useLiveQuery((signal) => connection.call("TicketService/GetTicket", { ticketId }, { signal }), [ticketId], POLL_MS);
+  const query = useLiveQuery(
+    (signal) => connection.call("TicketService/GetTicket", { ticketId }, { signal }),
+    [ticketId],
+    POLL_MS,
+  );
   if (query.error?.reason === "NOT_FOUND" || query.error?.reason === "FIELD_INVALID") {
     return html`<${Empty} icon="search" tone="neutral" title=${t("notFound")} text=${t("notFoundText")}>
       <a class="btn" href="/tickets">${app("tickets")}</a>

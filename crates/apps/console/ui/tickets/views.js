@@ -27,7 +27,10 @@ export function editView(view) {
   const { assignee, conditions } = view.filter ?? {};
   const flags = /** @type {const} */ (["mine", "breached", "escalated", "awaitingApproval", "problems", "byDueTime"]);
   showForm({
-    title: t(view.viewId ? "editView" : "newView"), description: t("conditionsText"), wide: true, initial: view,
+    title: t(view.viewId ? "editView" : "newView"),
+    description: t("conditionsText"),
+    wide: true,
+    initial: view,
     fields: [
       field("name", t("name"), { attributes: { ...REQUIRED, maxlength: 128 } }),
       field("filter.query", t("containsWords"), { attributes: { maxlength: QUERY_BYTES_MAX } }),
@@ -40,16 +43,22 @@ export function editView(view) {
       }),
       ...flags.map((name) => field(`filter.${name}`, t(`only-${name}`), { kind: "flag" })),
     ],
-    submit: async (edited) => navigate(viewPath((await write("TicketService/SaveTicketView", { view: edited })).view?.viewId ?? "")),
+    submit: async (edited) =>
+      navigate(viewPath((await write("TicketService/SaveTicketView", { view: edited })).view?.viewId ?? "")),
   });
 }
 
 /** @param {tickets.TicketView} view */
 export function deleteView({ viewId, name, shared }) {
-  confirmAction(t("deleteQuestion", { name }), t(shared ? "deleteSharedViewText" : "deleteViewText"), t("deleteView"), async () => {
-    await write("TicketService/DeleteTicketView", { viewId });
-    navigate("/tickets");
-  });
+  confirmAction(
+    t("deleteQuestion", { name }),
+    t(shared ? "deleteSharedViewText" : "deleteViewText"),
+    t("deleteView"),
+    async () => {
+      await write("TicketService/DeleteTicketView", { viewId });
+      navigate("/tickets");
+    },
+  );
 }
 
 /** @param {{currentTarget: HTMLInputElement}} event */
@@ -64,12 +73,16 @@ function search({ currentTarget: { value } }) {
  */
 export function Views({ views, viewId, text, showsNotifications }) {
   /** @param {string} title @param {tickets.TicketView[]} members @param {boolean} isPartial */
-  const group = (title, members, isPartial) => members.length > 0 && html`<p class="group">${title}</p>
-    <ul aria-label=${title}>${members.map((view) => html`<li key=${view.viewId}>
-      <a href=${viewPath(view.viewId)} aria-current=${view.viewId === viewId ? "page" : undefined}>
-        <span class="grow clip">${plain(viewName(view))}</span> <span class="num sm">${number(view.count)}${(view.hasMore || isPartial) && "+"}</span>
-      </a>
-    </li>`)}</ul>`;
+  const group = (title, members, isPartial) =>
+    members.length > 0 &&
+    html`<p class="group">${title}</p>
+      <ul aria-label=${title}>${members.map(
+        (view) => html`<li key=${view.viewId}>
+          <a href=${viewPath(view.viewId)} aria-current=${view.viewId === viewId ? "page" : undefined}>
+            <span class="grow clip">${plain(viewName(view))}</span> <span class="num sm">${number(view.count)}${(view.hasMore || isPartial) && "+"}</span>
+          </a>
+        </li>`,
+      )}</ul>`;
   const create = () => showDialog((onClose) => html`<${CreateDialog} onClose=${onClose} />`);
   return html`<nav class="views" aria-label=${t("views")}>
     <div class="bar">
@@ -83,10 +96,25 @@ export function Views({ views, viewId, text, showsNotifications }) {
       <a href="/tickets/notifications" aria-current=${showsNotifications ? "page" : undefined}>
         ${icon("bell")}<span class="grow">${t("notifications")}</span> ${unreadCount.value > 0 && html`<span class="count">${unreadCount.value}</span>`}
       </a>
-      ${sectionBody(views, ({ views: all, missingCells: { length } }) => html`
-        ${group(t("views"), all.filter((view) => view.standard), length > 0)}
-        ${group(t("sharedViews"), all.filter((view) => !view.standard && view.shared), length > 0)}
-        ${group(t("ownViews"), all.filter((view) => !view.standard && !view.shared), length > 0)}`)}
+      ${sectionBody(
+        views,
+        ({ views: all, missingCells: { length } }) => html`
+          ${group(
+            t("views"),
+            all.filter((view) => view.standard),
+            length > 0,
+          )}
+          ${group(
+            t("sharedViews"),
+            all.filter((view) => !view.standard && view.shared),
+            length > 0,
+          )}
+          ${group(
+            t("ownViews"),
+            all.filter((view) => !view.standard && !view.shared),
+            length > 0,
+          )}`,
+      )}
       ${catalog.value && html`<button type="button" class="btn ghost" onClick=${() => editView({})}>${icon("list-filter")}${t("newView")}</button>`}
     </div>
   </nav>`;

@@ -25,7 +25,12 @@ export function StatusDialog({ agent, reasons, onClose }) {
   const canSetReady = !agent.status?.ready && agent.statusSetBy !== "";
   /** @param {Record<string, string>} values */
   async function submit({ status, reason }) {
-    const request = { requestId: newId(), agent: agent.agent, reason, status: status === READY ? { ready: true } : { reason: status } };
+    const request = {
+      requestId: newId(),
+      agent: agent.agent,
+      reason,
+      status: status === READY ? { ready: true } : { reason: status },
+    };
     await connection.call("SupervisorService/SetAgentStatus", request);
     toast(t("statusChanged", { name }));
   }
@@ -49,11 +54,18 @@ export function SkillsDialog({ agent, agents, onClose }) {
   const changes = [...chosen].filter(([skill, level]) => level !== (current.get(skill) ?? 0));
   /** @param {Record<string, string>} values */
   async function submit({ reason }) {
-    await connection.call("SupervisorService/ReassignAgent", { requestId: newId(), agent: agent.agent, reason, skills: Object.fromEntries(changes) });
+    await connection.call("SupervisorService/ReassignAgent", {
+      requestId: newId(),
+      agent: agent.agent,
+      reason,
+      skills: Object.fromEntries(changes),
+    });
     toast(t("skillsChanged", { name }));
   }
   /** @param {string} skill */
-  const field = (skill) => html`<${Field} key=${skill} as="select" label=${skill} value=${String(chosen.get(skill) ?? current.get(skill) ?? 0)}
+  const field = (
+    skill,
+  ) => html`<${Field} key=${skill} as="select" label=${skill} value=${String(chosen.get(skill) ?? current.get(skill) ?? 0)}
     onInput=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => setChosen(new Map(chosen).set(skill, Number(event.currentTarget.value)))}>
     <option value="0">${t("noSkill")}</option>
     ${[1, 2, 3, 4, 5].map((level) => html`<option value=${String(level)}>${t("skillLevel", { level })}</option>`)}

@@ -1,7 +1,14 @@
 // The one state in which the wallboard shows an agent, and the filters of the agent list.
 
 /** The tone of each state, with the exceptions first. */
-export const STATE_TONES = { unreachable: "bad", notResponding: "violet", notReady: "warn", busy: "blue", ready: "ok", offline: "neutral" };
+export const STATE_TONES = {
+  unreachable: "bad",
+  notResponding: "violet",
+  notReady: "warn",
+  busy: "blue",
+  ready: "ok",
+  offline: "neutral",
+};
 
 /** @typedef {keyof typeof STATE_TONES} AgentState */
 /** @typedef {{site: string, team: string, state: string, search: string}} AgentFilter */
@@ -23,12 +30,18 @@ export const nameOf = (agent) => agent.displayName || agent.agent;
 /** Returns the agents who match everything but the state. @param {api.AgentSummary[]} agents @param {AgentFilter} filter */
 export function matching(agents, { site, team, search }) {
   const wanted = search.trim().toLowerCase();
-  return agents.filter((agent) =>
-    (!site || agent.site === site) && (!team || agent.team === team) && `${agent.displayName} ${agent.agent}`.toLowerCase().includes(wanted));
+  return agents.filter(
+    (agent) =>
+      (!site || agent.site === site) &&
+      (!team || agent.team === team) &&
+      `${agent.displayName} ${agent.agent}`.toLowerCase().includes(wanted),
+  );
 }
 
 /** Returns the agents in a state, or without one those who are signed in, with the exceptions first. @param {api.AgentSummary[]} agents @param {string} state */
 export function inState(agents, state) {
   const byState = Map.groupBy(agents, stateOf);
-  return STATES.filter((each) => (state ? each === state : each !== "offline")).flatMap((each) => byState.get(each) ?? []);
+  return STATES.filter((each) => (state ? each === state : each !== "offline")).flatMap(
+    (each) => byState.get(each) ?? [],
+  );
 }

@@ -30,24 +30,43 @@ function currentFilter() {
 /** @param {{agents: api.AgentSummary[], filter: AgentFilter}} props */
 function Filters({ agents, filter }) {
   /** @param {keyof AgentFilter} name */
-  const bind = (name) => ({ value: filter[name], onInput: (/** @type {{currentTarget: HTMLInputElement}} */ event) => setQuery({ [name]: event.currentTarget.value }) });
-  const known = (/** @type {"site" | "team"} */ name) => [...new Set([filter[name], ...agents.map((agent) => agent[name])])].filter(Boolean).sort();
+  const bind = (name) => ({
+    value: filter[name],
+    onInput: (/** @type {{currentTarget: HTMLInputElement}} */ event) =>
+      setQuery({ [name]: event.currentTarget.value }),
+  });
+  const known = (/** @type {"site" | "team"} */ name) =>
+    [...new Set([filter[name], ...agents.map((agent) => agent[name])])].filter(Boolean).sort();
   /** @param {"site" | "team" | "state"} name @param {string} all @param {string[][]} options */
   const select = (name, all, options) => html`<span class="input"><select aria-label=${t(name)} ...${bind(name)}>
     <option value="">${all}</option>${options.map(([value, label]) => html`<option key=${value} value=${value}>${label}</option>`)}
   </select></span>`;
   return html`<div class="filters row end control">
     <span class="input">${icon("search", "s")}<input type="search" aria-label=${t("findAgent")} placeholder=${t("findAgent")} maxlength="128" ...${bind("search")} /></span>
-    ${select("site", t("allSites"), known("site").map((site) => [site, connection.siteName(site)]))}
-    ${select("team", t("allTeams"), known("team").map((team) => [team, team]))}
-    ${select("state", t("signedIn"), STATES.map((state) => [state, t(state)]))}
+    ${select(
+      "site",
+      t("allSites"),
+      known("site").map((site) => [site, connection.siteName(site)]),
+    )}
+    ${select(
+      "team",
+      t("allTeams"),
+      known("team").map((team) => [team, team]),
+    )}
+    ${select(
+      "state",
+      t("signedIn"),
+      STATES.map((state) => [state, t(state)]),
+    )}
   </div>`;
 }
 
 /** @param {{agents: api.AgentSummary[]}} props */
 function StateBar({ agents }) {
   const byState = Map.groupBy(agents, stateOf);
-  const counts = STATES.toReversed().filter((state) => state !== "offline").map((state) => ({ state, count: byState.get(state)?.length ?? 0 }));
+  const counts = STATES.toReversed()
+    .filter((state) => state !== "offline")
+    .map((state) => ({ state, count: byState.get(state)?.length ?? 0 }));
   return html`<div class="states">
     <div class="stack">${counts.map(({ state, count }) => count > 0 && html`<span class=${STATE_TONES[state]} style=${{ flexGrow: String(count) }} />`)}</div>
     <ul class="legend">
@@ -65,8 +84,16 @@ function Row({ agent, reasons, onAction }) {
   const isSignedIn = state !== "offline";
   const items = [
     { label: t("viewConversations"), icon: "messages-square", onSelect: () => navigate(link) },
-    isSignedIn && { label: t("changeStatus"), icon: "user-check", onSelect: () => onAction({ dialog: StatusDialog, agent }) },
-    isSignedIn && { label: t("changeSkills"), icon: "sliders-horizontal", onSelect: () => onAction({ dialog: SkillsDialog, agent }) },
+    isSignedIn && {
+      label: t("changeStatus"),
+      icon: "user-check",
+      onSelect: () => onAction({ dialog: StatusDialog, agent }),
+    },
+    isSignedIn && {
+      label: t("changeSkills"),
+      icon: "sliders-horizontal",
+      onSelect: () => onAction({ dialog: SkillsDialog, agent }),
+    },
     isSignedIn && { label: t("signOut"), icon: "log-out", onSelect: () => onAction({ dialog: SignOutDialog, agent }) },
   ];
   return html`<tr>
@@ -104,7 +131,10 @@ function Table({ all, listed, filterKey, reasons, onAction }) {
   /** @param {(typeof rows)[number]} entry */
   const latest = ({ key, row, isGone }) => (isGone && all.find(({ agent }) => agent === key)) || row;
   /** @param {"previousPage" | "nextPage"} label @param {number} to */
-  const turn = (label, to) => html`<button type="button" class="btn small square" aria-label=${t(label)} disabled=${to < 0 || to > lastPage}
+  const turn = (
+    label,
+    to,
+  ) => html`<button type="button" class="btn small square" aria-label=${t(label)} disabled=${to < 0 || to > lastPage}
     onClick=${() => (setPage(to), container.ref.current?.scrollTo(0, 0))}>${icon(to < page ? "chevron-left" : "chevron-right")}</button>`;
   if (rows.length === 0) return html`<${NoAgents} />`;
   return html`<div class="scroll control" ...${container}><table class="table">
@@ -114,10 +144,13 @@ function Table({ all, listed, filterKey, reasons, onAction }) {
       </tr></thead>
       <tbody>${shown.map((entry) => html`<${Row} key=${entry.key} agent=${latest(entry)} reasons=${reasons} onAction=${onAction} />`)}</tbody>
     </table></div>
-    ${lastPage > 0 && html`<footer class="control">
-      <span class="muted grow num">${t("pageRange", { first: page * PAGE_SIZE + 1, last: page * PAGE_SIZE + shown.length, total: rows.length })}</span>
-      ${turn("previousPage", page - 1)}${turn("nextPage", page + 1)}
-    </footer>`}`;
+    ${
+      lastPage > 0 &&
+      html`<footer class="control">
+        <span class="muted grow num">${t("pageRange", { first: page * PAGE_SIZE + 1, last: page * PAGE_SIZE + shown.length, total: rows.length })}</span>
+        ${turn("previousPage", page - 1)}${turn("nextPage", page + 1)}
+      </footer>`
+    }`;
 }
 
 function NoAgents() {
@@ -132,7 +165,11 @@ export function Agents() {
   const query = useAgents();
   const settings = useQuery((signal) => connection.call("DeskService/GetDeskSettings", {}, { signal }), []);
   const [action, setAction] = useState(/** @type {Action | undefined} */ (undefined));
-  const [filter, all, reasons] = [currentFilter(), query.data?.agents ?? [], settings.data?.settings?.notReadyReasons ?? []];
+  const [filter, all, reasons] = [
+    currentFilter(),
+    query.data?.agents ?? [],
+    settings.data?.settings?.notReadyReasons ?? [],
+  ];
   const matches = matching(all, filter);
   const count = matches.filter((agent) => stateOf(agent) !== "offline").length;
   return html`<section class="card agents" aria-label=${t("agents")}>
@@ -140,10 +177,13 @@ export function Agents() {
       <h2>${t("agents")}</h2><span class="muted sm clip">${query.data && t("signedInCount", { count, total: matches.length })}</span>
       <${Filters} agents=${all} filter=${filter} />
     </header>
-    ${whenLoaded(query, ({ missingCells }) => html`
-      <${ErrorBanner} error=${query.error} /><${PartialBanner} cells=${missingCells} />
-      <${StateBar} agents=${matches} />
-      <${Table} filterKey=${JSON.stringify(filter)} all=${all} listed=${inState(matches, filter.state)} reasons=${reasons} onAction=${setAction} />`)}
+    ${whenLoaded(
+      query,
+      ({ missingCells }) => html`
+        <${ErrorBanner} error=${query.error} /><${PartialBanner} cells=${missingCells} />
+        <${StateBar} agents=${matches} />
+        <${Table} filterKey=${JSON.stringify(filter)} all=${all} listed=${inState(matches, filter.state)} reasons=${reasons} onAction=${setAction} />`,
+    )}
     ${action && html`<${action.dialog} agent=${action.agent} agents=${all} reasons=${reasons} onClose=${() => (setAction(undefined), query.reload())} />`}
   </section>`;
 }

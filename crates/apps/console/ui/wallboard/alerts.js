@@ -107,12 +107,15 @@ function Item({ alert, isResolved }) {
 
 /** @param {{alerts?: wallboard.Alert[], outages: AlertView[], onThresholds: () => void}} props */
 export function Alerts({ alerts, outages, onThresholds }) {
-  const active = [...outages, ...(alerts ?? []).filter(isKnown).map(viewOf)].sort((a, b) => Number(b.critical) - Number(a.critical));
+  const active = [...outages, ...(alerts ?? []).filter(isKnown).map(viewOf)].sort(
+    (a, b) => Number(b.critical) - Number(a.critical),
+  );
   const { rows, container } = useSteadyRows(active, ({ key }) => key);
   const critical = active.filter((alert) => alert.critical).length;
   function body() {
     if (!alerts) return html`<${Loading} lines=${4} />`;
-    if (rows.length === 0) return html`<${Empty} icon="circle-check" tone="ok" title=${t("noAlerts")} text=${t("noAlertsText")} />`;
+    if (rows.length === 0)
+      return html`<${Empty} icon="circle-check" tone="ok" title=${t("noAlerts")} text=${t("noAlertsText")} />`;
     return html`<div class="scroll" role="group" aria-label=${t("activeAlerts")} tabindex="0" ...${container}><ul class="rows">
       ${rows.map(({ key, row, isGone }) => html`<${Item} key=${key} alert=${row} isResolved=${isGone} />`)}
     </ul></div>`;

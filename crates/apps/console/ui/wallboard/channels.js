@@ -11,7 +11,12 @@ import { t } from "./messages.js";
 
 /** @typedef {import("./alerts.js").AlertView} AlertView */
 
-const TONES = { CHANNEL_HEALTH_UP: "ok", CHANNEL_HEALTH_DEGRADED: "warn", CHANNEL_HEALTH_DOWN: "bad", CHANNEL_HEALTH_DISABLED: "neutral" };
+const TONES = {
+  CHANNEL_HEALTH_UP: "ok",
+  CHANNEL_HEALTH_DEGRADED: "warn",
+  CHANNEL_HEALTH_DOWN: "bad",
+  CHANNEL_HEALTH_DISABLED: "neutral",
+};
 
 /** @typedef {channels.Channel & {health: keyof typeof TONES}} Connected */
 
@@ -28,20 +33,27 @@ export function ChannelRow({ channels = [], isStale }) {
       ${displayName && html`<span class="muted sm clip">${account}</span>`}
       <span class="badge ${TONES[health]}"><span class="dot" />${t(health)}</span>`;
     return html`<li key=${account}>
-      ${hasRole("ROLE_ADMIN")
-        ? html`<a class="row" href=${settingsPath(account)}>${content}</a>`
-        : html`<span class="row">${content}</span>`}
+      ${
+        hasRole("ROLE_ADMIN")
+          ? html`<a class="row" href=${settingsPath(account)}>${content}</a>`
+          : html`<span class="row">${content}</span>`
+      }
     </li>`;
   }
-  return connected.length > 0 && html`<section class="card channel-row ${isStale ? "stale" : ""}" aria-label=${t("channels")}>
-    <h2>${t("channels")}</h2><ul>${connected.map(chip)}</ul>
-  </section>`;
+  return (
+    connected.length > 0 &&
+    html`<section class="card channel-row ${isStale ? "stale" : ""}" aria-label=${t("channels")}>
+      <h2>${t("channels")}</h2><ul>${connected.map(chip)}</ul>
+    </section>`
+  );
 }
 
 /** @param {channels.Channel} channel @param {incidents.Incident} [incident] @returns {AlertView} */
 function channelAlert({ account, displayName, health, sinceWallMs, sites }, incident) {
   const critical = health === "CHANNEL_HEALTH_DOWN";
-  const failing = critical ? [] : sites.filter((site) => site.health !== "CHANNEL_HEALTH_UP").map(({ site }) => connection.siteName(site));
+  const failing = critical
+    ? []
+    : sites.filter((site) => site.health !== "CHANNEL_HEALTH_UP").map(({ site }) => connection.siteName(site));
   const since = Number(sinceWallMs) > 0 && t("since", { time: time(sinceWallMs) });
   const otherwise = hasRole("ROLE_ADMIN")
     ? { remedy: t("remedyChannel"), link: settingsPath(account) }
@@ -76,9 +88,16 @@ function incidentAlert(incident) {
  */
 export function outageAlerts(channels = [], incidents = []) {
   const open = incidents.filter(isOpen);
-  const failing = channels.filter(({ health }) => health === "CHANNEL_HEALTH_DOWN" || health === "CHANNEL_HEALTH_DEGRADED");
+  const failing = channels.filter(
+    ({ health }) => health === "CHANNEL_HEALTH_DOWN" || health === "CHANNEL_HEALTH_DEGRADED",
+  );
   return [
-    ...failing.map((channel) => channelAlert(channel, open.find(({ downAccount }) => downAccount === channel.account))),
+    ...failing.map((channel) =>
+      channelAlert(
+        channel,
+        open.find(({ downAccount }) => downAccount === channel.account),
+      ),
+    ),
     ...open.filter(({ downAccount }) => !failing.some(({ account }) => account === downAccount)).map(incidentAlert),
   ];
 }

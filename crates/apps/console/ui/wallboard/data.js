@@ -46,7 +46,11 @@ export function useChannels() {
 /** @param {Scope} scope @param {number} minutes */
 export function useTrend(scope, minutes) {
   const request = { ...scope, windowMs: minutes * 60_000 };
-  return useQuery((signal) => connection.call("WallboardService/GetTrend", request, { signal }), [request], TREND_INTERVAL_MS);
+  return useQuery(
+    (signal) => connection.call("WallboardService/GetTrend", request, { signal }),
+    [request],
+    TREND_INTERVAL_MS,
+  );
 }
 
 /** The state of the queues and sites, or undefined until the first update. */
@@ -60,7 +64,12 @@ export function useStats() {
     void (async () => {
       for (let round = 0; !signal.aborted; round++) {
         await connection
-          .stream("SupervisorService/WatchRealtimeStats", request, (update) => update.stats && setStats(update.stats), signal)
+          .stream(
+            "SupervisorService/WatchRealtimeStats",
+            request,
+            (update) => update.stats && setStats(update.stats),
+            signal,
+          )
           .catch((error) => round === 0 && toastError(error));
         await sleep(REOPEN_MS, signal);
       }

@@ -33,8 +33,11 @@ function tileData({ site, queue }, board, stats) {
 function Banners({ board, stats }) {
   return html`<${OutageBanners} sites=${stats?.sites ?? []} board=${board} />
     <${PartialBanner} cells=${board.missingCells} />
-    ${board.ratingsPartial && board.missingCells.length === 0 &&
-      html`<div class="banner warn" role="status">${icon("triangle-alert")}<p>${t("ratingsPartial")}</p></div>`}`;
+    ${
+      board.ratingsPartial &&
+      board.missingCells.length === 0 &&
+      html`<div class="banner warn" role="status">${icon("triangle-alert")}<p>${t("ratingsPartial")}</p></div>`
+    }`;
 }
 
 export function Screen() {

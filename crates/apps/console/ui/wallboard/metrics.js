@@ -16,7 +16,9 @@ const basisPoints = (digits) => (value) => percent(value === undefined ? undefin
 
 /** @type {Metric["format"]} */
 function score(value) {
-  return value === undefined ? UNKNOWN : number(Number(value) / 100, { minimumFractionDigits: 1, maximumFractionDigits: 2 });
+  return value === undefined
+    ? UNKNOWN
+    : number(Number(value) / 100, { minimumFractionDigits: 1, maximumFractionDigits: 2 });
 }
 
 /** @param {wallboard.Figures} figures */
@@ -26,11 +28,23 @@ const decided = (figures) => Number(figures.answered) + Number(figures.abandoned
 export const METRICS = {
   waiting: { name: "waiting", field: "waiting", format: (value) => number(value) },
   longestWait: { name: "longestWait", field: "longestWaitMs", format: stopwatch },
-  serviceLevel: { name: "serviceLevel", field: "serviceLevelBasisPoints", format: basisPoints(1), isFloor: true, sampleSize: decided },
+  serviceLevel: {
+    name: "serviceLevel",
+    field: "serviceLevelBasisPoints",
+    format: basisPoints(1),
+    isFloor: true,
+    sampleSize: decided,
+  },
   asa: { name: "asa", field: "asaMs", format: stopwatch, sampleSize: (figures) => Number(figures.answered) },
   abandonment: { name: "abandonment", field: "abandonmentBasisPoints", format: basisPoints(1), sampleSize: decided },
   occupancy: { name: "occupancy", field: "occupancyBasisPoints", format: basisPoints(0) },
-  csat: { name: "csat", field: "csatHundredths", format: score, isFloor: true, sampleSize: (figures) => Number(figures.ratings) },
+  csat: {
+    name: "csat",
+    field: "csatHundredths",
+    format: score,
+    isFloor: true,
+    sampleSize: (figures) => Number(figures.ratings),
+  },
 };
 
 /** Returns a figure's value, or undefined if there is nothing to measure. @param {Metric} metric @param {wallboard.Figures} [figures] */

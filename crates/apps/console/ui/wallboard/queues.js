@@ -45,9 +45,13 @@ function worstFirst(views, board) {
   });
   const level = (/** @type {QueueRow} */ row) => row.figures?.serviceLevelBasisPoints ?? 10_001;
   const wait = (/** @type {QueueRow} */ row) => Number(row.figures?.longestWaitMs ?? 0);
-  return rows.sort((one, other) =>
-    STATES.indexOf(one.state) - STATES.indexOf(other.state) || level(one) - level(other) || wait(other) - wait(one) ||
-    one.view.queue.localeCompare(other.view.queue));
+  return rows.sort(
+    (one, other) =>
+      STATES.indexOf(one.state) - STATES.indexOf(other.state) ||
+      level(one) - level(other) ||
+      wait(other) - wait(one) ||
+      one.view.queue.localeCompare(other.view.queue),
+  );
 }
 
 /** @param {string} queue */
@@ -80,7 +84,10 @@ function pauseButton(view, onToggle) {
 function Row({ row, trend, wallMs, onToggle }) {
   const { view, figures, state } = row;
   const waiting = trend?.queues.find(({ queue }) => queue === view.queue)?.waiting;
-  const past = (trend?.points ?? []).map((point, at) => ({ wallMs: Number(point.wallMs), value: point.partial ? undefined : (waiting?.[at] ?? 0) }));
+  const past = (trend?.points ?? []).map((point, at) => ({
+    wallMs: Number(point.wallMs),
+    value: point.partial ? undefined : (waiting?.[at] ?? 0),
+  }));
   const points = [...past.filter((point) => point.wallMs < wallMs), { wallMs, value: figures?.waiting }];
   const isLate = row.alerts.some(({ kind }) => kind === "ALERT_KIND_LONGEST_WAIT");
   const isAlerting = row.alerts.length > 0;
@@ -110,8 +117,17 @@ function PauseDialog({ view: { queue, waiting, supervisorOverride: pause }, onCl
     toast(t(pause?.paused ? "queueWasResumed" : "queueWasPaused", { queue }));
   }
   const texts = pause?.paused
-    ? { title: t("resumeQueue", { queue }), submitLabel: t("resume"), description: t("resumeText", { by: pause.supervisor, reason: pause.reason }) }
-    : { title: t("pauseQueue", { queue }), submitLabel: t("pause"), description: t("pauseText", { count: waiting }), danger: true };
+    ? {
+        title: t("resumeQueue", { queue }),
+        submitLabel: t("resume"),
+        description: t("resumeText", { by: pause.supervisor, reason: pause.reason }),
+      }
+    : {
+        title: t("pauseQueue", { queue }),
+        submitLabel: t("pause"),
+        description: t("pauseText", { count: waiting }),
+        danger: true,
+      };
   return html`<${Dialog} ...${texts} onSubmit=${submit} onClose=${onClose}><${ReasonField} /><//>`;
 }
 
@@ -121,7 +137,8 @@ export function Queues({ views, board, trend }) {
   const { rows, container } = useSteadyRows(views && board ? worstFirst(views, board) : [], (row) => row.view.queue);
   function body() {
     if (!views || !board) return html`<${Loading} lines=${5} />`;
-    if (rows.length === 0) return html`<${Empty} icon="layers" tone="neutral" title=${t("noQueues")} text=${t(me().sites.length > 0 ? "noQueuesLimited" : "noQueuesText")} />`;
+    if (rows.length === 0)
+      return html`<${Empty} icon="layers" tone="neutral" title=${t("noQueues")} text=${t(me().sites.length > 0 ? "noQueuesLimited" : "noQueuesText")} />`;
     return html`<div class="scroll" ...${container}><table class="table">
       <thead><tr>
         <th>${t("queue")}</th><th>${t("status")}</th><th class="n">${t("waiting")}</th><th class="minor">${t("trend")}</th>

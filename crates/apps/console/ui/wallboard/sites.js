@@ -16,7 +16,11 @@ import { METRICS, figuresOf, textOf } from "./metrics.js";
 /** The size of the map, in the units of its coordinates. */
 const [WIDTH, HEIGHT] = [564, 262];
 /** The top left corners of the three sites. */
-const CORNERS = [[184, 6], [16, 168], [352, 168]];
+const CORNERS = [
+  [184, 6],
+  [16, 168],
+  [352, 168],
+];
 /** The arrow from one site to another, by their positions, and the center of its label. @type {Record<string, [string, number, number]>} */
 const ARROWS = {
   "0-1": ["M178 30H116Q66 30 66 80V152", 66, 110],
@@ -42,7 +46,8 @@ const position = (x, y) => ({ left: `${(100 * x) / WIDTH}%`, top: `${(100 * y) /
 
 /** @param {api.SiteView} site */
 function stateBadge(site) {
-  const [text, tone] = site.failedOver && !isDown(site) ? /** @type {const} */ (["siteFailedOver", "warn"]) : STATES[site.state];
+  const [text, tone] =
+    site.failedOver && !isDown(site) ? /** @type {const} */ (["siteFailedOver", "warn"]) : STATES[site.state];
   return html`<span class="badge ${tone}">${isDown(site) ? icon("unplug") : html`<span class="dot" />`}${t(text)}</span>`;
 }
 
@@ -72,13 +77,17 @@ function SiteMap({ sites, board }) {
       </marker>
       ${flows.map(({ arrow, count }) => html`<path class="flow" d=${arrow[0]} stroke-width=${1.25 + (3.5 * count) / most} marker-end="url(#flow-head)" />`)}
     </svg>
-    ${sites.map((site, at) => html`<div key=${site.site} class="site ${isDown(site) ? "down" : ""}" role="group"
-      aria-label=${connection.siteName(site.site)} style=${position(CORNERS[at]?.[0] ?? 0, CORNERS[at]?.[1] ?? 0)}>
-      <div class="row"><b class="grow clip">${plain(connection.siteName(site.site))}</b>${stateBadge(site)}</div>
-      <dl>${factsOf(site, board).map(([label, value]) => html`<div><dt>${label}</dt><dd class="num">${value}</dd></div>`)}</dl>
-    </div>`)}
-    ${flows.map(({ arrow: [, x, y], count, label }) =>
-      html`<span class="rate num" role="img" aria-label=${label} title=${label} style=${position(x, y)}>${number(count)}</span>`)}
+    ${sites.map(
+      (site, at) => html`<div key=${site.site} class="site ${isDown(site) ? "down" : ""}" role="group"
+        aria-label=${connection.siteName(site.site)} style=${position(CORNERS[at]?.[0] ?? 0, CORNERS[at]?.[1] ?? 0)}>
+        <div class="row"><b class="grow clip">${plain(connection.siteName(site.site))}</b>${stateBadge(site)}</div>
+        <dl>${factsOf(site, board).map(([label, value]) => html`<div><dt>${label}</dt><dd class="num">${value}</dd></div>`)}</dl>
+      </div>`,
+    )}
+    ${flows.map(
+      ({ arrow: [, x, y], count, label }) =>
+        html`<span class="rate num" role="img" aria-label=${label} title=${label} style=${position(x, y)}>${number(count)}</span>`,
+    )}
     ${flows.length === 0 && html`<p class="calm muted" style=${position(WIDTH / 2, 130)}>${t("noOverflow")}</p>`}
   </div></div>`;
 }
@@ -86,21 +95,27 @@ function SiteMap({ sites, board }) {
 /** @param {SitesData} props */
 function SiteTable({ sites, board }) {
   /** @param {api.SiteView} site */
-  const overflow = (site) => board.overflow
-    .filter(({ fromSite }) => fromSite === site.site)
-    .map(({ toSite, conversations }) => html`<p class="clip">${plain(connection.siteName(toSite))} <b class="num">${number(conversations)}</b></p>`);
+  const overflow = (site) =>
+    board.overflow
+      .filter(({ fromSite }) => fromSite === site.site)
+      .map(
+        ({ toSite, conversations }) =>
+          html`<p class="clip">${plain(connection.siteName(toSite))} <b class="num">${number(conversations)}</b></p>`,
+      );
   return html`<div class="scroll" role="group" aria-label=${t("siteTable")} tabindex="0"><table class="table">
     <thead><tr>
       <th>${t("site")}</th><th>${t("status")}</th><th class="n">${t("waiting")}</th><th class="n">${t("agents")}</th>
       <th class="n">${t("occupancy")}</th><th>${t("overflowTo")}</th>
     </tr></thead>
     <tbody>
-      ${sites.map((site) => html`<tr key=${site.site}>
-        <th scope="row"><b class="clip name">${plain(connection.siteName(site.site))}</b></th>
-        <td>${stateBadge(site)}</td>
-        ${factsOf(site, board).map(([, value]) => html`<td class="n">${value}</td>`)}
-        <td>${overflow(site).length > 0 ? overflow(site) : UNKNOWN}</td>
-      </tr>`)}
+      ${sites.map(
+        (site) => html`<tr key=${site.site}>
+          <th scope="row"><b class="clip name">${plain(connection.siteName(site.site))}</b></th>
+          <td>${stateBadge(site)}</td>
+          ${factsOf(site, board).map(([, value]) => html`<td class="n">${value}</td>`)}
+          <td>${overflow(site).length > 0 ? overflow(site) : UNKNOWN}</td>
+        </tr>`,
+      )}
     </tbody>
   </table></div>`;
 }
@@ -111,15 +126,19 @@ export function Sites({ sites, board }) {
   const hasMap = sites?.length === CORNERS.length;
   function body() {
     if (!sites || !board) return html`<${Loading} lines=${5} />`;
-    if (sites.length === 0) return html`<${Empty} icon="lock" tone="neutral" title=${t("noSites")} text=${t("noSitesText")} />`;
+    if (sites.length === 0)
+      return html`<${Empty} icon="lock" tone="neutral" title=${t("noSites")} text=${t("noSitesText")} />`;
     return html`<${hasMap && !prefersTable ? SiteMap : SiteTable} sites=${sites} board=${board} />`;
   }
   return html`<section class="card sites" aria-label=${t("sites")}>
     <header>
       <h2>${t("sites")}</h2><span class="muted sm clip">${t("overflow")}</span>
-      ${hasMap && html`<button type="button" class="link sm end" onClick=${() => setPrefersTable(!prefersTable)}>
-        ${t(prefersTable ? "viewMap" : "viewTable")}
-      </button>`}
+      ${
+        hasMap &&
+        html`<button type="button" class="link sm end" onClick=${() => setPrefersTable(!prefersTable)}>
+          ${t(prefersTable ? "viewMap" : "viewTable")}
+        </button>`
+      }
     </header>
     ${body()}
   </section>`;
@@ -132,7 +151,9 @@ export function OutageBanners({ sites, board }) {
   return sites.filter(isDown).map(({ site, state, stateSinceWallMs }) => {
     const values = { site: connection.siteName(site), time: time(stateSinceWallMs, { timeZoneName: "short" }) };
     const isCovered = state === "SITE_STATE_DOWN" && board.missingCells.length === 0 && !board.ratingsPartial;
-    const effect = !isCovered ? t("outageUncovered") : t(names ? "outageCovered" : "outageCoveredElsewhere", { sites: names, count: serving.length });
+    const effect = !isCovered
+      ? t("outageUncovered")
+      : t(names ? "outageCovered" : "outageCoveredElsewhere", { sites: names, count: serving.length });
     return html`<div key=${site} class="banner bad" role="alert">
       ${icon("unplug")}
       <p class="grow wrap"><strong>${t(state === "SITE_STATE_DOWN" ? "outage" : "outageIsolated", values)}</strong> ${effect}</p>

@@ -25,7 +25,8 @@ export function Sparkline({ points, stepMs, limit = 0, tone }) {
   const runs = runsOf(points, stepMs);
   const [startMs, endMs] = [runs[0]?.[0]?.wallMs ?? 0, points.at(-1)?.wallMs ?? 0];
   const top = Math.max(1, limit, ...runs.flat().map(({ value }) => value));
-  const x = (/** @type {number} */ wallMs) => (endMs > startMs ? (WIDTH * (wallMs - startMs)) / (endMs - startMs) : WIDTH).toFixed(1);
+  const x = (/** @type {number} */ wallMs) =>
+    (endMs > startMs ? (WIDTH * (wallMs - startMs)) / (endMs - startMs) : WIDTH).toFixed(1);
   const y = (/** @type {number} */ value) => (HEIGHT - MARGIN - ((HEIGHT - 2 * MARGIN) * value) / top).toFixed(1);
   const lines = runs.map((run) => `M${run.map(({ wallMs, value }) => `${x(wallMs)},${y(value)}`).join(" ")}`);
   const areas = runs.map((run, at) => `${lines[at]}V${HEIGHT}H${x(run[0]?.wallMs ?? 0)}Z`);

@@ -26,9 +26,13 @@ const FIELDS = /** @type {const} */ ([
 /** @param {wallboard.GetThresholdsResponse} response */
 function fields({ thresholds }) {
   return html`<div class="wallboard-fields">
-    ${FIELDS.map((field) => html`<${Field} key=${field.name} label=${t(field.label)} hint=${"hint" in field ? t(field.hint) : undefined}
-      name=${field.name} type="number" required min="0" max=${field.max} step=${field.scale === 1 ? 1 : "any"}
-      defaultValue=${String(Number(thresholds?.[field.name]) / field.scale)} />`)}
+    ${FIELDS.map(
+      (
+        field,
+      ) => html`<${Field} key=${field.name} label=${t(field.label)} hint=${"hint" in field ? t(field.hint) : undefined}
+        name=${field.name} type="number" required min="0" max=${field.max} step=${field.scale === 1 ? 1 : "any"}
+        defaultValue=${String(Number(thresholds?.[field.name]) / field.scale)} />`,
+    )}
   </div>`;
 }
 
@@ -37,8 +41,14 @@ export function ThresholdsDialog({ onClose }) {
   const current = useQuery((signal) => connection.call("WallboardService/GetThresholds", {}, { signal }), []);
   /** @param {Record<string, string>} values */
   async function submit(values) {
-    const thresholds = Object.fromEntries(FIELDS.map(({ name, scale }) => [name, Math.round(Number(values[name]) * scale)]));
-    await connection.call("WallboardService/SetThresholds", { requestId: newId(), thresholds, expectedVersion: current.data?.version });
+    const thresholds = Object.fromEntries(
+      FIELDS.map(({ name, scale }) => [name, Math.round(Number(values[name]) * scale)]),
+    );
+    await connection.call("WallboardService/SetThresholds", {
+      requestId: newId(),
+      thresholds,
+      expectedVersion: current.data?.version,
+    });
     toast(t("thresholdsSaved"));
   }
   return html`<${Dialog} wide title=${t("thresholdsTitle")} description=${t("thresholdsText")} disabled=${!current.data} onSubmit=${submit} onClose=${onClose}>

@@ -15,8 +15,11 @@ import { Sparkline } from "./sparkline.js";
 
 /** Returns a change as text, or nothing if it rounds to zero. @param {Metric} metric @param {number} change */
 function changeText(metric, change) {
-  if (!metric.field.endsWith("BasisPoints")) return metric.format(change) === metric.format(0) ? "" : metric.format(change);
-  return change < 5 ? "" : t("points", { value: number(change / 100, { maximumFractionDigits: change < 1_000 ? 1 : 0 }) });
+  if (!metric.field.endsWith("BasisPoints"))
+    return metric.format(change) === metric.format(0) ? "" : metric.format(change);
+  return change < 5
+    ? ""
+    : t("points", { value: number(change / 100, { maximumFractionDigits: change < 1_000 ? 1 : 0 }) });
 }
 
 /** The change since the first point of the trend. @param {{metric: Metric, points: Point[]}} props */
@@ -25,7 +28,10 @@ function Change({ metric, points }) {
   if (first?.value === undefined || value === undefined) return null;
   const [text, isUp] = [changeText(metric, Math.abs(value - first.value)), value > first.value];
   const label = t(isUp ? "upSince" : "downSince", { change: text, time: time(first.wallMs) });
-  return text && html`<span class="delta num" role="img" aria-label=${label} title=${label}>${icon(isUp ? "arrow-up" : "arrow-down", "xs")}${text}</span>`;
+  return (
+    text &&
+    html`<span class="delta num" role="img" aria-label=${label} title=${label}>${icon(isUp ? "arrow-up" : "arrow-down", "xs")}${text}</span>`
+  );
 }
 
 /** @param {Point[]} points */
@@ -77,17 +83,20 @@ export function Tiles(props) {
 
 /** @param {wallboard.GetTrendResponse} trend */
 function trendTable({ points }) {
-  if (points.length === 0) return html`<${Empty} icon="activity" tone="neutral" title=${t("noSamples")} text=${t("noSamplesText")} />`;
+  if (points.length === 0)
+    return html`<${Empty} icon="activity" tone="neutral" title=${t("noSamples")} text=${t("noSamplesText")} />`;
   const metrics = Object.values(METRICS);
   return html`<div class="scroll wallboard-trend" role="group" aria-label=${t("trendTable")} tabindex="0"><table class="table">
     <thead><tr><th>${t("time")}</th>${metrics.map((metric) => html`<th class="n">${t(metric.name)}</th>`)}</tr></thead>
     <tbody>
-      ${points.toReversed().map((point) => html`<tr key=${point.wallMs}>
-        <th scope="row" class="num">
-          ${time(point.wallMs, { second: "2-digit" })} ${point.partial && html`<span class="badge warn">${t("partial")}</span>`}
-        </th>
-        ${metrics.map((metric) => html`<td class="n">${textOf(metric, point.figures)}</td>`)}
-      </tr>`)}
+      ${points.toReversed().map(
+        (point) => html`<tr key=${point.wallMs}>
+          <th scope="row" class="num">
+            ${time(point.wallMs, { second: "2-digit" })} ${point.partial && html`<span class="badge warn">${t("partial")}</span>`}
+          </th>
+          ${metrics.map((metric) => html`<td class="n">${textOf(metric, point.figures)}</td>`)}
+        </tr>`,
+      )}
     </tbody>
   </table></div>`;
 }

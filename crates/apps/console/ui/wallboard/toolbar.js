@@ -77,15 +77,20 @@ export function Toolbar({ board, isStale, onTrendTable }) {
   const wallLabel = t(isWall() ? "exitFullScreen" : "fullScreen");
   return html`<header class="bar">
     <h1>${t("wallboard")}</h1>
-    ${board && (isStale
-      ? html`<span class="badge warn">${icon("wifi-off")}${t("asOf", { time: time(board.wallMs, { second: "2-digit" }) })}</span>`
-      : html`<span class="badge ok"><span class="dot" />${t("live")}</span>`)}
+    ${
+      board &&
+      (isStale
+        ? html`<span class="badge warn">${icon("wifi-off")}${t("asOf", { time: time(board.wallMs, { second: "2-digit" }) })}</span>`
+        : html`<span class="badge ok"><span class="dot" />${t("live")}</span>`)
+    }
     ${connection.info.value?.dev && html`<span class="badge outline">${t("sampleData")}</span>`}
     <${Clock} /><span class="divider" />
     <${ScopeMenu} board=${board} />
     <div class="segments control" role="group" aria-label=${t("period")}>
-      ${PERIODS.map((minutes) => html`<button type="button" aria-pressed=${minutes === currentPeriod()}
-        onClick=${() => setQuery({ minutes: String(minutes) })}>${duration(minutes * 60_000, minutes < 60 ? "short" : "long")}</button>`)}
+      ${PERIODS.map(
+        (minutes) => html`<button type="button" aria-pressed=${minutes === currentPeriod()}
+          onClick=${() => setQuery({ minutes: String(minutes) })}>${duration(minutes * 60_000, minutes < 60 ? "short" : "long")}</button>`,
+      )}
     </div>
     <button type="button" class="btn square control" aria-label=${t("trendTable")} title=${t("trendTable")} onClick=${onTrendTable}>${icon("list")}</button>
     <button type="button" class="btn square" aria-label=${wallLabel} title=${wallLabel} onClick=${toggleWall}>${icon(isWall() ? "minimize" : "maximize")}</button>

@@ -6,7 +6,18 @@ import { isSendKey } from "../lib/hooks.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../lib/preact.js";
 import { t } from "./messages.js";
 import {
-  Face, IconButton, MinimizeButton, Problem, authorName, botParts, catchFocus, companyText, extras, icon, opensText, waitText,
+  Face,
+  IconButton,
+  MinimizeButton,
+  Problem,
+  authorName,
+  botParts,
+  catchFocus,
+  companyText,
+  extras,
+  icon,
+  opensText,
+  waitText,
 } from "./parts.js";
 import { isIdentityRefused } from "./session.js";
 import { Transcript } from "./transcript.js";
@@ -21,7 +32,10 @@ function Announcement({ text }) {
   const [spoken, setSpoken] = useState({ text: "", atMs: 0 });
   useEffect(() => {
     if (text === spoken.text) return undefined;
-    const timer = setTimeout(() => setSpoken({ text, atMs: Date.now() }), Math.max(0, spoken.atMs + ANNOUNCE_INTERVAL_MS - Date.now()));
+    const timer = setTimeout(
+      () => setSpoken({ text, atMs: Date.now() }),
+      Math.max(0, spoken.atMs + ANNOUNCE_INTERVAL_MS - Date.now()),
+    );
     return () => clearTimeout(timer);
   }, [text]);
   return html`<p class="sr" role="status">${spoken.text}</p>`;
@@ -43,7 +57,8 @@ function Place({ summary: { position, waitEstimate } }) {
 
 /** @param {import("../lib/connect.js").ApiError} error */
 function refusalText({ reason, metadata, customerText }) {
-  if (reason === "QUEUE_CLOSED") return customerText || `${companyText("closed") || t("refusedClosed")} ${opensText(Number(metadata.opensWallMs))}`;
+  if (reason === "QUEUE_CLOSED")
+    return customerText || `${companyText("closed") || t("refusedClosed")} ${opensText(Number(metadata.opensWallMs))}`;
   if (reason.startsWith("QUEUE_")) return customerText || t("refusedBusy");
   if (reason === "MESSAGE_TOO_LARGE") return t("refusedLong");
   if (reason === "CONVERSATION_FULL") return t("refusedFull");
@@ -92,13 +107,25 @@ function Header({ conversation, onBack, onEnd }) {
   const { summary, isWaiting, hasEnded } = conversation;
   const agent = isWaiting.value ? undefined : conversation.agent.value;
   const isHeld = summary.value?.state === "CONVERSATION_STATE_ON_HOLD";
-  const status = hasEnded.value ? t("ended") : isWaiting.value ? t("finding") : isHeld ? t("held") : agent ? authorName() : t("writeToUs");
+  const status = hasEnded.value
+    ? t("ended")
+    : isWaiting.value
+      ? t("finding")
+      : isHeld
+        ? t("held")
+        : agent
+          ? authorName()
+          : t("writeToUs");
   return html`<header>
     ${onBack && html`<${IconButton} label=${t("back")} name="chevron-left" onClick=${onBack} />`}
     <${Face} author=${agent} size="m" />
     <div class="grow"><h1 class="clip" dir="auto">${authorName(agent)}</h1><p class="sm clip" dir="auto">${conversation.isWithBot.value ? t("botAnswers") : status}</p></div>
-    ${summary.value && !hasEnded.value && extras.value &&
-      html`<button type="button" class="btn small outlined" onClick=${onEnd}>${t("end")}</button>`}
+    ${
+      summary.value &&
+      !hasEnded.value &&
+      extras.value &&
+      html`<button type="button" class="btn small outlined" onClick=${onEnd}>${t("end")}</button>`
+    }
     <${MinimizeButton} />
   </header>`;
 }
@@ -131,9 +158,12 @@ export function Chat({ session, onBack, onRestart }) {
     <div ref=${scroller} class="thread" role="group" tabindex="0" aria-label=${t("history")}>
       <div class="pane">
         <${Transcript} session=${session} />
-        ${typist && html`<div class="msg">
-          <${Face} author=${typist} /><p class="bubble typing"><i /><i /><i /><span class="sr">${t("typing", { name: authorName(typist) })}</span></p>
-        </div>`}
+        ${
+          typist &&
+          html`<div class="msg">
+            <${Face} author=${typist} /><p class="bubble typing"><i /><i /><i /><span class="sr">${t("typing", { name: authorName(typist) })}</span></p>
+          </div>`
+        }
         ${bot && html`<${bot.BotChoices} session=${session} />`}
         ${summary && conversation.isWaiting.value && html`<${Place} summary=${summary} />`}
         ${more && html`<${more.Offers} session=${session} />`}
@@ -145,11 +175,18 @@ export function Chat({ session, onBack, onRestart }) {
       ${bot && html`<${bot.PersonButton} session=${session} />`}
       ${refusal && !isRefusalObsolete && html`<${Problem} text=${refusalText(refusal)} />`}
       ${isIdentityRefused.value && html`<${Problem} text=${t("identityRefused")} />`}
-      ${outbox.hasFailed.value && outbox.entries.value.length > 0 && html`<${Problem} text=${t("failed")}>
-        <button type="button" class="btn small" onClick=${() => outbox.flush()}>${t("retry")}</button>
-      <//>`}
-      ${!conversation.hasEnded.value && (more && confirmingId === summary?.conversationId
-        ? html`<${more.ConfirmEnd} conversation=${conversation} onCancel=${() => setConfirmingId("")} />`
-        : html`<${Composer} session=${session} onSent=${() => scroller.current?.scrollTo(0, 0)} />`)}
+      ${
+        outbox.hasFailed.value &&
+        outbox.entries.value.length > 0 &&
+        html`<${Problem} text=${t("failed")}>
+          <button type="button" class="btn small" onClick=${() => outbox.flush()}>${t("retry")}</button>
+        <//>`
+      }
+      ${
+        !conversation.hasEnded.value &&
+        (more && confirmingId === summary?.conversationId
+          ? html`<${more.ConfirmEnd} conversation=${conversation} onCancel=${() => setConfirmingId("")} />`
+          : html`<${Composer} session=${session} onSent=${() => scroller.current?.scrollTo(0, 0)} />`)
+      }
     </div>`;
 }

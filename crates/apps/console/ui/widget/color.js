@@ -2,14 +2,22 @@
 
 /** Red, green and blue, from 0 to 255. @typedef {number[]} Rgb */
 
-const [BLACK, WHITE] = [[0, 0, 0], [255, 255, 255]];
+const [BLACK, WHITE] = [
+  [0, 0, 0],
+  [255, 255, 255],
+];
 const DARK_SURFACE = [19, 22, 31];
 /** The darkest light background and the lightest dark one that accent text appears on. */
-const [LIGHT_LIMIT, DARK_LIMIT] = [[229, 229, 229], [57, 60, 67]];
+const [LIGHT_LIMIT, DARK_LIMIT] = [
+  [229, 229, 229],
+  [57, 60, 67],
+];
 
 /** @param {Rgb} color */
 function luminance(color) {
-  const [red = 0, green = 0, blue = 0] = color.map((part) => (part <= 10 ? part / 3294.6 : ((part / 255 + 0.055) / 1.055) ** 2.4));
+  const [red = 0, green = 0, blue = 0] = color.map((part) =>
+    part <= 10 ? part / 3294.6 : ((part / 255 + 0.055) / 1.055) ** 2.4,
+  );
   return 0.2126 * red + 0.7152 * green + 0.0722 * blue;
 }
 

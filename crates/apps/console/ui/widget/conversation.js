@@ -32,7 +32,12 @@ export class Conversation {
   hasEnded = computed(() => /WRAP_UP|CLOSED|ABANDONED/.test(this.summary.value?.state ?? ""));
   /** The agent who joined most recently. */
   agent = computed(() => this.items.value.findLast((item) => item.change?.kind === "KIND_JOINED")?.change?.by);
-  unread = computed(() => this.items.value.filter((item) => Number(item.sequence) > this.shared.value.read && item.message && !isFromCustomer(item)).length);
+  unread = computed(
+    () =>
+      this.items.value.filter(
+        (item) => Number(item.sequence) > this.shared.value.read && item.message && !isFromCustomer(item),
+      ).length,
+  );
   /** The sequence number up to which staff have read. Receipts are not stored, but a reply implies one. */
   readByAgent = computed(() => {
     const reply = this.items.value.findLast((item) => item.message && !isFromCustomer(item));
@@ -43,7 +48,8 @@ export class Conversation {
   #typingSentMs = 0;
   #typistTimer = 0;
   #sendIndicator = indicatorSender((indicator) =>
-    connection.call("ConversationService/SendIndicator", indicator, { signal: this.#signal, patienceMs: 0 }));
+    connection.call("ConversationService/SendIndicator", indicator, { signal: this.#signal, patienceMs: 0 }),
+  );
 
   /** @param {string} key The prefix of the storage keys. @param {AbortSignal} signal Ends the session. */
   constructor(key, signal) {
@@ -60,7 +66,10 @@ export class Conversation {
         if (!id) return;
         void this.#follow(id, following);
         if (this.shared.value.isDescribed) return;
-        describe().then(() => following.signal.aborted || this.update({ isDescribed: true }), () => {});
+        describe().then(
+          () => following.signal.aborted || this.update({ isDescribed: true }),
+          () => {},
+        );
       });
       return () => following.abort();
     });
@@ -85,22 +94,25 @@ export class Conversation {
     while (!following.signal.aborted) {
       const attempt = new AbortController();
       /** @param {api.StreamConversationResponse} response */
-      const onResponse = ({ welcome, summary = welcome?.conversation, item, indicator }) => batch(() => {
-        if (summary) this.summary.value = summary;
-        if (indicator) this.#onIndicator(indicator);
-        if (item && Number(item.sequence) > cursor()) {
-          if (!follows(cursor(), Number(item.sequence))) return attempt.abort();
-          received.push(item);
-        }
-        if (item && !isFromCustomer(item)) this.typist.value = undefined;
-        // A backlog is rendered once, when it is complete.
-        if (cursor() < Number(this.summary.peek()?.lastSequence)) return;
-        if (received.length !== this.items.peek().length) this.items.value = [...received];
-        if (this.hasEnded.peek()) following.abort();
-      });
+      const onResponse = ({ welcome, summary = welcome?.conversation, item, indicator }) =>
+        batch(() => {
+          if (summary) this.summary.value = summary;
+          if (indicator) this.#onIndicator(indicator);
+          if (item && Number(item.sequence) > cursor()) {
+            if (!follows(cursor(), Number(item.sequence))) return attempt.abort();
+            received.push(item);
+          }
+          if (item && !isFromCustomer(item)) this.typist.value = undefined;
+          // A backlog is rendered once, when it is complete.
+          if (cursor() < Number(this.summary.peek()?.lastSequence)) return;
+          if (received.length !== this.items.peek().length) this.items.value = [...received];
+          if (this.hasEnded.peek()) following.abort();
+        });
       const request = () => ({ start: { conversationId, cursor: cursor() } });
       const signal = AbortSignal.any([following.signal, attempt.signal]);
-      const error = await connection.stream("ConversationService/StreamConversation", request, onResponse, signal).catch((it) => it);
+      const error = await connection
+        .stream("ConversationService/StreamConversation", request, onResponse, signal)
+        .catch((it) => it);
       if (following.signal.aborted) return;
       if (["CONVERSATION_NOT_FOUND", "CONVERSATION_LOST"].includes(error?.reason)) return this.select("");
       if (error?.reason === "CURSOR_OUT_OF_RANGE") received.length = 0;
@@ -142,7 +154,9 @@ export class Conversation {
 
   async end() {
     const request = { conversationId: this.id.peek(), requestId: newId() };
-    await connection.call("ConversationService/Close", request, { signal: this.#signal }).catch(ignoring("CONVERSATION_CLOSED"));
+    await connection
+      .call("ConversationService/Close", request, { signal: this.#signal })
+      .catch(ignoring("CONVERSATION_CLOSED"));
   }
 }
 

@@ -6,7 +6,18 @@ import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
 import { t } from "./messages.js";
 import {
-  Face, MinimizeButton, Problem, catchFocus, companyName, companyText, extras, icon, opensText, refreshWidget, waitText, widget,
+  Face,
+  MinimizeButton,
+  Problem,
+  catchFocus,
+  companyName,
+  companyText,
+  extras,
+  icon,
+  opensText,
+  refreshWidget,
+  waitText,
+  widget,
 } from "./parts.js";
 import { isIdentityRefused } from "./session.js";
 
@@ -18,12 +29,16 @@ const REFRESH_MS = 5_000;
 function availability() {
   const { availability, waitEstimate, opensWallMs, botAvailable } = widget.value ?? {};
   const wait = waitEstimate && t("repliesIn", { wait: waitText(waitEstimate) });
-  if (botAvailable && availability === "AVAILABILITY_CLOSED") return ["ok", t("botAnswers"), `${t("closed")}. ${opensText(Number(opensWallMs))}`];
+  if (botAvailable && availability === "AVAILABILITY_CLOSED")
+    return ["ok", t("botAnswers"), `${t("closed")}. ${opensText(Number(opensWallMs))}`];
   if (botAvailable && !connection.reconnecting.value) return ["ok", t("writeToUs"), t("botAnswers")];
-  if (availability === "AVAILABILITY_CLOSED") return ["neutral", t("closed"), opensText(Number(opensWallMs)) || t("tryLater")];
+  if (availability === "AVAILABILITY_CLOSED")
+    return ["neutral", t("closed"), opensText(Number(opensWallMs)) || t("tryLater")];
   if (connection.reconnecting.value) return ["neutral", t("writeToUs"), t("reconnecting")];
   if (availability === "AVAILABILITY_ONLINE") return ["ok", t("online"), wait ?? t("repliesSoon")];
-  return availability === "AVAILABILITY_AWAY" ? ["warn", t("away"), wait ?? t("awayDetail")] : ["neutral", t("writeToUs"), t("repliesLater")];
+  return availability === "AVAILABILITY_AWAY"
+    ? ["warn", t("away"), wait ?? t("awayDetail")]
+    : ["neutral", t("writeToUs"), t("repliesLater")];
 }
 
 /** Asks only for what is not known yet. @param {{session: Session, onStart: () => void}} props */
@@ -38,7 +53,8 @@ function StartForm({ session, onStart }) {
   /** @param {SubmitEvent & {currentTarget: HTMLFormElement}} event */
   function submit(event) {
     event.preventDefault();
-    if (asksName || asksEmail) session.entered.value = { ...session.entered.peek(), ...Object.fromEntries(new FormData(event.currentTarget)) };
+    if (asksName || asksEmail)
+      session.entered.value = { ...session.entered.peek(), ...Object.fromEntries(new FormData(event.currentTarget)) };
     if (!isOngoing) conversation.select("");
     session.outbox.refusal.value = undefined;
     onStart();
@@ -74,9 +90,12 @@ export function Home({ session, onStart }) {
       ${more && session && html`<${more.Tickets} session=${session} />`}
       ${more && session && html`<${more.Offers} session=${session} onOpened=${onStart} />`}
       ${more && session && html`<${more.Help} session=${session} />`}
-      ${session?.conversation.hasEnded.value && html`<button type="button" class="box row option" onClick=${onStart}>
-        <span class="tile accent">${icon("history")}</span><b class="grow">${t("lastChat")}</b>${icon("chevron-right")}
-      </button>`}
+      ${
+        session?.conversation.hasEnded.value &&
+        html`<button type="button" class="box row option" onClick=${onStart}>
+          <span class="tile accent">${icon("history")}</span><b class="grow">${t("lastChat")}</b>${icon("chevron-right")}
+        </button>`
+      }
       <p class="row top note muted">${icon("shield-check", "s")}${t("keepsHistory")}</p>
     </div>
   </div>`;

@@ -16,7 +16,9 @@ const hostOrigin = (isEmbedded && query.get("origin")) || location.origin;
 const OPEN_KEY = `widget.${account}.open`;
 
 /** The script tag's data attributes, and what the loader knows about its page. */
-export const options = signal(/** @type {Options} */ ({ language: query.get("language") ?? "", theme: query.get("theme") ?? "" }));
+export const options = signal(
+  /** @type {Options} */ ({ language: query.get("language") ?? "", theme: query.get("theme") ?? "" }),
+);
 export const isOpen = signal(!isEmbedded);
 /** True after the panel was first opened or closed on purpose. Until then, the widget leaves the focus alone. */
 export let wasToggled = false;
@@ -53,7 +55,11 @@ export function connectToHost() {
 /** Shows the frame, and keeps it as large as its content. @param {() => string} title */
 export function showFrame(title) {
   effect(() => {
-    const [width, height] = !isOpen.value ? ["92px", "92px"] : options.value.fullScreen ? ["100%", "100%"] : ["416px", "760px"];
+    const [width, height] = !isOpen.value
+      ? ["92px", "92px"]
+      : options.value.fullScreen
+        ? ["100%", "100%"]
+        : ["416px", "760px"];
     document.title = title();
     if (isEmbedded) parent.postMessage({ type: "resize", width, height, title: title() }, hostOrigin);
   });

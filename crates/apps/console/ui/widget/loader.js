@@ -12,7 +12,12 @@
   /** @param {object} message */
   const post = (message) => isReady && frame.contentWindow?.postMessage(message, origin);
   const configure = () =>
-    post({ ...script.dataset, type: "configure", fullScreen: phone.matches, pageUrl: location.origin + location.pathname });
+    post({
+      ...script.dataset,
+      type: "configure",
+      fullScreen: phone.matches,
+      pageUrl: location.origin + location.pathname,
+    });
   /** @param {boolean} open */
   function toggle(open) {
     opensWhenReady = open && !isReady;
@@ -20,7 +25,8 @@
   }
 
   // The frame stays hidden until it reports a size, which it cannot do on an origin that is not allowed.
-  frame.style.cssText = "all:initial;display:none;position:fixed;z-index:2147483000;right:0;bottom:0;" +
+  frame.style.cssText =
+    "all:initial;display:none;position:fixed;z-index:2147483000;right:0;bottom:0;" +
     "max-width:100%;max-height:100%;color-scheme:light dark";
   frame.title = "Chat";
   frame.src = `${origin}/widget?${new URLSearchParams({ account: script.dataset.account ?? "", origin: location.origin })}`;

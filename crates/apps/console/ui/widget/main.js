@@ -11,13 +11,19 @@ import { identify, session } from "./session.js";
 
 function Panel() {
   const current = session.value;
-  const hasChat = !!current && (!!current.conversation.id.value || current.outbox.entries.value.length > 0 || !!current.outbox.refusal.value);
+  const hasChat =
+    !!current &&
+    (!!current.conversation.id.value || current.outbox.entries.value.length > 0 || !!current.outbox.refusal.value);
   const [view, setView] = useState(/** @type {"home" | "chat" | undefined} */ (undefined));
   const ticket = extras.value?.openTicket.value;
   return html`<div class="panel" role=${isEmbedded ? "dialog" : undefined} aria-label=${isEmbedded ? companyName() : undefined}>
-    ${ticket && ticket.session === current ? ticket.view : current && (view ? view === "chat" : hasChat)
-      ? html`<${Chat} session=${current} onBack=${() => setView("home")} onRestart=${() => setView("chat")} />`
-      : html`<${Home} session=${current} onStart=${() => setView("chat")} />`}
+    ${
+      ticket && ticket.session === current
+        ? ticket.view
+        : current && (view ? view === "chat" : hasChat)
+          ? html`<${Chat} session=${current} onBack=${() => setView("home")} onRestart=${() => setView("chat")} />`
+          : html`<${Home} session=${current} onStart=${() => setView("chat")} />`
+    }
     <p class="credit">${t("poweredBy")}</p>
   </div>`;
 }
@@ -39,7 +45,8 @@ function App() {
   useLayoutEffect(() => {
     // The host page can close the panel while the focus is elsewhere.
     if (!wasToggled || (!isOpen.value && !document.hasFocus())) return;
-    const target = root.current?.querySelector(isOpen.value ? "[data-first]" : ".launcher") ?? root.current?.querySelector("button");
+    const target =
+      root.current?.querySelector(isOpen.value ? "[data-first]" : ".launcher") ?? root.current?.querySelector("button");
     if (target instanceof HTMLElement) target.focus();
   }, [isOpen.value]);
   return html`<main ref=${root} class="widget ${fillsWindow ? "full" : ""}" aria-label=${t("chat")}>

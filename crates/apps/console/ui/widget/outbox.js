@@ -48,7 +48,8 @@ export class Outbox {
       effect(() => {
         const shown = new Set(conversation.items.value.filter(isFromCustomer).map((item) => item.message?.requestId));
         const id = conversation.id.value;
-        const isPending = (/** @type {Entry} */ entry) => !shown.has(entry.requestId) && (!entry.isStored || entry.conversationId === id);
+        const isPending = (/** @type {Entry} */ entry) =>
+          !shown.has(entry.requestId) && (!entry.isStored || entry.conversationId === id);
         this.entries.value = this.entries.peek().filter(isPending);
       }),
       effect(() => void (connection.reconnecting.value || untracked(() => this.flush()))),
@@ -100,7 +101,9 @@ export class Outbox {
 
   /** @param {string} requestId @param {Partial<Entry>} changes */
   #update(requestId, changes) {
-    this.entries.value = this.entries.peek().map((entry) => (entry.requestId === requestId ? { ...entry, ...changes } : entry));
+    this.entries.value = this.entries
+      .peek()
+      .map((entry) => (entry.requestId === requestId ? { ...entry, ...changes } : entry));
   }
 
   /** Returns the later messages too, because they must not overtake the refused one. @param {ApiError} refusal */
@@ -109,7 +112,10 @@ export class Outbox {
     const unsent = entries.filter((entry) => !entry.isStored);
     batch(() => {
       draft.value = [...unsent.map((entry) => entry.text), draft.peek()].join("\n").trim();
-      files.value = [...unsent.flatMap((entry) => entry.attachments ?? []).map((attachment) => ({ attachment })), ...files.peek()];
+      files.value = [
+        ...unsent.flatMap((entry) => entry.attachments ?? []).map((attachment) => ({ attachment })),
+        ...files.peek(),
+      ];
       this.entries.value = entries.filter((entry) => entry.isStored);
       this.refusal.value = refusal;
     });

@@ -17,10 +17,17 @@ export const extras = signal(/** @type {typeof import("./extras/index.js") | und
 
 /** The bot's buttons, which load only where a bot answers. Without them, its choices are numbered lines. */
 export const botParts = signal(/** @type {typeof import("./extras/bot.js") | undefined} */ (undefined));
-export const loadBotParts = () => void import("./extras/bot.js").then((parts) => (botParts.value = parts), () => {});
+export const loadBotParts = () =>
+  void import("./extras/bot.js").then(
+    (parts) => (botParts.value = parts),
+    () => {},
+  );
 
 export async function loadExtras() {
-  const link = Object.assign(document.createElement("link"), { rel: "stylesheet", href: "/assets/widget/extras/extras.css" });
+  const link = Object.assign(document.createElement("link"), {
+    rel: "stylesheet",
+    href: "/assets/widget/extras/extras.css",
+  });
   const styled = new Promise((resolve) => (link.onload = link.onerror = resolve));
   document.head.append(link);
   [extras.value] = await Promise.all([import("./extras/index.js").catch(() => undefined), styled]);
@@ -28,7 +35,11 @@ export async function loadExtras() {
 
 /** @param {AbortSignal} [signal] */
 export async function refreshWidget(signal) {
-  widget.value = await connection.call("WidgetService/GetWidget", { account }, { anonymous: true, patienceMs: Infinity, signal });
+  widget.value = await connection.call(
+    "WidgetService/GetWidget",
+    { account },
+    { anonymous: true, patienceMs: Infinity, signal },
+  );
   if (widget.peek()?.botAvailable) loadBotParts();
 }
 
@@ -58,7 +69,8 @@ export function authorName(author) {
 }
 
 /** Rounds a wait up to whole minutes. @param {api.WaitEstimate} estimate */
-export const waitText = (estimate) => duration(Math.max(1, Math.ceil(Number(estimate.p50Ms) / 60_000)) * 60_000, "long");
+export const waitText = (estimate) =>
+  duration(Math.max(1, Math.ceil(Number(estimate.p50Ms) / 60_000)) * 60_000, "long");
 
 /** Names the next opening time in the customer's time zone. @param {number} wallMs */
 export function opensText(wallMs) {
@@ -78,7 +90,9 @@ export function drawIcon(parts, size) {
 export function Face({ author, size = "s" }) {
   if (author?.kind === "KIND_AGENT") return html`<${Avatar} name=${authorName(author)} size=${size} />`;
   const logo = widget.value?.appearance?.logo;
-  return logo ? html`<img class="avatar logo ${size}" src=${logo} alt="" />` : html`<span class="avatar brand ${size}">${icon("headset", "s")}</span>`;
+  return logo
+    ? html`<img class="avatar logo ${size}" src=${logo} alt="" />`
+    : html`<span class="avatar brand ${size}">${icon("headset", "s")}</span>`;
 }
 
 /** @param {{label: string, name: keyof typeof ICONS, onClick: () => void}} props */

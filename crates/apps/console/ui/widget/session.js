@@ -21,12 +21,18 @@ export const isIdentityRefused = signal(false);
 
 /** @param {{identityJwt?: string, previousToken?: string}} proof @param {AbortSignal} signal */
 function createToken(proof, signal, patienceMs = 20_000) {
-  return connection.call("AuthService/CreateVisitorToken", { account, ...proof }, { anonymous: true, signal, patienceMs });
+  return connection.call(
+    "AuthService/CreateVisitorToken",
+    { account, ...proof },
+    { anonymous: true, signal, patienceMs },
+  );
 }
 
 /** Returns a name that the server accepts: one line of at most 128 bytes. @param {string} name */
 function cleanName(name) {
-  const line = stripBidiControls(name).replace(/\p{Cc}/gu, " ").trim();
+  const line = stripBidiControls(name)
+    .replace(/\p{Cc}/gu, " ")
+    .trim();
   return line.slice(0, new TextEncoder().encodeInto(line, new Uint8Array(128)).read);
 }
 
@@ -46,7 +52,9 @@ export class Session {
     /** What the visitor entered in the pre-chat form. */
     this.entered = storedSignal(`${key}.profile`, /** @type {{name?: string, email?: string}} */ ({}));
     this.draft = signal(load(`${key}.draft`, "", "sessionStorage"));
-    this.files = signal(load(`${key}.files`, /** @type {import("./extras/uploads.js").DraftFile[]} */ ([]), "sessionStorage"));
+    this.files = signal(
+      load(`${key}.files`, /** @type {import("./extras/uploads.js").DraftFile[]} */ ([]), "sessionStorage"),
+    );
     this.conversation = new Conversation(key, this.#stop.signal);
     this.outbox = new Outbox(key, this, this.#stop.signal);
     const stops = [
@@ -74,13 +82,19 @@ export class Session {
   }
 
   get email() {
-    return options.value.email || this.entered.value.email || (this.#verified?.name.includes("@") ? this.#verified.name : "");
+    return (
+      options.value.email || this.entered.value.email || (this.#verified?.name.includes("@") ? this.#verified.name : "")
+    );
   }
 
   /** Returns the fields of `Open` that describe the customer. */
   introduction() {
     const tag = options.peek().language || navigator.language;
-    return { displayName: this.name, language: /^[a-z]{2,3}([-_][a-z\d]{2,8}){0,3}$/i.test(tag) ? tag : language.peek(), timeZone };
+    return {
+      displayName: this.name,
+      language: /^[a-z]{2,3}([-_][a-z\d]{2,8}){0,3}$/i.test(tag) ? tag : language.peek(),
+      timeZone,
+    };
   }
 
   /** Gives an anonymous visitor a token if they have none, or if half of its lifetime has passed. */
@@ -100,7 +114,11 @@ export class Session {
   }
 
   async #recoverToken() {
-    if (!this.#verified) return this.#renew().then(() => true, () => false);
+    if (!this.#verified)
+      return this.#renew().then(
+        () => true,
+        () => false,
+      );
     // Only the company can extend a verified customer's token, by supplying a new JWT.
     isIdentityRefused.value = true;
     return false;
@@ -109,7 +127,10 @@ export class Session {
   #describe() {
     const details = { email: this.email, timeZone, pageUrl: options.peek().pageUrl?.match(/^https?:.{0,1000}/)?.[0] };
     const request = { requestId: newId(), conversationId: this.conversation.id.peek(), details };
-    return connection.call("WidgetService/SetVisitorDetails", request, { signal: this.#stop.signal, patienceMs: Infinity });
+    return connection.call("WidgetService/SetVisitorDetails", request, {
+      signal: this.#stop.signal,
+      patienceMs: Infinity,
+    });
   }
 }
 

@@ -13,7 +13,12 @@ import { Face, authorName, botParts, companyText, extras, icon } from "./parts.j
 /** A longer text is folded, so that it does not push the rest of the conversation out of view. */
 const FOLD_CHARACTERS = 1_000;
 const FOLD_LINES = 20;
-const RECEIPT_ICONS = /** @type {const} */ ({ sending: "clock", notSent: "circle-alert", delivered: "check", read: "check-check" });
+const RECEIPT_ICONS = /** @type {const} */ ({
+  sending: "clock",
+  notSent: "circle-alert",
+  delivered: "check",
+  read: "check-check",
+});
 /** @type {Partial<Record<api.ConversationChange_Kind, Parameters<typeof t>[0]>>} */
 const EVENTS = {
   KIND_JOINED: "joinedAt",
@@ -78,16 +83,20 @@ export function Transcript({ session: { conversation, outbox } }) {
     if (!message) return html`<${Change} key=${at} item=${item} />`;
     const content = { text: message.text, attachments: message.attachments, lang };
     if (isFromCustomer(item)) {
-      const receipt = item !== lastOwn ? undefined : Number(sequence) <= conversation.readByAgent.value ? "read" : "delivered";
+      const receipt =
+        item !== lastOwn ? undefined : Number(sequence) <= conversation.readByAgent.value ? "read" : "delivered";
       return html`<${Outgoing} key=${message.requestId} ...${content} receipt=${receipt} />`;
     }
-    if (message.author?.kind === "KIND_BOT") content.text = botParts.value?.withoutChoices(message.text) ?? message.text;
+    if (message.author?.kind === "KIND_BOT")
+      content.text = botParts.value?.withoutChoices(message.text) ?? message.text;
     const continues = JSON.stringify(items[at - 1]?.message?.author) === JSON.stringify(message.author);
     return html`<${Incoming} key=${at} ...${content} author=${message.author} continues=${continues} />`;
   });
   for (const { requestId, text, attachments, isStored } of pending) {
     const receipt = isStored ? "delivered" : outbox.hasFailed.value ? "notSent" : "sending";
-    rows.push(html`<${Outgoing} key=${requestId} text=${text} attachments=${attachments} lang=${lang} receipt=${receipt} />`);
+    rows.push(
+      html`<${Outgoing} key=${requestId} text=${text} attachments=${attachments} lang=${lang} receipt=${receipt} />`,
+    );
   }
   return html`<p class="event">${dateTime(items[0]?.wallMs ?? Date.now())}</p>
     <${Incoming} text=${companyText("greeting") || t("greeting")} lang=${document.documentElement.lang} />

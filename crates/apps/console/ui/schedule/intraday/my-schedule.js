@@ -20,7 +20,13 @@ import { BROWSER_ZONE, DAY_MS, addDays, hours, localTime, span, wallMs } from ".
 
 const DAYS = 14;
 /** @type {Record<string, string>} */
-const TONES = { SCHEDULED_ACTIVITY_WORK: "blue", SCHEDULED_ACTIVITY_OVERTIME: "warn", SCHEDULED_ACTIVITY_RESERVE: "violet", SCHEDULED_ACTIVITY_TRAINING: "teal", SCHEDULED_ACTIVITY_TIME_OFF: "rose" };
+const TONES = {
+  SCHEDULED_ACTIVITY_WORK: "blue",
+  SCHEDULED_ACTIVITY_OVERTIME: "warn",
+  SCHEDULED_ACTIVITY_RESERVE: "violet",
+  SCHEDULED_ACTIVITY_TRAINING: "teal",
+  SCHEDULED_ACTIVITY_TIME_OFF: "rose",
+};
 
 /** @typedef {{timeZone: string, onClose: () => void}} DialogProps */
 
@@ -30,7 +36,12 @@ const NoteField = () => html`<${Field} label=${t("note")} name="note" maxlength=
 function TimeOffDialog({ timeZone, onClose }) {
   const tomorrow = localTime(connection.now() + DAY_MS, timeZone).slice(0, 10);
   const submit = (/** @type {Record<string, string>} */ { from = "", until = "", note }) =>
-    createRequest({ kind: "SHIFT_REQUEST_KIND_TIME_OFF", startWallMs: wallMs(from, timeZone), endWallMs: wallMs(until, timeZone), note });
+    createRequest({
+      kind: "SHIFT_REQUEST_KIND_TIME_OFF",
+      startWallMs: wallMs(from, timeZone),
+      endWallMs: wallMs(until, timeZone),
+      note,
+    });
   return html`<${Dialog} title=${t("requestTimeOff")} description=${t("timesIn", { timeZone })} submitLabel=${t("send")} onSubmit=${submit} onClose=${onClose}>
     <${Field} label=${t("from")} name="from" type="datetime-local" required defaultValue="${tomorrow}T00:00" />
     <${Field} label=${t("until")} name="until" type="datetime-local" required defaultValue="${addDays(tomorrow, 1)}T00:00" />
@@ -45,9 +56,17 @@ function SwapDialog({ shift, timeZone, onClose }) {
   const query = useQuery((signal) => connection.call("IntradayService/GetAgentSchedule", around, { signal }), []);
   const [colleague, setColleague] = useState("");
   const submit = (/** @type {Record<string, string>} */ { returned, note }) =>
-    createRequest({ kind: "SHIFT_REQUEST_KIND_SWAP", recipients: [colleague], startWallMs, returnStartWallMs: Number(returned), note });
+    createRequest({
+      kind: "SHIFT_REQUEST_KIND_SWAP",
+      recipients: [colleague],
+      startWallMs,
+      returnStartWallMs: Number(returned),
+      note,
+    });
   return html`<${Dialog} title=${t("swapShift")} description=${span(shift, timeZone)} submitLabel=${t("send")} disabled=${!colleague} onSubmit=${submit} onClose=${onClose}>
-    ${whenLoaded(query, ({ colleagues, colleagueEntries }) => html`
+    ${whenLoaded(
+      query,
+      ({ colleagues, colleagueEntries }) => html`
       <${Field} as="select" label=${t("colleague")} value=${colleague} onInput=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => setColleague(event.currentTarget.value)}>
         <option value="" />${colleagues.map((it) => html`<option key=${it.id} value=${it.id}>${it.displayName}</option>`)}
       <//>
@@ -55,13 +74,15 @@ function SwapDialog({ shift, timeZone, onClose }) {
         <option value="0">${t("noShift")}</option>
         ${colleagueEntries.map(({ agent, period }) => agent?.id === colleague && period && html`<option value=${period.startWallMs}>${span(period, timeZone)}</option>`)}
       <//>
-      <${NoteField} />`)}
+      <${NoteField} />`,
+    )}
   <//>`;
 }
 
 /** @param {{url: string, onChange: () => void, onClose: () => void}} props */
 function FeedDialog({ url, onChange, onClose }) {
-  const set = (/** @type {boolean} */ enabled) => connection.call("IntradayService/SetCalendarFeed", { requestId: newId(), enabled }).then(onChange, toastError);
+  const set = (/** @type {boolean} */ enabled) =>
+    connection.call("IntradayService/SetCalendarFeed", { requestId: newId(), enabled }).then(onChange, toastError);
   return html`<${Dialog} title=${t("feed")} description=${t("feedHelp")} onClose=${onClose}>
     ${url && html`<${Copyable} key=${url} label=${t("feed")} text=${url} />`}
     <p class="row">
@@ -97,11 +118,23 @@ function Day({ date, entries, timeZone, onSwap }) {
 function Shifts({ tabs }) {
   const [offset, setOffset] = useState(0);
   const [dialog, setDialog] = useState(/** @type {"" | "timeOff" | "feed" | workforce.ScheduledPeriod} */ (""));
-  const query = useQuery((signal) => {
-    const fromWallMs = Math.round(connection.now()) + (offset - 2) * DAY_MS;
-    return connection.call("IntradayService/GetAgentSchedule", { fromWallMs, toWallMs: fromWallMs + (DAYS + 3) * DAY_MS }, { signal });
-  }, [offset], 15_000);
-  const adherence = useQuery((signal) => connection.call("IntradayService/GetAdherence", {}, { signal }), [], 60_000).data;
+  const query = useQuery(
+    (signal) => {
+      const fromWallMs = Math.round(connection.now()) + (offset - 2) * DAY_MS;
+      return connection.call(
+        "IntradayService/GetAgentSchedule",
+        { fromWallMs, toWallMs: fromWallMs + (DAYS + 3) * DAY_MS },
+        { signal },
+      );
+    },
+    [offset],
+    15_000,
+  );
+  const adherence = useQuery(
+    (signal) => connection.call("IntradayService/GetAdherence", {}, { signal }),
+    [],
+    60_000,
+  ).data;
   const today = adherence?.agents.find((it) => it.agent?.id === me().agent)?.today;
   const requests = useRequests(true);
   const timeZone = query.data?.timeZone ?? BROWSER_ZONE;
@@ -119,18 +152,32 @@ function Shifts({ tabs }) {
       <section class="card days" aria-label=${t("shifts")}>
         <header><h2>${t("shifts")}</h2><span class="muted clip">${t("timesIn", { timeZone })}</span>
           ${today !== undefined && html`<span class="end soft" title=${t("adherenceHelp")}>${t("adherenceToday")} <b>${percent(today)}</b></span>`}</header>
-        ${whenLoaded(query, ({ entries }) => html`<ul>${Array.from({ length: DAYS }, (_, day) =>
-          html`<${Day} key=${day} date=${addDays(first, day)} entries=${entries} timeZone=${timeZone} onSwap=${setDialog} />`)}</ul>`)}
+        ${whenLoaded(
+          query,
+          ({ entries }) =>
+            html`<ul>${Array.from(
+              { length: DAYS },
+              (_, day) =>
+                html`<${Day} key=${day} date=${addDays(first, day)} entries=${entries} timeZone=${timeZone} onSwap=${setDialog} />`,
+            )}</ul>`,
+        )}
       </section>
       <${Requests} query=${requests} timeZone=${timeZone} onChange=${reload} />
-      ${dialog === "timeOff" ? html`<${TimeOffDialog} ...${props} />`
-        : dialog === "feed" ? html`<${FeedDialog} url=${query.data?.calendarUrl ?? ""} onChange=${query.reload} ...${props} />`
-        : dialog && html`<${SwapDialog} shift=${dialog} ...${props} />`}
+      ${
+        dialog === "timeOff"
+          ? html`<${TimeOffDialog} ...${props} />`
+          : dialog === "feed"
+            ? html`<${FeedDialog} url=${query.data?.calendarUrl ?? ""} onChange=${query.reload} ...${props} />`
+            : dialog && html`<${SwapDialog} shift=${dialog} ...${props} />`
+      }
     </div>`;
 }
 
 /** `tabs` lead a supervisor back to planning. @param {{tabs?: import("../../lib/preact.js").Children}} props */
 export function MySchedule({ tabs }) {
-  return html`<main class="page">${me().agent ? html`<${Shifts} tabs=${tabs} />`
-    : html`<header class="bar"><h1>${t("mySchedule")}</h1></header><${Empty} icon="calendar" title=${t("notAnAgent")} />`}</main>`;
+  return html`<main class="page">${
+    me().agent
+      ? html`<${Shifts} tabs=${tabs} />`
+      : html`<header class="bar"><h1>${t("mySchedule")}</h1></header><${Empty} icon="calendar" title=${t("notAnAgent")} />`
+  }</main>`;
 }

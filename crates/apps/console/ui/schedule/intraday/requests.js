@@ -13,7 +13,11 @@ import { span } from "./time.js";
 /** The number of requests that await the user's answer. */
 export const badge = signal(0);
 
-const countAwaiting = () => connection.call("IntradayService/ListShiftRequests", { awaitingOnly: true }).then(({ awaiting }) => (badge.value = awaiting), () => {});
+const countAwaiting = () =>
+  connection.call("IntradayService/ListShiftRequests", { awaitingOnly: true }).then(
+    ({ awaiting }) => (badge.value = awaiting),
+    () => {},
+  );
 
 export async function start() {
   for (;;) {
@@ -23,33 +27,59 @@ export async function start() {
 }
 
 /** Makes a request. @param {Omit<Parameters<typeof connection.call<"IntradayService/CreateShiftRequest">>[1], "requestId">} request */
-export const createRequest = (request) => connection.call("IntradayService/CreateShiftRequest", { requestId: newId(), ...request });
+export const createRequest = (request) =>
+  connection.call("IntradayService/CreateShiftRequest", { requestId: newId(), ...request });
 
 /** @param {boolean} ownOnly */
 export function useRequests(ownOnly) {
-  return useQuery(async (signal) => {
-    const listed = await connection.call("IntradayService/ListShiftRequests", { ownOnly }, { signal });
-    if (listed.awaiting !== badge.peek()) void countAwaiting();
-    return listed;
-  }, [ownOnly], 5_000);
+  return useQuery(
+    async (signal) => {
+      const listed = await connection.call("IntradayService/ListShiftRequests", { ownOnly }, { signal });
+      if (listed.awaiting !== badge.peek()) void countAwaiting();
+      return listed;
+    },
+    [ownOnly],
+    5_000,
+  );
 }
 
 /** Returns the text of an enum value, whose key is the value's name without its prefix. @param {string} value */
-export const label = (value) => t(/** @type {Parameters<typeof t>[0]} */ (value.replace(/^(SHIFT_REQUEST_[A-Z]+|SCHEDULED_ACTIVITY|OBSERVED_STATUS)_/, "")));
+export const label = (value) =>
+  t(
+    /** @type {Parameters<typeof t>[0]} */ (
+      value.replace(/^(SHIFT_REQUEST_[A-Z]+|SCHEDULED_ACTIVITY|OBSERVED_STATUS)_/, "")
+    ),
+  );
 
 /** @type {Record<string, import("../../components/icon.js").IconName>} */
-const ICONS = { SHIFT_REQUEST_KIND_TIME_OFF: "calendar-x", SHIFT_REQUEST_KIND_SWAP: "arrow-left-right", SHIFT_REQUEST_KIND_OVERTIME: "clock" };
+const ICONS = {
+  SHIFT_REQUEST_KIND_TIME_OFF: "calendar-x",
+  SHIFT_REQUEST_KIND_SWAP: "arrow-left-right",
+  SHIFT_REQUEST_KIND_OVERTIME: "clock",
+};
 /** @type {Record<string, string>} */
-const TONES = { SHIFT_REQUEST_STATE_OFFERED: "warn", SHIFT_REQUEST_STATE_PENDING: "warn", SHIFT_REQUEST_STATE_APPLIED: "ok", SHIFT_REQUEST_STATE_DECLINED: "bad" };
+const TONES = {
+  SHIFT_REQUEST_STATE_OFFERED: "warn",
+  SHIFT_REQUEST_STATE_PENDING: "warn",
+  SHIFT_REQUEST_STATE_APPLIED: "ok",
+  SHIFT_REQUEST_STATE_DECLINED: "bad",
+};
 
 /** @param {{request: workforce.ShiftRequest, timeZone: string, onChange: () => void}} props */
 function Request({ request, timeZone, onChange }) {
   const { id, kind, state, agent, recipients, note } = request;
   const running = useAction();
-  const answer = (/** @type {workforce.ShiftRequestAction} */ action) => running.run(() =>
-    connection.call("IntradayService/AnswerShiftRequest", { requestId: newId(), id, action }).catch(toastError).finally(onChange));
+  const answer = (/** @type {workforce.ShiftRequestAction} */ action) =>
+    running.run(() =>
+      connection
+        .call("IntradayService/AnswerShiftRequest", { requestId: newId(), id, action })
+        .catch(toastError)
+        .finally(onChange),
+    );
   const isSwap = kind === "SHIFT_REQUEST_KIND_SWAP";
-  const people = (agent ? [agent, ...(isSwap ? recipients : [])] : recipients).map((it) => it.displayName).join(isSwap ? " ⇄ " : ", ");
+  const people = (agent ? [agent, ...(isSwap ? recipients : [])] : recipients)
+    .map((it) => it.displayName)
+    .join(isSwap ? " ⇄ " : ", ");
   const returned = { startWallMs: request.returnStartWallMs, endWallMs: request.returnEndWallMs };
   return html`<li>
     <span class="tile ${TONES[state] ?? "neutral"}">${icon(ICONS[kind] ?? "bell")}</span>
@@ -59,10 +89,17 @@ function Request({ request, timeZone, onChange }) {
       <p class="soft">${span(request, timeZone)}</p>
       ${Number(returned.startWallMs) > 0 && html`<p class="soft">${t("inReturn")}: ${span(returned, timeZone)}</p>`}
       ${note && html`<p class="muted wrap">${plain(note)}</p>`}
-      ${request.actions.length > 0 && html`<p class="row">
-        ${request.actions.map((action) => html`<button key=${action} type="button" class="btn small ${/ACCEPT|APPROVE/.test(action) ? "primary" : ""}"
-          aria-busy=${running.busy} onClick=${() => answer(action)}>${kind === "SHIFT_REQUEST_KIND_CALL_IN" ? t("acknowledge") : label(action)}</button>`)}
-      </p>`}
+      ${
+        request.actions.length > 0 &&
+        html`<p class="row">
+          ${request.actions.map(
+            (
+              action,
+            ) => html`<button key=${action} type="button" class="btn small ${/ACCEPT|APPROVE/.test(action) ? "primary" : ""}"
+              aria-busy=${running.busy} onClick=${() => answer(action)}>${kind === "SHIFT_REQUEST_KIND_CALL_IN" ? t("acknowledge") : label(action)}</button>`,
+          )}
+        </p>`
+      }
     </div>
   </li>`;
 }
@@ -71,7 +108,10 @@ function Request({ request, timeZone, onChange }) {
 export function Requests({ query, timeZone, onChange }) {
   return html`<section class="card requests" aria-label=${t("requests")}>
     <header><h2>${t("requests")}</h2>${!!query.data?.awaiting && html`<span class="count">${query.data.awaiting}</span>`}</header>
-    ${whenLoaded(query, ({ requests }) => requests.length === 0 ? html`<${Empty} icon="inbox" title=${t("noRequests")} />`
-      : html`<ul>${requests.map((it) => html`<${Request} key=${it.id} request=${it} timeZone=${timeZone} onChange=${onChange} />`)}</ul>`)}
+    ${whenLoaded(query, ({ requests }) =>
+      requests.length === 0
+        ? html`<${Empty} icon="inbox" title=${t("noRequests")} />`
+        : html`<ul>${requests.map((it) => html`<${Request} key=${it.id} request=${it} timeZone=${timeZone} onChange=${onChange} />`)}</ul>`,
+    )}
   </section>`;
 }

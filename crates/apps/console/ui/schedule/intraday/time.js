@@ -24,7 +24,8 @@ export const addDays = (date, days) => new Date(Date.parse(date) + days * DAY_MS
 /** @typedef {{startWallMs: number | Int64, endWallMs: number | Int64}} Period */
 
 /** Formats a period's times of day. @param {Period} period @param {string} timeZone */
-export const hours = ({ startWallMs, endWallMs }, timeZone) => `${time(startWallMs, { timeZone })}–${time(endWallMs, { timeZone })}`;
+export const hours = ({ startWallMs, endWallMs }, timeZone) =>
+  `${time(startWallMs, { timeZone })}–${time(endWallMs, { timeZone })}`;
 
 /** Formats a period with its date. @param {Period} period @param {string} timeZone */
 export function span({ startWallMs, endWallMs }, timeZone) {

@@ -21,28 +21,57 @@ const QUARTER_MS = 900_000;
 /** Offers overtime, or calls in a reserve agent. @param {{site: string, isCallIn: boolean, onClose: () => void}} props */
 function CoverDialog({ site, isCallIn, onClose }) {
   const next = Math.ceil(connection.now() / QUARTER_MS) * QUARTER_MS;
-  const [times, setTimes] = useState({ from: localTime(next, timeZone), until: localTime(next + 8 * QUARTER_MS, timeZone) });
+  const [times, setTimes] = useState({
+    from: localTime(next, timeZone),
+    until: localTime(next + 8 * QUARTER_MS, timeZone),
+  });
   const [recipients, setRecipients] = useState(/** @type {string[]} */ ([]));
-  const period = () => ({ startWallMs: times.from ? wallMs(times.from, timeZone) : 0, endWallMs: times.until ? wallMs(times.until, timeZone) : 0 });
-  const query = useQuery((signal) => connection.call("IntradayService/ListCoverCandidates", { site, ...period() }, { signal }), [times]);
-  const timeField = (/** @type {"from" | "until"} */ name) => html`<${Field} label=${t(name)} type="datetime-local" step="900" required value=${times[name]}
+  const period = () => ({
+    startWallMs: times.from ? wallMs(times.from, timeZone) : 0,
+    endWallMs: times.until ? wallMs(times.until, timeZone) : 0,
+  });
+  const query = useQuery(
+    (signal) => connection.call("IntradayService/ListCoverCandidates", { site, ...period() }, { signal }),
+    [times],
+  );
+  const timeField = (
+    /** @type {"from" | "until"} */ name,
+  ) => html`<${Field} label=${t(name)} type="datetime-local" step="900" required value=${times[name]}
     onChange=${(/** @type {{currentTarget: HTMLInputElement}} */ event) => (setTimes({ ...times, [name]: event.currentTarget.value }), setRecipients([]))} />`;
-  const toggle = (/** @type {string} */ id) => setRecipients(isCallIn ? [id] : recipients.includes(id) ? recipients.filter((it) => it !== id) : [...recipients, id]);
+  const toggle = (/** @type {string} */ id) =>
+    setRecipients(
+      isCallIn ? [id] : recipients.includes(id) ? recipients.filter((it) => it !== id) : [...recipients, id],
+    );
   const submit = (/** @type {Record<string, string>} */ { note }) =>
-    createRequest({ kind: isCallIn ? "SHIFT_REQUEST_KIND_CALL_IN" : "SHIFT_REQUEST_KIND_OVERTIME", recipients, note, ...period() });
+    createRequest({
+      kind: isCallIn ? "SHIFT_REQUEST_KIND_CALL_IN" : "SHIFT_REQUEST_KIND_OVERTIME",
+      recipients,
+      note,
+      ...period(),
+    });
   return html`<${Dialog} title=${t(isCallIn ? "callIn" : "offerOvertime")} description="${t(isCallIn ? "callInHelp" : "overtimeHelp")} ${t("timesIn", { timeZone })}"
     submitLabel=${t("send")} disabled=${recipients.length === 0} onSubmit=${submit} onClose=${onClose}>
     ${timeField("from")}${timeField("until")}
-    ${query.error ? html`<${ErrorBanner} error=${query.error} />` : whenLoaded(query, ({ candidates }) => {
-      const shown = candidates.filter((it) => it.reserve || !isCallIn);
-      return shown.length === 0 ? html`<p class="muted">${t("noCandidates")}</p>` : html`<div class="candidates" role="group" aria-label=${t("agent")}>
-        ${shown.map(({ agent, obstacle }) => agent && html`<div key=${agent.id}>
-          <${Checkbox} type=${isCallIn ? "radio" : "checkbox"} name="agent" label="${agent.displayName} (${agent.site})" disabled=${!!obstacle}
-            checked=${recipients.includes(agent.id)} onChange=${() => toggle(agent.id)} />
-          ${obstacle && html`<small class="muted">${plain(obstacle)}</small>`}
-        </div>`)}
-      </div>`;
-    })}
+    ${
+      query.error
+        ? html`<${ErrorBanner} error=${query.error} />`
+        : whenLoaded(query, ({ candidates }) => {
+            const shown = candidates.filter((it) => it.reserve || !isCallIn);
+            return shown.length === 0
+              ? html`<p class="muted">${t("noCandidates")}</p>`
+              : html`<div class="candidates" role="group" aria-label=${t("agent")}>
+                ${shown.map(
+                  ({ agent, obstacle }) =>
+                    agent &&
+                    html`<div key=${agent.id}>
+                      <${Checkbox} type=${isCallIn ? "radio" : "checkbox"} name="agent" label="${agent.displayName} (${agent.site})" disabled=${!!obstacle}
+                        checked=${recipients.includes(agent.id)} onChange=${() => toggle(agent.id)} />
+                      ${obstacle && html`<small class="muted">${plain(obstacle)}</small>`}
+                    </div>`,
+                )}
+              </div>`;
+          })
+    }
     <${Field} label=${t("note")} name="note" maxlength="160" autocomplete="off" />
   <//>`;
 }
@@ -51,7 +80,11 @@ function CoverDialog({ site, isCallIn, onClose }) {
 function PayrollDialog({ site, onClose }) {
   const today = localTime(connection.now(), timeZone).slice(0, 10);
   async function submit(/** @type {Record<string, string>} */ { firstDate, lastDate }) {
-    const { csv, missingSites, sample } = await connection.call("IntradayService/ExportPayroll", { firstDate, lastDate, site });
+    const { csv, missingSites, sample } = await connection.call("IntradayService/ExportPayroll", {
+      firstDate,
+      lastDate,
+      site,
+    });
     saveCsv(csv, `payroll-${firstDate}-${lastDate}${sample ? "-sample" : ""}.csv`);
     if (missingSites.length > 0) toast(common("partial", { cells: missingSites.join(", ") }), "bad");
   }
@@ -76,7 +109,11 @@ function adherenceRow({ agent, activity, status, deviatingSinceWallMs, today }) 
 /** @param {{site?: string}} props Without `site`, it shows every site. */
 export function Intraday({ site = "" }) {
   const [dialog, setDialog] = useState("");
-  const query = useQuery((signal) => connection.call("IntradayService/GetAdherence", { site }, { signal }), [site], 10_000);
+  const query = useQuery(
+    (signal) => connection.call("IntradayService/GetAdherence", { site }, { signal }),
+    [site],
+    10_000,
+  );
   const requests = useRequests(false);
   const reload = () => (query.reload(), requests.reload());
   const props = { site, onClose: () => (setDialog(""), reload()) };
@@ -90,11 +127,14 @@ export function Intraday({ site = "" }) {
     <section class="card" aria-label=${t("adherence")}>
       <header><h2>${t("adherence")}</h2>${query.data?.sample && html`<span class="badge outline">${common("sampleData")}</span>`}</header>
       ${query.data && html`<${ErrorBanner} error=${query.error} /><${PartialBanner} cells=${query.data.missingSites} />`}
-      ${whenLoaded(query, ({ agents }) => agents.length === 0 ? html`<${Empty} icon="calendar" title=${t("noneScheduled")} />`
-        : html`<div class="scroll" tabindex="0" role="group" aria-label=${t("adherence")}><table class="table">
-          <thead><tr><th>${t("agent")}</th><th>${t("scheduled")}</th><th>${t("status")}</th><th>${t("deviating")}</th><th class="n">${t("adherenceToday")}</th></tr></thead>
-          <tbody>${agents.map(adherenceRow)}</tbody>
-        </table></div>`)}
+      ${whenLoaded(query, ({ agents }) =>
+        agents.length === 0
+          ? html`<${Empty} icon="calendar" title=${t("noneScheduled")} />`
+          : html`<div class="scroll" tabindex="0" role="group" aria-label=${t("adherence")}><table class="table">
+            <thead><tr><th>${t("agent")}</th><th>${t("scheduled")}</th><th>${t("status")}</th><th>${t("deviating")}</th><th class="n">${t("adherenceToday")}</th></tr></thead>
+            <tbody>${agents.map(adherenceRow)}</tbody>
+          </table></div>`,
+      )}
       <footer class="muted sm">${t("adherenceHelp")}</footer>
     </section>
     <${Requests} query=${requests} timeZone=${timeZone} onChange=${reload} />

@@ -32,7 +32,9 @@ const PROPOSAL = { intervalMs: String(HOUR_MS), keepLast: 24, keepDaily: 7, encr
 /** @param {backup.Destination | undefined} destination @param {string} node The node to propose for a directory. @returns {Place} */
 function toPlace(destination, node) {
   if (!destination) return { directory: { node } };
-  return destination.url.startsWith("s3://") ? { kind: "s3", s3: destination, directory: { node } } : { kind: "directory", directory: destination };
+  return destination.url.startsWith("s3://")
+    ? { kind: "s3", s3: destination, directory: { node } }
+    : { kind: "directory", directory: destination };
 }
 
 /** @param {backup.BackupSettings | undefined} settings @param {api.GetStatusResponse} status */
@@ -41,7 +43,14 @@ function toForm(settings, { groups, answeredBy }) {
   const own = new Map(settings?.cells.map(({ cell, destination }) => [cell, destination]));
   const names = new Set([...groups.filter(({ cell }) => cell !== 0).map(({ group }) => group), ...own.keys()]);
   const cells = Object.fromEntries([...names].map((cell) => [cell, toPlace(own.get(cell), answeredBy)]));
-  return { intervalMs, keepLast, keepDaily, encrypt, cells, main: { kind: "directory", ...toPlace(settings?.destination, answeredBy) } };
+  return {
+    intervalMs,
+    keepLast,
+    keepDaily,
+    encrypt,
+    cells,
+    main: { kind: "directory", ...toPlace(settings?.destination, answeredBy) },
+  };
 }
 
 /**
@@ -50,8 +59,10 @@ function toForm(settings, { groups, answeredBy }) {
  * @param {Place} place @param {Place | undefined} stored @returns {Promise<Partial<backup.Destination>>}
  */
 async function toDestination({ kind, directory = {}, s3: { secretKey, ...bucket } = {} }, stored) {
-  if (kind === "directory") return { ...directory, shared: !directory.node, sites: directory.node ? [] : directory.sites };
-  if (!secretKey && bucket.accessKeyId !== stored?.s3?.accessKeyId) throw new ApiError({ message: t("secretRequired") });
+  if (kind === "directory")
+    return { ...directory, shared: !directory.node, sites: directory.node ? [] : directory.sites };
+  if (!secretKey && bucket.accessKeyId !== stored?.s3?.accessKeyId)
+    throw new ApiError({ message: t("secretRequired") });
   if (!secretKey) return bucket;
   const secret = `backup-${bucket.accessKeyId}`;
   await connection.call("SecretService/SetSecret", { requestId: newId(), name: secret, value: secretKey });
@@ -65,7 +76,9 @@ async function save({ main, cells, intervalMs, ...rest }, revision, stored) {
     ...rest,
     intervalMs: Number(intervalMs),
     destination: await toDestination(main, stored.main),
-    cells: await Promise.all(own.map(async ([cell, place]) => ({ cell, destination: await toDestination(place, stored.cells[cell]) }))),
+    cells: await Promise.all(
+      own.map(async ([cell, place]) => ({ cell, destination: await toDestination(place, stored.cells[cell]) })),
+    ),
   };
   await connection.call("BackupService/SetBackupSettings", { requestId: newId(), settings, revision });
 }
@@ -83,23 +96,43 @@ async function load() {
 function placeFields(at, otherKinds, { nodes, settings }) {
   const placeIn = (/** @type {unknown} */ form) => /** @type {Place} */ (valueAt(form, at));
   /** @param {string} kind @returns {(key: string, label: string, rest?: Partial<FieldSpec>) => FieldSpec} */
-  const fieldOf = (kind) => (key, label, rest) => field([...at, kind, key], label, { when: (form) => placeIn(form).kind === kind, ...rest });
+  const fieldOf = (kind) => (key, label, rest) =>
+    field([...at, kind, key], label, { when: (form) => placeIn(form).kind === kind, ...rest });
   const [directory, s3] = [fieldOf("directory"), fieldOf("s3")];
   const nodeOptions = named(nodes.map(({ node }) => node));
   /** @type {Partial<FieldSpec>} */
-  const sites = { kind: "checks", hint: t("sitesHint"), options: [...new Set(nodes.map(({ site }) => site))].map((site) => [site, connection.siteName(site)]) };
+  const sites = {
+    kind: "checks",
+    hint: t("sitesHint"),
+    options: [...new Set(nodes.map(({ site }) => site))].map((site) => [site, connection.siteName(site)]),
+  };
   const hasSecret = !!placeIn(settings).s3?.secret;
   return [
     field([...at, "kind"], t("storage"), { options: [...otherKinds, ["directory", t("directory")], ["s3", t("s3")]] }),
-    directory("url", t("path"), { attributes: { required: true, pattern: "/.*", placeholder: "/var/backups/antiphon" } }),
-    directory("node", t("storedOn"), { hint: t("storedOnHint"), options: [...nodeOptions, ["", t("sharedDirectory")]] }),
-    directory("sites", t("sites"), { ...sites, when: (form) => placeIn(form).kind === "directory" && !placeIn(form).directory?.node }),
-    s3("url", t("bucket"), { attributes: { required: true, pattern: "s3://.+", placeholder: "s3://acme-backups/antiphon" } }),
+    directory("url", t("path"), {
+      attributes: { required: true, pattern: "/.*", placeholder: "/var/backups/antiphon" },
+    }),
+    directory("node", t("storedOn"), {
+      hint: t("storedOnHint"),
+      options: [...nodeOptions, ["", t("sharedDirectory")]],
+    }),
+    directory("sites", t("sites"), {
+      ...sites,
+      when: (form) => placeIn(form).kind === "directory" && !placeIn(form).directory?.node,
+    }),
+    s3("url", t("bucket"), {
+      attributes: { required: true, pattern: "s3://.+", placeholder: "s3://acme-backups/antiphon" },
+    }),
     s3("endpoint", shared("endpoint"), { attributes: { type: "url", placeholder: "Amazon S3" } }),
     s3("region", t("region"), { attributes: { placeholder: "us-east-1" } }),
     s3("accessKeyId", t("accessKeyId"), { attributes: { required: true, spellcheck: false } }),
     s3("secretKey", t("secretKey"), {
-      attributes: { type: "password", autocomplete: "new-password", required: !hasSecret, placeholder: hasSecret ? t("secretStored") : "" },
+      attributes: {
+        type: "password",
+        autocomplete: "new-password",
+        required: !hasSecret,
+        placeholder: hasSecret ? t("secretStored") : "",
+      },
     }),
     s3("node", t("uploadedBy"), { options: [["", t("anyNode")], ...nodeOptions] }),
     s3("caFile", t("caFile"), { attributes: { placeholder: t("systemCas") } }),
@@ -109,10 +142,13 @@ function placeFields(at, otherKinds, { nodes, settings }) {
 
 /** Includes the stored interval, which the CLI can set to any value. @param {number} storedMs @returns {Option[]} */
 function intervalOptions(storedMs) {
-  return [...new Set([0, storedMs, ...INTERVALS_MS])].sort((a, b) => a - b).map((ms) => {
-    const [unit, size] = ms % DAY_MS === 0 ? ["day", DAY_MS] : ms % HOUR_MS === 0 ? ["hour", HOUR_MS] : ["minute", MINUTE_MS];
-    return [String(ms), ms === 0 ? t("onRequest") : number(ms / size, { style: "unit", unit, unitDisplay: "long" })];
-  });
+  return [...new Set([0, storedMs, ...INTERVALS_MS])]
+    .sort((a, b) => a - b)
+    .map((ms) => {
+      const [unit, size] =
+        ms % DAY_MS === 0 ? ["day", DAY_MS] : ms % HOUR_MS === 0 ? ["hour", HOUR_MS] : ["minute", MINUTE_MS];
+      return [String(ms), ms === 0 ? t("onRequest") : number(ms / size, { style: "unit", unit, unitDisplay: "long" })];
+    });
 }
 
 /** @param {Awaited<ReturnType<typeof load>>} stored @returns {import("../kit/page.js").FieldGroup[]} */
@@ -121,15 +157,27 @@ function fieldGroups(stored) {
   function cellGroup(cell) {
     const home = stored.homes.find((it) => it.cell === cell)?.home;
     const text = home && t("cellText", { site: connection.siteName(home) });
-    return { title: t("cellTitle", { cell }), text, fields: placeFields(["cells", cell], [["", t("sameAsDefault")]], stored) };
+    return {
+      title: t("cellTitle", { cell }),
+      text,
+      fields: placeFields(["cells", cell], [["", t("sameAsDefault")]], stored),
+    };
   }
   return [
     { title: t("defaultDestination"), text: t("defaultDestinationText"), fields: placeFields(["main"], [], stored) },
-    { title: t("scheduleAndRetention"), text: t("retentionText"), fields: [
-      field("intervalMs", t("interval"), { options: intervalOptions(Number(stored.settings.intervalMs)) }),
-      field("keepLast", t("keepLast"), { kind: "number", attributes: { required: true, min: 1, max: 200 } }),
-      field("keepDaily", t("keepDaily"), { kind: "number", hint: t("keepDailyHint"), attributes: { min: 0, max: 366 } }),
-    ] },
+    {
+      title: t("scheduleAndRetention"),
+      text: t("retentionText"),
+      fields: [
+        field("intervalMs", t("interval"), { options: intervalOptions(Number(stored.settings.intervalMs)) }),
+        field("keepLast", t("keepLast"), { kind: "number", attributes: { required: true, min: 1, max: 200 } }),
+        field("keepDaily", t("keepDaily"), {
+          kind: "number",
+          hint: t("keepDailyHint"),
+          attributes: { min: 0, max: 366 },
+        }),
+      ],
+    },
     { title: t("encryption"), text: t("encryptionText"), fields: [field("encrypt", t("encrypt"), { kind: "flag" })] },
     ...Object.keys(stored.settings.cells).map(cellGroup),
   ];
@@ -138,7 +186,10 @@ function fieldGroups(stored) {
 export function Configure() {
   const query = useQuery(load, []);
   return html`<${Page} title=${t("configure")} parent=${{ href: PATH, title: t("backups") }}>
-    ${whenLoaded(query, (stored) => html`<${RevisionForm} groups=${fieldGroups(stored)} initial=${stored} load=${load}
-      save=${(/** @type {Form} */ form, /** @type {Int64} */ revision) => save(form, revision, stored.settings)} onSaved=${() => navigate(PATH)} />`)}
+    ${whenLoaded(
+      query,
+      (stored) => html`<${RevisionForm} groups=${fieldGroups(stored)} initial=${stored} load=${load}
+        save=${(/** @type {Form} */ form, /** @type {Int64} */ revision) => save(form, revision, stored.settings)} onSaved=${() => navigate(PATH)} />`,
+    )}
   <//>`;
 }

@@ -40,7 +40,10 @@ function stateBadge(state) {
 function totalSize(parts, key) {
   if (parts.length === 0) return UNKNOWN;
   const bytes = parts.reduce((sum, part) => sum + Number(part[key]), 0);
-  const power = Math.max(0, SIZE_UNITS.findLastIndex((_, at) => bytes >= 1000 ** (at + 1)));
+  const power = Math.max(
+    0,
+    SIZE_UNITS.findLastIndex((_, at) => bytes >= 1000 ** (at + 1)),
+  );
   return number(bytes / 1000 ** (power + 1), { style: "unit", unit: SIZE_UNITS[power], maximumFractionDigits: 1 });
 }
 
@@ -52,7 +55,12 @@ function restoreCommand({ backupId, parts }, settings) {
   const urls = [...new Set(parts.map(({ url }) => url))];
   const destinations = [settings, ...(settings?.cells ?? [])].map((it) => it?.destination);
   const bucket = destinations.find((it) => it?.url.startsWith("s3://") && urls.includes(it.url));
-  const flags = [...urls.map((url) => ["--from", url]), ["--endpoint", bucket?.endpoint], ["--s3-region", bucket?.region], ["--s3-ca-file", bucket?.caFile]];
+  const flags = [
+    ...urls.map((url) => ["--from", url]),
+    ["--endpoint", bucket?.endpoint],
+    ["--s3-region", bucket?.region],
+    ["--s3-ca-file", bucket?.caFile],
+  ];
   const source = flags.flatMap(([flag, value]) => (value ? [`${flag} ${quote(value)}`] : [])).join(" ");
   return `antiphon backup restore ${backupId} ${source} --config FILE --data DIR --site SITE`;
 }
@@ -72,23 +80,28 @@ function showDetails(backup, settings) {
     [t("verified"), dateTime(backup.verifiedWallMs, { second: "2-digit" })],
     [t("encryption"), shared(backup.encrypted ? "on" : "off")],
   ];
-  showDialog((onClose) => html`<${Dialog} title=${t("backupNamed", { id: backup.backupId })} wide onClose=${onClose}>
-    ${backup.error && html`<div class="banner bad" lang="en">${icon("circle-alert")}<p class="grow wrap">${plain(backup.error)}</p></div>`}
-    <dl class="facts">${facts.map(([label, value]) => html`<dt>${label}</dt><dd>${value}</dd>`)}</dl>
-    ${isComplete(backup) && html`${list({
-      label: t("parts"),
-      rows: backup.parts,
-      name: (part) => part.group,
-      columns: [
-        [t("part"), (part) => part.group],
-        [t("destination"), (part) => `${part.url} (${part.node})`],
-        [t("size"), (part) => totalSize([part], "sizeBytes")],
-        [t("uploaded"), (part) => totalSize([part], "uploadedBytes")],
-        [t("files"), (part) => number(part.files)],
-      ],
-      empty: { icon: "package", title: shared("nothingYet") },
-    })}<${RestoreCommand} backup=${backup} settings=${settings} />`}
-  <//>`);
+  showDialog(
+    (onClose) => html`<${Dialog} title=${t("backupNamed", { id: backup.backupId })} wide onClose=${onClose}>
+      ${backup.error && html`<div class="banner bad" lang="en">${icon("circle-alert")}<p class="grow wrap">${plain(backup.error)}</p></div>`}
+      <dl class="facts">${facts.map(([label, value]) => html`<dt>${label}</dt><dd>${value}</dd>`)}</dl>
+      ${
+        isComplete(backup) &&
+        html`${list({
+          label: t("parts"),
+          rows: backup.parts,
+          name: (part) => part.group,
+          columns: [
+            [t("part"), (part) => part.group],
+            [t("destination"), (part) => `${part.url} (${part.node})`],
+            [t("size"), (part) => totalSize([part], "sizeBytes")],
+            [t("uploaded"), (part) => totalSize([part], "uploadedBytes")],
+            [t("files"), (part) => number(part.files)],
+          ],
+          empty: { icon: "package", title: shared("nothingYet") },
+        })}<${RestoreCommand} backup=${backup} settings=${settings} />`
+      }
+    <//>`,
+  );
 }
 
 /** @param {Backups} data @param {() => void} reload */
@@ -131,9 +144,12 @@ function rotateKey(reload) {
 /** @param {{data: Backups, reload: () => void}} props */
 function Recovery({ data, reload }) {
   const latest = data.backups.find(isUsable);
-  return html`${latest && html`<${Panel} title=${t("restore")} text=${t("restoreText")}>
+  return html`${
+    latest &&
+    html`<${Panel} title=${t("restore")} text=${t("restoreText")}>
       <${RestoreCommand} backup=${latest} settings=${data.settings} />
-    <//>`}
+    <//>`
+  }
     <${Panel} title=${t("recoveryKey")} text=${t("recoveryKeyText")}>
       <div class="full row">
         <p class="grow wrap"><span class="muted">${t("fingerprint")}</span>${" "}<code>${data.recoveryKeyId || UNKNOWN}</code></p>
@@ -146,11 +162,12 @@ function Recovery({ data, reload }) {
 function AdoptButton({ data, reload }) {
   const adoptUrl = data.backups[0]?.unmarkedUrl;
   if (!adoptUrl) return null;
-  const adopt = () => confirmAction(t("adoptQuestion"), t("adoptText", { url: adoptUrl }), t("adopt"), async () => {
-    await connection.call("BackupService/CreateBackup", { requestId: newId(), adoptUrl });
-    toast(t("created"));
-    reload();
-  });
+  const adopt = () =>
+    confirmAction(t("adoptQuestion"), t("adoptText", { url: adoptUrl }), t("adopt"), async () => {
+      await connection.call("BackupService/CreateBackup", { requestId: newId(), adoptUrl });
+      toast(t("created"));
+      reload();
+    });
   return html`<button type="button" class="btn" onClick=${adopt}>${t("adopt")}</button>`;
 }
 
@@ -167,10 +184,13 @@ function Overview() {
     <button type="button" class="btn primary" aria-disabled=${!canCreate} aria-busy=${creation.busy}
       onClick=${() => canCreate && creation.run(() => create().catch(toastError))}>${icon("upload")}${t("backUpNow")}</button>`;
   return html`<${Page} title=${t("backups")} actions=${actions}>
-    ${whenLoaded(query, (data) => html`<${ErrorBanner} error=${query.error} /><${RestoredBanner} query=${query} />
-      <${BackupSummary} data=${data}><${AdoptButton} data=${data} reload=${query.reload} /><//>
-      <div class="backup-list">${backupList(data, query.reload)}</div>
-      <${Recovery} data=${data} reload=${query.reload} />`)}
+    ${whenLoaded(
+      query,
+      (data) => html`<${ErrorBanner} error=${query.error} /><${RestoredBanner} query=${query} />
+        <${BackupSummary} data=${data}><${AdoptButton} data=${data} reload=${query.reload} /><//>
+        <div class="backup-list">${backupList(data, query.reload)}</div>
+        <${Recovery} data=${data} reload=${query.reload} />`,
+    )}
   <//>`;
 }
 

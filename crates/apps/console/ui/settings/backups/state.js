@@ -16,7 +16,17 @@ export const PATH = "/settings/backups";
 /** The number of intervals after which the last complete backup is stale. */
 const STALE_INTERVALS = 2;
 const CLOCK_TOLERANCE_MS = 60_000;
-const TONES = { unconfigured: "warn", failing: "bad", damaged: "bad", partial: "bad", missing: "warn", stale: "bad", paused: "warn", unscheduled: "warn", current: "ok" };
+const TONES = {
+  unconfigured: "warn",
+  failing: "bad",
+  damaged: "bad",
+  partial: "bad",
+  missing: "warn",
+  stale: "bad",
+  paused: "warn",
+  unscheduled: "warn",
+  current: "ok",
+};
 
 /** @param {AbortSignal} signal @returns {Promise<Backups>} */
 export async function loadBackups(signal) {
@@ -90,8 +100,11 @@ export function RestoredBanner({ query }) {
       <div class="grow wrap" role="alert"><strong>${t("restoredHeadline")}</strong><p class="soft sm">${t("restoredText", { id })}</p></div>
       <button type="button" class="btn" onClick=${() => setRequestId(newId())}>${icon("play")}${t("resume")}</button>
     </div>
-    ${requestId && html`<${Dialog} title=${t("resumeQuestion")} description=${t("resumeText")} submitLabel=${t("resume")} danger
-      onSubmit=${resume} onClose=${() => setRequestId("")}>
-      <div class="banner warn">${icon("triangle-alert")}<p class="grow wrap">${t("resumeWarning")}</p></div>
-    <//>`}`;
+    ${
+      requestId &&
+      html`<${Dialog} title=${t("resumeQuestion")} description=${t("resumeText")} submitLabel=${t("resume")} danger
+        onSubmit=${resume} onClose=${() => setRequestId("")}>
+        <div class="banner warn">${icon("triangle-alert")}<p class="grow wrap">${t("resumeWarning")}</p></div>
+      <//>`
+    }`;
 }

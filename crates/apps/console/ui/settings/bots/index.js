@@ -26,8 +26,11 @@ const loadBots = async () => (await connection.call("BotService/ListBots", {})).
 
 /** @param {bots.Bot} [bot] @returns {Form} */
 function toForm(bot) {
-  const fields = (bot?.fields ?? []).map(({ name, format, questions }) =>
-    ({ name, format: FORMATS.find((known) => known === format) ?? FORMATS[0], ...questions }));
+  const fields = (bot?.fields ?? []).map(({ name, format, questions }) => ({
+    name,
+    format: FORMATS.find((known) => known === format) ?? FORMATS[0],
+    ...questions,
+  }));
   // 0 selects the default, which the empty input shows as its placeholder.
   const numbers = Object.fromEntries(NUMBERS.map((name) => [name, bot?.[name] || undefined]));
   return { ...bot, ...numbers, kind: kindOf(bot), fields };
@@ -38,7 +41,11 @@ function fromForm(form) {
   const fields = form.fields.map(({ name = "", format, ...questions }) => ({
     name: name.trim(),
     format: FORMATS.find((known) => known === format),
-    questions: Object.fromEntries(Object.entries(questions).map(([tag, text]) => [tag, text.replace(/\s+/g, " ").trim()]).filter(([, text]) => text)),
+    questions: Object.fromEntries(
+      Object.entries(questions)
+        .map(([tag, text]) => [tag, text.replace(/\s+/g, " ").trim()])
+        .filter(([, text]) => text),
+    ),
   }));
   return { ...form, fields };
 }
@@ -46,42 +53,76 @@ function fromForm(form) {
 /** @returns {import("../kit/page.js").FieldGroup[]} */
 function botGroups() {
   /** @param {bots.BotKind[]} kinds */
-  const only = (...kinds) => (/** @type {unknown} */ values) => kinds.includes(/** @type {bots.Bot} */ (values).kind);
+  const only =
+    (...kinds) =>
+    (/** @type {unknown} */ values) =>
+      kinds.includes(/** @type {bots.Bot} */ (values).kind);
   const [isLlm, isExternal] = [only("BOT_KIND_LLM"), only("BOT_KIND_WEBHOOK", "BOT_KIND_GRPC")];
   /** @param {number} placeholder @param {number} min @param {number} [max] */
-  const number = (placeholder, min, max) => ({ kind: /** @type {const} */ ("number"), attributes: { placeholder, min, max } });
+  const number = (placeholder, min, max) => ({
+    kind: /** @type {const} */ ("number"),
+    attributes: { placeholder, min, max },
+  });
   const languages = Object.entries(LANGUAGES);
   const columns = [
     { key: "name", label: t("fieldName"), attributes: { required: true, maxlength: 64 } },
-    { key: "format", label: t("format"), options: FORMATS.map((format) => /** @type {[string, string]} */ ([format, t(format)])) },
-    ...languages.map(([tag, language]) => ({ key: tag, label: language, isMultiline: true, attributes: { lang: tag, rows: 3 } })),
+    {
+      key: "format",
+      label: t("format"),
+      options: FORMATS.map((format) => /** @type {[string, string]} */ ([format, t(format)])),
+    },
+    ...languages.map(([tag, language]) => ({
+      key: tag,
+      label: language,
+      isMultiline: true,
+      attributes: { lang: tag, rows: 3 },
+    })),
   ];
   return [
-    { title: t("answers"), text: t("answersText"), fields: [
-      field("enabled", t("enable"), { kind: "flag" }),
-      field("kind", t("kind"), { options: KINDS.map((kind) => [kind, t(kind)]) }),
-      field("thresholdPercent", t("threshold"), { ...number(75, 1, 100), hint: t("thresholdHint"), when: only("BOT_KIND_BUILT_IN") }),
-      field("instructions", t("instructions"), { kind: "textarea", hint: t("instructionsHint"), when: isLlm }),
-      field("replyTokensMax", t("replyTokens"), { ...number(300, 1, 2000), when: isLlm }),
-      field("conversationTokensMax", t("conversationTokens"), { ...number(20_000, 2), when: isLlm }),
-      field("url", "URL", { hint: t("urlHint"), attributes: { type: "url", required: true }, when: isExternal }),
-      field("secretName", t("secret"), { hint: t("secretHint"), attributes: { required: true }, when: isExternal }),
-      field("timeoutMs", t("timeout"), { ...number(4000, 100, 4000), hint: t("timeoutHint") }),
-      field("orderLookup", t("orderLookup"), { kind: "flag", when: (values) => !isExternal(values) }),
-    ] },
-    { title: t("handoff"), text: t("handoffText"), fields: [
-      field("answerWhileWaiting", t("answerWhileWaiting"), { kind: "flag" }),
-      field("ticketWhenClosed", t("ticketWhenClosed"), { kind: "flag" }),
-      field("fields", t("fields"), {
-        kind: "rows",
-        hint: t("fieldsHint"),
-        rows: { columns, addLabel: t("addField"), max: 5, blank: { format: FORMATS[0] } },
-      }),
-    ] },
-    ...languages.map(([tag, language]) => ({ title: shared("textsIn", { language }), fields: [
-      field(`texts.${tag}.greeting`, t("greeting"), { kind: "textarea", attributes: { lang: tag, rows: 2 } }),
-      field(`texts.${tag}.suggestions`, t("suggestions"), { kind: "lines", hint: t("suggestionsHint"), attributes: { lang: tag } }),
-    ] })),
+    {
+      title: t("answers"),
+      text: t("answersText"),
+      fields: [
+        field("enabled", t("enable"), { kind: "flag" }),
+        field("kind", t("kind"), { options: KINDS.map((kind) => [kind, t(kind)]) }),
+        field("thresholdPercent", t("threshold"), {
+          ...number(75, 1, 100),
+          hint: t("thresholdHint"),
+          when: only("BOT_KIND_BUILT_IN"),
+        }),
+        field("instructions", t("instructions"), { kind: "textarea", hint: t("instructionsHint"), when: isLlm }),
+        field("replyTokensMax", t("replyTokens"), { ...number(300, 1, 2000), when: isLlm }),
+        field("conversationTokensMax", t("conversationTokens"), { ...number(20_000, 2), when: isLlm }),
+        field("url", "URL", { hint: t("urlHint"), attributes: { type: "url", required: true }, when: isExternal }),
+        field("secretName", t("secret"), { hint: t("secretHint"), attributes: { required: true }, when: isExternal }),
+        field("timeoutMs", t("timeout"), { ...number(4000, 100, 4000), hint: t("timeoutHint") }),
+        field("orderLookup", t("orderLookup"), { kind: "flag", when: (values) => !isExternal(values) }),
+      ],
+    },
+    {
+      title: t("handoff"),
+      text: t("handoffText"),
+      fields: [
+        field("answerWhileWaiting", t("answerWhileWaiting"), { kind: "flag" }),
+        field("ticketWhenClosed", t("ticketWhenClosed"), { kind: "flag" }),
+        field("fields", t("fields"), {
+          kind: "rows",
+          hint: t("fieldsHint"),
+          rows: { columns, addLabel: t("addField"), max: 5, blank: { format: FORMATS[0] } },
+        }),
+      ],
+    },
+    ...languages.map(([tag, language]) => ({
+      title: shared("textsIn", { language }),
+      fields: [
+        field(`texts.${tag}.greeting`, t("greeting"), { kind: "textarea", attributes: { lang: tag, rows: 2 } }),
+        field(`texts.${tag}.suggestions`, t("suggestions"), {
+          kind: "lines",
+          hint: t("suggestionsHint"),
+          attributes: { lang: tag },
+        }),
+      ],
+    })),
   ];
 }
 
@@ -92,33 +133,42 @@ function BotPage({ account }) {
     return { revision: stored?.revision ?? "0", settings: toForm(stored?.bot) };
   }
   /** @param {Form} form @param {Int64} revision */
-  const save = (form, revision) => connection.call("BotService/SetBot", { requestId: newId(), account, bot: fromForm(form), revision });
+  const save = (form, revision) =>
+    connection.call("BotService/SetBot", { requestId: newId(), account, bot: fromForm(form), revision });
   const query = useQuery(() => Promise.all([load(), loadWidget(account)]), [account]);
   const canTry = query.data?.[0].settings.enabled && query.data[1].settings?.enabled;
   return html`<${Page} title=${account} parent=${{ href: PATH, title: t("bots") }} actions=${canTry && html`<${TryWidgetLink} account=${account} />`}>
-    ${whenLoaded(query, ([initial]) =>
-      html`<${RevisionForm} groups=${botGroups()} initial=${initial} load=${load} save=${save} onSaved=${query.reload} />`)}
+    ${whenLoaded(
+      query,
+      ([initial]) =>
+        html`<${RevisionForm} groups=${botGroups()} initial=${initial} load=${load} save=${save} onSaved=${query.reload} />`,
+    )}
   <//>`;
 }
 
 function BotList() {
   const query = useQuery(async () => {
     const [{ config }, stored] = await Promise.all([loadRouting(), loadBots()]);
-    return namesIn(config, "channel_account").map((account) => ({ account, bot: stored.find((other) => other.account === account)?.bot }));
+    return namesIn(config, "channel_account").map((account) => ({
+      account,
+      bot: stored.find((other) => other.account === account)?.bot,
+    }));
   }, []);
   return html`<${Page} title=${t("bots")} text=${t("botsText")}>
-    ${whenLoaded(query, (rows) => list({
-      label: t("bots"),
-      rows,
-      name: ({ account }) => account,
-      href: ({ account }) => `${PATH}/${encodeURIComponent(account)}`,
-      columns: [
-        [shared("channelAccount"), ({ account }) => account],
-        [shared("status"), ({ bot }) => (bot?.enabled ? badge(shared("on"), "ok") : badge(shared("off")))],
-        [t("kind"), ({ bot }) => (bot ? t(kindOf(bot)) : "")],
-      ],
-      empty: { icon: "bot", title: shared("nothingYet"), text: t("noAccounts") },
-    }))}
+    ${whenLoaded(query, (rows) =>
+      list({
+        label: t("bots"),
+        rows,
+        name: ({ account }) => account,
+        href: ({ account }) => `${PATH}/${encodeURIComponent(account)}`,
+        columns: [
+          [shared("channelAccount"), ({ account }) => account],
+          [shared("status"), ({ bot }) => (bot?.enabled ? badge(shared("on"), "ok") : badge(shared("off")))],
+          [t("kind"), ({ bot }) => (bot ? t(kindOf(bot)) : "")],
+        ],
+        empty: { icon: "bot", title: shared("nothingYet"), text: t("noAccounts") },
+      }),
+    )}
   <//>`;
 }
 

@@ -12,16 +12,35 @@ const MIB = 2 ** 20;
 const [OFFICE, OPEN_DOCUMENT] = ["application/vnd.openxmlformats-officedocument", "application/vnd.oasis.opendocument"];
 /** The types that the cluster can detect, with their common names. */
 const TYPES = {
-  "image/png": "PNG", "image/jpeg": "JPEG", "image/gif": "GIF", "image/webp": "WebP", "image/heif": "HEIC",
-  "image/avif": "AVIF", "image/bmp": "BMP", "image/tiff": "TIFF",
-  "application/pdf": "PDF", "text/plain": "TXT, CSV, JSON",
+  "image/png": "PNG",
+  "image/jpeg": "JPEG",
+  "image/gif": "GIF",
+  "image/webp": "WebP",
+  "image/heif": "HEIC",
+  "image/avif": "AVIF",
+  "image/bmp": "BMP",
+  "image/tiff": "TIFF",
+  "application/pdf": "PDF",
+  "text/plain": "TXT, CSV, JSON",
   [`${OFFICE}.wordprocessingml.document`]: "Word (DOCX)",
   [`${OFFICE}.spreadsheetml.sheet`]: "Excel (XLSX)",
   [`${OFFICE}.presentationml.presentation`]: "PowerPoint (PPTX)",
-  [`${OPEN_DOCUMENT}.text`]: "ODT", [`${OPEN_DOCUMENT}.spreadsheet`]: "ODS", [`${OPEN_DOCUMENT}.presentation`]: "ODP",
-  "audio/aac": "AAC", "audio/amr": "AMR", "audio/m4a": "M4A", "audio/mpeg": "MP3", "audio/ogg": "Ogg", "audio/opus": "Opus",
-  "audio/x-wav": "WAV", "video/mp4": "MP4", "video/quicktime": "MOV", "video/webm": "WebM",
-  "application/zip": "ZIP", "application/gzip": "gzip", "application/x-7z-compressed": "7z",
+  [`${OPEN_DOCUMENT}.text`]: "ODT",
+  [`${OPEN_DOCUMENT}.spreadsheet`]: "ODS",
+  [`${OPEN_DOCUMENT}.presentation`]: "ODP",
+  "audio/aac": "AAC",
+  "audio/amr": "AMR",
+  "audio/m4a": "M4A",
+  "audio/mpeg": "MP3",
+  "audio/ogg": "Ogg",
+  "audio/opus": "Opus",
+  "audio/x-wav": "WAV",
+  "video/mp4": "MP4",
+  "video/quicktime": "MOV",
+  "video/webm": "WebM",
+  "application/zip": "ZIP",
+  "application/gzip": "gzip",
+  "application/x-7z-compressed": "7z",
 };
 
 async function load() {
@@ -37,13 +56,22 @@ function save({ sizeMib, ...rest }, revision) {
 
 export function Attachments() {
   const groups = [
-    { title: t("limits"), fields: [
-      field("sizeMib", t("sizeMax"), { kind: "number", hint: t("sizeMaxHint"), attributes: { required: true, min: 0, max: 25, step: "any" } }),
-      field("retentionDays", t("retention"), { kind: "number", attributes: { required: true, min: 1, max: 3_650 } }),
-    ] },
-    { title: t("fileTypes"), text: t("fileTypesText"), fields: [
-      field("allowedTypes", t("allowedTypes"), { kind: "checks", options: Object.entries(TYPES) }),
-    ] },
+    {
+      title: t("limits"),
+      fields: [
+        field("sizeMib", t("sizeMax"), {
+          kind: "number",
+          hint: t("sizeMaxHint"),
+          attributes: { required: true, min: 0, max: 25, step: "any" },
+        }),
+        field("retentionDays", t("retention"), { kind: "number", attributes: { required: true, min: 1, max: 3_650 } }),
+      ],
+    },
+    {
+      title: t("fileTypes"),
+      text: t("fileTypesText"),
+      fields: [field("allowedTypes", t("allowedTypes"), { kind: "checks", options: Object.entries(TYPES) })],
+    },
   ];
   return html`<${Page} title=${t("attachments")} text=${t("attachmentsText")}>
     ${whenLoaded(useQuery(load, []), (initial) => html`<${RevisionForm} groups=${groups} initial=${initial} load=${load} save=${save} />`)}

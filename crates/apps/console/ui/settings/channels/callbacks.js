@@ -18,15 +18,25 @@ const loadSettings = (account) => connection.call("CallbackService/GetCallbackSe
 
 /** @param {channels.Channel[]} accounts @returns {import("../kit/page.js").FieldGroup[]} */
 function callbackGroups(accounts) {
-  const mailboxes = accounts.filter(({ adapter, channel }) => adapter === "email" || (adapter && channel.includes("mail")));
+  const mailboxes = accounts.filter(
+    ({ adapter, channel }) => adapter === "email" || (adapter && channel.includes("mail")),
+  );
   return [
-    { title: t("phoneCallback"), text: t("phoneCallbackText"), fields: [field("phone", t("offerPhone"), { kind: "flag" })] },
-    { title: t("leaveMessage"), text: t("leaveMessageText"), fields: [
-      field("emailAccount", t("replyMailbox"), {
-        hint: mailboxes.length === 0 ? t("noMailbox") : undefined,
-        options: [["", shared("off")], ...named(mailboxes.map(({ account }) => account))],
-      }),
-    ] },
+    {
+      title: t("phoneCallback"),
+      text: t("phoneCallbackText"),
+      fields: [field("phone", t("offerPhone"), { kind: "flag" })],
+    },
+    {
+      title: t("leaveMessage"),
+      text: t("leaveMessageText"),
+      fields: [
+        field("emailAccount", t("replyMailbox"), {
+          hint: mailboxes.length === 0 ? t("noMailbox") : undefined,
+          options: [["", shared("off")], ...named(mailboxes.map(({ account }) => account))],
+        }),
+      ],
+    },
   ];
 }
 
@@ -38,30 +48,40 @@ function CallbackPage({ account }) {
     connection.call("CallbackService/SetCallbackSettings", { requestId: newId(), account, settings, revision });
   const query = useQuery((signal) => Promise.all([load(), refreshAccounts(signal)]), [account]);
   return html`<${Page} title=${account} parent=${{ href: PATH, title: t("callbacks") }}>
-    ${whenLoaded(query, ([initial, accounts]) =>
-      html`<${RevisionForm} groups=${callbackGroups(accounts)} initial=${initial} load=${load} save=${save} />`)}
+    ${whenLoaded(
+      query,
+      ([initial, accounts]) =>
+        html`<${RevisionForm} groups=${callbackGroups(accounts)} initial=${initial} load=${load} save=${save} />`,
+    )}
   <//>`;
 }
 
 function CallbackList() {
   const query = useQuery(async (signal) => {
-    const widgets = (await refreshAccounts(signal)).filter(({ adapter, channel }) => !adapter && !["email", "voice"].includes(channel));
+    const widgets = (await refreshAccounts(signal)).filter(
+      ({ adapter, channel }) => !adapter && !["email", "voice"].includes(channel),
+    );
     return Promise.all(widgets.map(async ({ account }) => ({ account, ...(await loadSettings(account)) })));
   }, []);
   return html`<${Page} title=${t("callbacks")} text=${t("callbacksText")}>
-    ${whenLoaded(query, (rows) => list({
-      label: t("callbacks"),
-      rows,
-      name: ({ account }) => account,
-      href: ({ account }) => `${PATH}/${encodeURIComponent(account)}`,
-      columns: [
-        [shared("channelAccount"), ({ account }) => account],
-        [t("phoneCallback"), ({ settings }) => (settings?.phone ? badge(shared("on"), "ok") : badge(shared("off")))],
-        [t("leaveMessage"), ({ settings }) => (settings?.emailAccount ? badge(shared("on"), "ok") : badge(shared("off")))],
-        [t("replyMailbox"), ({ settings }) => settings?.emailAccount ?? ""],
-      ],
-      empty: { icon: "phone-outgoing", title: shared("nothingYet"), text: shared("noWidgetsText") },
-    }))}
+    ${whenLoaded(query, (rows) =>
+      list({
+        label: t("callbacks"),
+        rows,
+        name: ({ account }) => account,
+        href: ({ account }) => `${PATH}/${encodeURIComponent(account)}`,
+        columns: [
+          [shared("channelAccount"), ({ account }) => account],
+          [t("phoneCallback"), ({ settings }) => (settings?.phone ? badge(shared("on"), "ok") : badge(shared("off")))],
+          [
+            t("leaveMessage"),
+            ({ settings }) => (settings?.emailAccount ? badge(shared("on"), "ok") : badge(shared("off"))),
+          ],
+          [t("replyMailbox"), ({ settings }) => settings?.emailAccount ?? ""],
+        ],
+        empty: { icon: "phone-outgoing", title: shared("nothingYet"), text: shared("noWidgetsText") },
+      }),
+    )}
   <//>`;
 }
 

@@ -44,13 +44,29 @@ function editEndpoint(stored, at) {
   const existing = stored.endpoints[at];
   showForm({
     title: t(existing ? "editEndpoint" : "addEndpoint"),
-    initial: { url: "", secretName: "crm", accounts: [], ...existing, timeoutMs: existing?.timeoutMs || DEFAULT_TIMEOUT_MS, secret: "" },
+    initial: {
+      url: "",
+      secretName: "crm",
+      accounts: [],
+      ...existing,
+      timeoutMs: existing?.timeoutMs || DEFAULT_TIMEOUT_MS,
+      secret: "",
+    },
     fields: [
-      field("url", "URL", { attributes: { type: "url", required: true, placeholder: "https://crm.example.com/antiphon" } }),
+      field("url", "URL", {
+        attributes: { type: "url", required: true, placeholder: "https://crm.example.com/antiphon" },
+      }),
       field("secretName", t("secretName"), { attributes: { required: true } }),
-      field("secret", shared("signingSecret"), { hint: t("secretHint"), attributes: { type: "password", autocomplete: "new-password" } }),
+      field("secret", shared("signingSecret"), {
+        hint: t("secretHint"),
+        attributes: { type: "password", autocomplete: "new-password" },
+      }),
       field("timeoutMs", t("deadlineMs"), { kind: "number", attributes: { required: true, min: 1, max: 5_000 } }),
-      field("accounts", t("servedAccounts"), { kind: "checks", hint: t("servedHint"), options: named(stored.accounts) }),
+      field("accounts", t("servedAccounts"), {
+        kind: "checks",
+        hint: t("servedHint"),
+        options: named(stored.accounts),
+      }),
     ],
     async submit({ secret = "", ...endpoint }) {
       const [name, typed] = [endpoint.secretName, secret.trim()];
@@ -68,10 +84,13 @@ function editEndpoint(stored, at) {
 function endpointList(stored) {
   const { endpoints, secretNames } = stored;
   /** @param {number} at @param {string} name */
-  const remove = (at, name) => confirmAction(shared("removeQuestion", { name }), t("removeEndpointText"), shared("remove"), () =>
-    save(stored, endpoints.toSpliced(at, 1)));
+  const remove = (at, name) =>
+    confirmAction(shared("removeQuestion", { name }), t("removeEndpointText"), shared("remove"), () =>
+      save(stored, endpoints.toSpliced(at, 1)),
+    );
   /** @param {number} at @param {customers.CrmEndpoint} endpoint */
-  const moveUp = (at, endpoint) => save(stored, endpoints.toSpliced(at, 1).toSpliced(at - 1, 0, endpoint)).catch(toastError);
+  const moveUp = (at, endpoint) =>
+    save(stored, endpoints.toSpliced(at, 1).toSpliced(at - 1, 0, endpoint)).catch(toastError);
   return list({
     label: "CRM",
     rows: endpoints.map((endpoint, at) => ({ endpoint, at, ...endpoint })),
@@ -79,7 +98,10 @@ function endpointList(stored) {
     columns: [
       [shared("endpoint"), ({ url }) => url],
       [t("servedAccounts"), ({ accounts }) => accounts.join(", ") || t("allAccounts")],
-      [t("secretName"), ({ secretName: name }) => (secretNames.includes(name) ? name : badge(t("secretMissing"), "bad"))],
+      [
+        t("secretName"),
+        ({ secretName: name }) => (secretNames.includes(name) ? name : badge(t("secretMissing"), "bad")),
+      ],
       [t("deadlineMs"), ({ timeoutMs }) => number(timeoutMs || DEFAULT_TIMEOUT_MS)],
     ],
     actions: ({ endpoint, at }) => [
@@ -94,6 +116,8 @@ function endpointList(stored) {
 export function Crm() {
   const query = useQuery(load, []);
   const stored = query.data && { ...query.data, reload: query.reload };
-  const add = stored && html`<${AddButton} label=${t("addEndpoint")} onClick=${() => editEndpoint(stored, stored.endpoints.length)} />`;
+  const add =
+    stored &&
+    html`<${AddButton} label=${t("addEndpoint")} onClick=${() => editEndpoint(stored, stored.endpoints.length)} />`;
   return html`<${Page} title="CRM" text=${t("crmText")} actions=${add}>${whenLoaded(query, () => stored && endpointList(stored))}<//>`;
 }

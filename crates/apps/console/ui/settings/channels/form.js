@@ -16,7 +16,9 @@ export function toForm(settings) {
   return {
     ...settings,
     adapter: settings?.adapter ?? "",
-    options: /** @type {Record<string, Record<string, string | undefined>>} */ ({ [settings?.adapter ?? ""]: Object.fromEntries(options) }),
+    options: /** @type {Record<string, Record<string, string | undefined>>} */ ({
+      [settings?.adapter ?? ""]: Object.fromEntries(options),
+    }),
     removedSecrets: /** @type {Record<string, boolean>} */ ({}),
     fallbackAccounts: (settings?.fallbackAccounts ?? []).map((account) => ({ account })),
     replyWindowHours: Number(settings?.replyWindowMs ?? 0) / HOUR_MS || undefined,
@@ -49,7 +51,9 @@ function optionFields({ name: adapter, options }, storedSecrets) {
     };
     const label = required ? t("requiredOption", { name }) : name;
     const input = field(["options", adapter, name], label, { hint: description.replaceAll("`", ""), attributes, when });
-    return isStored && !required ? [input, field(["removedSecrets", name], t("removeSecret", { name }), { kind: "flag" })] : [input];
+    return isStored && !required
+      ? [input, field(["removedSecrets", name], t("removeSecret", { name }), { kind: "flag" })]
+      : [input];
   });
 }
 
@@ -59,7 +63,8 @@ function optionFields({ name: adapter, options }, storedSecrets) {
  * @returns {import("../kit/page.js").FieldGroup}
  */
 function connectionGroup({ settings, secretOptionsSet }, adapters) {
-  const label = (/** @type {channels.AdapterInfo} */ { name, experimental }) => (experimental ? t("experimental", { name }) : name);
+  const label = (/** @type {channels.AdapterInfo} */ { name, experimental }) =>
+    experimental ? t("experimental", { name }) : name;
   const current = adapters.find(({ name }) => name === settings?.adapter);
   if (current) {
     const text = `${label(current)}: ${current.description} ${secretOptionsSet.length > 0 ? t("secretsAgain") : ""}`;
@@ -68,7 +73,11 @@ function connectionGroup({ settings, secretOptionsSet }, adapters) {
   /** @type {import("../kit/draft.js").Option[]} */
   const options = adapters.map((adapter) => [adapter.name, `${label(adapter)}: ${adapter.description}`]);
   const choice = field("adapter", t("adapter"), { options: [["", ""], ...options], attributes: required });
-  return { title: t("connection"), text: t("connectionText"), fields: [choice, ...adapters.flatMap((it) => optionFields(it, []))] };
+  return {
+    title: t("connection"),
+    text: t("connectionText"),
+    fields: [choice, ...adapters.flatMap((it) => optionFields(it, []))],
+  };
 }
 
 /**
@@ -76,32 +85,58 @@ function connectionGroup({ settings, secretOptionsSet }, adapters) {
  * @returns {import("../kit/page.js").FieldGroup[]}
  */
 export function channelGroups(stored, adapters, otherAccounts) {
-  const fallback = { key: "account", label: t("fallback"), options: named(["", ...otherAccounts]), attributes: required };
+  const fallback = {
+    key: "account",
+    label: t("fallback"),
+    options: named(["", ...otherAccounts]),
+    attributes: required,
+  };
   const template = [
     { key: "name", label: t("templateName"), share: 2, attributes: required },
     { key: "language", label: t("language"), attributes: { required: true, placeholder: "en_US" } },
-    { key: "text", label: t("templateText"), share: 4, isMultiline: true, attributes: { required: true, rows: 1, dir: "auto" } },
+    {
+      key: "text",
+      label: t("templateText"),
+      share: 4,
+      isMultiline: true,
+      attributes: { required: true, rows: 1, dir: "auto" },
+    },
   ];
   /** @param {object} attributes */
   const limit = (attributes) => ({ kind: /** @type {const} */ ("number"), attributes: { min: 0, ...attributes } });
   return [
     connectionGroup(stored, adapters),
-    { title: t("forCustomers"), text: t("forCustomersText"), fields: [
-      field("displayName", t("displayName"), { attributes: { placeholder: "WeChat" } }),
-      field("publicAddress", t("publicAddress"), { attributes: { placeholder: "help@example.com" } }),
-      field("hotline", t("hotlineNumber"), { attributes: { type: "tel" } }),
-    ] },
-    { title: t("failover"), text: t("failoverText"), fields: [
-      field("fallbackAccounts", t("fallbackOrder"), {
-        kind: "rows", rows: { columns: [fallback], addLabel: t("addFallback"), max: 8, isOrdered: true },
-      }),
-    ] },
-    { title: t("replyLimits"), text: t("replyLimitsText"), fields: [
-      field("replyWindowHours", t("replyWindow"), limit({ max: 720, step: "any" })),
-      field("replyQuota", t("replyQuota"), limit({ max: 1_000_000 })),
-      field("templates", t("templates"), {
-        kind: "rows", hint: t("templatesHint", { example: "{{1}}" }), rows: { columns: template, addLabel: t("addTemplate"), max: 32 },
-      }),
-    ] },
+    {
+      title: t("forCustomers"),
+      text: t("forCustomersText"),
+      fields: [
+        field("displayName", t("displayName"), { attributes: { placeholder: "WeChat" } }),
+        field("publicAddress", t("publicAddress"), { attributes: { placeholder: "help@example.com" } }),
+        field("hotline", t("hotlineNumber"), { attributes: { type: "tel" } }),
+      ],
+    },
+    {
+      title: t("failover"),
+      text: t("failoverText"),
+      fields: [
+        field("fallbackAccounts", t("fallbackOrder"), {
+          kind: "rows",
+          rows: { columns: [fallback], addLabel: t("addFallback"), max: 8, isOrdered: true },
+        }),
+      ],
+    },
+    {
+      title: t("replyLimits"),
+      text: t("replyLimitsText"),
+      fields: [
+        field("replyWindowHours", t("replyWindow"), limit({ max: 720, step: "any" })),
+        field("replyQuota", t("replyQuota"), limit({ max: 1_000_000 })),
+        field("templates", t("templates"), {
+          kind: "rows",
+          hint: t("templatesHint", { example: "{{1}}" }),
+          rows: { columns: template, addLabel: t("addTemplate"), max: 32 },
+        }),
+      ],
+    },
   ];
 }

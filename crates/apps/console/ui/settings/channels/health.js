@@ -51,11 +51,14 @@ function InboundState({ error }) {
 
 /** @param {{channel: channels.Channel}} props */
 export function SiteStates({ channel: { sites, health, inboundError } }) {
-  if (health === "CHANNEL_HEALTH_DISABLED") return html`<div class="banner warn">${icon("pause")}<p>${t("disabledText")}</p></div>`;
+  if (health === "CHANNEL_HEALTH_DISABLED")
+    return html`<div class="banner warn">${icon("pause")}<p>${t("disabledText")}</p></div>`;
   if (sites.length === 0) return html`<p class="muted full">${t("noProbes")}</p>`;
-  return html`<ul class="site-states full">${sites.map(({ site, health, error, sinceWallMs }) => html`<${StateRow} key=${site}
-    health=${health} title=${connection.siteName(site)} state=${t(health)}
-    detail=${[Number(sinceWallMs) > 0 && t("since", { time: dateTime(sinceWallMs) }), error].filter(Boolean).join(" · ")} />`)}
+  return html`<ul class="site-states full">${sites.map(
+    ({ site, health, error, sinceWallMs }) => html`<${StateRow} key=${site}
+      health=${health} title=${connection.siteName(site)} state=${t(health)}
+      detail=${[Number(sinceWallMs) > 0 && t("since", { time: dateTime(sinceWallMs) }), error].filter(Boolean).join(" · ")} />`,
+  )}
     <${InboundState} error=${inboundError} /></ul>`;
 }
 
@@ -69,19 +72,28 @@ function Result({ title, error, success }) {
 function TestDialog({ account, onClose }) {
   const [address, setAddress] = useState("");
   const [request, setRequest] = useState(() => ({ requestId: newId(), account, address: "" }));
-  const { data, error } = useQuery((signal) => connection.call("ChannelService/TestChannel", request, { signal, timeoutMs: TEST_MS }), [request]);
+  const { data, error } = useQuery(
+    (signal) => connection.call("ChannelService/TestChannel", request, { signal, timeoutMs: TEST_MS }),
+    [request],
+  );
   const isBusy = !data && !error;
   const run = () => isBusy || setRequest({ requestId: newId(), account, address: address.trim() });
-  const latency = (/** @type {Int64} */ ms) => t("reached", { latency: number(ms, { style: "unit", unit: "millisecond" }) });
+  const latency = (/** @type {Int64} */ ms) =>
+    t("reached", { latency: number(ms, { style: "unit", unit: "millisecond" }) });
   return html`<${Dialog} title=${t("testTitle", { name: account })} description=${t("testText")} onClose=${onClose}>
     <div role="status">
       ${isBusy && html`<p class="muted">${t("testing")}</p>`}
-      ${data && html`<ul class="site-states">
-        ${data.probes.map(({ site, error, latencyMs }) => html`<${Result} title=${connection.siteName(site)} error=${error}
-          success=${latency(latencyMs)} />`)}
-        ${(data.sent || data.sendError) && html`<${Result} title=${request.address} error=${data.sendError} success=${t("accepted")} />`}
-        <${InboundState} error=${data.inboundError} />
-      </ul>`}
+      ${
+        data &&
+        html`<ul class="site-states">
+          ${data.probes.map(
+            ({ site, error, latencyMs }) => html`<${Result} title=${connection.siteName(site)} error=${error}
+              success=${latency(latencyMs)} />`,
+          )}
+          ${(data.sent || data.sendError) && html`<${Result} title=${request.address} error=${data.sendError} success=${t("accepted")} />`}
+          <${InboundState} error=${data.inboundError} />
+        </ul>`
+      }
     </div>
     <${ErrorBanner} error=${error} />
     <${Field} label=${t("testAddress")} hint=${t("testAddressHint")} autocomplete="off" value=${address}
@@ -102,6 +114,10 @@ export function toggleChannel({ account, health }, onDone) {
   const submit = ({ reason }) =>
     connection.call("ChannelService/SetChannelEnabled", { requestId: newId(), account, enabled, reason }).then(onDone);
   const title = enabled ? t("enableQuestion", { name: account }) : shared("disableQuestion", { name: account });
-  showDialog((onClose) => html`<${Dialog} danger=${!enabled} title=${title} description=${t(enabled ? "enableText" : "disableText")}
-    submitLabel=${shared(enabled ? "enable" : "disable")} onSubmit=${submit} onClose=${onClose}><${ReasonField} /><//>`);
+  showDialog(
+    (
+      onClose,
+    ) => html`<${Dialog} danger=${!enabled} title=${title} description=${t(enabled ? "enableText" : "disableText")}
+      submitLabel=${shared(enabled ? "enable" : "disable")} onSubmit=${submit} onClose=${onClose}><${ReasonField} /><//>`,
+  );
 }

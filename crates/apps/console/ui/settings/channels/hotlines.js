@@ -32,7 +32,9 @@ const loadAll = (signal) => connection.call("HotlineService/ListHotlines", {}, {
 function describe({ open, responding }, sipAddress = "") {
   if (!open) return { health: "CHANNEL_HEALTH_DISABLED", state: t("pbxClosed") };
   if (!sipAddress) return { health: "CHANNEL_HEALTH_UNSPECIFIED", state: t("pbxNotProbed") };
-  return responding ? { health: "CHANNEL_HEALTH_UP", state: t("pbxReady") } : { health: "CHANNEL_HEALTH_DOWN", state: t("pbxSilent") };
+  return responding
+    ? { health: "CHANNEL_HEALTH_UP", state: t("pbxReady") }
+    : { health: "CHANNEL_HEALTH_DOWN", state: t("pbxSilent") };
 }
 
 /** @param {hotline.Hotline} hotline @param {string} sipAddress */
@@ -41,7 +43,10 @@ function summary({ targets, announcementUri }, sipAddress) {
   if (!sipAddress) return badge(t("pbxNotProbed"));
   const ready = targets.filter(({ open, responding }) => open && responding).length;
   const isFailing = targets.some(({ open, responding }) => open && !responding);
-  return badge(t("pbxCount", { ready, total: targets.length }), isFailing ? (ready ? "warn" : "bad") : ready ? "ok" : "neutral");
+  return badge(
+    t("pbxCount", { ready, total: targets.length }),
+    isFailing ? (ready ? "warn" : "bad") : ready ? "ok" : "neutral",
+  );
 }
 
 /** @param {{sipAddress: string}} props */
@@ -51,14 +56,17 @@ function NoSipBanner({ sipAddress }) {
 
 /** @param {unknown} config @param {hotline.Hotline[]} hotlines */
 function addHotline(config, hotlines) {
-  const isVoice = (/** @type {string} */ account) => Number(valueAt(config, ["channel_account", account, "channel"]) === "voice");
+  const isVoice = (/** @type {string} */ account) =>
+    Number(valueAt(config, ["channel_account", account, "channel"]) === "voice");
   const free = namesIn(config, "channel_account").filter((name) => !hotlines.some(({ account }) => account === name));
   const options = named(["", ...free.sort((a, b) => isVoice(b) - isVoice(a))]);
   showForm({
     title: t("addHotline"),
     submitLabel: shared("next"),
     initial: { account: "" },
-    fields: [field("account", shared("channelAccount"), { options, hint: t("hotlineAccountHint"), attributes: required })],
+    fields: [
+      field("account", shared("channelAccount"), { options, hint: t("hotlineAccountHint"), attributes: required }),
+    ],
     submit: async ({ account }) => navigate(href(account)),
   });
 }
@@ -66,27 +74,39 @@ function addHotline(config, hotlines) {
 function HotlineList() {
   const [query, { data: active }] = [useQuery(loadAll, [], REFRESH_MS), useRouting()];
   /** @param {hotline.Hotline} hotline */
-  const remove = ({ account }) => confirmAction(shared("removeQuestion", { name: account }), t("removeHotlineText"), shared("remove"), () =>
-    connection.call("HotlineService/DeleteHotline", { requestId: newId(), account }).then(query.reload));
-  const add = active && html`<${AddButton} label=${t("addHotline")} onClick=${() => addHotline(active.config, query.data?.hotlines ?? [])} />`;
+  const remove = ({ account }) =>
+    confirmAction(shared("removeQuestion", { name: account }), t("removeHotlineText"), shared("remove"), () =>
+      connection.call("HotlineService/DeleteHotline", { requestId: newId(), account }).then(query.reload),
+    );
+  const add =
+    active &&
+    html`<${AddButton} label=${t("addHotline")} onClick=${() => addHotline(active.config, query.data?.hotlines ?? [])} />`;
   return html`<${Page} title=${t("hotlines")} text=${t("hotlinesText")} actions=${add}>
-    ${whenLoaded(query, ({ hotlines, sipAddress }) => html`<${NoSipBanner} sipAddress=${sipAddress} />${list({
-      label: t("hotlines"),
-      rows: hotlines,
-      name: ({ account }) => account,
-      href: ({ account }) => href(account),
-      columns: [
-        [shared("channelAccount"), ({ account }) => account],
-        [t("dialedNumber"), ({ settings }) => settings?.number ?? ""],
-        [routing("sites"), ({ targets }) => targets.map(({ site }) => connection.siteName(site)).join(", ")],
-        [shared("status"), (hotline) => summary(hotline, sipAddress)],
-      ],
-      actions: (hotline) => [
-        { label: shared("edit"), icon: "pencil", onSelect: () => navigate(href(hotline.account)) },
-        { label: shared("remove"), icon: "trash-2", onSelect: () => remove(hotline) },
-      ],
-      empty: { icon: "phone", title: shared("nothingYet"), text: routing("emptyText", { action: t("addHotline") }) },
-    })}`)}
+    ${whenLoaded(
+      query,
+      ({ hotlines, sipAddress }) =>
+        html`<${NoSipBanner} sipAddress=${sipAddress} />${list({
+          label: t("hotlines"),
+          rows: hotlines,
+          name: ({ account }) => account,
+          href: ({ account }) => href(account),
+          columns: [
+            [shared("channelAccount"), ({ account }) => account],
+            [t("dialedNumber"), ({ settings }) => settings?.number ?? ""],
+            [routing("sites"), ({ targets }) => targets.map(({ site }) => connection.siteName(site)).join(", ")],
+            [shared("status"), (hotline) => summary(hotline, sipAddress)],
+          ],
+          actions: (hotline) => [
+            { label: shared("edit"), icon: "pencil", onSelect: () => navigate(href(hotline.account)) },
+            { label: shared("remove"), icon: "trash-2", onSelect: () => remove(hotline) },
+          ],
+          empty: {
+            icon: "phone",
+            title: shared("nothingYet"),
+            text: routing("emptyText", { action: t("addHotline") }),
+          },
+        })}`,
+    )}
   <//>`;
 }
 
@@ -94,19 +114,53 @@ function HotlineList() {
 function hotlineGroups(config) {
   /** @type {import("../kit/rows.js").RowColumn[]} */
   const columns = [
-    { key: "site", label: routing("site"), share: 2, options: named(["", ...namesIn(config, "site")]), attributes: required },
-    { key: "uri", label: "SIP URI", share: 6, attributes: { required: true, placeholder: "sip:support@10.1.0.5:5060" } },
+    {
+      key: "site",
+      label: routing("site"),
+      share: 2,
+      options: named(["", ...namesIn(config, "site")]),
+      attributes: required,
+    },
+    {
+      key: "uri",
+      label: "SIP URI",
+      share: 6,
+      attributes: { required: true, placeholder: "sip:support@10.1.0.5:5060" },
+    },
     { key: "weight", label: t("weight"), share: 2, attributes: { required: true, type: "number", min: 1, max: 1_000 } },
-    { key: "queue", label: t("hoursOf"), share: 4, options: [["", routing("alwaysOpen")], ...named(namesIn(config, "queue"))] },
+    {
+      key: "queue",
+      label: t("hoursOf"),
+      share: 4,
+      options: [["", routing("alwaysOpen")], ...named(namesIn(config, "queue"))],
+    },
   ];
   return [
-    { title: t("incomingCalls"), fields: [
-      field("number", t("dialedNumber"), { hint: t("dialedNumberHint"), attributes: { required: true, placeholder: "+498001234567" } }),
-      field("sources", t("sources"), { kind: "lines", hint: t("sourcesHint"), attributes: { required: true, placeholder: "203.0.113.0/24" } }),
-    ] },
-    { title: t("distribution"), text: t("distributionText"), fields: [
-      field("targets", t("pbxs"), { kind: "rows", hint: t("pbxHint"), rows: { columns, addLabel: t("addPbx"), max: 16, blank: { weight: "1" } } }),
-    ] },
+    {
+      title: t("incomingCalls"),
+      fields: [
+        field("number", t("dialedNumber"), {
+          hint: t("dialedNumberHint"),
+          attributes: { required: true, placeholder: "+498001234567" },
+        }),
+        field("sources", t("sources"), {
+          kind: "lines",
+          hint: t("sourcesHint"),
+          attributes: { required: true, placeholder: "203.0.113.0/24" },
+        }),
+      ],
+    },
+    {
+      title: t("distribution"),
+      text: t("distributionText"),
+      fields: [
+        field("targets", t("pbxs"), {
+          kind: "rows",
+          hint: t("pbxHint"),
+          rows: { columns, addLabel: t("addPbx"), max: 16, blank: { weight: "1" } },
+        }),
+      ],
+    },
   ];
 }
 
@@ -114,12 +168,17 @@ function hotlineGroups(config) {
 function PbxStates({ hotline: { targets, settings, announcementUri }, sipAddress }) {
   return html`<${Panel} title=${shared("status")} text=${sipAddress && t("seenFrom", { address: sipAddress })}>
     <${NoSipBanner} sipAddress=${sipAddress} />
-    ${announcementUri && html`<div class="banner warn">
-      ${icon("megaphone")}<p class="wrap">${t("announcementText", { uri: announcementUri })}</p>
-    </div>`}
-    <ul class="site-states full">${targets.map((target, at) => html`<${StateRow} ...${describe(target, sipAddress)}
-      title=${connection.siteName(target.site)}
-      detail=${[settings?.targets[at]?.uri, sipAddress && t("redirects", { count: Number(target.redirects) })].filter(Boolean).join(" · ")} />`)}
+    ${
+      announcementUri &&
+      html`<div class="banner warn">
+        ${icon("megaphone")}<p class="wrap">${t("announcementText", { uri: announcementUri })}</p>
+      </div>`
+    }
+    <ul class="site-states full">${targets.map(
+      (target, at) => html`<${StateRow} ...${describe(target, sipAddress)}
+        title=${connection.siteName(target.site)}
+        detail=${[settings?.targets[at]?.uri, sipAddress && t("redirects", { count: Number(target.redirects) })].filter(Boolean).join(" · ")} />`,
+    )}
     </ul>
   <//>`;
 }
@@ -127,19 +186,36 @@ function PbxStates({ hotline: { targets, settings, announcementUri }, sipAddress
 /** @param {{account: string}} props */
 function HotlinePage({ account }) {
   const [query, active] = [useQuery(loadAll, [], REFRESH_MS), useRouting()];
-  const find = (/** @type {hotline.ListHotlinesResponse} */ { hotlines }) => hotlines.find((hotline) => hotline.account === account);
+  const find = (/** @type {hotline.ListHotlinesResponse} */ { hotlines }) =>
+    hotlines.find((hotline) => hotline.account === account);
   const stored = (/** @type {hotline.ListHotlinesResponse} */ all) => find(all) ?? { revision: "0" };
   /** @param {Partial<hotline.HotlineSettings>} settings @param {Int64} revision */
   async function save(settings, revision) {
-    const targets = (settings.targets ?? []).map((target) => ({ ...target, uri: target.uri.trim(), weight: Number(target.weight) }));
+    const targets = (settings.targets ?? []).map((target) => ({
+      ...target,
+      uri: target.uri.trim(),
+      weight: Number(target.weight),
+    }));
     const invalid = targets.find(({ uri }) => !PBX_URI.test(uri));
-    if (invalid || targets.length === 0) throw new ApiError({ message: invalid ? t("pbxInvalid", { uri: invalid.uri }) : t("pbxRequired") });
-    await connection.call("HotlineService/SetHotline", { requestId: newId(), account, settings: { ...settings, targets }, revision });
+    if (invalid || targets.length === 0)
+      throw new ApiError({ message: invalid ? t("pbxInvalid", { uri: invalid.uri }) : t("pbxRequired") });
+    await connection.call("HotlineService/SetHotline", {
+      requestId: newId(),
+      account,
+      settings: { ...settings, targets },
+      revision,
+    });
   }
   return html`<${Page} title=${account} parent=${{ href: PATH, title: t("hotlines") }}>
-    ${whenLoaded(query, (all) => html`${find(all) && html`<${PbxStates} hotline=${find(all)} sipAddress=${all.sipAddress} />`}
-      ${whenLoaded(active, ({ config }) => html`<${RevisionForm} groups=${hotlineGroups(config)} initial=${stored(all)}
-        load=${() => loadAll().then(stored)} save=${save} onSaved=${query.reload} />`)}`)}
+    ${whenLoaded(
+      query,
+      (all) => html`${find(all) && html`<${PbxStates} hotline=${find(all)} sipAddress=${all.sipAddress} />`}
+        ${whenLoaded(
+          active,
+          ({ config }) => html`<${RevisionForm} groups=${hotlineGroups(config)} initial=${stored(all)}
+            load=${() => loadAll().then(stored)} save=${save} onSaved=${query.reload} />`,
+        )}`,
+    )}
   <//>`;
 }
 

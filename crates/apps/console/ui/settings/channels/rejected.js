@@ -20,7 +20,9 @@ const INVISIBLE = /(?![\r\n\t])[\p{Cc}\p{Cf}]/gu;
 
 /** Decodes the data, and spells out the characters that could hide or reorder a part of it. @param {Uint8Array} bytes */
 function visibleText(bytes) {
-  return new TextDecoder().decode(bytes).replace(INVISIBLE, (character) => `\\u{${character.codePointAt(0)?.toString(16)}}`);
+  return new TextDecoder()
+    .decode(bytes)
+    .replace(INVISIBLE, (character) => `\\u{${character.codePointAt(0)?.toString(16)}}`);
 }
 
 /** @param {Uint8Array<ArrayBuffer>} bytes */
@@ -33,19 +35,25 @@ function download(bytes) {
 
 /** @param {{message: channels.RejectedMessage, onClose: () => void}} props */
 function RawDialog({ message: { id, reason, sizeBytes }, onClose }) {
-  const query = useQuery(async (signal) => {
-    const { raw } = await connection.call("ChannelService/GetRejectedMessage", { id }, { signal });
-    return Uint8Array.from(atob(raw), (character) => character.charCodeAt(0));
-  }, [id]);
+  const query = useQuery(
+    async (signal) => {
+      const { raw } = await connection.call("ChannelService/GetRejectedMessage", { id }, { signal });
+      return Uint8Array.from(atob(raw), (character) => character.charCodeAt(0));
+    },
+    [id],
+  );
   return html`<${Dialog} wide title=${t("rawTitle")} description=${stripBidiControls(reason)} onClose=${onClose}>
-    ${whenLoaded(query, (bytes) => html`
+    ${whenLoaded(
+      query,
+      (bytes) => html`
       <pre class="raw" dir="ltr" role="region" aria-label=${t("rawText")} tabindex="0">${visibleText(bytes)}</pre>
       <div class="row">
         <p class="grow muted sm">
           ${bytes.length < Number(sizeBytes) ? t("rawCut", { shown: fileSize(bytes.length), size: fileSize(sizeBytes) }) : fileSize(sizeBytes)}
         </p>
         <button type="button" class="btn small" onClick=${() => download(bytes)}>${icon("download")}${t("download")}</button>
-      </div>`)}
+      </div>`,
+    )}
   <//>`;
 }
 
@@ -58,26 +66,36 @@ export function Rejected({ record: account, path }) {
   /** @param {channels.RejectedMessage} message */
   const view = (message) => showDialog((onClose) => html`<${RawDialog} message=${message} onClose=${onClose} />`);
   /** @param {channels.RejectedMessage} message */
-  const remove = ({ id }) => confirmAction(t("deleteRejected"), shared("irreversible"), shared("remove"), () =>
-    connection.call("ChannelService/DeleteRejectedMessage", { requestId: newId(), id }).then(query.reload));
+  const remove = ({ id }) =>
+    confirmAction(t("deleteRejected"), shared("irreversible"), shared("remove"), () =>
+      connection.call("ChannelService/DeleteRejectedMessage", { requestId: newId(), id }).then(query.reload),
+    );
   return html`<${Page} title=${account ?? t("rejected")} text=${t("rejectedText")} parent=${account && { href: path, title: t("rejected") }}>
-    ${whenLoaded(query, ({ messages, missingCells }) => html`<${PartialBanner} cells=${missingCells} />${list({
-      label: t("rejected"),
-      rows: messages,
-      name: ({ id }) => id,
-      columns: [
-        [shared("time"), (row) => html`<button type="button" class="link" onClick=${() => view(row)}>${dateTime(row.receivedWallMs)}</button>`],
-        [shared("channelAccount"), (row) => row.account],
-        [t("sender"), (row) => row.sender],
-        [t("reason"), (row) => row.reason],
-        [t("size"), (row) => fileSize(row.sizeBytes)],
-      ],
-      actions: (row) => [
-        { label: t("viewRaw"), icon: "eye", onSelect: () => view(row) },
-        { label: shared("remove"), icon: "trash-2", onSelect: () => remove(row) },
-      ],
-      empty: { icon: "circle-check", title: t("noRejected") },
-      footer,
-    })}`)}
+    ${whenLoaded(
+      query,
+      ({ messages, missingCells }) =>
+        html`<${PartialBanner} cells=${missingCells} />${list({
+          label: t("rejected"),
+          rows: messages,
+          name: ({ id }) => id,
+          columns: [
+            [
+              shared("time"),
+              (row) =>
+                html`<button type="button" class="link" onClick=${() => view(row)}>${dateTime(row.receivedWallMs)}</button>`,
+            ],
+            [shared("channelAccount"), (row) => row.account],
+            [t("sender"), (row) => row.sender],
+            [t("reason"), (row) => row.reason],
+            [t("size"), (row) => fileSize(row.sizeBytes)],
+          ],
+          actions: (row) => [
+            { label: t("viewRaw"), icon: "eye", onSelect: () => view(row) },
+            { label: shared("remove"), icon: "trash-2", onSelect: () => remove(row) },
+          ],
+          empty: { icon: "circle-check", title: t("noRejected") },
+          footer,
+        })}`,
+    )}
   <//>`;
 }

@@ -23,7 +23,10 @@ const LABEL_LENGTH_MAX = 100;
  */
 function optionsWith({ options = [] }, selected) {
   const missing = named(selected.filter((value) => !options.some(([known]) => known === value)));
-  return [...missing, ...options].map(([value, label]) => ({ value, label: stripBidiControls(label).slice(0, LABEL_LENGTH_MAX) }));
+  return [...missing, ...options].map(([value, label]) => ({
+    value,
+    label: stripBidiControls(label).slice(0, LABEL_LENGTH_MAX),
+  }));
 }
 
 /** @param {ControlProps<string>} props */
@@ -57,24 +60,37 @@ function Checks({ spec, value, onChange }) {
   const toggle = (/** @type {string} */ item) =>
     onChange(value.includes(item) ? value.filter((other) => other !== item) : [...value, item]);
   return html`<${Group} spec=${spec}><div class="checks">
-    ${optionsWith(spec, value).map((option) => html`<${Checkbox} key=${option.value} label=${option.label}
-      checked=${value.includes(option.value)} onChange=${() => toggle(option.value)} />`)}
+    ${optionsWith(spec, value).map(
+      (option) => html`<${Checkbox} key=${option.value} label=${option.label}
+        checked=${value.includes(option.value)} onChange=${() => toggle(option.value)} />`,
+    )}
   </div><//>`;
 }
 
 /** @param {ControlProps<desk.Choice[]>} props */
 function Choices({ spec, value, onChange }) {
   /** @param {desk.Choice} choice @param {number} at @param {"code" | "label"} key @param {object} attributes */
-  const cell = (choice, at, key, attributes) => html`<span class="input grow"><input value=${choice[key]} ...${attributes}
+  const cell = (
+    choice,
+    at,
+    key,
+    attributes,
+  ) => html`<span class="input grow"><input value=${choice[key]} ...${attributes}
     onInput=${(/** @type {ControlEvent} */ event) => onChange(value.with(at, { ...choice, [key]: event.currentTarget.value }))} /></span>`;
   return html`<${Group} spec=${spec}>
-    ${value.map((choice, at) => html`<div class="row">
-      ${cell(choice, at, "code", { "aria-label": `${t("code")} ${at + 1}`, placeholder: t("code"),
-        required: true, pattern: "[a-z0-9\\-]{1,64}" })}
-      ${cell(choice, at, "label", { "aria-label": `${t("label")} ${at + 1}`, placeholder: choiceLabel({ ...choice, label: "" }) })}
-      <button type="button" class="btn square ghost" aria-label=${t("removeNamed", { name: choice.code })}
-        onClick=${() => onChange(value.toSpliced(at, 1))}>${icon("trash-2")}</button>
-    </div>`)}
+    ${value.map(
+      (choice, at) => html`<div class="row">
+        ${cell(choice, at, "code", {
+          "aria-label": `${t("code")} ${at + 1}`,
+          placeholder: t("code"),
+          required: true,
+          pattern: "[a-z0-9\\-]{1,64}",
+        })}
+        ${cell(choice, at, "label", { "aria-label": `${t("label")} ${at + 1}`, placeholder: choiceLabel({ ...choice, label: "" }) })}
+        <button type="button" class="btn square ghost" aria-label=${t("removeNamed", { name: choice.code })}
+          onClick=${() => onChange(value.toSpliced(at, 1))}>${icon("trash-2")}</button>
+      </div>`,
+    )}
     <div><button type="button" class="btn small" onClick=${() => onChange([...value, { code: "", label: "" }])}>
       ${icon("plus")}${t("add")}
     </button></div>
@@ -117,12 +133,24 @@ function Picture({ spec, value, onChange }) {
 }
 
 const CONTROLS = {
-  text: Text, number: Text, textarea: Text, lines: Text, flag: Flag, checks: Checks, choices: Choices, rows: Rows, image: Picture,
+  text: Text,
+  number: Text,
+  textarea: Text,
+  lines: Text,
+  flag: Flag,
+  checks: Checks,
+  choices: Choices,
+  rows: Rows,
+  image: Picture,
 };
 
 /** @param {{fields: FieldSpec[], draft: import("./draft.js").Draft}} props */
 export function Controls({ fields, draft }) {
-  return fields.filter((spec) => spec.when?.(draft.values) ?? true).map((spec) => html`<${CONTROLS[spec.kind ?? "text"]}
-    key=${spec.path.join("\n")} spec=${spec} value=${draft.input(spec)}
-    onChange=${(/** @type {unknown} */ next) => draft.set(spec, next)} />`);
+  return fields
+    .filter((spec) => spec.when?.(draft.values) ?? true)
+    .map(
+      (spec) => html`<${CONTROLS[spec.kind ?? "text"]}
+        key=${spec.path.join("\n")} spec=${spec} value=${draft.input(spec)}
+        onChange=${(/** @type {unknown} */ next) => draft.set(spec, next)} />`,
+    );
 }

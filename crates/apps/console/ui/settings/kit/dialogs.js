@@ -34,7 +34,9 @@ export function showDialog(view) {
 export function CurrentDialog() {
   const view = current.value;
   // A dialog that has opened its successor must not close it.
-  return view ? html`<div key=${view} class="dialogs">${view(() => current.peek() === view && showDialog())}</div>` : null;
+  return view
+    ? html`<div key=${view} class="dialogs">${view(() => current.peek() === view && showDialog())}</div>`
+    : null;
 }
 
 /** @param {FormOptions<unknown> & {onClose: () => void}} props */
@@ -63,7 +65,10 @@ export function Copyable({ label, text }) {
   async function copy() {
     if (code.current) getSelection()?.selectAllChildren(code.current);
     // The Clipboard API exists only on secure origins.
-    const copied = await navigator.clipboard?.writeText(text).then(() => true, () => false);
+    const copied = await navigator.clipboard?.writeText(text).then(
+      () => true,
+      () => false,
+    );
     if (copied || document.execCommand("copy")) setCopied(true);
     else toast(t("copyFailed"), "bad");
   }
@@ -77,7 +82,9 @@ export function Copyable({ label, text }) {
 
 /** @param {string} title @param {string} secret */
 export function showSecret(title, secret) {
-  showDialog((onClose) => html`<${Dialog} title=${title} description=${t("shownOnce")} onClose=${onClose}>
-    <${Copyable} label=${title} text=${secret} />
-  <//>`);
+  showDialog(
+    (onClose) => html`<${Dialog} title=${title} description=${t("shownOnce")} onClose=${onClose}>
+      <${Copyable} label=${title} text=${secret} />
+    <//>`,
+  );
 }

@@ -54,7 +54,11 @@ function toInput({ kind }, value) {
 /** Converts what a control shows to the value to store. Empty text has no value. @param {FieldSpec} spec @param {unknown} input */
 function toValue({ kind, attributes }, input) {
   if (typeof input !== "string") return input;
-  if (kind === "lines") return input.split("\n").map((line) => line.trim()).filter(Boolean);
+  if (kind === "lines")
+    return input
+      .split("\n")
+      .map((line) => line.trim())
+      .filter(Boolean);
   const text = attributes?.type === "password" ? input : input.trim();
   return text === "" ? undefined : kind === "number" ? Number(text) : text;
 }
@@ -67,12 +71,15 @@ export function useDraft(base, fields) {
   const [inputs, setInputs] = useState(/** @type {Record<string, unknown>} */ ({}));
   const keyOf = (/** @type {FieldSpec} */ spec) => JSON.stringify(spec.path);
   const stored = (/** @type {FieldSpec} */ spec) => toInput(spec, spec.read ? spec.read() : valueAt(base, spec.path));
-  const isStored = (/** @type {FieldSpec} */ spec, /** @type {unknown} */ input) => JSON.stringify(input) === JSON.stringify(stored(spec));
+  const isStored = (/** @type {FieldSpec} */ spec, /** @type {unknown} */ input) =>
+    JSON.stringify(input) === JSON.stringify(stored(spec));
   const input = (/** @type {FieldSpec} */ spec) => inputs[keyOf(spec)] ?? stored(spec);
-  const changes = fields.filter((spec) => !isStored(spec, input(spec))).flatMap((spec) => {
-    const value = toValue(spec, input(spec));
-    return spec.write?.(value) ?? [{ path: spec.path, value }];
-  });
+  const changes = fields
+    .filter((spec) => !isStored(spec, input(spec)))
+    .flatMap((spec) => {
+      const value = toValue(spec, input(spec));
+      return spec.write?.(value) ?? [{ path: spec.path, value }];
+    });
   return {
     changes,
     values: /** @type {T} */ (changes.reduce(withChange, /** @type {unknown} */ (base))),

@@ -40,18 +40,24 @@ function cellContent(content) {
 /** @template Row @param {ListOptions<Row>} props */
 function Table({ label, rows, columns, name, href, actions }) {
   /** @param {Row} row @param {Children} content */
-  const heading = (row, content) => html`<th scope="row">${href ? html`<a class="link" href=${href(row)}>${content}</a>` : content}</th>`;
+  const heading = (row, content) =>
+    html`<th scope="row">${href ? html`<a class="link" href=${href(row)}>${content}</a>` : content}</th>`;
   return html`<div class="rows" role="region" aria-label=${label} tabindex="0"><table class="table">
     <thead><tr>
       ${columns.map(([title]) => html`<th scope="col">${title}</th>`)}
       ${actions && html`<th scope="col"><span class="sr">${t("actions")}</span></th>`}
     </tr></thead>
-    <tbody>${rows.map((row) => html`<tr key=${name(row)}>
-      ${columns.map(([, cell], at) => (at === 0 ? heading(row, cellContent(cell(row))) : html`<td>${cellContent(cell(row))}</td>`))}
-      ${actions && html`<td class="n">
-        <${Menu} class="btn small square ghost" label=${t("actionsFor", { name: name(row) })} items=${actions(row)}>${icon("ellipsis")}<//>
-      </td>`}
-    </tr>`)}</tbody>
+    <tbody>${rows.map(
+      (row) => html`<tr key=${name(row)}>
+        ${columns.map(([, cell], at) => (at === 0 ? heading(row, cellContent(cell(row))) : html`<td>${cellContent(cell(row))}</td>`))}
+        ${
+          actions &&
+          html`<td class="n">
+            <${Menu} class="btn small square ghost" label=${t("actionsFor", { name: name(row) })} items=${actions(row)}>${icon("ellipsis")}<//>
+          </td>`
+        }
+      </tr>`,
+    )}</tbody>
   </table></div>`;
 }
 
@@ -60,20 +66,33 @@ function List(props) {
   const { rows, columns, empty, footer } = props;
   const [search, setSearch] = useState("");
   const [limit, setLimit] = useState(ROWS_STEP);
-  const text = (/** @type {Row} */ row) => columns.map(([, cell]) => cell(row)).filter((cell) => typeof cell === "string").join("\n");
+  const text = (/** @type {Row} */ row) =>
+    columns
+      .map(([, cell]) => cell(row))
+      .filter((cell) => typeof cell === "string")
+      .join("\n");
   const found = search ? rows.filter((row) => text(row).toLowerCase().includes(search.trim().toLowerCase())) : rows;
   return html`<div class="card">
-    ${!footer && (search || rows.length >= SEARCH_FROM) && html`<header>
-      <label class="input search">${icon("search")}<input type="search" aria-label=${t("search")} placeholder=${t("search")} value=${search}
-        onInput=${(/** @type {{currentTarget: HTMLInputElement}} */ event) => setSearch(event.currentTarget.value)} /></label>
-      <span class="end muted num" role="status">${t("rowCount", { count: found.length })}</span>
-    </header>`}
-    ${found.length > 0
-      ? html`<${Table} ...${props} rows=${found.slice(0, limit)} />`
-      : html`<${Empty} ...${rows.length > 0 ? { icon: "search", title: t("noMatches") } : empty} />`}
-    ${found.length > limit && html`<footer>
-      <button type="button" class="btn small" onClick=${() => setLimit(limit + ROWS_STEP)}>${t("showMore")}</button>
-    </footer>`}
+    ${
+      !footer &&
+      (search || rows.length >= SEARCH_FROM) &&
+      html`<header>
+        <label class="input search">${icon("search")}<input type="search" aria-label=${t("search")} placeholder=${t("search")} value=${search}
+          onInput=${(/** @type {{currentTarget: HTMLInputElement}} */ event) => setSearch(event.currentTarget.value)} /></label>
+        <span class="end muted num" role="status">${t("rowCount", { count: found.length })}</span>
+      </header>`
+    }
+    ${
+      found.length > 0
+        ? html`<${Table} ...${props} rows=${found.slice(0, limit)} />`
+        : html`<${Empty} ...${rows.length > 0 ? { icon: "search", title: t("noMatches") } : empty} />`
+    }
+    ${
+      found.length > limit &&
+      html`<footer>
+        <button type="button" class="btn small" onClick=${() => setLimit(limit + ROWS_STEP)}>${t("showMore")}</button>
+      </footer>`
+    }
     ${footer}
   </div>`;
 }
@@ -97,11 +116,14 @@ export async function allPages(load) {
  */
 export function usePages(load, rowsOf) {
   const [tokens, setTokens] = useState([""]);
-  const query = useQuery(async (signal) => {
-    let page = await load(tokens.at(-1) ?? "", signal);
-    while (rowsOf(page).length === 0 && page.nextPageToken) page = await load(page.nextPageToken, signal);
-    return page;
-  }, [tokens]);
+  const query = useQuery(
+    async (signal) => {
+      let page = await load(tokens.at(-1) ?? "", signal);
+      while (rowsOf(page).length === 0 && page.nextPageToken) page = await load(page.nextPageToken, signal);
+      return page;
+    },
+    [tokens],
+  );
   const next = query.data?.nextPageToken;
   const footer = html`<footer>
     <span class="grow muted">${t("page", { page: tokens.length })}</span>

@@ -54,9 +54,13 @@ export function PageForm({ groups, draft, submitLabel, canSubmit = draft.changes
     if (canSubmit) void action.run(onSubmit);
   }
   return html`<form class="stack" onSubmit=${submit}>
-    ${groups.filter(({ fields }) => fields.length > 0).map(({ title, text, fields }) => html`<${Panel} title=${title} text=${text}>
-      <${Controls} fields=${fields} draft=${draft} />
-    <//>`)}
+    ${groups
+      .filter(({ fields }) => fields.length > 0)
+      .map(
+        ({ title, text, fields }) => html`<${Panel} title=${title} text=${text}>
+          <${Controls} fields=${fields} draft=${draft} />
+        <//>`,
+      )}
     <div class="card submit">
       ${children}<${ErrorBanner} error=${action.error} />
       <div class="row">
@@ -76,13 +80,17 @@ export function PageForm({ groups, draft, submitLabel, canSubmit = draft.changes
  */
 export function RevisionForm({ groups, initial, load, save, onSaved }) {
   const [stored, setStored] = useState(initial);
-  const draft = useDraft(stored.settings, groups.flatMap(({ fields }) => fields));
+  const draft = useDraft(
+    stored.settings,
+    groups.flatMap(({ fields }) => fields),
+  );
   /** Returns the titles of the groups with a field that both the user and `theirs` changed. @param {T} [theirs] */
   function contested(theirs) {
     /** @param {T | undefined} settings @param {string[]} path */
     const differs = (settings, path) =>
       JSON.stringify(valueAt(settings, path) || "") !== JSON.stringify(valueAt(stored.settings, path) || "");
-    const isContested = (/** @type {{path: string[]}} */ { path }) => differs(theirs, path) && differs(draft.values, path);
+    const isContested = (/** @type {{path: string[]}} */ { path }) =>
+      differs(theirs, path) && differs(draft.values, path);
     return groups.filter(({ fields }) => fields.some(isContested)).map(({ title }) => title);
   }
   async function submit() {

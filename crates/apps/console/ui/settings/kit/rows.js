@@ -40,7 +40,9 @@ export function Rows({ spec, value: rows, onChange }) {
   const group = useRef(/** @type {HTMLElement | null} */ (null));
   const focusAt = useRef(-1);
   useLayoutEffect(() => {
-    const target = group.current?.querySelectorAll("[data-row]")[focusAt.current]?.querySelector("input, select, textarea, button");
+    const target = group.current
+      ?.querySelectorAll("[data-row]")
+      [focusAt.current]?.querySelector("input, select, textarea, button");
     if (target instanceof HTMLElement) target.focus();
     focusAt.current = -1;
   });
@@ -51,20 +53,31 @@ export function Rows({ spec, value: rows, onChange }) {
   function line(row, at) {
     const name = `${columns[0]?.label} ${at + 1}`;
     return html`<div class="row top" data-row>
-      ${columns.map((column) => html`<${Cell} column=${column} number=${at + 1} value=${row[column.key] ?? ""}
-        onChange=${(/** @type {string} */ text) => onChange(rows.with(at, { ...row, [column.key]: text }))} />`)}
-      ${isOrdered && (at === 0 ? spacer : html`<button type="button" class="btn square ghost" aria-label=${t("moveUp", { name })}
-        onClick=${() => rearrange(rows.toSpliced(at, 1).toSpliced(at - 1, 0, row), at - 1)}>${icon("arrow-up")}</button>`)}
+      ${columns.map(
+        (column) => html`<${Cell} column=${column} number=${at + 1} value=${row[column.key] ?? ""}
+          onChange=${(/** @type {string} */ text) => onChange(rows.with(at, { ...row, [column.key]: text }))} />`,
+      )}
+      ${
+        isOrdered &&
+        (at === 0
+          ? spacer
+          : html`<button type="button" class="btn square ghost" aria-label=${t("moveUp", { name })}
+            onClick=${() => rearrange(rows.toSpliced(at, 1).toSpliced(at - 1, 0, row), at - 1)}>${icon("arrow-up")}</button>`)
+      }
       <button type="button" class="btn square ghost" aria-label=${t("removeNamed", { name })}
         onClick=${() => rearrange(rows.toSpliced(at, 1), at)}>${icon("trash-2")}</button>
     </div>`;
   }
   return html`<fieldset ref=${group} class="editable-rows">
     <legend>${spec.label}</legend>
-    ${rows.length > 0 && columns.length > 1 && html`<div class="row muted sm" aria-hidden="true">
-      ${columns.map((column) => html`<span class="clip" style=${{ ...width(column), paddingInline: "0 22px" }}>${column.label}</span>`)}
-      ${isOrdered && spacer}${spacer}
-    </div>`}
+    ${
+      rows.length > 0 &&
+      columns.length > 1 &&
+      html`<div class="row muted sm" aria-hidden="true">
+        ${columns.map((column) => html`<span class="clip" style=${{ ...width(column), paddingInline: "0 22px" }}>${column.label}</span>`)}
+        ${isOrdered && spacer}${spacer}
+      </div>`
+    }
     ${rows.map(line)}
     <div data-row>
       <button type="button" class="btn small" disabled=${rows.length >= max} onClick=${() => rearrange([...rows, blank], rows.length)}>

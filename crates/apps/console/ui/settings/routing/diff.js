@@ -101,5 +101,7 @@ export function merge(base, mine, theirs, labels) {
     if (equal(others, old.slice(start, end)) || equal(ours, others)) return { start, end, lines: ours };
     return { start, end, lines: [`<<<<<<< ${labels.mine}`, ...ours, "=======", ...others, `>>>>>>> ${labels.theirs}`] };
   });
-  return patch(merged).map((line) => `${line}\n`).join("");
+  return patch(merged)
+    .map((line) => `${line}\n`)
+    .join("");
 }

@@ -60,12 +60,17 @@ export function Source({ text, label, marked = [], area, onInput }) {
 /** @param {{errors: api.ValidationError[], onJump: (error: api.ValidationError) => void}} props */
 function Problems({ errors, onJump }) {
   return html`<ul class="problems" aria-label=${t("problems")} tabindex="0">
-    ${errors.map((error) => html`<li class="row top">
-      <span class="toned bad row">${icon("circle-alert")}</span>
-      ${error.line > 0 && html`<button type="button" class="link" onClick=${() => onJump(error)}>
-        ${t("position", { line: String(error.line), column: String(error.column) })}</button>`}
-      <span class="grow wrap" lang="en">${plain(describeError(error))}</span>
-    </li>`)}
+    ${errors.map(
+      (error) => html`<li class="row top">
+        <span class="toned bad row">${icon("circle-alert")}</span>
+        ${
+          error.line > 0 &&
+          html`<button type="button" class="link" onClick=${() => onJump(error)}>
+            ${t("position", { line: String(error.line), column: String(error.column) })}</button>`
+        }
+        <span class="grow wrap" lang="en">${plain(describeError(error))}</span>
+      </li>`,
+    )}
   </ul>`;
 }
 
@@ -87,7 +92,10 @@ function Workbench({ initial }) {
   }
   /** @param {Version} latest */
   function onRebase({ version, toml }) {
-    update({ base: { version, toml }, text: merge(base.toml, text, toml, { mine: t("yourEdit"), theirs: t("version", { version }) }) });
+    update({
+      base: { version, toml },
+      text: merge(base.toml, text, toml, { mine: t("yourEdit"), theirs: t("version", { version }) }),
+    });
     setActive({ version, toml });
   }
   async function finish() {

@@ -21,7 +21,10 @@ import { KEYWORDS } from "./schemas.js";
 /** Summarizes a value for a table cell. @param {unknown} value @param {string} key */
 function summarize(value, key) {
   if (Array.isArray(value)) return value.join(" · ");
-  if (typeof value === "object" && value) return Object.entries(value).map((entry) => entry.join(" ")).join(", ");
+  if (typeof value === "object" && value)
+    return Object.entries(value)
+      .map((entry) => entry.join(" "))
+      .join(", ");
   if (typeof value === "boolean") return t(value ? "allowed" : "notAllowed");
   const text = String(value ?? "");
   return key === "strategy" && KEYWORDS.includes(text) ? t(/** @type {import("./schemas.js").Key} */ (text)) : text;
@@ -39,24 +42,27 @@ function EntryList({ schema, path }) {
     review({ title: shared("removeQuestion", { name }), base, toml, onRebase, onApplied: routing.reload });
   }
   /** @param {unknown} config @returns {import("../kit/list.js").Column<string>[]} */
-  const columns = (config) => schema.columns.map(([heading, key, fallback]) => [
-    t(heading),
-    (name) => summarize(valueAt(config, [schema.section, name, ...key.split(".").filter(Boolean)]) ?? fallback, key),
-  ]);
+  const columns = (config) =>
+    schema.columns.map(([heading, key, fallback]) => [
+      t(heading),
+      (name) => summarize(valueAt(config, [schema.section, name, ...key.split(".").filter(Boolean)]) ?? fallback, key),
+    ]);
   return html`<${Page} title=${t(title)} text=${t(text)}
     actions=${html`<${AddButton} label=${t(add)} onClick=${() => navigate(`${path}?new`)} />`}>
-    ${whenLoaded(routing, (base) => list({
-      label: t(title),
-      rows: namesIn(base.config, schema.section),
-      name: (name) => name,
-      href,
-      columns: [[t("id"), (name) => name], ...columns(base.config)],
-      actions: (name) => [
-        { label: shared("edit"), icon: "pencil", onSelect: () => navigate(href(name)) },
-        { label: shared("remove"), icon: "trash-2", onSelect: () => remove(base, name).catch(toastError) },
-      ],
-      empty: { icon: schema.icon, title: shared("nothingYet"), text: t("emptyText", { action: t(add) }) },
-    }))}
+    ${whenLoaded(routing, (base) =>
+      list({
+        label: t(title),
+        rows: namesIn(base.config, schema.section),
+        name: (name) => name,
+        href,
+        columns: [[t("id"), (name) => name], ...columns(base.config)],
+        actions: (name) => [
+          { label: shared("edit"), icon: "pencil", onSelect: () => navigate(href(name)) },
+          { label: shared("remove"), icon: "trash-2", onSelect: () => remove(base, name).catch(toastError) },
+        ],
+        empty: { icon: schema.icon, title: shared("nothingYet"), text: t("emptyText", { action: t(add) }) },
+      }),
+    )}
   <//>`;
 }
 
@@ -68,7 +74,10 @@ function EntryForm({ schema, path, name, initial }) {
   const groups = schema.groups(base.config, entry);
   const fields = groups.flatMap((group) => group.fields);
   // A new entry's ID is not a key inside the entry, so its field is not among those that produce changes.
-  const id = field("#id", t("id"), { hint: t("idHint"), attributes: { required: true, maxlength: 128, pattern: ".*\\S.*" } });
+  const id = field("#id", t("id"), {
+    hint: t("idHint"),
+    attributes: { required: true, maxlength: 128, pattern: ".*\\S.*" },
+  });
   const draft = useDraft(entry, fields);
   if (name === undefined) groups[0]?.fields.unshift(id);
   else if (existing === undefined && draft.changes.length === 0) {
@@ -98,5 +107,7 @@ function EntryPage(props) {
 
 /** @param {SectionProps & {record?: string}} props */
 export function Entries({ record, ...props }) {
-  return record || route.value.query.has("new") ? html`<${EntryPage} ...${props} name=${record} />` : html`<${EntryList} ...${props} />`;
+  return record || route.value.query.has("new")
+    ? html`<${EntryPage} ...${props} name=${record} />`
+    : html`<${EntryList} ...${props} />`;
 }

@@ -24,21 +24,26 @@ const loadVersion = (version) => connection.call("ClusterService/GetRoutingConfi
 
 function VersionList() {
   return html`<${Page} title=${t("history")} text=${t("historyText")}>
-    ${whenLoaded(useQuery(loadVersions, []), (rows) => list({
-      label: t("history"),
-      rows,
-      name: ({ version }) => version,
-      href: ({ version }) => `${PATH}/${version}`,
-      columns: [
-        [t("versionHeading"), ({ version }) => t("version", { version })],
-        [t("appliedAt"), (row) => html`<span class="row num">
-          ${dateTime(row.appliedWallMs)}${row === rows[0] && badge(t("active"), "ok")}
-        </span>`],
-        [t("appliedBy"), (row) => row.appliedBy],
-        [t("changes"), (row) => row.changes.join("; ") + (row.changesOmitted > 0 ? ` (+${row.changesOmitted})` : "")],
-      ],
-      empty: { icon: "history", title: t("noVersions") },
-    }))}
+    ${whenLoaded(useQuery(loadVersions, []), (rows) =>
+      list({
+        label: t("history"),
+        rows,
+        name: ({ version }) => version,
+        href: ({ version }) => `${PATH}/${version}`,
+        columns: [
+          [t("versionHeading"), ({ version }) => t("version", { version })],
+          [
+            t("appliedAt"),
+            (row) => html`<span class="row num">
+              ${dateTime(row.appliedWallMs)}${row === rows[0] && badge(t("active"), "ok")}
+            </span>`,
+          ],
+          [t("appliedBy"), (row) => row.appliedBy],
+          [t("changes"), (row) => row.changes.join("; ") + (row.changesOmitted > 0 ? ` (+${row.changesOmitted})` : "")],
+        ],
+        empty: { icon: "history", title: t("noVersions") },
+      }),
+    )}
   <//>`;
 }
 
@@ -58,19 +63,29 @@ function VersionPage({ version }) {
     return { shown, active, previous: older && (await loadVersion(older.version)) };
   }, [version]);
   const { data } = query;
-  const actions = data && (data.shown.version === data.active.version
-    ? badge(t("active"), "ok")
-    : html`<button type="button" class="btn" onClick=${() => restore(data.shown, data.active)}>
-      ${icon("rotate-ccw")}${t("restore")}
-    </button>`);
+  const actions =
+    data &&
+    (data.shown.version === data.active.version
+      ? badge(t("active"), "ok")
+      : html`<button type="button" class="btn" onClick=${() => restore(data.shown, data.active)}>
+        ${icon("rotate-ccw")}${t("restore")}
+      </button>`);
   return html`<${Page} title=${t("version", { version })} parent=${{ href: PATH, title: t("history") }} actions=${actions}>
-    ${whenLoaded(query, ({ shown, previous }) => html`<div class="card editor">
-      ${previous && html`<${Tabs} label=${t("history")} selected=${tab} onSelect=${setTab}
-        tabs=${[{ id: "changes", label: t("changesSince", { version: previous.version }) }, { id: "text", label: t("fullText") }]} />`}
-      ${previous && tab === "changes"
-        ? html`<${Diff} before=${previous.toml} after=${shown.toml} />`
-        : html`<${Source} text=${shown.toml} label=${t("fullText")} />`}
-    </div>`)}
+    ${whenLoaded(
+      query,
+      ({ shown, previous }) => html`<div class="card editor">
+        ${
+          previous &&
+          html`<${Tabs} label=${t("history")} selected=${tab} onSelect=${setTab}
+            tabs=${[{ id: "changes", label: t("changesSince", { version: previous.version }) }, { id: "text", label: t("fullText") }]} />`
+        }
+        ${
+          previous && tab === "changes"
+            ? html`<${Diff} before=${previous.toml} after=${shown.toml} />`
+            : html`<${Source} text=${shown.toml} label=${t("fullText")} />`
+        }
+      </div>`,
+    )}
   <//>`;
 }
 

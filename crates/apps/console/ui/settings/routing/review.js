@@ -68,7 +68,10 @@ function ConflictDialog({ base, onRebase, onClose }) {
 
 /** @param {Proposal} proposal */
 async function apply({ base, toml, revertTo, onApplied }) {
-  const [request, options] = [{ requestId: newId(), expectedVersion: base.version }, { timeoutMs: 15_000, patienceMs: 40_000 }];
+  const [request, options] = [
+    { requestId: newId(), expectedVersion: base.version },
+    { timeoutMs: 15_000, patienceMs: 40_000 },
+  ];
   const { version, errors, pendingCells } = revertTo
     ? await connection.call("ClusterService/RevertRoutingConfig", { ...request, toVersion: revertTo }, options)
     : await connection.call("ClusterService/ApplyRoutingConfig", { ...request, toml }, options);
@@ -83,17 +86,22 @@ function ReviewDialog(props) {
   const { title = t("review"), base, toml, onClose } = props;
   const check = useQuery((signal) => checkToml(toml, signal), []);
   const [wasRefused, setRefused] = useState(false);
-  if (wasRefused || (check.data && check.data.currentVersion !== base.version)) return html`<${ConflictDialog} ...${props} />`;
-  const submit = () => apply(props).catch((error) => {
-    setRefused(error.reason === "ROUTING_CONFIG_VERSION_STALE");
-    throw error;
-  });
+  if (wasRefused || (check.data && check.data.currentVersion !== base.version))
+    return html`<${ConflictDialog} ...${props} />`;
+  const submit = () =>
+    apply(props).catch((error) => {
+      setRefused(error.reason === "ROUTING_CONFIG_VERSION_STALE");
+      throw error;
+    });
   return html`<${Dialog} wide title=${title} description=${t("reviewText")} submitLabel=${t("apply")}
     disabled=${check.data?.errors.length !== 0} onSubmit=${submit} onClose=${onClose}>
-    ${whenLoaded(check, ({ errors, warnings, changes }) => html`
-      <${Findings} tone="bad" title=${t("cannotApply")} lines=${errors.map(describeError)} />
-      <${Findings} tone="warn" title=${t("warnings")} lines=${warnings} />
-      <${Findings} tone="accent" title=${t("effect")} lines=${changes} />`)}
+    ${whenLoaded(
+      check,
+      ({ errors, warnings, changes }) => html`
+        <${Findings} tone="bad" title=${t("cannotApply")} lines=${errors.map(describeError)} />
+        <${Findings} tone="warn" title=${t("warnings")} lines=${warnings} />
+        <${Findings} tone="accent" title=${t("effect")} lines=${changes} />`,
+    )}
     <${Diff} before=${base.toml} after=${toml} />
   <//>`;
 }

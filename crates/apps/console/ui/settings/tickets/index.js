@@ -38,19 +38,33 @@ async function changeList(name, original, change) {
 
 /** Opens the form for an entry, or for a new one. @param {ListName} name @param {Entry} [entry] */
 function edit(name, entry) {
-  const { blank, fields, tidy = (values) => values } = /** @type {import("./lists.js").ListSpec<Entry>} */ (LISTS[name]);
+  const {
+    blank,
+    fields,
+    tidy = (values) => values,
+  } = /** @type {import("./lists.js").ListSpec<Entry>} */ (LISTS[name]);
   const initial = entry ?? blank;
   showForm({
-    title: entry?.name ?? t(`${name}Add`), description: t(`${name}Text`), wide: true, initial, fields: fields(initial),
-    submit: (values) => changeList(name, entry, (entries, at) => (entry ? entries.with(at, tidy(values)) : [...entries, tidy(values)])),
+    title: entry?.name ?? t(`${name}Add`),
+    description: t(`${name}Text`),
+    wide: true,
+    initial,
+    fields: fields(initial),
+    submit: (values) =>
+      changeList(name, entry, (entries, at) => (entry ? entries.with(at, tidy(values)) : [...entries, tidy(values)])),
   });
 }
 
 /** @param {ListName} name @param {Entry} entry @param {boolean} isFirst */
 function actions(name, entry, isFirst) {
-  const moveUp = () => changeList(name, entry, (entries, at) => entries.toSpliced(at, 1).toSpliced(Math.max(0, at - 1), 0, entry)).catch(toastError);
-  const remove = () => confirmAction(shared("removeQuestion", { name: entry.name ?? "" }), t("removeText"), shared("remove"),
-    () => changeList(name, entry, (entries, at) => entries.toSpliced(at, 1)));
+  const moveUp = () =>
+    changeList(name, entry, (entries, at) => entries.toSpliced(at, 1).toSpliced(Math.max(0, at - 1), 0, entry)).catch(
+      toastError,
+    );
+  const remove = () =>
+    confirmAction(shared("removeQuestion", { name: entry.name ?? "" }), t("removeText"), shared("remove"), () =>
+      changeList(name, entry, (entries, at) => entries.toSpliced(at, 1)),
+    );
   return /** @type {(import("../../components/menu.js").MenuItem | false)[]} */ ([
     { label: shared("edit"), icon: "pencil", onSelect: () => edit(name, entry) },
     !isFirst && { label: t("moveUp"), icon: "arrow-up", onSelect: moveUp },
@@ -67,8 +81,14 @@ function Entries({ name }) {
       <${AddButton} label=${t(`${name}Add`)} onClick=${() => edit(name)} />
     </div>
     ${list({
-      label: t("listOf", { name: t(name) }), rows, name: (entry) => entry.name ?? "", actions: (entry) => actions(name, entry, entry === rows[0]),
-      columns: [[shared("name"), (entry) => entry.name ?? ""], .../** @type {import("./lists.js").ListSpec<Entry>} */ (LISTS[name]).columns()],
+      label: t("listOf", { name: t(name) }),
+      rows,
+      name: (entry) => entry.name ?? "",
+      actions: (entry) => actions(name, entry, entry === rows[0]),
+      columns: [
+        [shared("name"), (entry) => entry.name ?? ""],
+        .../** @type {import("./lists.js").ListSpec<Entry>} */ (LISTS[name]).columns(),
+      ],
       empty: { icon: "ticket", title: shared("nothingYet") },
     })}
   </section>`;
@@ -83,23 +103,43 @@ function listsView(title, names) {
 
 async function loadLimits() {
   const { settings, revision } = await refreshCatalog();
-  return { revision, settings: { ...settings, limit: Number(settings?.compensationLimitMinor) / minorUnits(settings?.currency ?? "EUR") } };
+  return {
+    revision,
+    settings: {
+      ...settings,
+      limit: Number(settings?.compensationLimitMinor) / minorUnits(settings?.currency ?? "EUR"),
+    },
+  };
 }
 
 /** @param {Awaited<ReturnType<typeof loadLimits>>["settings"]} form @param {Int64} revision */
 function saveLimits({ limit, ...settings }, revision) {
-  return store({ ...settings, compensationLimitMinor: Math.round(limit * minorUnits(settings.currency ?? "EUR")) }, revision);
+  return store(
+    { ...settings, compensationLimitMinor: Math.round(limit * minorUnits(settings.currency ?? "EUR")) },
+    revision,
+  );
 }
 
 function Limits() {
   /** @param {"closeAfterDays" | "retentionDays"} name @param {number} max */
   const days = (name, max) => field(name, t(name), { kind: "number", attributes: { required: true, min: 1, max } });
   const groups = () => [
-    { title: t("compensation"), text: t("compensationText"), fields: [
-      field("limit", t("limit"), { kind: "number", attributes: { required: true, min: 0, max: 1e9, step: "any" } }),
-      field("currency", t("currency"), { hint: t("currencyHint"), attributes: { required: true, pattern: "[A-Z]{3}" } }),
-    ] },
-    { title: t("productTeam"), text: t("productTeamText"), fields: [field("productTeam", t("members"), { kind: "checks", options: staffOptions() })] },
+    {
+      title: t("compensation"),
+      text: t("compensationText"),
+      fields: [
+        field("limit", t("limit"), { kind: "number", attributes: { required: true, min: 0, max: 1e9, step: "any" } }),
+        field("currency", t("currency"), {
+          hint: t("currencyHint"),
+          attributes: { required: true, pattern: "[A-Z]{3}" },
+        }),
+      ],
+    },
+    {
+      title: t("productTeam"),
+      text: t("productTeamText"),
+      fields: [field("productTeam", t("members"), { kind: "checks", options: staffOptions() })],
+    },
     { title: t("levels"), text: t("levelsText"), fields: [field("levelAttribute", t("levelAttribute"))] },
     { title: t("lifetime"), fields: [days("closeAfterDays", 365), days("retentionDays", 3_650)] },
   ];
@@ -111,12 +151,20 @@ function Limits() {
 const SECTIONS = /** @type {const} */ ([
   ["departments", "departmentsTitle", "users", listsView("departmentsTitle", ["departments"])],
   ["ticket-fields", "fieldsTitle", "list", listsView("fieldsTitle", ["types", "fields"])],
-  ["ticket-rules", "rulesTitle", "route", listsView("rulesTitle", ["dispatchRules", "automationRules", "conversationRules"])],
+  [
+    "ticket-rules",
+    "rulesTitle",
+    "route",
+    listsView("rulesTitle", ["dispatchRules", "automationRules", "conversationRules"]),
+  ],
   ["sla", "slaTitle", "timer", listsView("slaTitle", ["slaPolicies"])],
   ["ticket-limits", "limits", "ticket", Limits],
 ]);
 
 /** Returns the group of sections for the settings screen. */
 export function ticketSections() {
-  return { title: t("tickets"), sections: SECTIONS.map(([name, title, icon, View]) => ({ name, title: t(title), icon, View })) };
+  return {
+    title: t("tickets"),
+    sections: SECTIONS.map(([name, title, icon, View]) => ({ name, title: t(title), icon, View })),
+  };
 }

@@ -20,11 +20,23 @@ import { t } from "./messages.js";
  */
 
 const MINUTES_MAX = 525_600;
-const FIELD_KINDS = /** @type {const} */ (["FIELD_KIND_TEXT", "FIELD_KIND_NUMBER", "FIELD_KIND_DATE", "FIELD_KIND_CHOICE"]);
-const RULE_TRIGGERS = /** @type {const} */ (["RULE_TRIGGER_MATCHED", "RULE_TRIGGER_CUSTOMER_REPLIED", "RULE_TRIGGER_SLA_BREACHED"]);
+const FIELD_KINDS = /** @type {const} */ ([
+  "FIELD_KIND_TEXT",
+  "FIELD_KIND_NUMBER",
+  "FIELD_KIND_DATE",
+  "FIELD_KIND_CHOICE",
+]);
+const RULE_TRIGGERS = /** @type {const} */ ([
+  "RULE_TRIGGER_MATCHED",
+  "RULE_TRIGGER_CUSTOMER_REPLIED",
+  "RULE_TRIGGER_SLA_BREACHED",
+]);
 const CONVERSATION_TRIGGERS = /** @type {const} */ ([
-  "CONVERSATION_TRIGGER_OFFLINE_MESSAGE", "CONVERSATION_TRIGGER_CALLBACK", "CONVERSATION_TRIGGER_TAGGED",
-  "CONVERSATION_TRIGGER_DISPOSITION", "CONVERSATION_TRIGGER_ABANDONED",
+  "CONVERSATION_TRIGGER_OFFLINE_MESSAGE",
+  "CONVERSATION_TRIGGER_CALLBACK",
+  "CONVERSATION_TRIGGER_TAGGED",
+  "CONVERSATION_TRIGGER_DISPOSITION",
+  "CONVERSATION_TRIGGER_ABANDONED",
 ]);
 
 /** @param {readonly Key[]} keys @returns {import("../kit/draft.js").Option[]} */
@@ -34,15 +46,25 @@ const optionName = (keys, value) => optionsOf(keys).find(([key]) => key === valu
 /** @param {string[]} users */
 const userNames = (users) => users.map(userName).join(", ");
 /** @param {number} minutes */
-const target = (minutes) => (minutes === 0 ? "" : minutes % 60 === 0 ? t("hoursCount", { count: minutes / 60 }) : t("minutesCount", { count: minutes }));
+const target = (minutes) =>
+  minutes === 0
+    ? ""
+    : minutes % 60 === 0
+      ? t("hoursCount", { count: minutes / 60 })
+      : t("minutesCount", { count: minutes });
 
 const nameField = () => field("name", shared("name"), { attributes: { ...REQUIRED, maxlength: 128 } });
 /** Tickets refer to a key, so it cannot change. @param {{key?: string}} entry */
-const keyField = ({ key }) => field("key", t("key"), { hint: t("keyHint"), attributes: { required: true, pattern: "[a-z0-9_\\-]{1,64}", readonly: !!key } });
+const keyField = ({ key }) =>
+  field("key", t("key"), {
+    hint: t("keyHint"),
+    attributes: { required: true, pattern: "[a-z0-9_\\-]{1,64}", readonly: !!key },
+  });
 /** @param {string} path @param {string} title @param {string} [hint] */
 const staffField = (path, title, hint) => field(path, title, { kind: "checks", options: staffOptions(), hint });
 /** @param {Key} name @param {number} max @param {Key} hint */
-const numberField = (name, max, hint) => field(name, t(name), { kind: "number", hint: t(hint), attributes: { min: 0, max } });
+const numberField = (name, max, hint) =>
+  field(name, t(name), { kind: "number", hint: t(hint), attributes: { min: 0, max } });
 
 /** Prefixes the labels, because a rule has a condition and a change for the same value. @param {"when" | "set"} prefix @param {FieldSpec[]} fields */
 const prefixed = (prefix, fields) => fields.map((spec) => ({ ...spec, label: t(prefix, { name: spec.label }) }));
@@ -56,31 +78,50 @@ function conditions(stored, withStatus = false) {
 /** @param {Input<tickets.TicketChanges> | undefined} stored */
 function changes(stored, isNewTicket = true) {
   const { status, addTags, removeTags, ...others } = changeFields(tickets("unchanged"), stored);
-  return [...prefixed("set", [...(isNewTicket ? [] : [status]), ...Object.values(others)]), addTags, ...(isNewTicket ? [] : [removeTags])];
+  return [
+    ...prefixed("set", [...(isNewTicket ? [] : [status]), ...Object.values(others)]),
+    addTags,
+    ...(isNewTicket ? [] : [removeTags]),
+  ];
 }
 
 /** Joins the values that are set, such as `Priority: High, Urgent`. @param {[string, (string | false | undefined)[]][]} parts */
 function describe(parts) {
-  return parts.filter(([, values]) => values.some(Boolean)).map(([name, values]) => `${name}: ${values.join(", ")}`).join(" · ");
+  return parts
+    .filter(([, values]) => values.some(Boolean))
+    .map(([name, values]) => `${name}: ${values.join(", ")}`)
+    .join(" · ");
 }
 
 /** @param {{conditions?: tickets.TicketConditions}} entry */
 function conditionsText({ conditions: it }) {
-  return (it && describe([
-    [tickets("status"), it.statuses.map((value) => label(value))], [tickets("priority"), it.priorities.map((value) => label(value))],
-    [tickets("type"), it.types.map((key) => nameIn("types", key))], [tickets("department"), it.departments.map((key) => nameIn("departments", key))],
-    [tickets("source"), it.sources.map((value) => label(value))], [tickets("account"), it.accounts],
-    [tickets("customerLevel"), it.customerLevels], [tickets("tags"), it.tags],
-  ])) || t("allTickets");
+  return (
+    (it &&
+      describe([
+        [tickets("status"), it.statuses.map((value) => label(value))],
+        [tickets("priority"), it.priorities.map((value) => label(value))],
+        [tickets("type"), it.types.map((key) => nameIn("types", key))],
+        [tickets("department"), it.departments.map((key) => nameIn("departments", key))],
+        [tickets("source"), it.sources.map((value) => label(value))],
+        [tickets("account"), it.accounts],
+        [tickets("customerLevel"), it.customerLevels],
+        [tickets("tags"), it.tags],
+      ])) ||
+    t("allTickets")
+  );
 }
 
 /** @param {{changes?: tickets.TicketChanges, notify?: string[]}} entry */
 function changesText({ changes: it, notify = [] }) {
   return describe([
-    [tickets("status"), [it && label(it.status, {}, "")]], [tickets("priority"), [it && label(it.priority, {}, "")]],
-    [tickets("type"), [nameIn("types", it?.type ?? "")]], [tickets("department"), [nameIn("departments", it?.department ?? "")]],
+    [tickets("status"), [it && label(it.status, {}, "")]],
+    [tickets("priority"), [it && label(it.priority, {}, "")]],
+    [tickets("type"), [nameIn("types", it?.type ?? "")]],
+    [tickets("department"), [nameIn("departments", it?.department ?? "")]],
     [tickets("assignee"), [it?.assignee === "" ? tickets("unassigned") : userName(it?.assignee ?? "")]],
-    [tickets("addTags"), it?.addTags ?? []], [tickets("removeTags"), it?.removeTags ?? []], [t("notify"), notify.map(userName)],
+    [tickets("addTags"), it?.addTags ?? []],
+    [tickets("removeTags"), it?.removeTags ?? []],
+    [t("notify"), notify.map(userName)],
   ]);
 }
 
@@ -95,13 +136,22 @@ const departments = {
     [tickets("tierNumber", { tier: 3 }), (it) => userNames(it.tier3)],
   ],
   fields: (entry) => [
-    nameField(), keyField(entry), field("private", t("private"), { kind: "flag" }), staffField("members", t("members")),
-    ...[1, 2, 3].map((tier) => staffField(`tier${tier}`, tickets("tierNumber", { tier }), t(tier === 1 ? "firstTierHint" : "higherTierHint"))),
+    nameField(),
+    keyField(entry),
+    field("private", t("private"), { kind: "flag" }),
+    staffField("members", t("members")),
+    ...[1, 2, 3].map((tier) =>
+      staffField(`tier${tier}`, tickets("tierNumber", { tier }), t(tier === 1 ? "firstTierHint" : "higherTierHint")),
+    ),
   ],
 };
 
 /** @type {ListSpec<tickets.TicketType>} */
-const types = { blank: {}, columns: () => [[t("key"), (it) => it.key]], fields: (entry) => [nameField(), keyField(entry)] };
+const types = {
+  blank: {},
+  columns: () => [[t("key"), (it) => it.key]],
+  fields: (entry) => [nameField(), keyField(entry)],
+};
 
 /** @type {ListSpec<tickets.CustomField>} */
 const fields = {
@@ -112,10 +162,14 @@ const fields = {
     [tickets("requiredToResolve"), (it) => (it.required ? t("yes") : "")],
   ],
   fields: (entry) => [
-    nameField(), keyField(entry),
+    nameField(),
+    keyField(entry),
     field("kind", t("valueKind"), { options: optionsOf(FIELD_KINDS) }),
     field("options", t("options"), {
-      kind: "lines", hint: shared("onePerLine"), attributes: { required: true }, when: (values) => Object(values).kind === "FIELD_KIND_CHOICE",
+      kind: "lines",
+      hint: shared("onePerLine"),
+      attributes: { required: true },
+      when: (values) => Object(values).kind === "FIELD_KIND_CHOICE",
     }),
     field("required", tickets("requiredToResolve"), { kind: "flag" }),
   ],
@@ -125,22 +179,33 @@ const fields = {
 /** @type {ListSpec<tickets.DispatchRule>} */
 const dispatchRules = {
   blank: { changes: {} },
-  columns: () => [[t("conditions"), conditionsText], [t("changes"), changesText]],
+  columns: () => [
+    [t("conditions"), conditionsText],
+    [t("changes"), changesText],
+  ],
   fields: (entry) => [nameField(), ...conditions(entry.conditions), ...changes(entry.changes)],
 };
 
 /** @type {ListSpec<tickets.AutomationRule>} */
 const automationRules = {
   blank: { trigger: "RULE_TRIGGER_MATCHED" },
-  columns: () => [[t("trigger"), (it) => optionName(RULE_TRIGGERS, it.trigger)], [t("conditions"), conditionsText], [t("changes"), changesText]],
+  columns: () => [
+    [t("trigger"), (it) => optionName(RULE_TRIGGERS, it.trigger)],
+    [t("conditions"), conditionsText],
+    [t("changes"), changesText],
+  ],
   fields: (entry) => [
-    nameField(), field("trigger", t("trigger"), { options: optionsOf(RULE_TRIGGERS) }),
-    ...conditions(entry.conditions, true), ...changes(entry.changes, false), staffField("notify", t("notify")),
+    nameField(),
+    field("trigger", t("trigger"), { options: optionsOf(RULE_TRIGGERS) }),
+    ...conditions(entry.conditions, true),
+    ...changes(entry.changes, false),
+    staffField("notify", t("notify")),
   ],
 };
 
 /** @param {unknown} trigger */
-const hasValue = (trigger) => trigger === "CONVERSATION_TRIGGER_TAGGED" || trigger === "CONVERSATION_TRIGGER_DISPOSITION";
+const hasValue = (trigger) =>
+  trigger === "CONVERSATION_TRIGGER_TAGGED" || trigger === "CONVERSATION_TRIGGER_DISPOSITION";
 
 /** @type {ListSpec<tickets.ConversationRule>} */
 const conversationRules = {
@@ -172,9 +237,12 @@ const slaPolicies = {
     [t("hours"), (it) => it.hours || t("always")],
   ],
   fields: (entry) => [
-    nameField(), field("hours", t("hours"), { options: [["", t("always")], ...named(catalog.value?.hours ?? [])] }),
-    numberField("firstResponseMinutes", MINUTES_MAX, "zeroForNone"), numberField("resolutionMinutes", MINUTES_MAX, "zeroForNone"),
-    numberField("warningPercent", 99, "zeroForNone"), numberField("escalationMinutes", MINUTES_MAX, "escalationHint"),
+    nameField(),
+    field("hours", t("hours"), { options: [["", t("always")], ...named(catalog.value?.hours ?? [])] }),
+    numberField("firstResponseMinutes", MINUTES_MAX, "zeroForNone"),
+    numberField("resolutionMinutes", MINUTES_MAX, "zeroForNone"),
+    numberField("warningPercent", 99, "zeroForNone"),
+    numberField("escalationMinutes", MINUTES_MAX, "escalationHint"),
     ...conditions(entry.conditions),
   ],
 };

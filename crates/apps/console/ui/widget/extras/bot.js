@@ -15,7 +15,12 @@ const CHOICE_LINES = /\n(\n\[[\d-]\] [^\n]*)+$/;
 // Every bot recognizes these texts.
 const t = translator({
   choices: { en: "Suggested replies", de: "Antwortvorschläge", "zh-Hans": "快捷回复", "zh-Hant": "快速回覆" },
-  person: { en: "Talk to a person", de: "Mit einem Menschen sprechen", "zh-Hans": "转人工客服", "zh-Hant": "轉接真人客服" },
+  person: {
+    en: "Talk to a person",
+    de: "Mit einem Menschen sprechen",
+    "zh-Hans": "转人工客服",
+    "zh-Hant": "轉接真人客服",
+  },
 });
 
 /** @param {string} text */
@@ -34,16 +39,24 @@ export function BotChoices({ session }) {
   const { conversation, outbox } = session;
   const [conversationId, last] = [conversation.id.value, conversation.items.value.findLast((item) => item.message)];
   const isAnswered = !!last && !isFromCustomer(last) && outbox.entries.value.length === 0;
-  const { data } = useQuery(async (signal) => {
-    if (!isAnswered) return undefined;
-    return { sequence: last.sequence, ...(await connection.call("BotService/GetBotChoices", { conversationId }, { signal })) };
-  }, [conversationId, last?.sequence, isAnswered]);
+  const { data } = useQuery(
+    async (signal) => {
+      if (!isAnswered) return undefined;
+      return {
+        sequence: last.sequence,
+        ...(await connection.call("BotService/GetBotChoices", { conversationId }, { signal })),
+      };
+    },
+    [conversationId, last?.sequence, isAnswered],
+  );
   if (!isAnswered) return html`<div class="msg" aria-hidden="true"><p class="bubble typing"><i /><i /><i /></p></div>`;
   if (data?.sequence !== last.sequence || data.choices.length === 0) return null;
   return html`<div class="bot-choices" role="group" aria-label=${t("choices")}>
-    ${data.choices.map((label) => html`<button type="button" class="btn" dir="auto" onClick=${() => send(session, label)}>
-      ${stripBidiControls(label)}
-    </button>`)}
+    ${data.choices.map(
+      (label) => html`<button type="button" class="btn" dir="auto" onClick=${() => send(session, label)}>
+        ${stripBidiControls(label)}
+      </button>`,
+    )}
   </div>`;
 }
 

@@ -10,11 +10,19 @@ import { t } from "./messages.js";
 /** @typedef {import("../session.js").Session} Session */
 
 /** @type {Record<string, Parameters<typeof t>[0]>} */
-const PROBLEMS = { RESOURCE_EXHAUSTED: "callbackLimit", NOT_ALLOWED: "callbackWithdrawn", CONVERSATION_CLOSED: "callbackEnded" };
+const PROBLEMS = {
+  RESOURCE_EXHAUSTED: "callbackLimit",
+  NOT_ALLOWED: "callbackWithdrawn",
+  CONVERSATION_CLOSED: "callbackEnded",
+};
 const CONTROLS = { phone: { type: "tel", autocomplete: "tel" }, email: { type: "email", autocomplete: "email" } };
 
 /** Removes a number's punctuation, and accepts `00` and full-width digits. @param {string} text */
-const internationalNumber = (text) => text.normalize("NFKC").replace(/\(0\)|[\s\p{Cf}()./-]/gu, "").replace(/^00/, "+");
+const internationalNumber = (text) =>
+  text
+    .normalize("NFKC")
+    .replace(/\(0\)|[\s\p{Cf}()./-]/gu, "")
+    .replace(/^00/, "+");
 
 /** Shows the conversation that a request has opened. Its first message has replaced the draft. @param {Session} session @param {string} id */
 function showOpened({ conversation, draft, outbox }, id) {
@@ -42,12 +50,22 @@ export function CallbackForm({ session, conversationId, method, onDone, onCancel
     const value = (/** @type {string} */ name) => String(values.get(name) ?? "").trim();
     const { displayName, language } = session.introduction();
     const address = method === "phone" ? { phone: internationalNumber(value("address")) } : { email: value("address") };
-    const request = { conversationId, ...address, text: value("text"), displayName: displayName || value("name"), language };
+    const request = {
+      conversationId,
+      ...address,
+      text: value("text"),
+      displayName: displayName || value("name"),
+      language,
+    };
     const content = JSON.stringify(request);
     if (content !== attempt.current.content) attempt.current = { content, requestId: newId() };
     void action.run(async () => {
       const options = { signal: session.signal, patienceMs: 8_000 };
-      const response = await connection.call("CallbackService/RequestCallback", { ...request, requestId: attempt.current.requestId }, options);
+      const response = await connection.call(
+        "CallbackService/RequestCallback",
+        { ...request, requestId: attempt.current.requestId },
+        options,
+      );
       onDone();
       if (!conversationId) showOpened(session, response.conversationId);
     });
@@ -65,8 +83,11 @@ export function CallbackForm({ session, conversationId, method, onDone, onCancel
       defaultValue=${method === "email" ? session.email : ""} hint=${method === "phone" ? t("phoneHint") : undefined}
       aria-invalid=${isInvalid ? "true" : undefined} />
     ${!conversationId && !session.name && html`<${Field} label=${t("name")} name="name" maxlength="40" autocomplete="name" dir="auto" />`}
-    ${!conversationId && html`<${Field} label=${t("question")} as="textarea" name="text" required rows="3" maxlength="10000" dir="auto"
-      defaultValue=${session.draft.peek()} />`}
+    ${
+      !conversationId &&
+      html`<${Field} label=${t("question")} as="textarea" name="text" required rows="3" maxlength="10000" dir="auto"
+        defaultValue=${session.draft.peek()} />`
+    }
     ${action.error && html`<${Problem} text=${t(isInvalid ? `${method}Invalid` : (PROBLEMS[action.error.reason] ?? "actionFailed"))} />`}
     <div class="row">
       <button class="btn big grow primary" aria-busy=${action.busy}>${t(`${method}Submit`)}</button>

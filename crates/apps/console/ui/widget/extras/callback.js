@@ -51,12 +51,19 @@ function Confirmation({ callback, onChange }) {
 export function Callback({ session, conversationId, isIdle, onOpened }) {
   const [step, setStep] = useState(/** @type {"" | "choose" | Method} */ (""));
   const root = useRef(/** @type {HTMLElement | null} */ (null));
-  const query = useQuery(async (signal) => {
-    if (isIdle) return undefined;
-    await session.authorize();
-    return connection.call("CallbackService/GetCallbackOffer", { conversationId }, { signal });
-  }, [conversationId, isIdle], REFRESH_MS);
-  const causes = [session.conversation.summary.value?.callbackOffered, notices.value.some((notice) => notice.offerCallback)];
+  const query = useQuery(
+    async (signal) => {
+      if (isIdle) return undefined;
+      await session.authorize();
+      return connection.call("CallbackService/GetCallbackOffer", { conversationId }, { signal });
+    },
+    [conversationId, isIdle],
+    REFRESH_MS,
+  );
+  const causes = [
+    session.conversation.summary.value?.callbackOffered,
+    notices.value.some((notice) => notice.offerCallback),
+  ];
   useEffect(query.reload, causes);
 
   /** @param {typeof step} next */
@@ -78,9 +85,15 @@ export function Callback({ session, conversationId, isIdle, onOpened }) {
     <div aria-live="polite">
       ${offer?.callback && html`<${Confirmation} callback=${offer.callback} onChange=${!step && methods[0] && (() => go("choose"))} />`}
     </div>
-    ${isChoosing && html`<${Choices} title=${t(conversationId ? "notWaiting" : "reachYou")} methods=${methods}
-      isProminent=${offer?.suggested || !conversationId} onChoose=${go} />`}
-    ${isAsking && html`<${CallbackForm} session=${session} conversationId=${conversationId} method=${step}
-      onDone=${finish} onCancel=${() => go("")} />`}
+    ${
+      isChoosing &&
+      html`<${Choices} title=${t(conversationId ? "notWaiting" : "reachYou")} methods=${methods}
+        isProminent=${offer?.suggested || !conversationId} onChoose=${go} />`
+    }
+    ${
+      isAsking &&
+      html`<${CallbackForm} session=${session} conversationId=${conversationId} method=${step}
+        onDone=${finish} onCancel=${() => go("")} />`
+    }
   </div>`;
 }

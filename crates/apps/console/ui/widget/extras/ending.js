@@ -37,8 +37,11 @@ export function Ended({ conversation, onRestart }) {
   const bot = items.find((item) => item.message?.author?.kind === "KIND_BOT")?.message?.author;
   const helper = !isSurveySkipped && (conversation.agent.value ?? bot);
   return html`<div class="stack after" tabindex="-1" ref=${helper ? undefined : catchFocus}>
-    ${helper && html`<${Survey} surveyId=${id} name=${authorName(helper)} version=${answeredMs} onSkip=${() => conversation.update({ isSurveySkipped: true })}
-      onAnswered=${() => id === conversation.id.peek() && conversation.update({ answeredMs: Date.now() })} />`}
+    ${
+      helper &&
+      html`<${Survey} surveyId=${id} name=${authorName(helper)} version=${answeredMs} onSkip=${() => conversation.update({ isSurveySkipped: true })}
+        onAnswered=${() => id === conversation.id.peek() && conversation.update({ answeredMs: Date.now() })} />`
+    }
     ${onRestart && html`<button type="button" class="btn big ${helper ? "" : "primary"}" onClick=${onRestart}>${icon("message-square")}${t("newChat")}</button>`}
   </div>`;
 }

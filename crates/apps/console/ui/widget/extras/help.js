@@ -8,9 +8,18 @@ import { html } from "../../lib/preact.js";
 /** @param {{session: import("../session.js").Session}} props */
 export function Help({ session }) {
   const request = { language: language.value, limit: 4 };
-  const { data } = useQuery(async (signal) => {
-    const { articles } = await connection.call("KnowledgeService/SearchHelp", request, { signal, anonymous: true });
-    return articles.length > 0 && import("../help/index.js").then(({ Search }) => ({ Search, articles }), () => undefined);
-  }, [request]);
+  const { data } = useQuery(
+    async (signal) => {
+      const { articles } = await connection.call("KnowledgeService/SearchHelp", request, { signal, anonymous: true });
+      return (
+        articles.length > 0 &&
+        import("../help/index.js").then(
+          ({ Search }) => ({ Search, articles }),
+          () => undefined,
+        )
+      );
+    },
+    [request],
+  );
   return data && html`<${data.Search} session=${session} popular=${data.articles} />`;
 }

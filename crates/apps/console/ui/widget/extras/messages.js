@@ -30,7 +30,12 @@ export const t = translator({
   },
   cancel: { en: "Cancel", de: "Abbrechen", "zh-Hans": "取消", "zh-Hant": "取消" },
   change: { en: "Change", de: "Ändern", "zh-Hans": "修改", "zh-Hant": "修改" },
-  confirmEnd: { en: "End this chat?", de: "Diesen Chat beenden?", "zh-Hans": "要结束本次会话吗？", "zh-Hant": "要結束這次對話嗎？" },
+  confirmEnd: {
+    en: "End this chat?",
+    de: "Diesen Chat beenden?",
+    "zh-Hans": "要结束本次会话吗？",
+    "zh-Hant": "要結束這次對話嗎？",
+  },
   confirmLeave: {
     en: "End this chat and give up your place in line?",
     de: "Chat beenden und Ihren Warteplatz aufgeben?",
@@ -98,10 +103,25 @@ export const t = translator({
     "zh-Hans": "您在 {channel} 上的会话已转到这里。",
     "zh-Hant": "您在 {channel} 上的對話已轉到這裡。",
   },
-  name: { en: "Your name (optional)", de: "Ihr Name (optional)", "zh-Hans": "您的姓名（选填）", "zh-Hant": "您的姓名（選填）" },
+  name: {
+    en: "Your name (optional)",
+    de: "Ihr Name (optional)",
+    "zh-Hans": "您的姓名（选填）",
+    "zh-Hant": "您的姓名（選填）",
+  },
   newChat: { en: "Start a new chat", de: "Neuen Chat starten", "zh-Hans": "发起新会话", "zh-Hant": "開始新對話" },
-  newTab: { en: "(opens a new tab)", de: "(öffnet einen neuen Tab)", "zh-Hans": "（在新标签页中打开）", "zh-Hant": "（在新分頁中開啟）" },
-  notWaiting: { en: "Prefer not to wait?", de: "Sie möchten nicht warten?", "zh-Hans": "不想等待？", "zh-Hant": "不想等候？" },
+  newTab: {
+    en: "(opens a new tab)",
+    de: "(öffnet einen neuen Tab)",
+    "zh-Hans": "（在新标签页中打开）",
+    "zh-Hant": "（在新分頁中開啟）",
+  },
+  notWaiting: {
+    en: "Prefer not to wait?",
+    de: "Sie möchten nicht warten?",
+    "zh-Hans": "不想等待？",
+    "zh-Hant": "不想等候？",
+  },
   phoneConfirmed: {
     en: "We will call you at {address}.",
     de: "Wir rufen Sie unter {address} an.",
@@ -135,7 +155,12 @@ export const t = translator({
     "zh-Hans": "即使关闭此窗口，您的排队位置也会保留。",
     "zh-Hant": "即使關閉此視窗，您的順位也會保留。",
   },
-  question: { en: "How can we help?", de: "Worum geht es?", "zh-Hans": "您想咨询什么问题？", "zh-Hant": "您想詢問什麼問題？" },
+  question: {
+    en: "How can we help?",
+    de: "Worum geht es?",
+    "zh-Hans": "您想咨询什么问题？",
+    "zh-Hant": "您想詢問什麼問題？",
+  },
   reachYou: {
     en: "We can get back to you",
     de: "Wir melden uns bei Ihnen",
@@ -163,14 +188,24 @@ export const t = translator({
     "zh-Hans": "此会话不支持发送文件。",
     "zh-Hant": "此對話不支援傳送檔案。",
   },
-  uploadEmpty: { en: "This file is empty.", de: "Diese Datei ist leer.", "zh-Hans": "文件为空。", "zh-Hant": "檔案是空的。" },
+  uploadEmpty: {
+    en: "This file is empty.",
+    de: "Diese Datei ist leer.",
+    "zh-Hans": "文件为空。",
+    "zh-Hant": "檔案是空的。",
+  },
   uploadFailed: {
     en: "The upload failed.",
     de: "Das Hochladen ist fehlgeschlagen.",
     "zh-Hans": "上传失败。",
     "zh-Hant": "上傳失敗。",
   },
-  uploading: { en: "Uploading {name}", de: "{name} wird hochgeladen", "zh-Hans": "正在上传 {name}", "zh-Hant": "正在上傳 {name}" },
+  uploading: {
+    en: "Uploading {name}",
+    de: "{name} wird hochgeladen",
+    "zh-Hans": "正在上传 {name}",
+    "zh-Hant": "正在上傳 {name}",
+  },
   uploadQuota: {
     en: "You have reached the limit for files.",
     de: "Sie haben das Limit für Dateien erreicht.",

@@ -23,7 +23,11 @@ async function continueMoved({ signal }) {
   // The token that the card was shown for may have expired or been used.
   const { token } = await find(signal);
   if (!token) return;
-  const access = await connection.call("DeliveryService/RedeemResumeLink", { requestId: newId(), token }, { signal, anonymous: true });
+  const access = await connection.call(
+    "DeliveryService/RedeemResumeLink",
+    { requestId: newId(), token },
+    { signal, anonymous: true },
+  );
   if (signal.aborted) return;
   const resumed = startResumedSession(access);
   const unsubscribe = resumed.conversation.id.subscribe((id) => {
@@ -38,7 +42,11 @@ async function continueMoved({ signal }) {
 /** @param {{session: Session}} props */
 export function Moved({ session: own }) {
   const [action, isVisible] = [useAction(), useIsVisible()];
-  const moved = useQuery(async (signal) => (isVisible ? find(signal) : undefined), [isVisible, notices.value.length], REFRESH_MS);
+  const moved = useQuery(
+    async (signal) => (isVisible ? find(signal) : undefined),
+    [isVisible, notices.value.length],
+    REFRESH_MS,
+  );
   if (!moved.data?.token) return null;
   return html`<div class="box lift stack moved">
     <p class="row wrap" role="status">

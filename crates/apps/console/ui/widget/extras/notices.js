@@ -20,7 +20,9 @@ let version = "";
 async function watch(request, signal) {
   const options = { signal, timeoutMs: POLL_TIMEOUT_MS, patienceMs: Infinity };
   while (!signal.aborted) {
-    const response = await connection.call("IncidentService/WatchNotices", { ...request, version }, options).catch(() => undefined);
+    const response = await connection
+      .call("IncidentService/WatchNotices", { ...request, version }, options)
+      .catch(() => undefined);
     if (signal.aborted) return;
     if (!response) await sleep(PAUSE_AFTER_REFUSAL_MS, signal);
     else if (response.version !== version) [version, notices.value] = [response.version, response.notices];
@@ -36,9 +38,12 @@ function Entry({ notice, canFold }) {
         <a href="${connection.url.value}/status?lang=${language.value}" target="_blank" rel="noopener">
           ${t("statusPage")}<span class="sr"> ${t("newTab")}</span>
         </a>
-        ${canFold && html`<button type="button" class="end" aria-expanded=${!isFolded} onClick=${() => setFolded(!isFolded)}>
-          ${t(isFolded ? "showDetails" : "hideDetails")}
-        </button>`}
+        ${
+          canFold &&
+          html`<button type="button" class="end" aria-expanded=${!isFolded} onClick=${() => setFolded(!isFolded)}>
+            ${t(isFolded ? "showDetails" : "hideDetails")}
+          </button>`
+        }
       </div>
     <//>
   </div>`;

@@ -15,13 +15,17 @@ export function Offers({ session, onOpened }) {
   const { conversation, outbox } = session;
   const conversationId = conversation.id.value;
   if (session.isResumed) return null;
-  if (conversation.isWaiting.value) return html`<${Callback} key=${conversationId} session=${session} conversationId=${conversationId} />`;
+  if (conversation.isWaiting.value)
+    return html`<${Callback} key=${conversationId} session=${session} conversationId=${conversationId} />`;
   if ((conversationId && !conversation.hasEnded.value) || outbox.entries.value.length > 0) return null;
   // Asking for the offer creates a visitor, so the widget asks only if it has a reason.
-  const hasReason = widget.value?.availability === "AVAILABILITY_CLOSED"
-    || outbox.refusal.value?.reason.startsWith("QUEUE_")
-    || notices.value.some((notice) => notice.offerCallback);
+  const hasReason =
+    widget.value?.availability === "AVAILABILITY_CLOSED" ||
+    outbox.refusal.value?.reason.startsWith("QUEUE_") ||
+    notices.value.some((notice) => notice.offerCallback);
   return html`${options.value.identity && html`<${Moved} session=${session} />`}
-    ${(onOpened || !conversationId) &&
-      html`<${Callback} session=${session} conversationId="" isIdle=${!hasReason} onOpened=${onOpened} />`}`;
+    ${
+      (onOpened || !conversationId) &&
+      html`<${Callback} session=${session} conversationId="" isIdle=${!hasReason} onOpened=${onOpened} />`
+    }`;
 }

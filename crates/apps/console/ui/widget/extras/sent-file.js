@@ -22,7 +22,10 @@ export function SentFile({ attachment }) {
       ${extraIcon("download")}
     </span>
   </button>
-  ${action.error && html`<span class="file-problem sm" role="alert">
-    ${t(action.error.reason === "NOT_FOUND" ? "fileGone" : "downloadFailed")}
-  </span>`}`;
+  ${
+    action.error &&
+    html`<span class="file-problem sm" role="alert">
+      ${t(action.error.reason === "NOT_FOUND" ? "fileGone" : "downloadFailed")}
+    </span>`
+  }`;
 }

@@ -5,7 +5,11 @@ import { effect, html, signal } from "../../lib/preact.js";
 import { session as current } from "../session.js";
 
 const form = signal(/** @type {typeof import("../../survey/form.js") | undefined} */ (undefined));
-const loadForm = () => void import("../../survey/form.js").then((module) => (form.value = module), () => {});
+const loadForm = () =>
+  void import("../../survey/form.js").then(
+    (module) => (form.value = module),
+    () => {},
+  );
 effect(() => void (current.value?.conversation.agent.value && loadForm()));
 
 /**
@@ -16,7 +20,8 @@ export function Survey({ surveyId, name, version, onAnswered, onSkip }) {
   if (!form.value) return loadForm();
   const { Survey: Form, t } = form.value;
   /** @param {{requestId: string, answers: Partial<surveys.SurveyAnswers>}} request */
-  const answer = (request) => connection.call("SurveyService/AnswerSurvey", { ...request, surveyId }).finally(onAnswered);
+  const answer = (request) =>
+    connection.call("SurveyService/AnswerSurvey", { ...request, surveyId }).finally(onAnswered);
   return html`<${Form} key=${surveyId} title=${name ? t("howWasChat", { name }) : t("howWasTicket")} version=${version} isPatient=${!name} onSkip=${onSkip}
     load=${(/** @type {AbortSignal} */ signal) => connection.call("SurveyService/GetSurvey", { surveyId }, { signal })} answer=${answer} />`;
 }

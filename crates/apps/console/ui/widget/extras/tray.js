@@ -14,11 +14,17 @@ import { addFiles, isUploading, obstacle, removeFile, startUpload } from "./uplo
 /** @typedef {import("../session.js").Session} Session */
 
 const PROBLEMS = /** @type {const} */ ({
-  size: "uploadSize", type: "uploadType", empty: "uploadEmpty", disabled: "uploadDisabled", quota: "uploadQuota", other: "uploadFailed",
+  size: "uploadSize",
+  type: "uploadType",
+  empty: "uploadEmpty",
+  disabled: "uploadDisabled",
+  quota: "uploadQuota",
+  other: "uploadFailed",
 });
 
 /** @param {import("../../lib/connect.js").ApiError} error */
-export const uploadProblemText = (error) => t(PROBLEMS[uploadProblem(error)], { limit: fileSize(Number(error.metadata.limitBytes ?? 0)) });
+export const uploadProblemText = (error) =>
+  t(PROBLEMS[uploadProblem(error)], { limit: fileSize(Number(error.metadata.limitBytes ?? 0)) });
 
 /** The clicked button is about to disappear. */
 const focusComposer = () => /** @type {HTMLElement | null} */ (document.querySelector(".write textarea"))?.focus();
@@ -36,18 +42,26 @@ function usePasteAndDrop(session) {
       event.preventDefault();
       addFiles(session, [...data.files]);
     }
-    addEventListener("paste", (event) => {
-      // Office programs add a picture of the text that was copied.
-      const types = event.clipboardData?.types ?? [];
-      if (!types.includes("text/plain") || !types.includes("text/html")) take(event, event.clipboardData);
-    }, options);
+    addEventListener(
+      "paste",
+      (event) => {
+        // Office programs add a picture of the text that was copied.
+        const types = event.clipboardData?.types ?? [];
+        if (!types.includes("text/plain") || !types.includes("text/html")) take(event, event.clipboardData);
+      },
+      options,
+    );
     addEventListener("drop", (event) => take(event, event.dataTransfer), options);
     addEventListener("dragleave", (event) => event.relatedTarget || setDragging(false), options);
-    addEventListener("dragover", (event) => {
-      if (!event.dataTransfer?.types.includes("Files")) return;
-      event.preventDefault();
-      setDragging(true);
-    }, options);
+    addEventListener(
+      "dragover",
+      (event) => {
+        if (!event.dataTransfer?.types.includes("Files")) return;
+        event.preventDefault();
+        setDragging(true);
+      },
+      options,
+    );
     return () => listening.abort();
   }, [session]);
   return isDragging;
@@ -59,7 +73,8 @@ export function AttachButton({ session }) {
   const isDragging = usePasteAndDrop(session);
   // A new visitor has no token with which to ask.
   const limits = useQuery(
-    async (signal) => (connection.token ? connection.call("AttachmentService/GetAttachmentSettings", {}, { signal }) : undefined),
+    async (signal) =>
+      connection.token ? connection.call("AttachmentService/GetAttachmentSettings", {}, { signal }) : undefined,
     [session.conversation.id.value],
   );
   if (Number(limits.data?.settings?.sizeBytesMax) === 0) return null;
@@ -80,7 +95,9 @@ function Row({ session, file }) {
   const { attachment, upload, error } = file;
   const preview = usePreview(session, attachment);
   const [name, problem] = [attachment?.name ?? upload?.file.name ?? "", error && uploadProblem(error)];
-  const picture = preview.url ? html`<img src=${preview.url} alt="" onError=${preview.onError} />` : extraIcon("file-text");
+  const picture = preview.url
+    ? html`<img src=${preview.url} alt="" onError=${preview.onError} />`
+    : extraIcon("file-text");
   return html`<li class="row" ref=${preview.ref}>
     <span class="tile ${error ? "bad" : "accent"}">${error ? icon("circle-alert") : picture}</span>
     <div class="grow">
@@ -89,8 +106,12 @@ function Row({ session, file }) {
       ${isUploading(file) && html`<progress value=${upload?.progress.value} aria-label=${t("uploading", { name })} />`}
       ${error && html`<p class="toned bad sm" role="alert">${uploadProblemText(error)}</p>`}
     </div>
-    ${upload && problem === "other" && html`<button type="button" class="btn square ghost" aria-label=${t("retryUpload", { name })}
-      onClick=${() => (focusComposer(), startUpload(session, upload))}>${extraIcon("rotate-ccw")}</button>`}
+    ${
+      upload &&
+      problem === "other" &&
+      html`<button type="button" class="btn square ghost" aria-label=${t("retryUpload", { name })}
+        onClick=${() => (focusComposer(), startUpload(session, upload))}>${extraIcon("rotate-ccw")}</button>`
+    }
     <${IconButton} label=${t("remove", { name })} name="x" onClick=${() => (focusComposer(), removeFile(session, file))} />
   </li>`;
 }

@@ -21,7 +21,8 @@ export const isUploading = (file) => !file.attachment && !file.error;
 /** Uploads a file of the draft, or tries again. @param {Session} session @param {Upload} upload */
 export async function startUpload(session, upload) {
   /** @param {DraftFile} result */
-  const show = (result) => (session.files.value = session.files.peek().map((it) => (it.upload === upload ? { upload, ...result } : it)));
+  const show = (result) =>
+    (session.files.value = session.files.peek().map((it) => (it.upload === upload ? { upload, ...result } : it)));
   const signal = AbortSignal.any([session.signal, upload.stop.signal]);
   upload.progress.value = 0;
   show({});

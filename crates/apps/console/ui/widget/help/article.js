@@ -23,7 +23,9 @@ function Vote({ session, articleId }) {
     setVote(helpful);
   }
   /** @param {boolean} helpful */
-  const button = (helpful) => html`<button type="button" class="btn" aria-pressed=${vote === helpful} aria-busy=${action.busy}
+  const button = (
+    helpful,
+  ) => html`<button type="button" class="btn" aria-pressed=${vote === helpful} aria-busy=${action.busy}
     onClick=${() => action.run(() => send(helpful))}>${vote === helpful && icon("check")}${t(helpful ? "yes" : "no")}</button>`;
   return html`<div class="vote stack" role="group" aria-label=${t("helped")}>
     <div class="row"><b class="grow" role="status">${t(vote === undefined ? "helped" : "thanks")}</b>${button(true)}${button(false)}</div>
@@ -33,7 +35,8 @@ function Vote({ session, articleId }) {
 
 /** @param {{session: Session, article: knowledge.HelpArticle, onBack: () => void, onAsk: () => void}} props */
 export function Article({ session, article: { articleId, title, language, url }, onBack, onAsk }) {
-  const load = (/** @type {AbortSignal} */ signal) => connection.call("KnowledgeService/GetHelpArticle", { articleId }, { signal, anonymous: true });
+  const load = (/** @type {AbortSignal} */ signal) =>
+    connection.call("KnowledgeService/GetHelpArticle", { articleId }, { signal, anonymous: true });
   const { data, error, reload } = useQuery(load, [articleId]);
   return html`<div class="help-article">
     <header class="row">
@@ -43,9 +46,12 @@ export function Article({ session, article: { articleId, title, language, url },
       <h1 ref=${focus} class="wrap" tabindex="-1" lang=${language} dir="auto">${stripBidiControls(data?.article?.title ?? title)}</h1>
       ${data && html`<${Markup} nodes=${data.markup} lang=${language} url=${url} /><${Vote} session=${session} articleId=${articleId} />`}
       ${!data && !error && html`<span class="skeleton" /><span class="skeleton" />`}
-      ${error && (error.reason === "NOT_FOUND"
-        ? html`<${Problem} text=${t("withdrawn")} />`
-        : html`<${Problem} text=${t("failed")}><button type="button" class="btn small" onClick=${reload}>${common("retry")}</button><//>`)}
+      ${
+        error &&
+        (error.reason === "NOT_FOUND"
+          ? html`<${Problem} text=${t("withdrawn")} />`
+          : html`<${Problem} text=${t("failed")}><button type="button" class="btn small" onClick=${reload}>${common("retry")}</button><//>`)
+      }
     </article>
     <button type="button" class="btn big" onClick=${onAsk}>${icon("message-square")}${t("stillNeedHelp")}</button>
   </div>`;

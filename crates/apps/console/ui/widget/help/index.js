@@ -13,18 +13,33 @@ import { t } from "./messages.js";
 
 const TYPING_MS = 250;
 
-await Promise.all(["components/markup.css", "widget/help/help.css"].map((path) => new Promise((resolve) => {
-  document.head.append(Object.assign(document.createElement("link"), { rel: "stylesheet", href: `/assets/${path}`, onload: resolve, onerror: resolve }));
-})));
+await Promise.all(
+  ["components/markup.css", "widget/help/help.css"].map(
+    (path) =>
+      new Promise((resolve) => {
+        document.head.append(
+          Object.assign(document.createElement("link"), {
+            rel: "stylesheet",
+            href: `/assets/${path}`,
+            onload: resolve,
+            onerror: resolve,
+          }),
+        );
+      }),
+  ),
+);
 
 /** Searches while the customer types, and keeps the previous results until the next ones arrive. @param {string} query */
 function useResults(query) {
   const request = { account, query, language: language.value };
-  const { data, error } = useQuery(async (signal) => {
-    if (!query) return null;
-    await sleep(TYPING_MS, signal);
-    return (await connection.call("KnowledgeService/SearchHelp", request, { signal, anonymous: true })).articles;
-  }, [request]);
+  const { data, error } = useQuery(
+    async (signal) => {
+      if (!query) return null;
+      await sleep(TYPING_MS, signal);
+      return (await connection.call("KnowledgeService/SearchHelp", request, { signal, anonymous: true })).articles;
+    },
+    [request],
+  );
   const shown = useRef(data);
   if (data !== undefined || error) shown.current = data;
   return { results: query ? shown.current : null, error };
@@ -86,13 +101,19 @@ export function Search({ session, popular }) {
           onBlur=${() => results?.length === 0 && report(query)} />
       </form>
       <p class=${results?.length === 0 ? "muted" : "sr"} role="status">${results && (results.length > 0 ? t("found", { count: results.length }) : t("noAnswer"))}</p>
-      ${error ? html`<${Problem} text=${t("failed")} />` : html`<ul aria-label=${t("articles")}>
-        ${(results ?? popular).map((article) => html`<li key=${article.articleId}>
-          <button type="button" class="row" onClick=${(/** @type {{currentTarget: HTMLElement}} */ event) => open(article, event.currentTarget)}>
-            <span class="grow wrap" lang=${article.language} dir="auto">${stripBidiControls(article.title)}</span>${icon("chevron-right", "s")}
-          </button>
-        </li>`)}
-      </ul>`}
+      ${
+        error
+          ? html`<${Problem} text=${t("failed")} />`
+          : html`<ul aria-label=${t("articles")}>
+            ${(results ?? popular).map(
+              (article) => html`<li key=${article.articleId}>
+                <button type="button" class="row" onClick=${(/** @type {{currentTarget: HTMLElement}} */ event) => open(article, event.currentTarget)}>
+                  <span class="grow wrap" lang=${article.language} dir="auto">${stripBidiControls(article.title)}</span>${icon("chevron-right", "s")}
+                </button>
+              </li>`,
+            )}
+          </ul>`
+      }
       ${(results || error) && html`<button type="button" class="btn" onClick=${ask}>${icon("message-square")}${t("stillNeedHelp")}</button>`}
     </div>
     ${opened && html`<${Article} session=${session} article=${opened} onBack=${() => setOpened(undefined)} onAsk=${ask} />`}`;

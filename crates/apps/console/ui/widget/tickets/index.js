@@ -42,17 +42,23 @@ const statusOf = ({ status }) => STATUSES[status] ?? STATUSES.TICKET_STATUS_OPEN
 export function List({ session, rows }) {
   const [showsAll, setShowsAll] = useState(false);
   /** @param {tickets.CustomerTicket} ticket */
-  const open = (ticket) => (openTicket.value = { session, view: html`<${TicketView} session=${session} ticket=${ticket} />` });
+  const open = (ticket) =>
+    (openTicket.value = { session, view: html`<${TicketView} session=${session} ticket=${ticket} />` });
   return html`<div class="box my-tickets" role="group" aria-labelledby="my-tickets">
     <h2 id="my-tickets">${t("yourTickets")}</h2>
-    ${rows.slice(0, showsAll ? undefined : ROWS_FIRST).map((ticket) => html`<button type="button" key=${ticket.ticketId} class="row option"
-      onClick=${() => open(ticket)}>
-      <span class="grow"><b class="clip">${plain(ticket.subject)}</b> <span class="muted sm">${dateTime(ticket.updatedWallMs)}</span></span>
-      <span class="badge ${statusOf(ticket)[1]}">${t(statusOf(ticket)[0])}</span>${icon("chevron-right")}
-    </button>`)}
-    ${rows.length > ROWS_FIRST && html`<button type="button" class="unfold sm" aria-expanded=${showsAll} onClick=${() => setShowsAll(!showsAll)}>
-      ${main(showsAll ? "showLess" : "showAll")}
-    </button>`}
+    ${rows.slice(0, showsAll ? undefined : ROWS_FIRST).map(
+      (ticket) => html`<button type="button" key=${ticket.ticketId} class="row option"
+        onClick=${() => open(ticket)}>
+        <span class="grow"><b class="clip">${plain(ticket.subject)}</b> <span class="muted sm">${dateTime(ticket.updatedWallMs)}</span></span>
+        <span class="badge ${statusOf(ticket)[1]}">${t(statusOf(ticket)[0])}</span>${icon("chevron-right")}
+      </button>`,
+    )}
+    ${
+      rows.length > ROWS_FIRST &&
+      html`<button type="button" class="unfold sm" aria-expanded=${showsAll} onClick=${() => setShowsAll(!showsAll)}>
+        ${main(showsAll ? "showLess" : "showAll")}
+      </button>`
+    }
   </div>`;
 }
 
@@ -60,8 +66,10 @@ export function List({ session, rows }) {
 function Progress({ ticket }) {
   const [text, , reached] = statusOf(ticket);
   return html`<div class="ticket-progress">
-    <ol aria-label=${t("progress")}>${STEPS.map((step, at) => html`<li class=${at <= reached ? "reached" : ""}
-      aria-current=${at === reached ? "step" : undefined}>${t(at === reached ? text : step)}</li>`)}</ol>
+    <ol aria-label=${t("progress")}>${STEPS.map(
+      (step, at) => html`<li class=${at <= reached ? "reached" : ""}
+        aria-current=${at === reached ? "step" : undefined}>${t(at === reached ? text : step)}</li>`,
+    )}</ol>
     <p class="muted sm" role="status">${t(`${text}Text`)}</p>
   </div>`;
 }
@@ -74,9 +82,13 @@ function Comment({ ticketId, comment: { sequence, fromCustomer, authorName, text
     ${!fromCustomer && (authorName ? html`<${Avatar} name=${authorName} size="s" />` : html`<${Face} />`)}
     <p class="bubble">
       ${text && html`<${MessageText} text=${text} />`}
-      ${attachments.map((file) => html`<button type="button" class="sent-file" onClick=${() => action.run(() => saveTicketFile(ticketId, sequence, file))}>
-        <span class="row"><b class="grow clip">${plain(file.name)}</b>${extraIcon("download")}</span>
-      </button>`)}
+      ${attachments.map(
+        (
+          file,
+        ) => html`<button type="button" class="sent-file" onClick=${() => action.run(() => saveTicketFile(ticketId, sequence, file))}>
+          <span class="row"><b class="grow clip">${plain(file.name)}</b>${extraIcon("download")}</span>
+        </button>`,
+      )}
       ${action.error && html`<span class="file-problem sm" role="alert">${extras(action.error.reason === "NOT_FOUND" ? "fileGone" : "downloadFailed")}</span>`}
     </p>
   </div>`;
@@ -84,10 +96,15 @@ function Comment({ ticketId, comment: { sequence, fromCustomer, authorName, text
 
 /** @param {{ticket: tickets.CustomerTicket, onSent: () => void}} props */
 function ReplyForm({ ticket: { ticketId, status }, onSent }) {
-  const [sending, uploading, picker] = [useAction(), useAction(), useRef(/** @type {HTMLInputElement | null} */ (null))];
+  const [sending, uploading, picker] = [
+    useAction(),
+    useAction(),
+    useRef(/** @type {HTMLInputElement | null} */ (null)),
+  ];
   const read = () => replies.value[ticketId] ?? { text: "", files: [], requestId: "" };
   /** @param {Partial<Reply>} change */
-  const edit = (change) => (replies.value = { ...replies.peek(), [ticketId]: { ...read(), ...change, requestId: newId() } });
+  const edit = (change) =>
+    (replies.value = { ...replies.peek(), [ticketId]: { ...read(), ...change, requestId: newId() } });
   const { text, files, requestId } = read();
   /** @param {Event} event */
   async function send(event) {
@@ -102,15 +119,21 @@ function ReplyForm({ ticket: { ticketId, status }, onSent }) {
   function attach({ currentTarget: input }) {
     const file = input.files?.[0];
     input.value = "";
-    if (file) void uploading.run(() => uploadAttachment("", file).then((stored) => edit({ files: [...read().files, stored] })));
+    if (file)
+      void uploading.run(() => uploadAttachment("", file).then((stored) => edit({ files: [...read().files, stored] })));
   }
   return html`${sending.error && html`<${Problem} text=${sending.error.reason === "MESSAGE_TOO_LARGE" ? main("refusedLong") : extras("actionFailed")} />`}
     ${uploading.error && html`<${Problem} text=${uploadProblemText(uploading.error)} />`}
     ${uploading.busy && html`<p class="muted sm" role="status">${t("uploading")}</p>`}
-    ${files.length > 0 && html`<ul class="tray" aria-label=${extras("files")}>${files.map((file) => html`<li key=${file.id} class="row">
-      <b class="grow clip">${plain(file.name)}</b>
-      <${IconButton} label=${extras("remove", { name: file.name })} name="x" onClick=${() => edit({ files: files.filter((other) => other !== file) })} />
-    </li>`)}</ul>`}
+    ${
+      files.length > 0 &&
+      html`<ul class="tray" aria-label=${extras("files")}>${files.map(
+        (file) => html`<li key=${file.id} class="row">
+          <b class="grow clip">${plain(file.name)}</b>
+          <${IconButton} label=${extras("remove", { name: file.name })} name="x" onClick=${() => edit({ files: files.filter((other) => other !== file) })} />
+        </li>`,
+      )}</ul>`
+    }
     <form class="input write my-ticket-reply" onSubmit=${send}>
       <textarea rows="1" dir="auto" enterkeyhint="send" aria-label=${t("reply")} value=${text}
         placeholder=${t(status === "TICKET_STATUS_RESOLVED" ? "replyToReopen" : "reply")}
@@ -127,7 +150,11 @@ function ReplyForm({ ticket: { ticketId, status }, onSent }) {
 function TicketView({ session, ticket: listed }) {
   const { ticketId } = listed;
   const intervalMs = useIsVisible() ? TICKET_POLL_MS : 0;
-  const query = useQuery((signal) => connection.call("TicketService/GetMyTicket", { ticketId }, { signal }), [ticketId], intervalMs);
+  const query = useQuery(
+    (signal) => connection.call("TicketService/GetMyTicket", { ticketId }, { signal }),
+    [ticketId],
+    intervalMs,
+  );
   const ticket = query.data?.ticket ?? listed;
   return html`<header>
       <${IconButton} label=${main("back")} name="chevron-left" onClick=${() => (openTicket.value = undefined)} />
@@ -148,5 +175,8 @@ function TicketView({ session, ticket: listed }) {
     </div>`;
 }
 
-const link = Object.assign(document.createElement("link"), { rel: "stylesheet", href: "/assets/widget/tickets/tickets.css" });
+const link = Object.assign(document.createElement("link"), {
+  rel: "stylesheet",
+  href: "/assets/widget/tickets/tickets.css",
+});
 await new Promise((resolve) => document.head.append(Object.assign(link, { onload: resolve, onerror: resolve })));
