@@ -104,7 +104,7 @@ impl Contexts {
     pub fn matching(&self, addresses: &[String]) -> Option<&String> {
         let others = self.contexts.keys().filter(|_| !addresses.is_empty());
         let mut names = self.current.iter().chain(others);
-        names.find(|name| self.get(name).is_ok_and(|it| it.has_all(addresses)))
+        names.find(|name| self.get(name).is_ok_and(|context| context.has_all(addresses)))
     }
 }
 

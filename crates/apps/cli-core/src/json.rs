@@ -25,7 +25,8 @@ static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
 /// the package.
 pub fn to_value<M: Message>(name: &str, message: &M) -> Result<serde_json::Value, CliError> {
     let convert = || -> anyhow::Result<serde_json::Value> {
-        let in_package = |it: &&Schema| POOL.get_message_by_name(&format!("{}.{name}", it.package));
+        let in_package =
+            |schema: &&Schema| POOL.get_message_by_name(&format!("{}.{name}", schema.package));
         let descriptor = (SCHEMAS.iter().find_map(in_package))
             .or_else(|| POOL.get_message_by_name(name))
             .ok_or_else(|| anyhow::anyhow!("message {name} is not in the API schema"))?;

@@ -54,9 +54,16 @@ async fn show(conn: &CliConnection) -> Result<(), CliError> {
         return json::print("GetAssistSettingsResponse", &settings);
     }
     let mut table = new_table(&["ENDPOINT", "URL", "CHAT", "EMBEDDINGS", "SITES", "SECRET"]);
-    for it in settings.endpoints {
-        let sites = it.sites.join(",");
-        let row = [it.name, it.url, it.chat_model, it.embedding_model, sites, it.secret_name];
+    for endpoint in settings.endpoints {
+        let sites = endpoint.sites.join(",");
+        let row = [
+            endpoint.name,
+            endpoint.url,
+            endpoint.chat_model,
+            endpoint.embedding_model,
+            sites,
+            endpoint.secret_name,
+        ];
         table.add_row(row.map(|cell| or_dash(&cell)));
     }
     out!("{}", render_table(&table));
@@ -92,7 +99,7 @@ async fn update(
 async fn set_endpoint(args: AssistEndpointArgs) -> Result<(), CliError> {
     update(&args.conn, |settings| {
         let endpoints = &mut settings.endpoints;
-        let known = endpoints.iter().position(|it| it.name == args.name);
+        let known = endpoints.iter().position(|endpoint| endpoint.name == args.name);
         let old = known.map(|at| endpoints.remove(at)).unwrap_or_default();
         let mut sites = args.sites.unwrap_or(old.sites);
         sites.retain(|site| !site.is_empty());
@@ -113,7 +120,8 @@ async fn set_endpoint(args: AssistEndpointArgs) -> Result<(), CliError> {
 
 async fn remove_endpoint(args: AssistNameArgs) -> Result<(), CliError> {
     update(&args.conn, |settings| {
-        let Some(at) = settings.endpoints.iter().position(|it| it.name == args.name) else {
+        let Some(at) = settings.endpoints.iter().position(|endpoint| endpoint.name == args.name)
+        else {
             let message = format!("the model endpoint {} does not exist", args.name);
             let error = CliError::new(message).with_reason("NOT_FOUND");
             return Err(error.with_hint("antiphon assist show"));
@@ -147,13 +155,13 @@ async fn test(args: AssistNameArgs) -> Result<(), CliError> {
         json::print("TestModelEndpointResponse", &tested)?;
     } else {
         let mut table = new_table(&["MODEL", "TIME", "RESULT"]);
-        for it in &tested.results {
-            let result = if it.error.is_empty() { "ok" } else { &it.error };
-            table.add_row([&it.model, &format!("{} ms", it.duration_ms), result]);
+        for result in &tested.results {
+            let outcome = if result.error.is_empty() { "ok" } else { &result.error };
+            table.add_row([&result.model, &format!("{} ms", result.duration_ms), outcome]);
         }
         out!("{}", render_table(&table));
     }
-    match tested.results.iter().all(|it| it.error.is_empty()) {
+    match tested.results.iter().all(|result| result.error.is_empty()) {
         true => Ok(()),
         false => Err(CliError::new(format!("the test of {} failed", args.name))
             .with_reason("NODE_UNREACHABLE")
@@ -217,12 +225,17 @@ async fn translations(conn: &CliConnection, conversation_id: String) -> Result<(
         return json::print("ListTranslationsResponse", &all);
     }
     let mut table = new_table(&["MESSAGE", "LANGUAGE", "TRANSLATION", "TYPED"]);
-    for it in all.translations {
-        let message = match it.sequence {
-            0 => it.message_id,
+    for translation in all.translations {
+        let message = match translation.sequence {
+            0 => translation.message_id,
             sequence => sequence.to_string(),
         };
-        table.add_row([message, it.language, it.text, or_dash(&it.original)]);
+        table.add_row([
+            message,
+            translation.language,
+            translation.text,
+            or_dash(&translation.original),
+        ]);
     }
     out!("{}", render_table(&table));
     Ok(())

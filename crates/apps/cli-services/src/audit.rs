@@ -80,7 +80,8 @@ pub async fn run(args: AuditArgs) -> Result<Exit, CliError> {
         },
         page_token: String::new(),
     };
-    let (mut rows, mut missing) = (Vec::new(), BTreeSet::new());
+    let mut rows = Vec::new();
+    let mut missing = BTreeSet::new();
     loop {
         let page = conn.client.call(request.clone()).await?;
         missing.extend(page.missing_groups);

@@ -29,7 +29,8 @@ pub async fn run(command: ClusterBackupCommand, terminal: Terminal) -> Result<Ex
             return create(&CliConnection::from_args(&conn)?, request, no_wait).await;
         }
         ClusterBackupCommand::RotateKey { yes, idempotency, conn } => {
-            let (conn, request_id) = (CliConnection::from_args(&conn)?, idempotency.request_id);
+            let conn = CliConnection::from_args(&conn)?;
+            let request_id = idempotency.request_id;
             terminal.confirm("Replace the recovery key for all future backups?", yes)?;
             let rotated = conn.client.call(api::RotateRecoveryKeyRequest { request_id }).await?;
             match conn.output {
@@ -69,7 +70,7 @@ async fn warn_about_absent_writers(conn: &CliConnection) -> Result<(), CliError>
     let current = conn.client.call(api::GetBackupSettingsRequest {}).await?;
     let nodes = conn.client.call(GetUpgradeRequest {}).await?.nodes;
     let settings = current.settings.unwrap_or_default();
-    let cells = settings.cells.into_iter().filter_map(|it| it.destination);
+    let cells = settings.cells.into_iter().filter_map(|cell| cell.destination);
     for api::Destination { url, node, .. } in cells.chain(settings.destination) {
         if !node.is_empty() && nodes.iter().all(|known| known.node != node) {
             eprintln!(
@@ -156,9 +157,10 @@ async fn configure(args: BackupConfigureArgs) -> Result<(), CliError> {
 /// Warns if the latest finished backup has failed, is damaged or lacks data. `backups` is ordered
 /// from newest to oldest.
 pub fn warn_if_failing(backups: &[api::Backup]) {
-    let latest = backups.iter().find(|it| it.state() != BackupState::Running);
-    if let Some(latest) = latest.filter(|it| !it.error.is_empty()) {
-        let (id, error) = (&latest.backup_id, &latest.error);
+    let latest = backups.iter().find(|backup| backup.state() != BackupState::Running);
+    if let Some(latest) = latest.filter(|backup| !backup.error.is_empty()) {
+        let id = &latest.backup_id;
+        let error = &latest.error;
         eprintln!("warning: the latest backup, {id}, has a problem: {error}");
     }
 }
@@ -177,14 +179,16 @@ pub fn warn_if_paused(settings: &api::GetBackupSettingsResponse) {
 fn settings_table(current: &api::GetBackupSettingsResponse) -> String {
     let describe = |destination: &Option<api::Destination>| match destination {
         None => "none; set one with --to".to_owned(),
-        Some(it) if it.node.is_empty() => format!("{} {}", it.url, it.endpoint),
-        Some(it) => format!("{} on {}", it.url, it.node),
+        Some(destination) if destination.node.is_empty() => {
+            format!("{} {}", destination.url, destination.endpoint)
+        }
+        Some(destination) => format!("{} on {}", destination.url, destination.node),
     };
     let settings = current.settings.clone().unwrap_or_default();
     let mut table = new_table(&["SETTING", "VALUE"]);
     table.add_row(["destination", &describe(&settings.destination)]);
-    for it in &settings.cells {
-        table.add_row([format!("destination of {}", it.cell), describe(&it.destination)]);
+    for cell in &settings.cells {
+        table.add_row([format!("destination of {}", cell.cell), describe(&cell.destination)]);
     }
     let schedule = match settings.interval_ms {
         0 => "off".to_owned(),
@@ -206,7 +210,7 @@ fn settings_table(current: &api::GetBackupSettingsResponse) -> String {
 async fn wait_for(conn: &CliConnection, backup_id: &str) -> Result<api::Backup, CliError> {
     loop {
         let listed = conn.client.call(api::ListBackupsRequest {}).await?.backups;
-        let found = listed.into_iter().find(|it| it.backup_id == backup_id);
+        let found = listed.into_iter().find(|backup| backup.backup_id == backup_id);
         let found =
             found.ok_or_else(|| CliError::new(format!("backup {backup_id} has expired")))?;
         if found.state() != BackupState::Running
@@ -316,24 +320,24 @@ pub fn print_list(backups: Vec<api::Backup>, output: OutputFormat) -> Result<(),
     }
     let mut table =
         new_table(&["BACKUP", "STATE", "TOOK>", "SIZE>", "UPLOADED>", "ENCRYPTED", "KEY", "NOTE"]);
-    for it in backups {
-        let state = match (it.state(), it.verification()) {
+    for backup in backups {
+        let state = match (backup.state(), backup.verification()) {
             (BackupState::Complete, VerificationState::Passed) => "verified",
             (BackupState::Complete, VerificationState::Failed) => "unverifiable",
             (BackupState::Complete, _) => "complete",
             (BackupState::Running, _) => "running",
             _ => "failed",
         };
-        let took = it.finished_wall_ms.checked_sub(it.started_wall_ms);
+        let took = backup.finished_wall_ms.checked_sub(backup.started_wall_ms);
         table.add_row([
-            it.backup_id,
+            backup.backup_id,
             state.to_owned(),
             or_dash(&took.map(format_duration).unwrap_or_default()),
-            format_size(it.parts.iter().map(|part| part.size_bytes).sum()),
-            format_size(it.parts.iter().map(|part| part.uploaded_bytes).sum()),
-            if it.encrypted { "yes" } else { "no" }.to_owned(),
-            or_dash(&it.recovery_key_id),
-            or_dash(&it.error),
+            format_size(backup.parts.iter().map(|part| part.size_bytes).sum()),
+            format_size(backup.parts.iter().map(|part| part.uploaded_bytes).sum()),
+            if backup.encrypted { "yes" } else { "no" }.to_owned(),
+            or_dash(&backup.recovery_key_id),
+            or_dash(&backup.error),
         ]);
     }
     out!("{}", render_table(&table));

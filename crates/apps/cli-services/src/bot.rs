@@ -75,7 +75,7 @@ async fn list(conn: &CliConnection) -> Result<(), CliError> {
 
 async fn find(conn: &CliConnection, account: &str) -> Result<Option<api::AccountBot>, CliError> {
     let listed = conn.client.call(api::ListBotsRequest {}).await?;
-    Ok(listed.bots.into_iter().find(|it| it.account == account))
+    Ok(listed.bots.into_iter().find(|bot| bot.account == account))
 }
 
 async fn get(conn: &CliConnection, account: &str) -> Result<api::AccountBot, CliError> {
@@ -172,7 +172,8 @@ fn apply(args: BotSetArgs, bot: &mut api::Bot) -> Result<(), CliError> {
         BotKindArg::Webhook => api::BotKind::Webhook,
         BotKindArg::Grpc => api::BotKind::Grpc,
     });
-    let timeout_ms = (args.timeout).map(|it| u32::try_from(it.as_millis()).unwrap_or(u32::MAX));
+    let timeout_ms =
+        (args.timeout).map(|timeout| u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX));
     assign(&mut bot.kind, kind.map(i32::from));
     assign(&mut bot.threshold_percent, args.threshold);
     assign(&mut bot.order_lookup, args.order_lookup);
@@ -188,9 +189,10 @@ fn apply(args: BotSetArgs, bot: &mut api::Bot) -> Result<(), CliError> {
         bot.texts.entry(language).or_default().greeting = greeting;
     }
     for (language, _) in &args.suggest {
-        let given = (args.suggest.iter()).filter(|it| it.0 == *language && !it.1.is_empty());
+        let given = (args.suggest.iter())
+            .filter(|suggestion| suggestion.0 == *language && !suggestion.1.is_empty());
         let texts = bot.texts.entry(language.clone()).or_default();
-        texts.suggestions = given.map(|it| it.1.clone()).collect();
+        texts.suggestions = given.map(|suggestion| suggestion.1.clone()).collect();
     }
     (bot.fields).retain(|field| !args.remove_field.contains(&field.name));
     (args.field.into_iter()).try_for_each(|(key, question)| add_field(bot, &key, question))

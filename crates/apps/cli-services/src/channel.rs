@@ -127,8 +127,8 @@ async fn show(conn: &CliConnection, account: String, terminal: Terminal) -> Resu
     for name in &found.secret_options_set {
         row(&format!("secret {name}"), "(set)");
     }
-    for it in &settings.templates {
-        row(&format!("template {}:{}", it.name, it.language), &it.text);
+    for template in &settings.templates {
+        row(&format!("template {}:{}", template.name, template.language), &template.text);
     }
     for url in &found.webhook_urls {
         row("webhook", url);
@@ -147,7 +147,8 @@ async fn show(conn: &CliConnection, account: String, terminal: Terminal) -> Resu
 }
 
 async fn delete(args: ChannelAccountArgs, yes: bool, terminal: Terminal) -> Result<(), CliError> {
-    let (conn, account) = (CliConnection::from_args(&args.conn)?, args.account);
+    let conn = CliConnection::from_args(&args.conn)?;
+    let account = args.account;
     let question = format!("Disconnect {account} and delete its secrets?");
     terminal.confirm(&question, yes)?;
     let message = format!("disconnected {account}");
@@ -219,9 +220,9 @@ async fn adapters(conn: &CliConnection, name: Option<String>) -> Result<(), CliE
             return json::print("ListAdaptersResponse", &listed);
         }
         let mut table = new_table(&["ADAPTER", "DESCRIPTION"]);
-        for it in listed.adapters {
-            let note = if it.experimental { " (experimental)" } else { "" };
-            table.add_row([it.name + note, it.description]);
+        for adapter in listed.adapters {
+            let note = if adapter.experimental { " (experimental)" } else { "" };
+            table.add_row([adapter.name + note, adapter.description]);
         }
         out!("{}", render_table(&table));
         return Ok(());
@@ -231,20 +232,20 @@ async fn adapters(conn: &CliConnection, name: Option<String>) -> Result<(), CliE
         return json::print("AdapterInfo", &adapter);
     }
     let mut table = new_table(&["OPTION", "FLAG", "DEFAULT", "DESCRIPTION"]);
-    for it in adapter.options {
-        let flag = if it.secret { "--secret" } else { "--option" };
-        let default = match it.required {
+    for option in adapter.options {
+        let flag = if option.secret { "--secret" } else { "--option" };
+        let default = match option.required {
             true => "(required)".to_owned(),
-            false => or_dash(&it.default_value),
+            false => or_dash(&option.default_value),
         };
-        table.add_row([it.name, flag.to_owned(), default, it.description]);
+        table.add_row([option.name, flag.to_owned(), default, option.description]);
     }
     out!("{}", render_table(&table));
     Ok(())
 }
 
 fn find_adapter(all: api::ListAdaptersResponse, name: &str) -> Result<api::AdapterInfo, CliError> {
-    let found = all.adapters.into_iter().find(|it| it.name == name);
+    let found = all.adapters.into_iter().find(|adapter| adapter.name == name);
     found.ok_or_else(|| {
         CliError::usage(format!("there is no adapter named {name}"))
             .with_hint("antiphon channel adapters")

@@ -56,7 +56,7 @@ fn time_or_dash(wall_ms: u64) -> String {
 }
 
 fn skill_list<'a>(skills: impl IntoIterator<Item = &'a api::TrainedSkill>) -> String {
-    let skills = skills.into_iter().map(|it| format!("{} {}", it.skill, it.level));
+    let skills = skills.into_iter().map(|skill| format!("{} {}", skill.skill, skill.level));
     or_dash(&Vec::from_iter(skills).join(", "))
 }
 
@@ -99,7 +99,7 @@ async fn scorecards(args: CoachingMonthArgs, csv: bool) -> Result<(), CliError> 
         "ADHERENCE>",
     ]);
     for card in &found.scorecards {
-        let score = card.score.map(|it| format!("{it:.1}")).unwrap_or_default();
+        let score = card.score.map(|score| format!("{score:.1}")).unwrap_or_default();
         let mut row = vec![
             count_or_dash(card.rank),
             card.agent.clone(),
@@ -107,7 +107,7 @@ async fn scorecards(args: CoachingMonthArgs, csv: bool) -> Result<(), CliError> 
             or_dash(&score),
         ];
         for (result, (_, unit)) in card.results().into_iter().zip(MEASURES) {
-            let value = result.map(|it| format!("{:.0}{unit}", it.value));
+            let value = result.map(|result| format!("{:.0}{unit}", result.value));
             row.push(or_dash(&value.unwrap_or_default()));
         }
         table.add_row(row);
@@ -123,8 +123,8 @@ async fn board(args: CoachingMonthArgs) -> Result<(), CliError> {
         return json::print("GetScorecardsResponse", &found);
     }
     let mut table = new_table(&["RANK>", "AGENT", "NAME", "SITE"]);
-    for it in found.board {
-        table.add_row([it.rank.to_string(), it.agent, it.display_name, it.site]);
+    for entry in found.board {
+        table.add_row([entry.rank.to_string(), entry.agent, entry.display_name, entry.site]);
     }
     out!("{}", render_table(&table));
     Ok(())
@@ -178,17 +178,20 @@ fn print_training<'a>(
     assignments: impl IntoIterator<Item = &'a api::TrainingAssignment>,
 ) -> Result<(), CliError> {
     let mut table = new_table(&["ID", "AGENT", "STATE", "MINUTES>", "DUE", "RAISES", "TITLE"]);
-    for it in assignments {
-        let state = match it.state() {
+    for assignment in assignments {
+        let state = match assignment.state() {
             TrainingState::Open => "open",
             TrainingState::AwaitingConfirmation => "awaiting confirmation",
             TrainingState::Completed => "completed",
             TrainingState::Canceled => "canceled",
             TrainingState::Unspecified => "-",
         };
-        let (due, raises) = (time_or_dash(it.due_wall_ms), skill_list(&it.raises));
-        let (minutes, title) = (it.minutes.to_string(), truncate(&it.title, 60));
-        let row: [&str; 7] = [&it.training_id, &it.agent, state, &minutes, &due, &raises, &title];
+        let due = time_or_dash(assignment.due_wall_ms);
+        let raises = skill_list(&assignment.raises);
+        let minutes = assignment.minutes.to_string();
+        let title = truncate(&assignment.title, 60);
+        let row: [&str; 7] =
+            [&assignment.training_id, &assignment.agent, state, &minutes, &due, &raises, &title];
         table.add_row(row);
     }
     out!("{}", render_table(&table));
@@ -196,7 +199,8 @@ fn print_training<'a>(
 }
 
 async fn training(agent: Option<String>, conn: &ConnectionArgs) -> Result<(), CliError> {
-    let (conn, agent) = (CliConnection::from_args(conn)?, agent.unwrap_or_default());
+    let conn = CliConnection::from_args(conn)?;
+    let agent = agent.unwrap_or_default();
     let listed = conn.client.call(api::ListTrainingRequest { agent }).await?;
     if listed.truncated {
         eprintln!("warning: the oldest assignments are omitted; add --agent");
@@ -257,13 +261,13 @@ fn print_plans<'a>(
 ) -> Result<(), CliError> {
     let mut table =
         new_table(&["AGENT", "AT ONCE>", "ONBOARDING UNTIL", "PER DAY>", "EARNED SKILLS"]);
-    for it in plans {
+    for plan in plans {
         table.add_row([
-            it.agent.clone(),
-            count_or_dash(it.concurrent_max),
-            time_or_dash(it.onboarding_until_wall_ms),
-            count_or_dash(it.daily_max),
-            skill_list(&it.earned_skills),
+            plan.agent.clone(),
+            count_or_dash(plan.concurrent_max),
+            time_or_dash(plan.onboarding_until_wall_ms),
+            count_or_dash(plan.daily_max),
+            skill_list(&plan.earned_skills),
         ]);
     }
     out!("{}", render_table(&table));

@@ -32,7 +32,7 @@ pub async fn run(args: CustomerArgs, terminal: Terminal) -> Result<Exit, CliErro
         C::List { query, page_token, conn } => list(&connect(&conn)?, query, page_token).await,
         C::Show { customer, conn } => show(&connect(&conn)?, &customer).await,
         C::Create { identities, verified, details, idempotency, conn } => {
-            let identities = identities.into_iter().map(|it| identity(it, verified));
+            let identities = identities.into_iter().map(|given| identity(given, verified));
             let request = api::CreateCustomerRequest {
                 request_id: idempotency.request_id,
                 details: Some(apply(details, api::CustomerDetails::default())),
@@ -123,9 +123,9 @@ fn apply(args: DetailsArgs, mut before: api::CustomerDetails) -> api::CustomerDe
 }
 
 fn identities(customer: &api::Customer) -> String {
-    let text = |it: &api::Identity| {
-        let mark = if it.verified { " (verified)" } else { "" };
-        format!("{}:{}{mark}", it.account, it.address)
+    let text = |identity: &api::Identity| {
+        let mark = if identity.verified { " (verified)" } else { "" };
+        format!("{}:{}{mark}", identity.account, identity.address)
     };
     Vec::from_iter(customer.identities.iter().map(text)).join(", ")
 }
@@ -196,7 +196,7 @@ async fn show(conn: &CliConnection, customer: &str) -> Result<Exit, CliError> {
 
 fn print_profile(customer: &api::Customer) {
     let details = customer.details.clone().unwrap_or_default();
-    let merged = Vec::from_iter(customer.merged.iter().map(|it| it.customer_id.as_str()));
+    let merged = Vec::from_iter(customer.merged.iter().map(|source| source.customer_id.as_str()));
     let lines = [
         ("customer", customer.customer_id.clone()),
         ("name", details.name),

@@ -135,11 +135,12 @@ async fn show(conn: &CliConnection, id: String, terminal: Terminal) -> Result<()
     for route in &found.alternatives {
         row("can move to", describe(Some(route)));
     }
-    for it in &found.templates {
-        row("template", format!("{}:{}", it.name, it.language));
+    for template in &found.templates {
+        row("template", format!("{}:{}", template.name, template.language));
     }
     for change in &found.changes {
-        let (when, to) = (format_timestamp(change.wall_ms), change.to.as_ref());
+        let when = format_timestamp(change.wall_ms);
+        let to = change.to.as_ref();
         let cause = word(change.cause().as_str_name());
         row("moved", format!("{when} to {} ({cause})", describe(to)));
     }

@@ -25,7 +25,8 @@ pub async fn run(args: EventArgs) -> Result<Exit, CliError> {
         wait_ms: WAIT_MS,
         ..ListEventsRequest::default()
     };
-    let (mut printed, mut missing) = (0_u64, Vec::new());
+    let mut printed = 0_u64;
+    let mut missing = Vec::new();
     loop {
         let page = match conn.client.call(request.clone()).await {
             Ok(page) => page,

@@ -22,18 +22,19 @@ pub async fn run(args: ForecastArgs) -> Result<Exit, CliError> {
             import(target, file.as_deref(), replace).await?
         }
         ForecastCommand::Settings { target, time_zone, reset, staffing } => {
-            let change = |it: &mut api::ForecastSettings| {
-                let old = it.staffing.filter(|_| !reset).unwrap_or_default();
-                it.staffing = Some(assumptions(&staffing, old)).filter(|it| *it != <_>::default());
-                it.time_zone = time_zone.unwrap_or(it.time_zone.clone());
+            let change = |settings: &mut api::ForecastSettings| {
+                let old = settings.staffing.filter(|_| !reset).unwrap_or_default();
+                settings.staffing = Some(assumptions(&staffing, old))
+                    .filter(|staffing| *staffing != <_>::default());
+                settings.time_zone = time_zone.unwrap_or(settings.time_zone.clone());
             };
             edit(target, false, change).await?;
         }
         ForecastCommand::Campaign(args) => campaign(args).await?,
         ForecastCommand::Holiday { target, date, name, delete } => {
-            let change = |it: &mut api::ForecastSettings| {
-                it.holidays.retain(|old| old.date != date);
-                (it.holidays).extend(name.map(|name| api::ForecastHoliday { date, name }));
+            let change = |settings: &mut api::ForecastSettings| {
+                settings.holidays.retain(|old| old.date != date);
+                (settings.holidays).extend(name.map(|name| api::ForecastHoliday { date, name }));
             };
             edit(target, delete, change).await?;
         }
@@ -50,7 +51,8 @@ pub async fn run(args: ForecastArgs) -> Result<Exit, CliError> {
 
 /// Returns a file's text, or nothing if there is no path.
 fn read(path: Option<&Path>) -> Result<String, CliError> {
-    let read = |path| std::fs::read_to_string(path).map_err(|it| CliError::unreadable(path, &it));
+    let read =
+        |path| std::fs::read_to_string(path).map_err(|error| CliError::unreadable(path, &error));
     path.map_or(Ok(String::new()), read)
 }
 
@@ -69,7 +71,8 @@ fn assumptions(args: &StaffingArgs, old: api::StaffingSettings) -> api::Staffing
 
 fn calculate(per_hour: f64, args: &StaffingArgs, output: OutputFormat) -> Result<(), CliError> {
     let given = assumptions(args, api::StaffingSettings::default());
-    let model = forecasting::staffing_model(&given).map_err(|it| CliError::usage(it.message))?;
+    let model =
+        forecasting::staffing_model(&given).map_err(|error| CliError::usage(error.message))?;
     let handle_s = given.handle_s.unwrap_or(forecasting::DEFAULT_HANDLE_S);
     if !(0.0..=200_000.0).contains(&per_hour) {
         return Err(CliError::usage("--per-hour must be from 0 to 200000"));
@@ -84,22 +87,23 @@ fn calculate(per_hour: f64, args: &StaffingArgs, output: OutputFormat) -> Result
             outln!("{:#}", serde_json::json!({ "agents": agents, "service_level": level }));
         }
         OutputFormat::Table => {
-            let (percent, within_s) = (100.0 * level, model.within_s);
+            let percent = 100.0 * level;
+            let within_s = model.within_s;
             outln!("agents: {agents}\nservice level: {percent:.1}% within {within_s} s");
         }
     }
     Ok(())
 }
 
-fn accuracy_text(it: &api::ForecastAccuracy) -> String {
+fn accuracy_text(accuracy: &api::ForecastAccuracy) -> String {
     format!(
         "WAPE over {} days: {:.1}% (repeating last week: {:.1}%)\nbias: {:+.1}%\n\
          half hours within the 80% interval: {:.1}%",
-        it.days,
-        100.0 * it.wape,
-        100.0 * it.baseline_wape,
-        100.0 * it.bias,
-        100.0 * it.interval_coverage,
+        accuracy.days,
+        100.0 * accuracy.wape,
+        100.0 * accuracy.baseline_wape,
+        100.0 * accuracy.bias,
+        100.0 * accuracy.interval_coverage,
     )
 }
 
@@ -162,27 +166,31 @@ fn print_forecast(found: &api::GetForecastResponse, is_detailed: bool) {
     };
     let columns = [period, "FORECAST>", "ACTUAL>", "AHT>", "AGENTS>", detail, "EVENTS"];
     let mut table = new_table(&columns);
-    let name = |it: &api::ForecastInterval| {
-        let (date, time) = it.local_time.split_once('T').unwrap_or_default();
+    let name = |interval: &api::ForecastInterval| {
+        let (date, time) = interval.local_time.split_once('T').unwrap_or_default();
         if is_detailed { time } else { date }.to_owned()
     };
     for rows in found.intervals.chunk_by(|a, b| name(a) == name(b)) {
         let sum = |of: fn(&api::ForecastInterval) -> f64| rows.iter().map(of).sum::<f64>();
-        let (first, contacts) = (&rows[0], sum(|it| it.contacts));
-        let actual = first.actual.map(|_| sum(|it| it.actual.unwrap_or_default()));
-        let handle_s = (contacts > 0.0).then(|| sum(|it| it.contacts * it.handle_s) / contacts);
-        let agents = rows.iter().map(|it| it.agents).max().unwrap_or_default();
+        let first = &rows[0];
+        let contacts = sum(|interval| interval.contacts);
+        let actual = first.actual.map(|_| sum(|interval| interval.actual.unwrap_or_default()));
+        let handle_s = (contacts > 0.0)
+            .then(|| sum(|interval| interval.contacts * interval.handle_s) / contacts);
+        let agents = rows.iter().map(|interval| interval.agents).max().unwrap_or_default();
         let mut events = first.events.clone();
-        events.extend((rows.iter().any(|it| it.overridden)).then(|| "override".to_owned()));
+        events.extend(
+            (rows.iter().any(|interval| interval.overridden)).then(|| "override".to_owned()),
+        );
         table.add_row([
             name(first),
             format!("{contacts:.1}"),
-            actual.map_or("-".to_owned(), |it| format!("{it:.0}")),
-            handle_s.map_or("-".to_owned(), |it| format!("{it:.0} s")),
+            actual.map_or("-".to_owned(), |contacts| format!("{contacts:.0}")),
+            handle_s.map_or("-".to_owned(), |seconds| format!("{seconds:.0} s")),
             agents.to_string(),
             match is_detailed {
                 true => format!("{:.1}-{:.1}", first.low, first.high),
-                false => format!("{:.1}", sum(|it| it.agents.into()) / 2.0),
+                false => format!("{:.1}", sum(|interval| interval.agents.into()) / 2.0),
             },
             or_dash(&events.join(", ")),
         ]);
@@ -223,9 +231,9 @@ async fn import(
 }
 
 async fn campaign(args: CampaignArgs) -> Result<(), CliError> {
-    let change = |it: &mut api::ForecastSettings| {
-        it.campaigns.retain(|old| old.name != args.name);
-        (it.campaigns).extend(args.from.map(|first_date| api::ForecastCampaign {
+    let change = |settings: &mut api::ForecastSettings| {
+        settings.campaigns.retain(|old| old.name != args.name);
+        (settings.campaigns).extend(args.from.map(|first_date| api::ForecastCampaign {
             name: args.name,
             last_date: args.to.unwrap_or(first_date.clone()),
             first_date,
@@ -243,9 +251,9 @@ async fn set_override(args: OverrideArgs) -> Result<(), CliError> {
         contacts: args.contacts,
         handle_s: args.handle_time,
     };
-    let change = |it: &mut api::ForecastSettings| {
-        (it.overrides).retain(|old| old.date != new.date || old.start_time != new.start_time);
-        it.overrides.extend((!args.delete).then_some(new));
+    let change = |settings: &mut api::ForecastSettings| {
+        (settings.overrides).retain(|old| old.date != new.date || old.start_time != new.start_time);
+        settings.overrides.extend((!args.delete).then_some(new));
     };
     edit(args.target, args.delete, change).await
 }
@@ -256,7 +264,8 @@ async fn edit(
     is_deletion: bool,
     change: impl FnOnce(&mut api::ForecastSettings),
 ) -> Result<(), CliError> {
-    let (conn, queue) = (CliConnection::from_args(&target.conn)?, target.queue);
+    let conn = CliConnection::from_args(&target.conn)?;
+    let queue = target.queue;
     let get = api::GetForecastSettingsRequest { queue: queue.clone() };
     let mut found = conn.client.call(get.clone()).await?;
     let mut settings = found.settings.clone().unwrap_or_default();
@@ -282,32 +291,40 @@ async fn edit(
 }
 
 fn print_settings(settings: &api::ForecastSettings) {
-    let it = settings.staffing.unwrap_or_default();
-    let text = |value: Option<f64>| value.map_or("default".to_owned(), |it| it.to_string());
+    let staffing = settings.staffing.unwrap_or_default();
+    let text = |value: Option<f64>| value.map_or("default".to_owned(), |number| number.to_string());
     let mut table = new_table(&["SETTING", "VALUE"]);
     table.add_row(["time-zone", &or_dash(&settings.time_zone)]);
-    table.add_row(["model", if it.erlang_a { "erlang-a" } else { "erlang-c" }]);
+    table.add_row(["model", if staffing.erlang_a { "erlang-a" } else { "erlang-c" }]);
     for (name, value) in [
-        ("concurrency", it.concurrency),
-        ("shrinkage", it.shrinkage_percent),
-        ("max-occupancy", it.occupancy_max_percent),
-        ("target", it.target_percent),
-        ("within", it.within_s),
-        ("patience", it.patience_s),
-        ("handle-time", it.handle_s),
+        ("concurrency", staffing.concurrency),
+        ("shrinkage", staffing.shrinkage_percent),
+        ("max-occupancy", staffing.occupancy_max_percent),
+        ("target", staffing.target_percent),
+        ("within", staffing.within_s),
+        ("patience", staffing.patience_s),
+        ("handle-time", staffing.handle_s),
     ] {
         table.add_row([name, &text(value)]);
     }
-    for it in &settings.holidays {
-        table.add_row(["holiday", &format!("{}: {}", it.date, it.name)]);
+    for holiday in &settings.holidays {
+        table.add_row(["holiday", &format!("{}: {}", holiday.date, holiday.name)]);
     }
-    for it in &settings.campaigns {
-        let days = format!("{} to {}", it.first_date, it.last_date);
-        table.add_row(["campaign", &format!("{days}: {}, {:+}%", it.name, it.uplift_percent)]);
+    for campaign in &settings.campaigns {
+        let days = format!("{} to {}", campaign.first_date, campaign.last_date);
+        table.add_row([
+            "campaign",
+            &format!("{days}: {}, {:+}%", campaign.name, campaign.uplift_percent),
+        ]);
     }
-    for it in &settings.overrides {
-        let period = format!("{} {}-{}", it.date, it.start_time, it.end_time);
-        let values = format!("contacts {}, handle time {}", text(it.contacts), text(it.handle_s));
+    for adjustment in &settings.overrides {
+        let period =
+            format!("{} {}-{}", adjustment.date, adjustment.start_time, adjustment.end_time);
+        let values = format!(
+            "contacts {}, handle time {}",
+            text(adjustment.contacts),
+            text(adjustment.handle_s)
+        );
         table.add_row(["override", &format!("{period}: {values}")]);
     }
     out!("{}", render_table(&table));

@@ -35,7 +35,8 @@ async fn list(conn: &CliConnection) -> Result<(), CliError> {
         "ACCOUNT", "NUMBER", "SOURCES", "SITE", "PBX", "WEIGHT", "QUEUE", "STATE", "CALLS",
     ]);
     for hotline in listed.hotlines {
-        let (account, settings) = (hotline.account, hotline.settings.unwrap_or_default());
+        let account = hotline.account;
+        let settings = hotline.settings.unwrap_or_default();
         if !hotline.announcement_uri.is_empty() {
             let uri = hotline.announcement_uri;
             eprintln!("an incident redirects the calls of {account} to {uri}");
@@ -65,9 +66,10 @@ async fn list(conn: &CliConnection) -> Result<(), CliError> {
 }
 
 async fn set(args: HotlineSetArgs) -> Result<(), CliError> {
-    let (conn, account) = (CliConnection::from_args(&args.conn)?, args.account);
+    let conn = CliConnection::from_args(&args.conn)?;
+    let account = args.account;
     let listed = conn.client.call(api::ListHotlinesRequest {}).await?;
-    let current = listed.hotlines.into_iter().find(|it| it.account == account);
+    let current = listed.hotlines.into_iter().find(|hotline| hotline.account == account);
     let current = current.unwrap_or_default();
     let settings = current.settings.unwrap_or_default();
     let request = api::SetHotlineRequest {

@@ -191,7 +191,8 @@ async fn update(
     (title, no_notice): (Option<String>, bool),
     args: IncidentDetailsArgs,
 ) -> Result<Exit, CliError> {
-    let (conn, incident_id) = (CliConnection::from_args(&target.conn)?, target.id.clone());
+    let conn = CliConnection::from_args(&target.conn)?;
+    let incident_id = target.id.clone();
     let found = conn.client.call(api::GetIncidentRequest { incident_id });
     let incident = found.await?.incident.unwrap_or_default();
     let mut details = incident.details.unwrap_or_default();
@@ -239,7 +240,7 @@ async fn follow_up(
 /// Converts an enum value such as `SEVERITY_MAJOR` to `major`.
 fn label(value: &str) -> String {
     let prefixes = ["SEVERITY_", "INCIDENT_KIND_", "INCIDENT_STATE_", "FOLLOW_UP_STATE_"];
-    let name = prefixes.iter().find_map(|it| value.strip_prefix(it));
+    let name = prefixes.iter().find_map(|prefix| value.strip_prefix(prefix));
     let name = name.filter(|name| *name != "UNSPECIFIED").unwrap_or("-");
     name.to_lowercase().replace('_', "-")
 }
@@ -302,7 +303,8 @@ fn detail_table(incident: &api::Incident, scripts: &[api::Script]) -> String {
     let mut all =
         vec![("notice".to_owned(), &notice.texts), ("workaround".to_owned(), &notice.workarounds)];
     for script in scripts {
-        let is_pinned = incident.script.as_ref().map(|it| it.version) == Some(script.version);
+        let is_pinned =
+            incident.script.as_ref().map(|pinned| pinned.version) == Some(script.version);
         let mark = if is_pinned { ", pinned" } else { "" };
         all.push((format!("script {}{mark}", script.version), &script.texts));
     }
@@ -315,7 +317,8 @@ fn detail_table(incident: &api::Incident, scripts: &[api::Script]) -> String {
 }
 
 async fn show(args: IncidentReadArgs) -> Result<Exit, CliError> {
-    let (conn, incident_id) = (CliConnection::from_args(&args.conn)?, args.id);
+    let conn = CliConnection::from_args(&args.conn)?;
+    let incident_id = args.id;
     let found = conn.client.call(api::GetIncidentRequest { incident_id }).await?;
     if matches!(conn.output, OutputFormat::Json) {
         json::print("GetIncidentResponse", &found)?;
@@ -367,7 +370,8 @@ async fn customers(args: IncidentReadArgs) -> Result<Exit, CliError> {
 }
 
 async fn review(args: IncidentReadArgs) -> Result<Exit, CliError> {
-    let (conn, incident_id) = (CliConnection::from_args(&args.conn)?, args.id);
+    let conn = CliConnection::from_args(&args.conn)?;
+    let incident_id = args.id;
     let review = conn.client.call(api::GetIncidentReviewRequest { incident_id }).await?;
     match conn.output {
         OutputFormat::Json => json::print("GetIncidentReviewResponse", &review)?,
@@ -386,6 +390,8 @@ mod tests {
         let expected = [("de", "Störung"), ("en", "1+1=2")];
         assert!(given.iter().all(|text| parse_text(text).is_ok()));
         assert!(parse_text("zh=你好").unwrap_err().contains("zh-Hans"));
-        assert!(by_language(&given).eq(expected.map(|it| (it.0.to_owned(), it.1.to_owned()))));
+        assert!(
+            by_language(&given).eq(expected.map(|pair| (pair.0.to_owned(), pair.1.to_owned())))
+        );
     }
 }

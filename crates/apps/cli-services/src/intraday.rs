@@ -105,7 +105,8 @@ async fn shifts(agent: Option<String>, days: u64, conn: &ConnectionArgs) -> Resu
 }
 
 async fn calendar(enabled: bool, conn: &ConnectionArgs) -> Result<(), CliError> {
-    let (conn, request_id) = (CliConnection::from_args(conn)?, String::new());
+    let conn = CliConnection::from_args(conn)?;
+    let request_id = String::new();
     (conn.client.call(api::SetCalendarFeedRequest { request_id, enabled })).await?;
     let found = conn.client.call(schedule_request(None, 1)).await?;
     match conn.output {
@@ -119,19 +120,21 @@ async fn calendar(enabled: bool, conn: &ConnectionArgs) -> Result<(), CliError> 
 fn print_requests(requests: impl IntoIterator<Item = api::ShiftRequest>) {
     let mut table =
         new_table(&["ID", "KIND", "STATE", "AGENT", "ASKED", "START (UTC)", "END (UTC)", "NOTE"]);
-    for it in requests {
+    for request in requests {
         let [kind, state] =
-            [it.kind().as_str_name(), it.state().as_str_name()].map(|name| word(name, 3));
-        let [start, end] = [it.start_wall_ms, it.end_wall_ms].map(format_timestamp);
-        let asked = Vec::from_iter(it.recipients.into_iter().map(|it| it.id)).join(",");
-        let [asked, note] = [asked, it.note].map(|text| or_dash(&truncate(&text, 40)));
-        table.add_row([it.id, kind, state, id_of(it.agent), asked, start, end, note]);
+            [request.kind().as_str_name(), request.state().as_str_name()].map(|name| word(name, 3));
+        let [start, end] = [request.start_wall_ms, request.end_wall_ms].map(format_timestamp);
+        let asked =
+            Vec::from_iter(request.recipients.into_iter().map(|recipient| recipient.id)).join(",");
+        let [asked, note] = [asked, request.note].map(|text| or_dash(&truncate(&text, 40)));
+        table.add_row([request.id, kind, state, id_of(request.agent), asked, start, end, note]);
     }
     out!("{}", render_table(&table));
 }
 
 async fn list(awaiting_only: bool, conn: &ConnectionArgs) -> Result<(), CliError> {
-    let (conn, own_only) = (CliConnection::from_args(conn)?, false);
+    let conn = CliConnection::from_args(conn)?;
+    let own_only = false;
     let listed =
         (conn.client.call(api::ListShiftRequestsRequest { awaiting_only, own_only })).await?;
     match conn.output {
@@ -192,32 +195,34 @@ async fn candidates(period: PeriodArgs, args: SiteFilterArgs) -> Result<(), CliE
         return json::print("ListCoverCandidatesResponse", &listed);
     }
     let mut table = new_table(&["AGENT", "SITE", "RESERVE", "OBSTACLE"]);
-    for it in listed.candidates {
-        let (agent, reserve) =
-            (it.agent.unwrap_or_default(), if it.reserve { "yes" } else { "no" });
-        table.add_row([agent.id, agent.site, reserve.to_owned(), or_dash(&it.obstacle)]);
+    for candidate in listed.candidates {
+        let agent = candidate.agent.unwrap_or_default();
+        let reserve = if candidate.reserve { "yes" } else { "no" };
+        table.add_row([agent.id, agent.site, reserve.to_owned(), or_dash(&candidate.obstacle)]);
     }
     out!("{}", render_table(&table));
     Ok(())
 }
 
 async fn adherence(args: SiteFilterArgs) -> Result<(), CliError> {
-    let (conn, site) = (CliConnection::from_args(&args.conn)?, args.site.unwrap_or_default());
+    let conn = CliConnection::from_args(&args.conn)?;
+    let site = args.site.unwrap_or_default();
     let found = conn.client.call(api::GetAdherenceRequest { site }).await?;
     describe_history(&found.missing_sites, found.sample);
     if matches!(conn.output, OutputFormat::Json) {
         return json::print("GetAdherenceResponse", &found);
     }
     let mut table = new_table(&["AGENT", "SCHEDULED", "STATUS", "DEVIATING SINCE (UTC)", "TODAY>"]);
-    for it in found.agents {
+    for adherence in found.agents {
         let [activity, status] =
-            [it.activity().as_str_name(), it.status().as_str_name()].map(|name| word(name, 2));
-        let since = match it.deviating_since_wall_ms {
+            [adherence.activity().as_str_name(), adherence.status().as_str_name()]
+                .map(|name| word(name, 2));
+        let since = match adherence.deviating_since_wall_ms {
             0 => "-".to_owned(),
             since => format_timestamp(since),
         };
-        let today = format_percent(it.today.map(|share| (share * 10_000.0).round() as u32));
-        table.add_row([id_of(it.agent), activity, status, since, today]);
+        let today = format_percent(adherence.today.map(|share| (share * 10_000.0).round() as u32));
+        table.add_row([id_of(adherence.agent), activity, status, since, today]);
     }
     out!("{}", render_table(&table));
     Ok(())
@@ -229,7 +234,8 @@ async fn payroll(
     as_csv: bool,
     args: SiteFilterArgs,
 ) -> Result<(), CliError> {
-    let (conn, site) = (CliConnection::from_args(&args.conn)?, args.site.unwrap_or_default());
+    let conn = CliConnection::from_args(&args.conn)?;
+    let site = args.site.unwrap_or_default();
     let found =
         (conn.client.call(api::ExportPayrollRequest { first_date, last_date, site })).await?;
     describe_history(&found.missing_sites, found.sample);
@@ -241,13 +247,14 @@ async fn payroll(
         return json::print("ExportPayrollResponse", &found);
     }
     let mut table = new_table(&["AGENT", "REGULAR>", "OVERTIME>", "NIGHT>", "UNSCHEDULED>"]);
-    let hours = |hours: Option<f64>| hours.map_or_else(|| "-".to_owned(), |it| format!("{it:.2}"));
+    let hours =
+        |hours: Option<f64>| hours.map_or_else(|| "-".to_owned(), |hours| format!("{hours:.2}"));
     for row in found.rows {
         let both = |part: fn(api::PayrollHours) -> f64| {
             format!("{} / {}", hours(row.signed_in.map(part)), hours(row.scheduled.map(part)))
         };
         let [regular, overtime, night] =
-            [both(|it| it.regular), both(|it| it.overtime), both(|it| it.night)];
+            [both(|hours| hours.regular), both(|hours| hours.overtime), both(|hours| hours.night)];
         table.add_row([id_of(row.agent), regular, overtime, night, hours(row.unscheduled_hours)]);
     }
     out!("{}", render_table(&table));

@@ -85,7 +85,8 @@ fn visibility(article: &api::Article) -> String {
 }
 
 fn summary(article: &api::Article) -> String {
-    let (id, revision) = (&article.article_id, article.revision);
+    let id = &article.article_id;
+    let revision = article.revision;
     format!("{id}: {}, revision {revision}", state(article))
 }
 
@@ -210,7 +211,8 @@ async fn change(target: ArticleArgs, action: Action, note: Option<String>) -> Re
 }
 
 async fn delete(target: ArticleArgs, yes: bool) -> Result<(), CliError> {
-    let (conn, id) = (CliConnection::from_args(&target.conn)?, &target.article);
+    let conn = CliConnection::from_args(&target.conn)?;
+    let id = &target.article;
     let request = api::DeleteArticleRequest {
         request_id: String::new(),
         article_id: id.clone(),
@@ -249,7 +251,7 @@ async fn failed_searches(conn: &ConnectionArgs) -> Result<Exit, CliError> {
 
 /// Reads pairs of a category and a question.
 fn labeled_questions(file: &Path) -> Result<Vec<(String, String)>, CliError> {
-    let text = std::fs::read_to_string(file).map_err(|it| CliError::unreadable(file, &it))?;
+    let text = std::fs::read_to_string(file).map_err(|error| CliError::unreadable(file, &error))?;
     let problem = match classifier::parse_training_csv(&text) {
         Ok(pairs) if !pairs.is_empty() => return Ok(pairs),
         Ok(_) => "has no questions".to_owned(),
@@ -259,12 +261,16 @@ fn labeled_questions(file: &Path) -> Result<Vec<(String, String)>, CliError> {
 }
 
 fn evaluate(args: &KnowledgeEvaluateArgs) -> Result<(), CliError> {
-    let (train, test) = (labeled_questions(&args.train)?, labeled_questions(&args.test)?);
-    let phrases = args.phrases.map_or(usize::MAX, |it| it as usize);
+    let train = labeled_questions(&args.train)?;
+    let test = labeled_questions(&args.test)?;
+    let phrases = args.phrases.map_or(usize::MAX, |count| count as usize);
     let counts = knowledge::evaluate(&train, &test, phrases).map_err(anyhow::Error::from)?;
     let share = |part: usize, total: usize| part as f64 / total.max(1) as f64;
-    let (articles, phrases, questions) = (counts.articles, counts.phrases, counts.questions);
-    let (top1, top3) = (share(counts.top1, questions), share(counts.top3, questions));
+    let articles = counts.articles;
+    let phrases = counts.phrases;
+    let questions = counts.questions;
+    let top1 = share(counts.top1, questions);
+    let top3 = share(counts.top3, questions);
     let answered = share(counts.answered, questions);
     let correct = share(counts.answered_correct, counts.answered);
     if matches!(args.output, OutputFormat::Json) {

@@ -44,7 +44,7 @@ async fn apply(target: IncidentWriteArgs, name: String, outcome: &str) -> Result
 async fn set(args: PlaybookSetArgs) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
     let all = conn.client.call(api::ListPlaybooksRequest {}).await?;
-    let current = all.playbooks.iter().find(|it| it.name == args.name);
+    let current = all.playbooks.iter().find(|playbook| playbook.name == args.name);
     let request = api::SetPlaybookRequest {
         request_id: String::new(),
         playbook: Some(api::Playbook {
@@ -70,8 +70,9 @@ fn playbook_table(playbooks: Vec<api::Playbook>) -> String {
         new_table(&["PLAYBOOK", "REINFORCE", "PAUSE", "CALLBACKS", "RETURN LATER", "DESCRIPTION"]);
     let flag = |is_set: bool| if is_set { "yes" } else { "no" }.to_owned();
     for playbook in playbooks {
-        let describe =
-            |it: &api::Reinforcement| format!("{}={}", it.queues.join(","), it.pools.join(","));
+        let describe = |reinforcement: &api::Reinforcement| {
+            format!("{}={}", reinforcement.queues.join(","), reinforcement.pools.join(","))
+        };
         let reinforcements: Vec<_> = playbook.reinforcements.iter().map(describe).collect();
         table.add_row([
             playbook.name,

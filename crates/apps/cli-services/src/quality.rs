@@ -75,7 +75,7 @@ fn label(name: &str) -> String {
 }
 
 fn percent(share: Option<f64>) -> String {
-    share.map_or_else(|| "-".to_owned(), |it| format!("{:.0}%", 100.0 * it))
+    share.map_or_else(|| "-".to_owned(), |share| format!("{:.0}%", 100.0 * share))
 }
 
 async fn list(args: ReviewListArgs) -> Result<(), CliError> {
@@ -97,15 +97,15 @@ async fn list(args: ReviewListArgs) -> Result<(), CliError> {
         return json::print("ListReviewsResponse", &listed);
     }
     let mut table = new_table(&["ID", "SELECTED", "AGENT", "QUEUE", "REASON", "STATE", "SCORE>"]);
-    for it in &listed.reviews {
+    for review in &listed.reviews {
         table.add_row([
-            &it.review_id,
-            &format_timestamp(it.created_wall_ms),
-            &it.agent,
-            &it.queue,
-            &label(it.reason().as_str_name()),
-            &label(it.state().as_str_name()),
-            &percent(it.score),
+            &review.review_id,
+            &format_timestamp(review.created_wall_ms),
+            &review.agent,
+            &review.queue,
+            &label(review.reason().as_str_name()),
+            &label(review.state().as_str_name()),
+            &percent(review.score),
         ]);
     }
     out!("{}", render_table(&table));
@@ -120,38 +120,39 @@ async fn show(conn: &CliConnection, review_id: String) -> Result<(), CliError> {
     if matches!(conn.output, OutputFormat::Json) {
         return json::print("GetReviewResponse", &found);
     }
-    let it = found.review.unwrap_or_default();
-    let form = it.form.clone().unwrap_or_default();
-    let mut facts = new_table(&["REVIEW", &it.review_id]);
-    facts.add_row(["agent", &it.agent]);
-    facts.add_row(["state", &label(it.state().as_str_name())]);
-    facts.add_row(["score", &percent(it.score)]);
+    let review = found.review.unwrap_or_default();
+    let form = review.form.clone().unwrap_or_default();
+    let mut facts = new_table(&["REVIEW", &review.review_id]);
+    facts.add_row(["agent", &review.agent]);
+    facts.add_row(["state", &label(review.state().as_str_name())]);
+    facts.add_row(["score", &percent(review.score)]);
     facts.add_row(["form", &format!("{}, version {}", form.name, form.version)]);
-    facts.add_row(["revision", &it.revision.to_string()]);
-    facts.add_row(["training", &or_dash(&it.training_id)]);
-    facts.add_row(["appeal", &or_dash(&it.appeal)]);
+    facts.add_row(["revision", &review.revision.to_string()]);
+    facts.add_row(["training", &or_dash(&review.training_id)]);
+    facts.add_row(["appeal", &or_dash(&review.appeal)]);
     let mut names = vec!["QUESTION", "WEIGHT>", "CRITICAL"];
-    names.extend(it.evaluations.iter().map(|it| it.reviewer.as_str()));
+    names.extend(review.evaluations.iter().map(|evaluation| evaluation.reviewer.as_str()));
     names.extend((!found.spreads.is_empty()).then_some("SPREAD>"));
     let mut answers = new_table(&names);
     for (index, question) in form.questions.into_iter().enumerate() {
         let critical = if question.critical { "yes" } else { "-" }.to_owned();
         let mut row = vec![question.text, question.weight.to_string(), critical];
-        let given = it.evaluations.iter().map(|it| it.answers().nth(index));
+        let given = review.evaluations.iter().map(|evaluation| evaluation.answers().nth(index));
         row.extend(given.map(|answer| label(answer.unwrap_or_default().as_str_name())));
-        row.extend(found.spreads.get(index).map(|it| percent(Some(*it))));
+        row.extend(found.spreads.get(index).map(|spread| percent(Some(*spread))));
         answers.add_row(row);
     }
     out!("{}\n{}", render_table(&facts), render_table(&answers));
     let mut feedback = new_table(&["REVIEWER", "SCORE>", "MESSAGE>", "FEEDBACK"]);
-    for it in &it.evaluations {
-        let (name, score) = (it.reviewer.as_str(), percent(it.score));
-        feedback.add_row([name, &score, "-", &or_dash(&it.summary)]);
-        for comment in &it.comments {
+    for evaluation in &review.evaluations {
+        let name = evaluation.reviewer.as_str();
+        let score = percent(evaluation.score);
+        feedback.add_row([name, &score, "-", &or_dash(&evaluation.summary)]);
+        for comment in &evaluation.comments {
             feedback.add_row([name, "", &comment.sequence.to_string(), &comment.text]);
         }
     }
-    if !it.evaluations.is_empty() {
+    if !review.evaluations.is_empty() {
         out!("\n{}", render_table(&feedback));
     }
     Ok(())
@@ -161,7 +162,7 @@ async fn score(args: ReviewScoreArgs) -> Result<(), CliError> {
     let (conn, id, request_id) = connect(args.target)?;
     let current = read(&conn, &id).await?;
     let has_draft = current.reason() != api::ReviewReason::Calibration
-        && (current.evaluations.iter()).any(|it| it.submitted_wall_ms == 0);
+        && (current.evaluations.iter()).any(|evaluation| evaluation.submitted_wall_ms == 0);
     if has_draft && args.revision.is_none() {
         let revision = current.revision;
         let problem = format!("the review has a draft; to replace it, add --revision {revision}");

@@ -22,7 +22,8 @@ pub async fn run(args: RegionArgs) -> Result<Exit, CliError> {
         }
         RegionCommand::Profile(args) => profile(&args).await?,
         RegionCommand::Delete { region, conn } => {
-            let (conn, request_id) = (CliConnection::from_args(&conn)?, String::new());
+            let conn = CliConnection::from_args(&conn)?;
+            let request_id = String::new();
             let request = api::DeleteRegionProfileRequest { request_id, region };
             let deleted = conn.client.call(request).await?;
             match conn.output {
@@ -71,12 +72,13 @@ async fn list(conn: &CliConnection) -> Result<(), CliError> {
         "HOLDING>",
         "CALLBACK>",
     ]);
-    for it in listed.regions {
-        let (times, estimate) = (times(&it), it.estimate.unwrap_or_default());
+    for region in listed.regions {
+        let times = times(&region);
+        let estimate = region.estimate.unwrap_or_default();
         let patience = estimate.patience_s.map(|time_s| format!("{time_s:.0} s"));
         let row = [
-            it.region,
-            or_dash(&it.profile.unwrap_or_default().name),
+            region.region,
+            or_dash(&region.profile.unwrap_or_default().name),
             format!("{} of {}", estimate.abandoned, estimate.offered),
             or_dash(&patience.unwrap_or_default()),
         ];
@@ -91,7 +93,7 @@ async fn list(conn: &CliConnection) -> Result<(), CliError> {
 
 async fn find(conn: &CliConnection, region: &str) -> Result<api::CustomerRegion, CliError> {
     let listed = conn.client.call(api::ListRegionsRequest {}).await?;
-    let found = listed.regions.into_iter().find(|it| it.region == region);
+    let found = listed.regions.into_iter().find(|candidate| candidate.region == region);
     found.ok_or_else(|| {
         CliError::new(format!("the region {region} does not exist"))
             .with_hint("list the regions with `antiphon region list`")
@@ -99,35 +101,36 @@ async fn find(conn: &CliConnection, region: &str) -> Result<api::CustomerRegion,
 }
 
 /// Applies the flags to a profile.
-fn edited(mut it: api::RegionProfile, args: &RegionProfileArgs) -> api::RegionProfile {
-    it.name = args.name.clone().unwrap_or(it.name);
-    it.time_zone = args.time_zone.clone().unwrap_or(it.time_zone);
-    it.form_of_address = args.form_of_address.clone().unwrap_or(it.form_of_address);
-    it.posts_holding_message = (args.post_holding_message).unwrap_or(it.posts_holding_message);
-    it.suggests_callback = args.suggest_callback.unwrap_or(it.suggests_callback);
+fn edited(mut profile: api::RegionProfile, args: &RegionProfileArgs) -> api::RegionProfile {
+    profile.name = args.name.clone().unwrap_or(profile.name);
+    profile.time_zone = args.time_zone.clone().unwrap_or(profile.time_zone);
+    profile.form_of_address = args.form_of_address.clone().unwrap_or(profile.form_of_address);
+    profile.posts_holding_message =
+        (args.post_holding_message).unwrap_or(profile.posts_holding_message);
+    profile.suggests_callback = args.suggest_callback.unwrap_or(profile.suggests_callback);
     for (date, name) in args.holiday.iter().cloned() {
-        it.holidays.retain(|old| old.date != date);
-        it.holidays.push(api::RegionHoliday { date, name });
+        profile.holidays.retain(|old| old.date != date);
+        profile.holidays.push(api::RegionHoliday { date, name });
     }
-    it.holidays.retain(|it| !it.name.is_empty());
+    profile.holidays.retain(|holiday| !holiday.name.is_empty());
     for (language, text) in args.holding_message.iter().cloned() {
-        let messages = &mut it.holding_messages;
+        let messages = &mut profile.holding_messages;
         match messages.iter_mut().find(|old| old.language == language) {
             Some(old) => old.text = text,
             None => messages.push(api::HoldingMessage { language, text }),
         }
     }
-    it.holding_messages.retain(|it| !it.text.is_empty());
-    let old = it.overrides.unwrap_or_default();
+    profile.holding_messages.retain(|message| !message.text.is_empty());
+    let old = profile.overrides.unwrap_or_default();
     let new = api::RegionTimes {
         answer_within_s: args.answer_within.unwrap_or(old.answer_within_s),
         holding_after_s: args.holding_after.unwrap_or(old.holding_after_s),
         callback_after_s: args.callback_after.unwrap_or(old.callback_after_s),
     };
     if new != old {
-        it.overrides = Some(new);
+        profile.overrides = Some(new);
     }
-    it
+    profile
 }
 
 async fn profile(args: &RegionProfileArgs) -> Result<(), CliError> {
@@ -147,20 +150,21 @@ async fn profile(args: &RegionProfileArgs) -> Result<(), CliError> {
     if matches!(conn.output, OutputFormat::Json) {
         return json::print("CustomerRegion", &found);
     }
-    let (times, it) = (times(&found), found.profile.unwrap_or_default());
+    let times = times(&found);
+    let profile = found.profile.unwrap_or_default();
     let mut table = new_table(&["SETTING", "VALUE"]);
-    table.add_row(["name", &it.name]);
-    table.add_row(["time-zone", &it.time_zone]);
-    table.add_row(["form-of-address", &or_dash(&it.form_of_address)]);
+    table.add_row(["name", &profile.name]);
+    table.add_row(["time-zone", &profile.time_zone]);
+    table.add_row(["form-of-address", &or_dash(&profile.form_of_address)]);
     let names = ["answer-within", "holding-after", "callback-after"];
     for (name, time) in names.into_iter().zip(times) {
         table.add_row([name, &time]);
     }
-    for message in it.holding_messages {
+    for message in profile.holding_messages {
         let name = format!("holding-message {}", message.language);
         table.add_row([name, message.text]);
     }
-    for holiday in it.holidays {
+    for holiday in profile.holidays {
         table.add_row([format!("holiday {}", holiday.date), holiday.name]);
     }
     out!("{}", render_table(&table));

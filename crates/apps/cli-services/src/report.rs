@@ -38,7 +38,8 @@ pub async fn run(mut args: HistoricalReportArgs) -> Result<Exit, CliError> {
         Some(ReportCommand::Subscriptions(conn)) => subscriptions(&conn).await?,
         Some(ReportCommand::Subscribe(args)) => subscribe(args).await?,
         Some(ReportCommand::Unsubscribe { name, idempotency, conn }) => {
-            let (conn, request_id) = (CliConnection::from_args(&conn)?, idempotency.request_id);
+            let conn = CliConnection::from_args(&conn)?;
+            let request_id = idempotency.request_id;
             let request = api::DeleteReportSubscriptionRequest { request_id, name };
             let done = conn.client.call(request).await?;
             match conn.output {
@@ -71,7 +72,7 @@ fn query(period: ReportPeriodArgs, scope: ReportScopeArgs) -> api::ReportQuery {
 fn with_rows(query: api::ReportQuery, rows: &ReportRowsArgs) -> api::ReportQuery {
     api::ReportQuery {
         group_by: rows.by as i32,
-        interval: rows.interval.map_or(0, |it| it as i32),
+        interval: rows.interval.map_or(0, |interval| interval as i32),
         ..query
     }
 }
@@ -114,7 +115,9 @@ async fn report(args: HistoricalReportArgs) -> Result<Exit, CliError> {
             query.set_interval(api::ReportInterval::Day);
         }
     }
-    let (group_by, query, compare) = (query.group_by(), Some(query), args.compare);
+    let group_by = query.group_by();
+    let query = Some(query);
+    let compare = args.compare;
     if args.output == ReportOutput::Csv {
         let found = conn.client.call(api::ExportReportRequest { query }).await?;
         out!("{}", found.csv);
@@ -126,7 +129,7 @@ async fn report(args: HistoricalReportArgs) -> Result<Exit, CliError> {
     } else {
         let all = conn.client.call(api::ListReportMeasuresRequest {}).await?;
         out!("{}", table(&found, group_by, &choose(all.measures, &args.measures)?));
-        eprintln!("{}", found.total.as_ref().map_or("", |it| &it.label));
+        eprintln!("{}", found.total.as_ref().map_or("", |total| &total.label));
     }
     Ok(conclude(&found.missing_sites, &found.gaps, found.has_sample))
 }
@@ -140,7 +143,7 @@ fn choose(
     }
     let find = |id: &String| {
         let unknown = || CliError::usage(format!("there is no measure {id}"));
-        let found = all.iter().find(|it| it.id == *id).cloned();
+        let found = all.iter().find(|measure| measure.id == *id).cloned();
         found.ok_or_else(|| unknown().with_hint("antiphon report measures"))
     };
     ids.iter().map(find).collect()
@@ -157,8 +160,9 @@ fn table(
     let group = group_by.as_str_name().rsplit('_').next();
     let mut header = Vec::from_iter(has_labels.then_some("INTERVAL"));
     header.extend(group.filter(|_| is_grouped));
-    let names = measures.iter().map(|it| it.name.to_uppercase() + ">");
-    let (names, leading) = (Vec::from_iter(names), header.len());
+    let names = measures.iter().map(|measure| measure.name.to_uppercase() + ">");
+    let names = Vec::from_iter(names);
+    let leading = header.len();
     header.extend(names.iter().map(String::as_str));
     let mut table = new_table(&header);
     let mut add = |mut cells: Vec<String>, row: &api::ReportLine| {
@@ -206,9 +210,10 @@ async fn topics(args: ReportSelectionArgs) -> Result<Exit, CliError> {
         json::print("ListRisingTopicsResponse", &found)?;
     } else {
         let mut table = new_table(&["TOPIC", "OFFERED>", "PREVIOUSLY>"]);
-        for it in &found.topics {
-            let [now, before] = [it.offered, it.previous_offered].map(|it| it.to_string());
-            table.add_row([it.topic.clone(), now, before]);
+        for topic in &found.topics {
+            let [now, before] =
+                [topic.offered, topic.previous_offered].map(|count| count.to_string());
+            table.add_row([topic.topic.clone(), now, before]);
         }
         out!("{}", render_table(&table));
     }
@@ -221,7 +226,7 @@ async fn conversations(
 ) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(conn)?;
     let found = conn.client.call(request).await?;
-    let has_sample = found.conversations.iter().any(|it| it.is_sample);
+    let has_sample = found.conversations.iter().any(|conversation| conversation.is_sample);
     if matches!(conn.output, OutputFormat::Json) {
         json::print("DrillDownReportResponse", &found)?;
         return Ok(conclude(&found.missing_sites, &found.gaps, has_sample));
@@ -229,16 +234,16 @@ async fn conversations(
     let mut table =
         new_table(&["ID", "OPENED", "QUEUE", "AGENT", "TOPIC", "WAIT>", "HANDLED>", "SCORE>"]);
     let time = |seconds: &f64| format_value(api::ReportUnit::Seconds, *seconds);
-    for it in &found.conversations {
+    for conversation in &found.conversations {
         let cells = [
-            it.id.clone(),
-            format_timestamp(it.opened_wall_ms),
-            it.queue.clone(),
-            it.agent.clone(),
-            it.topic.clone(),
-            time(&it.wait_s),
-            it.values.get("aht").map(time).unwrap_or_default(),
-            match it.score {
+            conversation.id.clone(),
+            format_timestamp(conversation.opened_wall_ms),
+            conversation.queue.clone(),
+            conversation.agent.clone(),
+            conversation.topic.clone(),
+            time(&conversation.wait_s),
+            conversation.values.get("aht").map(time).unwrap_or_default(),
+            match conversation.score {
                 0 => String::new(),
                 score => score.to_string(),
             },
@@ -247,7 +252,8 @@ async fn conversations(
     }
     out!("{}", render_table(&table));
     if !found.next_page_token.is_empty() {
-        let (total, token) = (found.total, &found.next_page_token);
+        let total = found.total;
+        let token = &found.next_page_token;
         eprintln!("{total} in all; for more, add --page-token {token}");
     }
     Ok(conclude(&found.missing_sites, &found.gaps, has_sample))
@@ -260,14 +266,14 @@ async fn subscriptions(conn: &ConnectionArgs) -> Result<(), CliError> {
         return json::print("ListReportSubscriptionsResponse", &found);
     }
     let mut table = new_table(&["NAME", "EVERY", "NEXT", "RECIPIENTS", "LAST ERROR"]);
-    for it in &found.subscriptions {
-        let every = it.period().as_str_name().rsplit('_').next();
+    for subscription in &found.subscriptions {
+        let every = subscription.period().as_str_name().rsplit('_').next();
         table.add_row([
-            it.name.clone(),
+            subscription.name.clone(),
             every.unwrap_or_default().to_lowercase(),
-            format_timestamp(it.next_wall_ms),
-            it.recipients.join(", "),
-            or_dash(&it.last_error),
+            format_timestamp(subscription.next_wall_ms),
+            subscription.recipients.join(", "),
+            or_dash(&subscription.last_error),
         ]);
     }
     out!("{}", render_table(&table));

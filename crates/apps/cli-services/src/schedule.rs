@@ -103,9 +103,10 @@ fn show(conn: &CliConnection, found: &api::GetScheduleResponse) -> Result<(), Cl
 }
 
 fn day_cell(day: &api::RosterDay, zone: &str, is_published: bool) -> String {
-    let shifts = day.shifts.iter().map(|it| {
-        let [start, end] = [it.start_wall_ms, it.end_wall_ms].map(|at| local(at, zone, "%H:%M"));
-        format!("{start}-{end}{}", if it.reserve { " on call" } else { "" })
+    let shifts = day.shifts.iter().map(|shift| {
+        let [start, end] =
+            [shift.start_wall_ms, shift.end_wall_ms].map(|at| local(at, zone, "%H:%M"));
+        format!("{start}-{end}{}", if shift.reserve { " on call" } else { "" })
     });
     let text = match (shifts.collect::<Vec<_>>().join(" "), day.time_off) {
         (text, _) if !text.is_empty() => text,
@@ -137,8 +138,12 @@ fn show_gaps(gaps: &[api::ScheduleGap], zone: &str) {
 }
 
 fn warn(violations: &[api::ScheduleViolation]) {
-    for it in violations {
-        eprintln!("warning: {}: {}", it.rule, cli_core::table::truncate(&it.message, 200));
+    for violation in violations {
+        eprintln!(
+            "warning: {}: {}",
+            violation.rule,
+            cli_core::table::truncate(&violation.message, 200)
+        );
     }
 }
 
@@ -189,7 +194,7 @@ async fn set(args: ScheduleSetArgs) -> Result<(), CliError> {
         agent: args.agent,
         days: vec![args.date.weekday().to_monday_zero_offset().unsigned_abs().into()],
         template: args.template.unwrap_or_default(),
-        start_minute: args.start.map(|it| minutes(it.hour(), it.minute())),
+        start_minute: args.start.map(|start| minutes(start.hour(), start.minute())),
         overtime_minutes: args.overtime.unwrap_or_default(),
         reserve: args.reserve,
     };

@@ -64,17 +64,17 @@ async fn list(args: SurveyFilterArgs, page_size: u32, page_token: String) -> Res
         "COMMENT",
     ]);
     for survey in listed.surveys {
-        let it = survey.answers.unwrap_or_default();
+        let answers = survey.answers.unwrap_or_default();
         let answered = format_timestamp(survey.answered_wall_ms);
         let mut row = vec![survey.survey_id, answered, or_dash(&survey.agent)];
-        for score in [it.score, it.speed, it.resolution, it.attitude] {
+        for score in [answers.score, answers.speed, answers.resolution, answers.attitude] {
             row.push(match score {
                 0 => "-".to_owned(),
                 score => score.to_string(),
             });
         }
         row.push(or_dash(&survey.follow_up_ticket_id));
-        row.push(or_dash(&truncate(&it.comment, 60)));
+        row.push(or_dash(&truncate(&answers.comment, 60)));
         table.add_row(row);
     }
     out!("{}", render_table(&table));
@@ -161,7 +161,8 @@ async fn settings(args: SurveySettingsArgs) -> Result<(), CliError> {
     if matches!(conn.output, OutputFormat::Json) {
         return json::print("GetSurveySettingsResponse", &found);
     }
-    let (hours, score) = (new.invitation_interval_hours, new.follow_up_score_max);
+    let hours = new.invitation_interval_hours;
+    let score = new.follow_up_score_max;
     let mut table = new_table(&["SETTING", "VALUE"]);
     table.add_row(["invitations", &new.invitations.to_string()]);
     table.add_row(["invitation-interval-hours", &hours.to_string()]);

@@ -56,7 +56,8 @@ pub async fn note(args: NoteArgs) -> Result<Exit, CliError> {
         OutputFormat::Table if found.late_notes.is_empty() => eprintln!("no late notes"),
         OutputFormat::Table => {
             for note in &found.late_notes {
-                let (author, text) = (sanitize(&note.author), sanitize(&note.text));
+                let author = sanitize(&note.author);
+                let text = sanitize(&note.text);
                 outln!("{}  {}: {}", format_timestamp(note.wall_ms), author, text);
             }
         }

@@ -109,7 +109,8 @@ async fn compensate(target: Target, amount_minor: u64, reason: String) -> Result
         reason,
     };
     let outcome = |response: api::RequestCompensationResponse| {
-        let new = response.ticket.and_then(|mut it| it.compensations.pop()).unwrap_or_default();
+        let new =
+            response.ticket.and_then(|mut ticket| ticket.compensations.pop()).unwrap_or_default();
         format!(
             "compensation {} of {} is {}",
             new.number,
@@ -121,7 +122,8 @@ async fn compensate(target: Target, amount_minor: u64, reason: String) -> Result
 }
 
 async fn decide(args: DecisionArgs, approve: bool) -> Result<Exit, CliError> {
-    let (number, note) = (args.number, args.note.unwrap_or_default());
+    let number = args.number;
+    let note = args.note.unwrap_or_default();
     let request = |request_id, ticket_id| api::DecideCompensationRequest {
         request_id,
         ticket_id,
@@ -147,7 +149,7 @@ async fn follow_up(
         note,
     };
     let outcome = |response: api::ScheduleFollowUpResponse| {
-        let number = response.ticket.map_or(0, |it| it.follow_ups.len());
+        let number = response.ticket.map_or(0, |ticket| ticket.follow_ups.len());
         format!("scheduled follow-up {number}")
     };
     change(target, request, outcome).await
@@ -155,8 +157,8 @@ async fn follow_up(
 
 fn changes(args: ChangeArgs) -> (api::TicketChanges, Option<api::NewComment>) {
     let changes = api::TicketChanges {
-        status: args.status.map_or(0, |it| it as i32),
-        priority: args.priority.map_or(0, |it| it as i32),
+        status: args.status.map_or(0, |status| status as i32),
+        priority: args.priority.map_or(0, |priority| priority as i32),
         r#type: args.kind,
         department: args.department,
         assignee: args.assignee,
@@ -218,7 +220,8 @@ async fn update(args: UpdateArgs) -> Result<Exit, CliError> {
         let request = api::BulkUpdateTicketsRequest { request_id, tickets, changes, comment };
         return bulk_update(&conn, request).await;
     };
-    let (ticket_id, revision) = (only.ticket_id.clone(), only.revision);
+    let ticket_id = only.ticket_id.clone();
+    let revision = only.revision;
     let request = api::UpdateTicketRequest { request_id, ticket_id, revision, changes, comment };
     let response = conn.client.call(request).await?;
     match conn.output {
@@ -244,8 +247,8 @@ async fn bulk_update(
 fn bulk_error(response: &api::BulkUpdateTicketsResponse) -> Option<CliError> {
     let first = response.failures.first()?;
     let mut by_cause = std::collections::BTreeMap::<&str, Vec<&str>>::new();
-    for it in &response.failures {
-        by_cause.entry(&it.message).or_default().push(&it.ticket_id);
+    for failure in &response.failures {
+        by_cause.entry(&failure.message).or_default().push(&failure.ticket_id);
     }
     let causes = (by_cause.iter()).map(|(cause, ids)| format!("{} ({cause})", ids.join(", ")));
     let failed = response.failures.len();

@@ -53,7 +53,8 @@ async fn add(args: UserAddArgs) -> Result<(), CliError> {
     }
     let conn = CliConnection::from_args(&args.user.conn)?;
     let (password, generated) = new_password(&args.password)?;
-    let (name, display_name) = (args.user.name, args.display_name.unwrap_or_default());
+    let name = args.user.name;
+    let display_name = args.display_name.unwrap_or_default();
     let user = match args.setup_token {
         Some(token) => {
             let request = v1::CreateFirstAdminRequest {

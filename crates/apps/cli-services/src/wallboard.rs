@@ -84,7 +84,8 @@ fn render(board: &api::GetWallboardResponse) -> String {
 
 fn describe(alert: &api::Alert) -> String {
     let compare = |figure: &str, relation: &str, format: fn(u64) -> String| {
-        let (value, limit) = (format(alert.value), format(alert.limit));
+        let value = format(alert.value);
+        let limit = format(alert.limit);
         format!("{figure} {value} is {relation} {limit}")
     };
     let percent = |points: u64| format_percent(u32::try_from(points).ok());

@@ -139,7 +139,8 @@ async fn failures(conn: &CliConnection, webhook_id: String) -> Result<Exit, CliE
         page_size: 1_000,
         page_token: String::new(),
     };
-    let (mut deliveries, mut missing) = (Vec::new(), Vec::new());
+    let mut deliveries = Vec::new();
+    let mut missing = Vec::new();
     loop {
         let page = conn.client.call(request.clone()).await?;
         deliveries.extend(page.deliveries);
@@ -181,7 +182,8 @@ async fn replay(
     conn: &CliConnection,
     request: api::ReplayDeliveriesRequest,
 ) -> Result<Exit, CliError> {
-    let (mut replayed, mut progressed) = (0_u32, Instant::now());
+    let mut replayed = 0_u32;
+    let mut progressed = Instant::now();
     let last = loop {
         let batch = conn.client.call(request.clone()).await?;
         if batch.replayed > 0 {

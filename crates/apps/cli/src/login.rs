@@ -104,7 +104,9 @@ async fn sign_in_with_password(
     let mut request =
         SignInRequest { name, password, totp_code: args.totp.clone().unwrap_or_default() };
     let mut result = client.call(request.clone()).await;
-    if can_prompt && matches!(&result, Err(it) if it.reason == ErrorReason::SecondFactorRequired) {
+    if can_prompt
+        && matches!(&result, Err(error) if error.reason == ErrorReason::SecondFactorRequired)
+    {
         request.totp_code = read_line("One-time code: ")?;
         result = client.call(request).await;
     }

@@ -55,7 +55,8 @@ fn addresses(matches: &ArgMatches) -> Vec<String> {
         None => {
             let args = AddrArgs::from_arg_matches(matches).ok();
             let target = args.and_then(|args| Target::from_args(&args).ok());
-            let endpoints = |it: Target| it.addresses.iter().map(|one| it.endpoint(one)).collect();
+            let endpoints =
+                |target: Target| target.addresses.iter().map(|one| target.endpoint(one)).collect();
             target.map(endpoints).unwrap_or_default()
         }
     }

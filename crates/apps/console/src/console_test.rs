@@ -71,7 +71,8 @@ async fn html_files_other_directories_and_unknown_widgets_are_not_served() {
 
 #[tokio::test]
 async fn rebound_host_name_cannot_use_dev_credentials() {
-    let (dev, production) = (start(true).0, start(false).0);
+    let dev = start(true).0;
+    let production = start(false).0;
     assert!(production.allows_origin("https://a.example", "a.example"));
     assert!(!production.allows_origin("https://b.example", "a.example"));
     assert!(!dev.allows_origin("http://a.example:7400", "a.example:7400"));

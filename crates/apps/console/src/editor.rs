@@ -88,7 +88,7 @@ fn apply(root: &mut Item, edit: &ConfigEdit) -> Result<(), Refusal> {
                 created.set_implicit(true);
             }
         }
-        let child = parent.as_table_like_mut().and_then(|it| it.get_mut(name));
+        let child = parent.as_table_like_mut().and_then(|table| table.get_mut(name));
         parent = child.ok_or_else(not_a_table)?;
     }
     set(parent, key, &json, edit.path.len())?;
@@ -291,7 +291,7 @@ fn value_json(value: &Value) -> Json {
         Value::Array(items) => items.iter().map(value_json).collect(),
         Value::InlineTable(table) => {
             let fields = table.iter();
-            fields.map(|(key, it)| (key, value_json(it))).collect()
+            fields.map(|(key, value)| (key, value_json(value))).collect()
         }
     }
 }
@@ -303,7 +303,7 @@ fn visit_tables(table: &mut Table, visit: &mut dyn FnMut(&mut Table)) {
         match item {
             Item::Table(child) => visit_tables(child, visit),
             Item::ArrayOfTables(children) => {
-                children.iter_mut().for_each(|it| visit_tables(it, visit));
+                children.iter_mut().for_each(|child| visit_tables(child, visit));
             }
             Item::None | Item::Value(_) => {}
         }

@@ -35,7 +35,7 @@ impl Files {
             return not_found();
         };
         let hash = file.metadata.sha256_hash();
-        let hex: String = hash[..16].iter().map(|it| format!("{it:02x}")).collect();
+        let hex: String = hash[..16].iter().map(|byte| format!("{byte:02x}")).collect();
         let tag = format!("\"{hex}\"");
         let is_current =
             list(request, header::IF_NONE_MATCH).any(|known| known.trim_start_matches("W/") == tag);

@@ -38,7 +38,7 @@ impl Console {
         if is_same_origin && (!self.node.dev_credentials || is_loopback(host)) {
             return true;
         }
-        let is_listed = |listed: &[String]| listed.iter().any(|it| it == origin);
+        let is_listed = |listed: &[String]| listed.iter().any(|allowed| allowed == origin);
         let is_configured = is_listed(&self.context.config.borrow().cors.allowed_origins);
         is_configured || self.own_origins().contains(origin)
     }
@@ -79,7 +79,8 @@ impl Console {
 
     /// Makes this node's record match its configuration, and deletes the records of removed nodes.
     async fn update_record(&self) -> Result<(), Refusal> {
-        let (node, store) = (&self.node, &self.context.store);
+        let node = &self.node;
+        let store = &self.context.store;
         let is_implied = node.public_url == config::origin_of(&node.api_address, false);
         let wanted =
             (!is_implied).then(|| PublicUrl { node_id: node.id, url: node.public_url.clone() });

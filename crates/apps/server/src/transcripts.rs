@@ -19,7 +19,7 @@ fn describe(found: Arc<Conversation>) -> Option<search::Conversation> {
         return None;
     }
     let agents = match &found.phase {
-        Phase::Offered(offered) => offered.to.iter().map(|it| &it.agent).collect(),
+        Phase::Offered(offered) => offered.to.iter().map(|offer| &offer.agent).collect(),
         Phase::Closed(closed) => Vec::from_iter(&closed.agent),
         phase => Vec::from_iter(phase.holder()),
     };
@@ -80,8 +80,8 @@ impl search::Cells for LocalReplicas {
             return Retained::default();
         };
         let (record, dropped_upto) = (local.archive.archive_record(), local.archive.dropped_upto());
-        let kept = record.ranges.iter().filter(|it| it.after.0 >= dropped_upto);
-        let days = Vec::from_iter(kept.map(|it| it.after.0 + 1..it.upto.0 + 1));
+        let kept = record.ranges.iter().filter(|range| range.after.0 >= dropped_upto);
+        let days = Vec::from_iter(kept.map(|range| range.after.0 + 1..range.upto.0 + 1));
         Retained { expired_upto: days.first().map_or(record.upto.0, |day| day.start - 1), days }
     }
 

@@ -54,7 +54,8 @@ pub fn words(text: &str) -> Vec<Word> {
             words.push(Word { term, alternative });
             word.clear();
         }
-        let current = Some(character).filter(|it| is_unspaced(*it) && it.is_alphanumeric());
+        let current = Some(character)
+            .filter(|character| is_unspaced(*character) && character.is_alphanumeric());
         if let Some((first, second)) = previous.zip(current) {
             words.push(unstemmed(String::from_iter([first, second])));
         }
@@ -70,7 +71,8 @@ mod tests {
 
     fn is_match(left: &str, right: &str) -> bool {
         let (left, right) = (words(left), words(right));
-        let shares = |(a, b): (&Word, &Word)| a.terms().any(|term| b.terms().any(|it| it == term));
+        let shares =
+            |(a, b): (&Word, &Word)| a.terms().any(|term| b.terms().any(|other| other == term));
         left.len() == right.len() && left.iter().zip(&right).all(shares)
     }
 

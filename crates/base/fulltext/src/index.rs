@@ -212,14 +212,15 @@ impl Index {
 
     fn filter_clause(&self, conditions: &[String]) -> (Occur, BoxedQuery) {
         let has = |term: &str| term_query(self.fields.filter, term);
-        if !conditions.iter().any(|it| it.starts_with('!')) {
-            let any = BooleanQuery::union(conditions.iter().map(|it| has(it)).collect());
+        if !conditions.iter().any(|condition| condition.starts_with('!')) {
+            let any =
+                BooleanQuery::union(conditions.iter().map(|condition| has(condition)).collect());
             return (Occur::Must, Box::new(ConstScoreQuery::new(Box::new(any), 0.0)));
         }
         // Excluding the documents that fail every condition avoids a walk over all the others.
-        let fails = conditions.iter().map(|it| match it.strip_prefix('!') {
+        let fails = conditions.iter().map(|condition| match condition.strip_prefix('!') {
             Some(term) => (Occur::Must, has(term)),
-            None => (Occur::MustNot, has(it)),
+            None => (Occur::MustNot, has(condition)),
         });
         (Occur::MustNot, Box::new(BooleanQuery::new(fails.collect())))
     }
@@ -374,7 +375,7 @@ mod tests {
         #[allow(clippy::disallowed_methods, reason = "tantivy uses the real disk")]
         for file in std::fs::read_dir(directory.path()).unwrap() {
             let path = file.unwrap().path();
-            if path.extension().is_some_and(|it| it == "idx") {
+            if path.extension().is_some_and(|extension| extension == "idx") {
                 let mut bytes = std::fs::read(&path).unwrap();
                 bytes[0] ^= 1;
                 std::fs::write(&path, bytes).unwrap();

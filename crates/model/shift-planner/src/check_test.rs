@@ -25,7 +25,7 @@ pub(crate) fn week(agents: usize) -> Problem {
 
 /// Returns a shift of the first agent.
 pub(crate) fn shift(problem: &Problem, template: &str, day: i64) -> Shift {
-    let template = problem.templates.iter().find(|it| it.name == template).unwrap();
+    let template = problem.templates.iter().find(|candidate| candidate.name == template).unwrap();
     template.shift(0, &problem.agents[0].time_zone, problem.date(day), 0).unwrap()
 }
 
@@ -37,7 +37,7 @@ fn broken(mut problem: Problem, shifts: &[(&str, i64)]) -> Vec<Rule> {
         if (0..7).contains(&day) { &mut own } else { &mut problem.agents[0].other_shifts }
             .push(shift);
     }
-    check(&problem, &own).iter().map(|it| it.rule).collect()
+    check(&problem, &own).iter().map(|violation| violation.rule).collect()
 }
 
 #[test]
@@ -70,13 +70,16 @@ fn contract_and_time_off_are_checked() {
         change(&mut problem.agents[0], problem.start_wall_ms);
         broken(problem, &[("early", 0), ("early", 1)])
     };
-    assert_eq!(with(|it, _| it.max_weekly_minutes = 959), [Rule::MaxWeeklyHours]);
-    assert_eq!(with(|it, _| it.min_weekly_minutes = 961), [Rule::MinWeeklyHours]);
-    assert_eq!(with(|it, _| it.templates = vec!["late".to_owned()]), [Rule::Template; 2]);
-    assert_eq!(with(|it, monday| it.time_off.push(monday..monday + to_ms(480))), [Rule::TimeOff]);
-    let three_days_off = |it: &mut Agent, monday| {
-        it.min_weekly_minutes = 2_400;
-        it.time_off.push(monday + to_ms(2 * 1_440)..monday + to_ms(5 * 1_440));
+    assert_eq!(with(|agent, _| agent.max_weekly_minutes = 959), [Rule::MaxWeeklyHours]);
+    assert_eq!(with(|agent, _| agent.min_weekly_minutes = 961), [Rule::MinWeeklyHours]);
+    assert_eq!(with(|agent, _| agent.templates = vec!["late".to_owned()]), [Rule::Template; 2]);
+    assert_eq!(
+        with(|agent, monday| agent.time_off.push(monday..monday + to_ms(480))),
+        [Rule::TimeOff]
+    );
+    let three_days_off = |agent: &mut Agent, monday| {
+        agent.min_weekly_minutes = 2_400;
+        agent.time_off.push(monday + to_ms(2 * 1_440)..monday + to_ms(5 * 1_440));
     };
     assert_eq!(with(three_days_off), []);
 }
@@ -126,7 +129,7 @@ fn multi_skilled_agent_counts_once_and_goes_where_needed() {
     problem.agents[0].queues = vec![0, 1];
     let both = [0, 1].map(|agent| Shift { agent, ..shift(&problem, "early", 0) });
     let at_seven =
-        |shifts| Vec::from_iter(coverage(&problem, shifts).iter().map(|it| it.agents[14]));
+        |shifts| Vec::from_iter(coverage(&problem, shifts).iter().map(|queue| queue.agents[14]));
     assert_eq!(at_seven(&both[..1]), [0.5, 0.5]);
     assert_eq!(at_seven(&both), [1.0, 1.0]);
 }

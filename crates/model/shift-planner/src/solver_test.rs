@@ -87,7 +87,7 @@ fn nights_pass_to_agents_who_had_none() {
         let mut problem = problem.clone();
         problem.agents[had_nights].other_shifts = vec![shift(&problem, "night", -5)];
         assert_eq!(
-            Vec::from_iter(plan(&problem).shifts.iter().map(|it| it.agent)),
+            Vec::from_iter(plan(&problem).shifts.iter().map(|shift| shift.agent)),
             [1 - had_nights]
         );
     }
@@ -112,8 +112,11 @@ fn training_takes_quiet_time_and_never_leaves_a_gap() {
     assert_eq!((plan.gaps, plan.violations), (vec![], vec![]));
     assert_eq!(plan.unplaced_training, [(0, "too long".to_owned())]);
     let activities = plan.shifts.iter().flat_map(|shift| &shift.activities);
-    let sessions = activities.filter(|it| it.label == "refunds");
-    assert_eq!(sessions.map(|it| it.end_wall_ms - it.start_wall_ms).sum::<u64>(), to_ms(90));
+    let sessions = activities.filter(|activity| activity.label == "refunds");
+    assert_eq!(
+        sessions.map(|session| session.end_wall_ms - session.start_wall_ms).sum::<u64>(),
+        to_ms(90)
+    );
 }
 
 #[test]
@@ -127,11 +130,11 @@ fn stopped_search_returns_a_valid_plan_at_once() {
 #[test]
 fn malformed_problems_are_refused() {
     let changes: [fn(&mut Problem); 5] = [
-        |it| it.agents[0].queues = vec![7],
-        |it| it.templates[0].minutes = u32::MAX,
-        |it| it.templates[0].breaks.reverse(),
-        |it| it.queues.push(QueueDemand::default()),
-        |it| it.start_wall_ms = u64::MAX,
+        |problem| problem.agents[0].queues = vec![7],
+        |problem| problem.templates[0].minutes = u32::MAX,
+        |problem| problem.templates[0].breaks.reverse(),
+        |problem| problem.queues.push(QueueDemand::default()),
+        |problem| problem.start_wall_ms = u64::MAX,
     ];
     for change in changes {
         let mut problem = week(1);

@@ -47,7 +47,8 @@ mod tests {
 
     #[test]
     fn consecutive_failures_open_the_circuit_until_a_single_probe_succeeds() {
-        let (mut circuit, now) = (Circuit::default(), Instant::now());
+        let mut circuit = Circuit::default();
+        let now = Instant::now();
         circuit.record_failure(now);
         circuit.record_success();
         let opened = [(); 3].map(|()| circuit.record_failure(now));

@@ -98,20 +98,24 @@ impl Client {
         account: Option<&str>,
     ) -> Result<Vec<Endpoint>, Refusal> {
         let mut endpoints = settings::local(&self.context)?.endpoints;
-        (self.gates.lock()).retain(|(name, _), _| endpoints.iter().any(|it| it.name == *name));
+        (self.gates.lock())
+            .retain(|(name, _), _| endpoints.iter().any(|endpoint| endpoint.name == *name));
         let config = (self.context.cluster.routing_config()).ok_or_else(no_routing_config)?;
         let residency = account.map_or(Some(Residency::ANYWHERE), |account| {
             let account = config.channel_accounts.get(&AccountId::new(account).ok()?);
             account.map(|account| &account.residency)
         });
-        endpoints.retain(|it| !O::model(it).is_empty());
-        endpoints.retain(|it| residency.is_some_and(|residency| model::is_within(it, residency)));
+        endpoints.retain(|endpoint| !O::model(endpoint).is_empty());
+        endpoints.retain(|endpoint| {
+            residency.is_some_and(|residency| model::is_within(endpoint, residency))
+        });
         Ok(endpoints)
     }
 
     /// Returns an endpoint's state, which starts afresh when the endpoint's settings change.
     fn gate<O: Operation>(&self, endpoint: &Endpoint) -> Arc<Gate> {
-        let (mut gates, key) = (self.gates.lock(), (endpoint.name.clone(), O::NAME));
+        let mut gates = self.gates.lock();
+        let key = (endpoint.name.clone(), O::NAME);
         if let Some(gate) = gates.get(&key).filter(|gate| gate.endpoint == *endpoint) {
             return gate.clone();
         }
@@ -158,7 +162,8 @@ impl Client {
         deadline: Instant,
         is_test: bool,
     ) -> Result<O::Output, Failure> {
-        let (gate, started) = (self.gate::<O>(endpoint), Instant::now());
+        let gate = self.gate::<O>(endpoint);
+        let started = Instant::now();
         let name = endpoint.name.as_str();
         let result = match gate.permits.try_acquire() {
             Err(_) => Err(Failure::Busy),
@@ -247,7 +252,7 @@ impl Models for Client {
 
     fn embedding_model(&self, account: Option<&str>) -> Option<String> {
         let endpoints = self.endpoints::<EmbeddingRequest>(account).ok()?;
-        endpoints.into_iter().next().map(|it| it.embedding_model)
+        endpoints.into_iter().next().map(|endpoint| endpoint.embedding_model)
     }
 
     async fn embed(
@@ -261,9 +266,9 @@ impl Models for Client {
             return Err(field_invalid("texts", problem));
         }
         let mut endpoints = self.endpoints::<EmbeddingRequest>(account)?;
-        let model = endpoints.first().map(|it| it.embedding_model.clone());
+        let model = endpoints.first().map(|endpoint| endpoint.embedding_model.clone());
         // The vectors of another model would not be comparable.
-        endpoints.retain(|it| Some(&it.embedding_model) == model.as_ref());
+        endpoints.retain(|endpoint| Some(&endpoint.embedding_model) == model.as_ref());
         if let (Some(model), []) = (model, texts) {
             let vectors = Vec::new();
             return Ok(Embeddings { model, vectors });

@@ -23,13 +23,14 @@ const ARTICLES_MAX: usize = 3;
 const CONFIDENCE_PERCENT_MIN: u32 = 10;
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Assist>>) {
-    handlers.add::<v1::GetAssistOptionsRequest>(|it, request, call| {
-        Box::pin(options(it, request, call))
+    handlers.add::<v1::GetAssistOptionsRequest>(|assist, request, call| {
+        Box::pin(options(assist, request, call))
     });
-    handlers
-        .add::<v1::SuggestReplyRequest>(|it, request, call| Box::pin(suggest(it, request, call)));
-    handlers.add::<v1::SummarizeConversationRequest>(|it, request, call| {
-        Box::pin(summarize(it, request, call))
+    handlers.add::<v1::SuggestReplyRequest>(|assist, request, call| {
+        Box::pin(suggest(assist, request, call))
+    });
+    handlers.add::<v1::SummarizeConversationRequest>(|assist, request, call| {
+        Box::pin(summarize(assist, request, call))
     });
 }
 

@@ -75,12 +75,13 @@ impl Operation for ChatRequest {
             true => content.split_once("</think>")?.1,
             false => content,
         };
-        let is_printable = |it: &char| !it.is_control() || matches!(it, '\n' | '\t');
+        let is_printable =
+            |character: &char| !character.is_control() || matches!(character, '\n' | '\t');
         let text: String = content.trim().chars().filter(is_printable).collect();
         if text::is_blank(&text) || text.len() > REPLY_BYTES_MAX {
             return None;
         }
-        let prompt_bytes: usize = self.messages.iter().map(|it| it.text.len()).sum();
+        let prompt_bytes: usize = self.messages.iter().map(|message| message.text.len()).sum();
         let estimate = (prompt_bytes + text.len()).div_ceil(BYTES_PER_TOKEN);
         let finish_reason = choice["finish_reason"].as_str();
         Some(ChatReply {
@@ -116,14 +117,14 @@ impl Operation for EmbeddingRequest<'_> {
             *vectors.get_mut(index.ok()?)? = unit_vector(item["embedding"].as_array()?)?;
         }
         let dimensions = vectors.first()?.len();
-        let is_complete = dimensions > 0 && vectors.iter().all(|it| it.len() == dimensions);
+        let is_complete = dimensions > 0 && vectors.iter().all(|vector| vector.len() == dimensions);
         is_complete.then(|| Embeddings { model: endpoint.embedding_model.clone(), vectors })
     }
 }
 
 fn unit_vector(numbers: &[Value]) -> Option<Vec<f32>> {
     let numbers: Vec<f64> = numbers.iter().map(Value::as_f64).collect::<Option<_>>()?;
-    let length = numbers.iter().map(|it| it * it).sum::<f64>().sqrt();
+    let length = numbers.iter().map(|number| number * number).sum::<f64>().sqrt();
     let is_valid = length.is_normal() && numbers.len() <= DIMENSIONS_MAX;
-    is_valid.then(|| numbers.iter().map(|it| (it / length) as f32).collect())
+    is_valid.then(|| numbers.iter().map(|number| (number / length) as f32).collect())
 }

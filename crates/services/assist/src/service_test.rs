@@ -76,7 +76,7 @@ impl Server {
     /// Returns and forgets the names of the endpoints that were called.
     fn take_called(&self) -> Vec<String> {
         let requests = std::mem::take(&mut *self.requests.lock());
-        Vec::from_iter(requests.iter().map(|it| endpoint_of(&it.0).to_owned()))
+        Vec::from_iter(requests.iter().map(|request| endpoint_of(&request.0).to_owned()))
     }
 }
 
@@ -149,7 +149,8 @@ impl Fixture {
         (context.links.knowledge).set(&(server.clone() as Arc<dyn Knowledge>));
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let (serving, edge) = (server.clone(), context.env.edge.clone());
+        let serving = server.clone();
+        let edge = context.env.edge.clone();
         let serve = async move {
             while let Ok((stream, _)) = listener.accept().await {
                 edge.spawn("request", serving.clone().respond(stream)).detach();
@@ -158,8 +159,8 @@ impl Fixture {
         context.env.edge.spawn("model server", serve).detach();
 
         let engine = Handlers::<Arc<Server>>::new(&[|handlers| {
-            handlers.add::<api::SupervisorServiceGetTranscriptRequest>(|it, request, call| {
-                Box::pin(ready(transcript(it, request, call)))
+            handlers.add::<api::SupervisorServiceGetTranscriptRequest>(|server, request, call| {
+                Box::pin(ready(transcript(server, request, call)))
             });
         }]);
         Self {
@@ -207,12 +208,13 @@ impl Fixture {
             Principal { role: Role::Agent.into(), agent: agent.to_owned(), ..Principal::default() };
         let call =
             ForwardCall { principal: Some(Box::new(principal)), ..ForwardCall::new(request) };
-        decode_response(handlers().call(&self.assist, &call).await).map_err(|it| it.reason())
+        decode_response(handlers().call(&self.assist, &call).await)
+            .map_err(|refusal| refusal.reason())
     }
 
     async fn chat(&self, account: &str) -> Result<ChatReply, ErrorReason> {
         let reply = self.assist.client.chat(&hello(account)).await;
-        reply.map_err(|it| it.reason())
+        reply.map_err(|refusal| refusal.reason())
     }
 
     async fn stored(&self, agent: &str) -> Vec<v1::Translation> {
@@ -281,7 +283,7 @@ async fn a_failing_endpoint_is_skipped_but_one_that_rejects_a_prompt_is_not() {
 
     let name = "broken".to_owned();
     let tested = fixture.call("", &v1::TestModelEndpointRequest { name }).await;
-    let errors = tested.unwrap().results.into_iter().map(|it| it.error);
+    let errors = tested.unwrap().results.into_iter().map(|result| result.error);
     assert_eq!(Vec::from_iter(errors), ["HTTP status 500"; 2]);
 }
 
@@ -293,7 +295,10 @@ async fn a_stuck_endpoint_holds_a_bounded_number_of_requests_for_a_bounded_time(
     let calls = (0..=CONCURRENT_REQUESTS_MAX).map(|_| fixture.assist.client.chat(&request));
     let results = futures::future::join_all(calls).await;
     let has = |text| {
-        results.iter().filter(|it| it.as_ref().is_err_and(|it| it.message.contains(text))).count()
+        results
+            .iter()
+            .filter(|result| result.as_ref().is_err_and(|refusal| refusal.message.contains(text)))
+            .count()
     };
     assert_eq!((has("in time"), has("too many")), (CONCURRENT_REQUESTS_MAX, 1));
     let refused = fixture.assist.client.chat(&request).await.unwrap_err();
@@ -320,7 +325,8 @@ async fn a_request_has_the_stored_key_and_the_lower_token_limit() {
     };
     fixture.configure(vec![endpoint]).await.unwrap();
     assert_eq!(fixture.chat("web-us").await, Err(ErrorReason::NodeUnreachable));
-    let (context, mut writes) = (&fixture.assist.context, Transaction::default());
+    let context = &fixture.assist.context;
+    let mut writes = Transaction::default();
     writes.put(&context.vault.seal("secret/llm", b"key\n"));
     context.store.commit(CONTROL_GROUP, writes).await.unwrap();
     fixture.server.say("<think>Hm.</think>\n\u{1b}Hi", "stop");
@@ -357,7 +363,7 @@ async fn embeddings_are_ordered_complete_and_of_unit_length() {
         *fixture.server.response.lock() = json!({"data": data});
         let texts = ["a", "b"].map(str::to_owned);
         let embedded = fixture.assist.client.embed(None, &texts, crate::MODEL_TIMEOUT);
-        embedded.await.ok().map(|it| it.vectors)
+        embedded.await.ok().map(|embeddings| embeddings.vectors)
     };
     let garbage = [(1, json!([3, 4])), (2, json!([3, 4])), (0, json!([0, 0])), (0, json!([1]))];
     for (index, embedding) in garbage {
@@ -371,11 +377,11 @@ async fn invalid_or_stale_settings_change_nothing() {
     let fixture = Fixture::enabled().await;
     let before = fixture.call("", &v1::GetAssistSettingsRequest {}).await;
     let changes: [fn(&mut v1::ModelEndpoint); 5] = [
-        |it| it.name = "first".to_owned(),
-        |it| it.name = "two words".to_owned(),
-        |it| it.url = "https://llm.example.com/v1?key=secret".to_owned(),
-        |it| it.sites = vec!["moon".to_owned()],
-        |it| (it.chat_model, it.embedding_model) = Default::default(),
+        |endpoint| endpoint.name = "first".to_owned(),
+        |endpoint| endpoint.name = "two words".to_owned(),
+        |endpoint| endpoint.url = "https://llm.example.com/v1?key=secret".to_owned(),
+        |endpoint| endpoint.sites = vec!["moon".to_owned()],
+        |endpoint| (endpoint.chat_model, endpoint.embedding_model) = Default::default(),
     ];
     for change in changes {
         let mut endpoints = ["first", "second"].map(|name| fixture.endpoint(name, &[]));
@@ -417,7 +423,10 @@ async fn a_suggestion_is_grounded_in_likely_articles_and_needs_access() {
     let refused = fixture.call("stranger", &suggestion()).await;
     assert_eq!(refused, Err(ErrorReason::ConversationNotFound));
     let suggested = fixture.call(GUEST, &suggestion()).await.unwrap();
-    assert_eq!(Vec::from_iter(suggested.sources.iter().map(|it| &it.article_id)), ["luggage"]);
+    assert_eq!(
+        Vec::from_iter(suggested.sources.iter().map(|source| &source.article_id)),
+        ["luggage"]
+    );
     let messages = fixture.server.requests.lock().remove(0).1["messages"].take();
     let [instructions, input] = [0, 1].map(|at| messages[at]["content"].to_string());
     assert!(input.contains(QUESTION) && input.contains("All about luggage"));
@@ -468,7 +477,10 @@ async fn a_message_keeps_a_translation_for_each_language_until_its_customer_is_e
         |id: &str| DataSubject { conversation_ids: vec![id.to_owned()], ..DataSubject::default() };
     fixture.assist.erase(&subject("c1-11")).await.unwrap();
     let exported = fixture.assist.export(&subject(CONVERSATION)).await.unwrap();
-    assert_eq!(Vec::from_iter(exported.iter().map(|it| &it.1["language"])), ["en", "zh", "de"]);
+    assert_eq!(
+        Vec::from_iter(exported.iter().map(|record| &record.1["language"])),
+        ["en", "zh", "de"]
+    );
     fixture.assist.erase(&subject(CONVERSATION)).await.unwrap();
     assert_eq!(fixture.stored(OWNER).await, []);
 }

@@ -31,10 +31,12 @@ impl Entity for Settings {
 }
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Assist>>) {
-    handlers.add::<v1::GetAssistSettingsRequest>(|it, _, _| Box::pin(get(it)));
+    handlers.add::<v1::GetAssistSettingsRequest>(|assist, _, _| Box::pin(get(assist)));
+    handlers.add::<v1::SetAssistSettingsRequest>(|assist, request, call| {
+        Box::pin(set(assist, request, call))
+    });
     handlers
-        .add::<v1::SetAssistSettingsRequest>(|it, request, call| Box::pin(set(it, request, call)));
-    handlers.add::<v1::TestModelEndpointRequest>(|it, request, _| Box::pin(test(it, request)));
+        .add::<v1::TestModelEndpointRequest>(|assist, request, _| Box::pin(test(assist, request)));
 }
 
 /// Returns the settings from the local replica, which needs no quorum.
@@ -57,7 +59,7 @@ impl Settings {
 async fn current(assist: &Assist) -> Result<(Settings, u64), Refusal> {
     let store = &assist.context.store;
     let found = store.get::<Settings>(CONTROL_GROUP, SETTINGS_ID).await?;
-    Ok(found.map(|it| (it.value, it.revision)).unwrap_or_default())
+    Ok(found.map(|stored| (stored.value, stored.revision)).unwrap_or_default())
 }
 
 async fn get(assist: &Assist) -> Result<v1::GetAssistSettingsResponse, Refusal> {
@@ -142,7 +144,7 @@ async fn set(
     };
     for given in &request.endpoints {
         let endpoint = parse_endpoint(&*assist.routing_config()?, given)?;
-        if settings.endpoints.iter().any(|it| it.name == given.name) {
+        if settings.endpoints.iter().any(|endpoint| endpoint.name == given.name) {
             return Err(field_invalid("name", "is already the name of another endpoint"));
         }
         settings.endpoints.push(endpoint);
@@ -168,7 +170,7 @@ async fn test(
 ) -> Result<v1::TestModelEndpointResponse, Refusal> {
     validate::name("name", &request.name)?;
     let endpoints = current(assist).await?.0.endpoints;
-    let endpoint = endpoints.iter().find(|it| it.name == request.name);
+    let endpoint = endpoints.iter().find(|endpoint| endpoint.name == request.name);
     let endpoint = endpoint.ok_or_else(|| not_found("model_endpoint", &request.name))?;
     let texts = ["Hello".to_owned()];
     let instructions = "Reply with one word.".to_owned();
@@ -195,6 +197,6 @@ async fn test_model<O: Operation>(
     Some(v1::ModelTestResult {
         model: model.to_owned(),
         duration_ms: started.elapsed().as_millis().try_into().unwrap_or(u32::MAX),
-        error: failure.map(|it| it.to_string()).unwrap_or_default(),
+        error: failure.map(|failure| failure.to_string()).unwrap_or_default(),
     })
 }

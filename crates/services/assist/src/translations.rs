@@ -55,14 +55,15 @@ impl From<Translation> for v1::Translation {
 }
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Assist>>) {
-    handlers.add::<v1::TranslateMessageRequest>(|it, request, call| {
-        Box::pin(translate_message(it, request, call))
+    handlers.add::<v1::TranslateMessageRequest>(|assist, request, call| {
+        Box::pin(translate_message(assist, request, call))
     });
-    handlers.add::<v1::TranslateReplyRequest>(|it, request, call| {
-        Box::pin(translate_reply(it, request, call))
+    handlers.add::<v1::TranslateReplyRequest>(|assist, request, call| {
+        Box::pin(translate_reply(assist, request, call))
     });
-    handlers
-        .add::<v1::ListTranslationsRequest>(|it, request, call| Box::pin(list(it, request, call)));
+    handlers.add::<v1::ListTranslationsRequest>(|assist, request, call| {
+        Box::pin(list(assist, request, call))
+    });
 }
 
 /// Returns a conversation's cell, and its ID in the canonical form that record IDs use.
@@ -138,10 +139,11 @@ impl Assist {
     /// Returns the pages of all translations in a customer's conversations. None of them is empty.
     async fn pages_of(&self, subject: &DataSubject) -> Result<Vec<Vec<Translation>>, Refusal> {
         let read = |id: String| async move {
-            let (mut pages, mut cursor) = (Vec::new(), String::new());
+            let mut pages = Vec::new();
+            let mut cursor = String::new();
             loop {
                 let page = self.page(&id, &cursor).await?;
-                pages.push(Vec::from_iter(page.items.into_iter().map(|it| it.value)));
+                pages.push(Vec::from_iter(page.items.into_iter().map(|stored| stored.value)));
                 cursor = page.next_cursor;
                 if cursor.is_empty() {
                     return Ok::<_, Refusal>(pages);
@@ -196,7 +198,8 @@ async fn translate_reply(
 ) -> Result<v1::TranslateReplyResponse, Refusal> {
     validate::request_id(&request.request_id)?;
     let (cell, id) = locate(&request.conversation_id)?;
-    let (conversation, caller) = (assist.readable(&id, call).await?, principal(call)?);
+    let conversation = assist.readable(&id, call).await?;
+    let caller = principal(call)?;
     let is_owner = !caller.agent.is_empty()
         && caller.agent == conversation.agent
         && conversation.state() != ConversationState::Offered;
@@ -210,7 +213,8 @@ async fn translate_reply(
         original: request.text.clone(),
         ..Translation::default()
     };
-    let (store, key) = (&assist.context.store, wanted.id());
+    let store = &assist.context.store;
+    let key = wanted.id();
     let mut found = store.get::<Translation>(cell, &key).await?;
     if found.is_none() {
         let translation = assist.translate(&conversation, &request.text, wanted).await?;
@@ -222,7 +226,9 @@ async fn translate_reply(
         // A concurrent attempt may have stored its translation first.
         found = store.get(cell, &key).await?;
     }
-    let is_same = |it: &Translation| it.original == request.text && it.language == request.language;
+    let is_same = |translation: &Translation| {
+        translation.original == request.text && translation.language == request.language
+    };
     let Some(translation) = found.map(|found| found.value).filter(is_same) else {
         let message = "this request ID was already used for a different reply; use a new one";
         return Err(refusal(ErrorReason::RequestIdReused, message));
@@ -250,7 +256,7 @@ async fn list(
         }
         checked => checked?,
     };
-    response.translations = page.items.into_iter().map(|it| it.value.into()).collect();
+    response.translations = page.items.into_iter().map(|stored| stored.value.into()).collect();
     response.next_page_token = page.next_cursor;
     Ok(response)
 }
@@ -258,11 +264,11 @@ async fn list(
 #[async_trait::async_trait]
 impl PersonalData for Assist {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
-        let export = |it: Translation| {
+        let export = |translation: Translation| {
             let value = json!({
-                "conversationId": it.conversation_id, "sequence": it.sequence,
-                "messageId": it.message_id, "language": it.language, "text": it.text,
-                "original": it.original,
+                "conversationId": translation.conversation_id, "sequence": translation.sequence,
+                "messageId": translation.message_id, "language": translation.language, "text": translation.text,
+                "original": translation.original,
             });
             (Translation::KIND, value)
         };
@@ -272,8 +278,8 @@ impl PersonalData for Assist {
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
         for page in self.pages_of(subject).await? {
-            let (mut writes, (cell, _)) =
-                (Transaction::default(), locate(&page[0].conversation_id)?);
+            let mut writes = Transaction::default();
+            let (cell, _) = locate(&page[0].conversation_id)?;
             for translation in &page {
                 writes.delete::<Translation>(&translation.id());
             }

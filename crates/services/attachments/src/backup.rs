@@ -15,7 +15,8 @@ impl StoredFiles for Attachments {
         for record in records.0.of_kind(File::KIND) {
             let file = Stored::<File>::decode(record)?.value;
             if file.is_complete {
-                let (id, path) = (file.id(), format!("{DIRECTORY}/{}", file.blob));
+                let id = file.id();
+                let path = format!("{DIRECTORY}/{}", file.blob);
                 files.push(StoredFile { id, path });
             }
         }

@@ -53,13 +53,15 @@ impl Bucket {
     }
 
     pub(crate) async fn put(&self, blob: &str, bytes: Bytes) -> Result<(), Refusal> {
-        let (client, path) = (self.client().await?, self.path(blob));
+        let client = self.client().await?;
+        let path = self.path(blob);
         let stored = client.put(&path, bytes.into()).await;
         stored.map(drop).map_err(failed)
     }
 
     pub(crate) async fn get(&self, blob: &str, size_bytes: u64) -> Result<Bytes, Refusal> {
-        let (client, path) = (self.client().await?, self.path(blob));
+        let client = self.client().await?;
+        let path = self.path(blob);
         let found = client.get(&path).await.map_err(failed)?;
         if found.meta.size != size_bytes {
             return Err(failed(format!("{path} has the wrong size")));
@@ -68,7 +70,8 @@ impl Bucket {
     }
 
     pub(crate) async fn remove(&self, blob: &str) -> Result<(), Refusal> {
-        let (client, path) = (self.client().await?, self.path(blob));
+        let client = self.client().await?;
+        let path = self.path(blob);
         match client.delete(&path).await {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(failed(error)),
@@ -81,7 +84,8 @@ impl Bucket {
 
     /// Returns the client. It is built on first use and after the secret has changed.
     async fn client(&self) -> Result<Arc<AmazonS3>, Refusal> {
-        let (config, name) = (&self.config, SECRET_NAME);
+        let config = &self.config;
+        let name = SECRET_NAME;
         if config.bucket.is_empty() {
             return Err(failed("attachments.bucket is not set on this node"));
         }

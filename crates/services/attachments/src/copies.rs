@@ -113,7 +113,8 @@ impl Attachments {
                 Some((Ok(()), node)) => holders.push(node.name),
                 Some((Err(refused), node)) => {
                     places.remove(&spread.place(&node));
-                    let (node, error) = (node.name, refused.message);
+                    let node = node.name;
+                    let error = refused.message;
                     tracing::warn!(node, error, "cannot store an attachment");
                     failure.message = format!("too few sites can store the file: {error}");
                 }

@@ -109,7 +109,8 @@ impl Attachments {
     }
 
     pub(crate) async fn detect(&self, bytes: &Bytes) -> Option<&'static FileType> {
-        let (env, sample) = (&self.context.env, bytes.clone());
+        let env = &self.context.env;
+        let sample = bytes.clone();
         env.compute.run(move || content::detect(&sample)).await
     }
 
@@ -148,7 +149,8 @@ impl Attachments {
         }
         let spread = || Spread::over(&self.nodes_within(&residency));
         for _ in 0..ATTEMPTS_MAX {
-            let (before, content) = (spread(), (&bytes, grant.is_anonymous));
+            let before = spread();
+            let content = (&bytes, grant.is_anonymous);
             file.holders = self.replicate(&file, &residency, content, &[]).await?;
             self.complete(cell, &file).await?;
             // The sweep after a join does not see a file that was still incomplete.
@@ -355,7 +357,8 @@ impl PersonalData for Attachments {
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
-        let (owner, now_ms) = (self.owner(&subject.identity)?, self.now_ms());
+        let owner = self.owner(&subject.identity)?;
+        let now_ms = self.now_ms();
         for &cell in &owner.cells {
             let delete = |writes: &mut Transaction, file: &Stored<File>| {
                 model::delete(writes, file, now_ms);

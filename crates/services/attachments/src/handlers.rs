@@ -99,7 +99,8 @@ impl Attachments {
 
     /// Returns the owner of a conversation's files, if the engine shows its transcript to the caller.
     async fn readable(&self, id: &str, call: &ForwardCall) -> Result<Address, Refusal> {
-        let (caller, api) = (principal(call)?, &self.context.api);
+        let caller = principal(call)?;
+        let api = &self.context.api;
         validate::conversation(id)?;
         if caller.role() == Role::Customer {
             let request = GetTranscriptRequest {
@@ -121,7 +122,8 @@ impl Attachments {
 
     /// Returns an open conversation to which the caller may write.
     async fn writable(&self, id: &str, call: &ForwardCall) -> Result<ConversationSummary, Refusal> {
-        let (caller, api) = (principal(call)?, &self.context.api);
+        let caller = principal(call)?;
+        let api = &self.context.api;
         validate::conversation(id)?;
         let request = GetConversationRequest { conversation_id: id.to_owned() };
         let found = if caller.role() == Role::Customer {

@@ -105,7 +105,8 @@ impl Attachments {
 
 impl ProblemSource for Attachments {
     fn problems(&self) -> Vec<String> {
-        let (now, latest) = (self.circumstances(), self.health.latest.lock().clone());
+        let now = self.circumstances();
+        let latest = self.health.latest.lock().clone();
         let problem = match latest {
             Some(finding) if finding.short_files > 0 => {
                 let subject = match finding.short_files {

@@ -22,7 +22,8 @@ impl Attachments {
 
     /// Returns an image's record. A local replica that has it answers without a quorum.
     async fn image(&self, id: &str) -> Result<Option<File>, Refusal> {
-        let (cell, store) = (self.images_cell()?, &self.context.store);
+        let cell = self.images_cell()?;
+        let store = &self.context.store;
         let key = model::file_id(IMAGES_OWNER, id);
         let local = store.replica(cell).map(|replica| replica.records());
         let complete = |found: Stored<File>| Some(found.value).filter(|file| file.is_complete);

@@ -160,7 +160,8 @@ impl LocalFiles {
     }
 
     async fn write_part(&self, name: &str, size: u64, chunk: WriteChunk) -> io::Result<()> {
-        let (disk, path) = (&self.env.disk, self.dir.join(name));
+        let disk = &self.env.disk;
+        let path = self.dir.join(name);
         let end = chunk.offset.saturating_add(chunk.data.len() as u64);
         if end > size {
             return Err(io::ErrorKind::InvalidInput.into());

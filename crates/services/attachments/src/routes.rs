@@ -99,7 +99,8 @@ impl IntoResponse for Failure {
             Code::DeadlineExceeded => ("deadline_exceeded", StatusCode::GATEWAY_TIMEOUT),
             _ => ("internal", StatusCode::INTERNAL_SERVER_ERROR),
         };
-        let (reason, delay_ms) = (reason_text(refused.reason()), refused.retry_after_ms);
+        let reason = reason_text(refused.reason());
+        let delay_ms = refused.retry_after_ms;
         let mut error = json!({
             "code": name,
             "message": refused.message,
@@ -156,7 +157,8 @@ fn too_slow() -> Refusal {
 
 async fn read_body(body: Body, size: usize) -> Result<Bytes, Refusal> {
     let wrong_size = || field_invalid("size_bytes", format!("is {size}, unlike the body's size"));
-    let (mut pieces, mut bytes) = (body.into_data_stream(), BytesMut::with_capacity(size));
+    let mut pieces = body.into_data_stream();
+    let mut bytes = BytesMut::with_capacity(size);
     while let Some(piece) = (timeout(IDLE_TIMEOUT, pieces.next()).await).map_err(|_| too_slow())? {
         let piece = piece.ok().filter(|piece| bytes.len() + piece.len() <= size);
         bytes.extend_from_slice(&piece.ok_or_else(wrong_size)?);

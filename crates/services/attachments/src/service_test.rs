@@ -137,7 +137,8 @@ impl Cluster {
     }
 
     fn with(config: config::Config) -> Self {
-        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        let mut env = platform::memory::env(1);
+        let clock = ManualClock::default();
         env.clock = Arc::new(clock.clone());
         Self::on(env, clock, config)
     }
@@ -385,7 +386,8 @@ async fn sweep_replaces_a_damaged_copy_and_the_copy_of_a_removed_site() {
 async fn erasure_reaches_a_holder_that_was_down_and_spares_other_owners() {
     let cluster = Cluster::start();
     cluster.restrict(&["fra", "iad"]);
-    let (fra, iad) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let fra = &cluster.nodes[0];
+    let iad = &cluster.nodes[1];
     let stored = cluster.put(0).await.unwrap();
     fra.put(&owner("bob"), "b.png", picture()).await.unwrap();
     let subject = DataSubject { identity: owner("ann"), conversation_ids: Vec::new() };
@@ -411,7 +413,8 @@ async fn erasure_reaches_a_holder_that_was_down_and_spares_other_owners() {
 #[tokio::test(start_paused = true)]
 async fn files_without_a_conversation_are_few_and_expire_unless_one_opens() {
     let cluster = Cluster::start();
-    let (fra, now_ms) = (&cluster.nodes[0], cluster.nodes[0].now_ms());
+    let fra = &cluster.nodes[0];
+    let now_ms = cluster.nodes[0].now_ms();
     for count in 0..=10 {
         let stored = cluster.upload("eve", "", count.to_string().as_bytes()).await;
         assert_eq!(stored["reason"] == "NOT_ALLOWED", count == 10);
@@ -497,9 +500,11 @@ async fn anonymous_flood_does_not_stop_a_verified_customer() {
 async fn erasure_of_a_restored_file_also_deletes_its_object_in_the_bucket() {
     let cluster = Cluster::start();
     cluster.restrict(&["fra", "iad"]);
-    let (fra, stored) = (&cluster.nodes[0], cluster.put(0).await.unwrap());
+    let fra = &cluster.nodes[0];
+    let stored = cluster.put(0).await.unwrap();
     let id = model::file_id(&model::owner_hash(&owner("ann")), &stored.id);
-    let (store, mut writes) = (&fra.context.store, Transaction::default());
+    let store = &fra.context.store;
+    let mut writes = Transaction::default();
     let read = async || store.get::<File>(1, &id).await.unwrap().unwrap().value;
     writes.put(&File { in_bucket: true, holders: Vec::new(), ..read().await });
     store.commit(1, writes).await.unwrap();
@@ -512,14 +517,16 @@ async fn erasure_of_a_restored_file_also_deletes_its_object_in_the_bucket() {
     sleep(Duration::from_secs(5)).await;
     // The bucket is unavailable, so the removal is still pending.
     let pending = store.get::<Removal>(1, &file.blob).await.unwrap();
-    assert!(pending.is_some_and(|it| it.value.in_bucket));
+    assert!(pending.is_some_and(|removal| removal.value.in_bucket));
 }
 
 #[tokio::test(start_paused = true)]
 async fn expired_files_are_not_deleted_until_a_restored_cluster_is_resumed() {
     let cluster = Cluster::start();
-    let (fra, store) = (&cluster.nodes[0], &cluster.nodes[0].context.store);
-    let (mut pause, mut resume) = (Transaction::default(), Transaction::default());
+    let fra = &cluster.nodes[0];
+    let store = &cluster.nodes[0].context.store;
+    let mut pause = Transaction::default();
+    let mut resume = Transaction::default();
     pause.put(&OutboundPause::default());
     store.commit(CONTROL_GROUP, pause).await.unwrap();
     cluster.put(0).await.unwrap();
@@ -537,7 +544,8 @@ async fn expired_files_are_not_deleted_until_a_restored_cluster_is_resumed() {
 #[tokio::test(start_paused = true)]
 async fn image_is_copied_to_two_sites_and_stays_until_it_is_deleted() {
     let cluster = Cluster::start();
-    let (first, last) = (&cluster.nodes[0], &cluster.nodes[2]);
+    let first = &cluster.nodes[0];
+    let last = &cluster.nodes[2];
     let refused = first.put_image("a.svg", "<svg/>".into()).await;
     assert_eq!(refused.unwrap_err().reason(), ErrorReason::NotAllowed);
     let image = first.put_image("a.png", picture()).await.unwrap();
@@ -560,7 +568,8 @@ async fn image_is_copied_to_two_sites_and_stays_until_it_is_deleted() {
 #[tokio::test(start_paused = true)]
 async fn kept_file_outlives_the_retention_until_the_latest_requested_time() {
     let cluster = Cluster::start();
-    let (node, ann) = (&cluster.nodes[0], owner("ann"));
+    let node = &cluster.nodes[0];
+    let ann = owner("ann");
     let id = cluster.put(0).await.unwrap().id;
     let until_ms = node.now_ms() + 1_000 * DAY_MS;
     assert!(node.keep(&owner("eve"), &id, until_ms).await.is_err());
@@ -633,7 +642,8 @@ async fn only_site_of_a_residency_stores_a_file_on_two_nodes() {
 async fn quota_is_a_problem_from_80_percent() {
     let mut config = config::Config::default();
     config.attachments.local_quota_mib = 1;
-    let (cluster, ann) = (Cluster::with(config), owner("ann"));
+    let cluster = Cluster::with(config);
+    let ann = owner("ann");
     let text = vec![b'a'; 900 * 1024];
     cluster.nodes[0].put(&ann, "", text.into()).await.unwrap();
     sleep(Duration::from_secs(1)).await;
@@ -652,7 +662,8 @@ async fn no_file_expires_while_the_date_is_in_doubt() {
             platform::Certainty::InDoubt
         }
     }
-    let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+    let mut env = platform::memory::env(1);
+    let clock = ManualClock::default();
     env.clock = Arc::new(Doubted(clock.clone()));
     let cluster = Cluster::on(env, clock, config::Config::default());
     let stored = cluster.put(0).await.unwrap();

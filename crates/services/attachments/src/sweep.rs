@@ -65,9 +65,12 @@ struct Tally {
 }
 
 pub(crate) fn spawn(service: &Arc<Attachments>) {
-    let (weak, stop) = (Arc::downgrade(service), service.context.stop.clone());
+    let weak = Arc::downgrade(service);
+    let stop = service.context.stop.clone();
     let sweeping = async move {
-        let (mut swept, mut next, mut retry_delay) = (None, Instant::now(), RETRY_DELAY);
+        let mut swept = None;
+        let mut next = Instant::now();
+        let mut retry_delay = RETRY_DELAY;
         while let Some(service) = weak.upgrade() {
             let now = Some(service.circumstances());
             if now != swept {
@@ -187,7 +190,8 @@ impl Attachments {
         mut files: Vec<Stored<File>>,
         unneeded: &mut BTreeSet<String>,
     ) -> Result<Vec<Repair>, Refusal> {
-        let (own, members) = (&self.context.node_name, self.context.cluster.nodes());
+        let own = &self.context.node_name;
+        let members = self.context.cluster.nodes();
         let replica = self.context.store.replica(cell);
         let is_leader = replica.is_some_and(|replica| replica.is_leader());
         files.retain(|Stored { value: file, .. }| {
@@ -242,7 +246,8 @@ impl Attachments {
 
     /// Replaces the holders that are leaving, have left the cluster or the residency, or have lost the file.
     async fn repair(&self, cell: u32, repair: Repair) -> Result<(), Refusal> {
-        let (found, kept) = (&repair.found, &repair.kept);
+        let found = &repair.found;
+        let kept = &repair.kept;
         let mut file = found.value.clone();
         file.holders = match repair.is_short {
             true => {

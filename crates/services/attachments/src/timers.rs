@@ -70,7 +70,8 @@ impl Timer for Claims {
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let (due, context) = (Stored::<Claim>::decode(due)?, &self.0.context);
+        let due = Stored::<Claim>::decode(due)?;
+        let context = &self.0.context;
         let request = GetConversationRequest { conversation_id: due.value.id() };
         let found = match context.api.call_as_system(&request).await {
             Ok(found) => found.conversation,
@@ -106,11 +107,13 @@ impl Timer for Expiry {
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let (due, mut writes) = (Stored::<File>::decode(due)?, Transaction::default());
+        let due = Stored::<File>::decode(due)?;
+        let mut writes = Transaction::default();
         model::delete(&mut writes, &due, self.0.now_ms());
         let committed = self.0.context.store.commit(group, writes).await?;
         if committed.is_some() && due.value.is_complete {
-            let (blob, expired_wall_ms) = (due.value.blob, due.value.expires_wall_ms);
+            let blob = due.value.blob;
+            let expired_wall_ms = due.value.expires_wall_ms;
             tracing::info!(group, blob, expired_wall_ms, "retention deleted a file");
         }
         Ok(())
@@ -134,7 +137,8 @@ impl Timer for Removals {
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let (due, service) = (Stored::<Removal>::decode(due)?, &self.0);
+        let due = Stored::<Removal>::decode(due)?;
+        let service = &self.0;
         let mut removal = due.value.clone();
         for node in &removal.holders {
             // A holder that misses this call deletes the file in its next sweep.

@@ -77,7 +77,8 @@ impl BufferFile {
         let readable = buffer.length.min(4 * PENDING_BYTES_MAX);
         let readable = usize::try_from(readable).map_err(io::Error::other)?;
         let bytes = file.read_at(0, readable).await?;
-        let (mut entries, mut rest) = (Vec::new(), &bytes[..]);
+        let mut entries = Vec::new();
+        let mut rest = &bytes[..];
         while let Some((entry, after)) = decode(rest) {
             entries.push(entry);
             rest = after;
@@ -118,7 +119,8 @@ impl BufferFile {
         file.truncate(0).await?;
         file.write_at(0, frames.into()).await?;
         file.sync().await?;
-        let (from, to) = (self.dir.join(TEMPORARY_FILE), self.dir.join(FILE));
+        let from = self.dir.join(TEMPORARY_FILE);
+        let to = self.dir.join(FILE);
         self.disk.rename(&from, &to).await?;
         self.disk.sync_dir(&self.dir).await?;
         (self.file, self.length) = (Some(file), length);

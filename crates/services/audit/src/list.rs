@@ -60,7 +60,8 @@ pub(crate) async fn list(
         let entries = entries.filter(|entry| is_match(request, entry));
         found.extend(entries.map(|entry| (entry.id.clone(), entry)));
     }
-    let (size, mut bytes) = (PAGE.size(request.page_size), 0);
+    let size = PAGE.size(request.page_size);
+    let mut bytes = 0;
     for entry in found.split_off(&horizon).into_values().rev() {
         let is_full = response.entries.len() >= size || bytes >= PAGE_BYTES_MAX;
         if let Some(last) = response.entries.last().filter(|_| is_full) {

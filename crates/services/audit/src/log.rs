@@ -144,7 +144,8 @@ impl Log {
             dropped,
         });
         context.problems.add_source(&log);
-        let (running, stop) = (log.clone(), context.stop.clone());
+        let running = log.clone();
+        let stop = context.stop.clone();
         let task = async move {
             tokio::select! {
                 biased;

@@ -71,7 +71,8 @@ async fn enroll_totp(
     request: &v1::EnrollTotpRequest,
     call: &ForwardCall,
 ) -> Result<v1::EnrollTotpResponse, Refusal> {
-    let (name, vault) = (&service_kit::principal(call)?.name, &auth.context.vault);
+    let name = &service_kit::principal(call)?.name;
+    let vault = &auth.context.vault;
     let rule = || async {
         let user = reauthenticate(auth, call, "password", &request.password).await?;
         if user.value.totp {
@@ -98,7 +99,8 @@ async fn confirm_totp(
     request: &v1::ConfirmTotpRequest,
     call: &ForwardCall,
 ) -> Result<v1::ConfirmTotpResponse, Refusal> {
-    let (caller, vault) = (service_kit::principal(call)?, &auth.context.vault);
+    let caller = service_kit::principal(call)?;
+    let vault = &auth.context.vault;
     let rule = || async {
         let read = auth.own_record(caller).await?;
         let pending = auth.get::<SealedValue>(&totp::pending_name(&caller.name)).await?;

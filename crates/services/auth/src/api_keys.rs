@@ -138,7 +138,8 @@ async fn create(
     if request.ttl_ms > TTL_MS_MAX {
         return Err(field_invalid("ttl_ms", "must be at most ten years"));
     }
-    let (secret, now_ms) = (auth.random::<SECRET_BYTES>(), auth.now_ms());
+    let secret = auth.random::<SECRET_BYTES>();
+    let now_ms = auth.now_ms();
     let hash = jwt::sha256(secret);
     let key = ApiKey {
         name: request.name.clone(),
@@ -180,7 +181,8 @@ async fn add_secret(auth: &Auth, (name, id): (&str, &str), hash: &str) -> Result
         if read.value.hashes.len() >= SECRETS_MAX {
             break;
         }
-        let (mut key, mut transaction) = (read.value.clone(), Transaction::default());
+        let mut key = read.value.clone();
+        let mut transaction = Transaction::default();
         key.hashes.push(hash.to_owned());
         transaction.update(&read, &key).use_reserve();
         if let Some(revision) = auth.context.store.commit(CONTROL_GROUP, transaction).await? {

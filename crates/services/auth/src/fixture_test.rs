@@ -47,8 +47,10 @@ impl Node {
         let clock = Arc::new(ManualClock::default());
         let env = platform::Env { clock: clock.clone(), ..platform::memory::env(seed) };
         let (context, memory) = service_kit::testing::context(env, Config::default());
-        let (mut registry, audit) = (Registry::default(), Arc::new(MemoryAuditLog::default()));
-        let (routing, is_leaving) = (Routing::default(), Arc::new(AtomicBool::new(false)));
+        let mut registry = Registry::default();
+        let audit = Arc::new(MemoryAuditLog::default());
+        let routing = Routing::default();
+        let is_leaving = Arc::new(AtomicBool::new(false));
         let api = serve_api(&context, Handlers::new(&[declare_routing]), routing.clone());
         let flag = is_leaving.clone();
         let deps = AuthDeps {

@@ -110,7 +110,8 @@ impl<'a> Unverified<'a> {
         let message = self.message.as_bytes();
         let verified = match (key.kty.as_str(), self.header.alg.as_str()) {
             ("RSA", "RS256") => {
-                let (n, e) = (decode(&key.n)?, decode(&key.e)?);
+                let n = decode(&key.n)?;
+                let e = decode(&key.e)?;
                 // Some providers prepend a sign byte to the modulus.
                 let n = n.strip_prefix(&[0]).unwrap_or(&n);
                 let key = signature::RsaPublicKeyComponents { n, e: e.as_slice() };

@@ -346,8 +346,8 @@ mod tests {
 
     #[test]
     fn highest_role_from_either_source_applies() {
-        let (token, info) =
-            (json!({"sub": "1", "groups": "support"}), json!({"groups": ["leads"]}));
+        let token = json!({"sub": "1", "groups": "support"});
+        let info = json!({"groups": ["leads"]});
         assert_eq!(identity(&config(), [&token, &info]).role, Some(Role::Supervisor));
         assert_eq!(identity(&config(), [&token, &Value::Null]).role, Some(Role::Agent));
         assert_eq!(identity(&config(), [&json!({"sub": "1"}), &Value::Null]).role, None);

@@ -97,7 +97,8 @@ async fn sign_out(
     let caller = service_kit::principal(call)?;
     let rule = || async {
         let read = auth.own_record(caller).await?;
-        let (mut user, now_ms) = (read.value.clone(), auth.now_ms());
+        let mut user = read.value.clone();
+        let now_ms = auth.now_ms();
         // The margin covers nodes whose clocks are behind this one.
         user.ended_sessions.retain(|ended| ended.expires_wall_ms + HOUR_MS > now_ms);
         user.ended_sessions.push(EndedSession {

@@ -67,7 +67,8 @@ impl SignInThrottle {
         let pair = self.hash(&format!("{network}/{user}"));
         let mut buckets =
             vec![(PER_PAIR, pair as Slot), (PER_ADDRESS, self.hash(&network) as Slot)];
-        let (now, mut state) = (Instant::now(), self.state.lock());
+        let now = Instant::now();
+        let mut state = self.state.lock();
         let is_known = state.known_pairs.get(&(pair as Slot)) == Some(&pair);
         if !is_known {
             buckets.push((PER_USER, self.hash(user) as Slot));

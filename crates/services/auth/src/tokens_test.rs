@@ -78,7 +78,8 @@ async fn malformed_unsigned_foreign_and_expired_tokens_are_refused() {
 
 #[tokio::test]
 async fn rotation_revokes_old_tokens_and_a_distributed_key_is_accepted_before_activation() {
-    let (node, peer) = (Node::start(1, false).await, Node::start(1, false).await);
+    let node = Node::start(1, false).await;
+    let peer = Node::start(1, false).await;
     let old = admin_token(&node);
     node.context.keyring.insert(2, [7; 32]);
     peer.context.keyring.insert(2, [7; 32]);

@@ -247,7 +247,8 @@ async fn new_user(auth: &Auth, request: &v1::AddUserRequest) -> Result<User, Ref
 
 /// Returns the transaction that creates a user whose name is free, ignoring case.
 pub(crate) async fn insert(auth: &Auth, user: &User) -> Result<Transaction, Refusal> {
-    let (store, key) = (&auth.context.store, name_key(&user.name));
+    let store = &auth.context.store;
+    let key = name_key(&user.name);
     if let Some(existing) = store.find::<User>(CONTROL_GROUP, &key).await? {
         return Err(already_exists(User::KIND, &existing.value.name));
     }
@@ -334,7 +335,8 @@ async fn update(
     let store = &auth.context.store;
     let rule = || async {
         let read = auth.get::<User>(name).await?.ok_or_else(|| not_found(User::KIND, name))?;
-        let (mut user, mut transaction) = (read.value.clone(), Transaction::default());
+        let mut user = read.value.clone();
+        let mut transaction = Transaction::default();
         change(&mut user, &mut transaction)?;
         if read.value.is_enabled_admin() && !user.is_enabled_admin() {
             let scan = Scan { limit: 2, ..Scan::index_key(User::KIND, ADMINS) };

@@ -42,7 +42,8 @@ impl Timer for Scheduler {
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let (service, due) = (&*self.0, Stored::<Schedule>::decode(due)?);
+        let service = &*self.0;
+        let due = Stored::<Schedule>::decode(due)?;
         let interval_ms = service.settings().await?.interval_ms;
         let (mut writes, delay_ms) = match service.start("", &CreateBackupRequest::default()).await
         {
@@ -67,8 +68,10 @@ impl Timer for Runner {
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let (service, due) = (&*self.0, Stored::<CatalogEntry>::decode(due)?);
-        let (store, mut writes) = (&service.context.store, Transaction::default());
+        let service = &*self.0;
+        let due = Stored::<CatalogEntry>::decode(due)?;
+        let store = &service.context.store;
+        let mut writes = Transaction::default();
         if due.value.cluster_id != service.context.cluster_id {
             writes.delete::<CatalogEntry>(&due.value.id());
         } else if due.value.is_running() {
@@ -95,7 +98,8 @@ impl Service {
 
     /// Returns the catalog from newest to oldest, including the entries of a previous cluster.
     async fn whole_catalog(&self) -> Result<Vec<Stored<CatalogEntry>>, Refusal> {
-        let (mut scan, mut entries) = (Scan::prefix(CatalogEntry::KIND, Order::Id, ""), Vec::new());
+        let mut scan = Scan::prefix(CatalogEntry::KIND, Order::Id, "");
+        let mut entries = Vec::new();
         loop {
             let page = self.context.store.scan(CONTROL_GROUP, scan.clone()).await?;
             entries.extend(page.items);
@@ -110,7 +114,7 @@ impl Service {
     /// Returns this cluster's backups from newest to oldest.
     pub(crate) async fn catalog(&self) -> Result<Vec<Stored<CatalogEntry>>, Refusal> {
         let mut entries = self.whole_catalog().await?;
-        entries.retain(|it| it.value.cluster_id == self.context.cluster_id);
+        entries.retain(|entry| entry.value.cluster_id == self.context.cluster_id);
         Ok(entries)
     }
 
@@ -134,12 +138,14 @@ impl Service {
         if adopted.is_none() && !request.adopt_url.is_empty() {
             return Err(field_invalid("adopt_url", "is not a configured destination"));
         }
-        let mut entries = catalog.iter().map(|it| &it.value);
-        if let Some(running) = entries.find(|it| it.is_running() && it.cluster_id == cluster_id) {
+        let mut entries = catalog.iter().map(|stored| &stored.value);
+        if let Some(running) =
+            entries.find(|entry| entry.is_running() && entry.cluster_id == cluster_id)
+        {
             let message = format!("backup {} is still running", running.id());
             return Err(refusal(ErrorReason::WrongState, message));
         }
-        let latest = catalog.first().map(|it| it.value.id());
+        let latest = catalog.first().map(|stored| stored.value.id());
         let entry = CatalogEntry {
             backup: Some(Backup {
                 backup_id: model::next_id(self.now_ms(), latest.as_deref()),
@@ -162,7 +168,8 @@ impl Service {
 
     /// Writes a backup, records the result, and deletes what is no longer retained.
     async fn run(&self, mut entry: Stored<CatalogEntry>) -> Result<(), Refusal> {
-        let (store, settings) = (&self.context.store, self.settings().await?);
+        let store = &self.context.store;
+        let settings = self.settings().await?;
         let result = match std::mem::replace(&mut entry.value.claimed, true) {
             true => Err(BackupError::Cluster("a failover interrupted the backup".to_owned())),
             false => {
@@ -175,12 +182,14 @@ impl Service {
                 self.write(&entry.value, &settings).await
             }
         };
-        let (mut finished, mut writes) = (entry.value.clone(), Transaction::default());
+        let mut finished = entry.value.clone();
+        let mut writes = Transaction::default();
         let backup = finished.backup.get_or_insert_default();
         backup.finished_wall_ms = self.now_ms();
         match result {
             Ok(parts) => {
-                backup.error = model::missing_data_note(parts.iter().flat_map(|it| &it.part));
+                backup.error =
+                    model::missing_data_note(parts.iter().flat_map(|located| &located.part));
                 backup.set_state(BackupState::Complete);
                 finished.parts = parts;
             }
@@ -212,16 +221,17 @@ impl Service {
         entry: &CatalogEntry,
         settings: &BackupSettings,
     ) -> Result<Vec<LocatedPart>> {
-        let (backup, catalog) = (entry.facts(), self.catalog().await?);
-        let catalog = Vec::from_iter(catalog.iter().map(|it| &it.value));
-        let is_reusable = |it: &&CatalogEntry| {
-            let facts = it.facts();
+        let backup = entry.facts();
+        let catalog = self.catalog().await?;
+        let catalog = Vec::from_iter(catalog.iter().map(|stored| &stored.value));
+        let is_reusable = |candidate: &&CatalogEntry| {
+            let facts = candidate.facts();
             !entry.full
                 && model::unresolved_damage(&catalog).is_empty()
                 && (facts.encrypted, &facts.recovery_key_id)
                     == (backup.encrypted, &backup.recovery_key_id)
         };
-        let mut complete = catalog.iter().copied().filter(|it| it.is_complete());
+        let mut complete = catalog.iter().copied().filter(|entry| entry.is_complete());
         let parent = complete.next().filter(is_reusable);
         let write = |target| self.write_group(target, &backup, parent);
         let cells = self.cells();
@@ -248,7 +258,7 @@ impl Service {
             recovery_key_id: backup.recovery_key_id.clone(),
             encrypted: backup.encrypted,
             cluster_key: bytes::Bytes::new(),
-            parts: parts.iter().filter_map(|it| it.part.clone()).collect(),
+            parts: parts.iter().filter_map(|located| located.part.clone()).collect(),
         };
         self.run_job(control.node(), &control.target(), Job::Publish(manifest)).await?;
         Ok(parts)
@@ -282,7 +292,7 @@ impl Service {
             backup_id: backup.backup_id.clone(),
             recovery_key_id: backup.recovery_key_id.clone(),
             encrypted: backup.encrypted,
-            parent: parent.and_then(|it| it.part.clone()?.index),
+            parent: parent.and_then(|located| located.part.clone()?.index),
         });
         let mut part = self.run_job(&node, &target, job).await?;
         part.summary.get_or_insert_default().url.clone_from(&target.destination.url);
@@ -322,9 +332,12 @@ impl Service {
     /// there are none. The `previous` one is first, because another node's archive files would have
     /// to be uploaded again.
     pub(crate) fn candidates(&self, target: &Target, previous: &str) -> Result<Vec<String>> {
-        let (group, destination) = (target.group, &target.destination);
-        let (members, mut nodes) = (self.replicas.members(group), self.context.cluster.nodes());
-        let (only, name) = (destination.node.as_str(), group_name(group));
+        let group = target.group;
+        let destination = &target.destination;
+        let members = self.replicas.members(group);
+        let mut nodes = self.context.cluster.nodes();
+        let only = destination.node.as_str();
+        let name = group_name(group);
         nodes.retain(|node| {
             node.is_reachable && members.contains(&node.name) && [&*node.name, ""].contains(&only)
         });
@@ -333,7 +346,7 @@ impl Service {
             (node.name != previous, is_far, node.name != self.context.node_name)
         });
         let names = Vec::from_iter(nodes.into_iter().map(|node| node.name));
-        Some(names).filter(|it| !it.is_empty()).ok_or_else(|| {
+        Some(names).filter(|names| !names.is_empty()).ok_or_else(|| {
             BackupError::Cluster(match only {
                 "" => format!("no replica of {name} is reachable"),
                 _ => format!(
@@ -351,21 +364,24 @@ impl Service {
         let locate = |group| self.locate(group, settings);
         let of_cells = try_join_all(self.cells().into_iter().map(locate));
         let places = try_join(locate(CONTROL_GROUP), of_cells).await;
-        let (catalog, mut writes) = (self.whole_catalog().await?, Transaction::default());
-        let mut own = Vec::from_iter(catalog.iter().map(|it| &it.value));
-        own.retain(|it| it.cluster_id == self.context.cluster_id);
+        let catalog = self.whole_catalog().await?;
+        let mut writes = Transaction::default();
+        let mut own = Vec::from_iter(catalog.iter().map(|stored| &stored.value));
+        own.retain(|entry| entry.cluster_id == self.context.cluster_id);
         let mut kept = model::retained(&own, settings, self.now_ms());
         if places.is_err() || (settings.keep_daily > 0 && !self.context.env.clock.may_delete()) {
             let complete = own.iter().filter(|entry| entry.is_complete());
             kept.extend(complete.map(|entry| entry.id()));
         }
-        for expired in catalog.iter().map(|it| it.value.id()).filter(|id| !kept.contains(id)) {
+        for expired in
+            catalog.iter().map(|stored| stored.value.id()).filter(|id| !kept.contains(id))
+        {
             writes.delete::<CatalogEntry>(&expired);
         }
         if !writes.is_empty() {
             self.context.store.commit(CONTROL_GROUP, writes).await?;
         }
-        own.retain(|it| kept.contains(&it.id()));
+        own.retain(|entry| kept.contains(&entry.id()));
         let (control, cells) = places?;
         // The manifests go first, so that no backup is listed without its parts.
         self.prune_group(control, through, &own).await?;
@@ -392,7 +408,7 @@ impl Service {
     ) -> Result<()> {
         // Two URLs can name one directory, so parts that were written elsewhere also count.
         let retained = kept.iter().filter_map(|entry| {
-            let part = entry.parts.iter().find(|it| it.group() == target.group)?;
+            let part = entry.parts.iter().find(|part| part.group() == target.group)?;
             Some(entry.reference(part))
         });
         let job = Job::Prune(Prune {
@@ -414,7 +430,8 @@ impl Service {
         let backup = entry.backup.get_or_insert_default();
         backup.verified_wall_ms = self.now_ms();
         backup.set_verification(VerificationState::Passed);
-        backup.error = model::missing_data_note(entry.parts.iter().flat_map(|it| &it.part));
+        backup.error =
+            model::missing_data_note(entry.parts.iter().flat_map(|located| &located.part));
         backup.unmarked_url.clear();
         entry.suspect_through.clear();
         if let Err(error) = result {
@@ -424,7 +441,8 @@ impl Service {
                 backup.unmarked_url = url;
             }
             let catalog = self.catalog().await?;
-            entry.suspect_through = catalog.first().map(|it| it.value.id()).unwrap_or_default();
+            entry.suspect_through =
+                catalog.first().map(|stored| stored.value.id()).unwrap_or_default();
         }
         Ok(entry)
     }

@@ -44,12 +44,14 @@ pub(crate) struct Pacer {
 impl Pacer {
     /// Uses at most a fifth of one core, so that customers and agents do not notice.
     pub(crate) fn in_background(env: &Env) -> Self {
-        let (env, turn) = (env.clone(), Some(Arc::default()));
+        let env = env.clone();
+        let turn = Some(Arc::default());
         Self { env, turn }
     }
 
     pub(crate) fn at_full_speed(env: &Env) -> Self {
-        let (env, turn) = (env.clone(), None);
+        let env = env.clone();
+        let turn = None;
         Self { env, turn }
     }
 
@@ -128,7 +130,8 @@ impl Objects {
             return Err(io::Error::other("the cell has too many files for one backup").into());
         }
         let cipher = self.is_encrypted.then(|| self.key.cipher());
-        let (random, context) = (self.pacer.env.random.clone(), name.to_owned());
+        let random = self.pacer.env.random.clone();
+        let context = name.to_owned();
         let encode = move || {
             let compressed = lz4_flex::compress(&data);
             match cipher {
@@ -153,7 +156,9 @@ impl Objects {
             }
             read => read?,
         };
-        let (key, is_encrypted, expected) = (self.key.clone(), self.is_encrypted, object.clone());
+        let key = self.key.clone();
+        let is_encrypted = self.is_encrypted;
+        let expected = object.clone();
         let decode = move || {
             let compressed = match is_encrypted {
                 true => key.cipher().open(&expected.name, &stored).ok()?.into(),
@@ -175,7 +180,8 @@ impl Objects {
     /// Reads every object of a part.
     pub(crate) async fn verify(&self, index: Option<&Object>) -> Result<()> {
         let objects = Vec::from_iter(self.index(index).await?.objects().cloned());
-        let reads = stream::iter(objects).map(|it| async move { self.get(&it).await.map(drop) });
+        let reads =
+            stream::iter(objects).map(|object| async move { self.get(&object).await.map(drop) });
         reads.buffer_unordered(CONCURRENT_REQUESTS).try_collect().await
     }
 }

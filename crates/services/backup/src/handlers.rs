@@ -16,20 +16,23 @@ use crate::stored::{CurrentKey, Schedule, Settings};
 use crate::{RecoveryKey, Service, v1};
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::GetBackupSettingsRequest>(|it, _, _| Box::pin(get_settings(it)));
-    handlers.add::<v1::SetBackupSettingsRequest>(|it, request, call| {
-        Box::pin(set_settings(it, request, call))
+    handlers.add::<v1::GetBackupSettingsRequest>(|service, _, _| Box::pin(get_settings(service)));
+    handlers.add::<v1::SetBackupSettingsRequest>(|service, request, call| {
+        Box::pin(set_settings(service, request, call))
     });
-    handlers
-        .add::<v1::CreateBackupRequest>(|it, request, call| Box::pin(create(it, request, call)));
-    handlers.add::<v1::ListBackupsRequest>(|it, _, _| Box::pin(list(it)));
-    handlers
-        .add::<v1::VerifyBackupRequest>(|it, request, call| Box::pin(verify(it, request, call)));
-    handlers.add::<v1::RotateRecoveryKeyRequest>(|it, request, call| {
-        Box::pin(rotate_key(it, request, call))
+    handlers.add::<v1::CreateBackupRequest>(|service, request, call| {
+        Box::pin(create(service, request, call))
     });
-    handlers
-        .add::<v1::ResumeOutboundRequest>(|it, request, call| Box::pin(resume(it, request, call)));
+    handlers.add::<v1::ListBackupsRequest>(|service, _, _| Box::pin(list(service)));
+    handlers.add::<v1::VerifyBackupRequest>(|service, request, call| {
+        Box::pin(verify(service, request, call))
+    });
+    handlers.add::<v1::RotateRecoveryKeyRequest>(|service, request, call| {
+        Box::pin(rotate_key(service, request, call))
+    });
+    handlers.add::<v1::ResumeOutboundRequest>(|service, request, call| {
+        Box::pin(resume(service, request, call))
+    });
 }
 
 async fn get_settings(service: &Service) -> Result<v1::GetBackupSettingsResponse, Refusal> {
@@ -41,11 +44,13 @@ async fn get_settings(service: &Service) -> Result<v1::GetBackupSettingsResponse
         service.current_key_id(),
     )?;
     Ok(v1::GetBackupSettingsResponse {
-        revision: settings.as_ref().map_or(0, |it| it.revision),
-        settings: Some(settings.and_then(|it| it.value.settings).unwrap_or_default()),
+        revision: settings.as_ref().map_or(0, |stored| stored.revision),
+        settings: Some(settings.and_then(|stored| stored.value.settings).unwrap_or_default()),
         recovery_key_id,
-        next_wall_ms: schedule.filter(|_| pause.is_none()).map_or(0, |it| it.value.due_wall_ms),
-        paused_after_restore: pause.map(|it| it.value.backup_id).unwrap_or_default(),
+        next_wall_ms: schedule
+            .filter(|_| pause.is_none())
+            .map_or(0, |schedule| schedule.value.due_wall_ms),
+        paused_after_restore: pause.map(|pause| pause.value.backup_id).unwrap_or_default(),
     })
 }
 
@@ -54,7 +59,8 @@ async fn validate(
     service: &Service,
     given: v1::BackupSettings,
 ) -> Result<v1::BackupSettings, Refusal> {
-    let (context, cells) = (&service.context, service.cells());
+    let context = &service.context;
+    let cells = service.cells();
     let settings = model::normalize(given, (&context.node_name, &context.cluster.nodes()), &cells)?;
     for group in context.store.groups() {
         let destination = settings.destination_of(group).cloned().unwrap_or_default();
@@ -92,8 +98,9 @@ async fn set_settings(
             let message = "the settings have changed since they were read; read them again";
             return Err(refusal(ErrorReason::Conflict, message));
         }
-        let (before, now_ms) = (found.as_ref().map(|found| &found.value), service.now_ms());
-        let interval_before = before.and_then(|it| Some(it.settings.as_ref()?.interval_ms));
+        let before = found.as_ref().map(|found| &found.value);
+        let now_ms = service.now_ms();
+        let interval_before = before.and_then(|before| Some(before.settings.as_ref()?.interval_ms));
         let mut writes = Transaction::default();
         match settings.interval_ms {
             0 => writes.delete::<Schedule>(SINGLETON),
@@ -102,7 +109,7 @@ async fn set_settings(
         };
         let stored = Settings {
             settings: Some(settings),
-            since_wall_ms: before.map_or(now_ms, |it| it.since_wall_ms),
+            since_wall_ms: before.map_or(now_ms, |before| before.since_wall_ms),
         };
         writes.create_or_update(found.as_ref(), &stored);
         Ok((writes, v1::SetBackupSettingsResponse {}))
@@ -124,7 +131,7 @@ async fn create(
 }
 
 async fn list(service: &Service) -> Result<v1::ListBackupsResponse, Refusal> {
-    let backups = service.catalog().await?.iter().map(|it| it.value.to_api()).collect();
+    let backups = service.catalog().await?.iter().map(|entry| entry.value.to_api()).collect();
     Ok(v1::ListBackupsResponse { backups })
 }
 
@@ -136,13 +143,15 @@ async fn verify(
     let wanted = request.backup_id.as_str();
     requests::validate::name_or_empty("backup_id", wanted)?;
     let rule = || async {
-        let mut complete = service.catalog().await?.into_iter().filter(|it| it.value.is_complete());
-        let found = complete.find(|it| wanted.is_empty() || it.value.id() == wanted);
+        let mut complete =
+            service.catalog().await?.into_iter().filter(|entry| entry.value.is_complete());
+        let found = complete.find(|entry| wanted.is_empty() || entry.value.id() == wanted);
         let found = found.ok_or_else(|| match wanted {
             "" => refusal(ErrorReason::WrongState, "there is no complete backup yet"),
             id => not_found("complete backup", id),
         })?;
-        let (mut entry, mut writes) = (found.value.clone(), Transaction::default());
+        let mut entry = found.value.clone();
+        let mut writes = Transaction::default();
         let backup = entry.backup.get_or_insert_default();
         backup.set_verification(v1::VerificationState::Running);
         writes.update(&found, &entry);
@@ -161,7 +170,8 @@ async fn rotate_key(
     let rule = || async {
         let mut key = RecoveryKey(keyring::Key::default());
         context.env.random.fill(&mut key.0);
-        let (current, mut writes) = (CurrentKey { key_id: key.id() }, Transaction::default());
+        let current = CurrentKey { key_id: key.id() };
+        let mut writes = Transaction::default();
         writes.put(&context.vault.seal(&vault_name(&current.key_id), &key.0));
         writes.put(&current).use_reserve();
         Ok((writes, current))

@@ -62,14 +62,16 @@ impl Jobs {
 
     /// Starts the job unless it is known, and returns the watch on its outcome.
     fn watch(&self, request: JobRequest) -> Result<watch::Receiver<Option<Outcome>>, Refusal> {
-        let (mut running, id) = (self.running.lock(), request.job_id);
+        let mut running = self.running.lock();
+        let id = request.job_id;
         if let Some(known) = running.get_mut(&id) {
             known.asked = Instant::now();
             return Ok(known.outcome.clone());
         }
         let service = self.service.upgrade().filter(|_| running.len() < JOBS_MAX);
         let service = service.ok_or_else(|| exhausted("backup jobs", JOBS_MAX))?;
-        let ((sender, outcome), context) = (watch::channel(None), service.context.clone());
+        let (sender, outcome) = watch::channel(None);
+        let context = service.context.clone();
         let job = async move {
             let work = async {
                 sender.send_replace(Some(match service.execute(request).await {
@@ -121,7 +123,8 @@ impl Service {
             mark: target.mark.clone(),
             job: Some(job),
         };
-        let (request, mut answered) = (Bytes::from(request.encode_to_vec()), Instant::now());
+        let request = Bytes::from(request.encode_to_vec());
+        let mut answered = Instant::now();
         let problem = loop {
             let call = self.context.peers.call(node, METHOD, request.clone(), 3 * POLL_TIME);
             match call.await.map(JobResponse::decode) {
@@ -186,7 +189,8 @@ impl Service {
             }
             Job::Prune(job) => {
                 if group == CONTROL_GROUP {
-                    let name = |it: &PartReference| format!("{}{MANIFEST_SUFFIX}", it.backup_id);
+                    let name =
+                        |part: &PartReference| format!("{}{MANIFEST_SUFFIX}", part.backup_id);
                     delete_others(&cluster, &job, job.retained.iter().map(name).collect()).await?;
                 }
                 delete_others(&storage, &job, self.needed(&storage, &job).await?).await?;
@@ -196,7 +200,8 @@ impl Service {
     }
 
     pub(crate) async fn open(&self, destination: &Destination) -> Result<Storage> {
-        let (name, mut secret) = (&destination.secret, Vec::new());
+        let name = &destination.secret;
+        let mut secret = Vec::new();
         if is_bucket(destination) {
             let missing = || BackupError::Cluster(format!("the secret {name} is not set"));
             secret = self.context.vault.get(&format!("secret/{name}"))?.ok_or_else(missing)?;
@@ -219,7 +224,8 @@ impl Service {
 
     /// Runs on the node that wrote the control group's part, whose keyring can decrypt that part.
     async fn publish(&self, cluster: &Storage, mut manifest: Manifest) -> Result<()> {
-        let (context, key) = (&self.context, self.key(&manifest.recovery_key_id).await?);
+        let context = &self.context;
+        let key = self.key(&manifest.recovery_key_id).await?;
         let cluster_key = context.keyring.encode();
         let sealed = key.cipher().seal(CLUSTER_KEY_NAME, &cluster_key, &context.env.random);
         manifest.cluster_key = sealed.into();
@@ -230,12 +236,14 @@ impl Service {
 
     /// Returns the names of the objects that the retained parts refer to.
     async fn needed(&self, storage: &Storage, job: &Prune) -> Result<BTreeSet<String>> {
-        let (existing, mut names) = (storage.list().await?.files, BTreeSet::new());
-        let is_here = |it: &&PartReference| it.index.iter().any(|it| existing.contains(&it.name));
+        let existing = storage.list().await?.files;
+        let mut names = BTreeSet::new();
+        let is_here =
+            |part: &&PartReference| part.index.iter().any(|object| existing.contains(&object.name));
         for part in job.retained.iter().filter(is_here) {
             let objects = self.objects_of(storage, part).await?;
             let index = objects.index(part.index.as_ref()).await?;
-            names.extend(index.objects().chain(&part.index).map(|it| it.name.clone()));
+            names.extend(index.objects().chain(&part.index).map(|object| object.name.clone()));
         }
         Ok(names)
     }

@@ -53,7 +53,7 @@ impl FromStr for RecoveryKey {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let encoded = text.trim().strip_prefix(PREFIX);
-        let key = encoded.and_then(|it| URL_SAFE_NO_PAD.decode(it).ok()?.try_into().ok());
+        let key = encoded.and_then(|text| URL_SAFE_NO_PAD.decode(text).ok()?.try_into().ok());
         key.map(Self).ok_or("the recovery key must be `antr_` followed by 43 characters")
     }
 }
@@ -80,7 +80,8 @@ impl Service {
 
     /// Returns the current key or an earlier one.
     pub(crate) async fn key(&self, key_id: &str) -> Result<RecoveryKey, Refusal> {
-        let (first, name) = (self.first_key()?, vault_name(key_id));
+        let first = self.first_key()?;
+        let name = vault_name(key_id);
         if first.id() == key_id {
             return Ok(first);
         }

@@ -14,7 +14,8 @@ use crate::model::{self, SINGLETON};
 use crate::stored::{CatalogEntry, Settings};
 
 const fn gauge(name: &'static str, help: &'static str) -> MetricDesc {
-    let (kind, labels) = (MetricKind::Gauge, &[]);
+    let kind = MetricKind::Gauge;
+    let labels = &[];
     MetricDesc { name, kind, help, labels }
 }
 
@@ -91,7 +92,7 @@ impl Collector for Gauges {
     fn collect(&self) -> Vec<MetricFamily> {
         let records = self.store.local_control();
         let stored = records.get::<Settings>(SINGLETON).ok().flatten();
-        let stored = stored.map(|it| it.value).unwrap_or_default();
+        let stored = stored.map(|stored| stored.value).unwrap_or_default();
         let finished = finished_backups(&self.store, &self.cluster_id);
         let complete = finished.iter().filter(|entry| entry.value.is_complete());
         let successes = complete.map(|entry| entry.value.facts().started_wall_ms);
@@ -101,7 +102,7 @@ impl Collector for Gauges {
             .rfind(|wall_ms| !model::is_ahead(*wall_ms, now_ms));
         let values = [
             success_ms.map_or(0, |wall_ms| wall_ms.min(now_ms)) / 1_000,
-            stored.settings.map_or(0, |it| it.interval_ms) / 1_000,
+            stored.settings.map_or(0, |settings| settings.interval_ms) / 1_000,
             failure(&finished).is_some().into(),
             self.store.is_outbound_paused().into(),
             self.lacks_destination.load(Ordering::Relaxed).into(),

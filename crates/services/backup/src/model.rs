@@ -87,15 +87,17 @@ impl CatalogEntry {
     }
 
     pub(crate) fn to_api(&self) -> Backup {
-        let parts = self.parts.iter().filter_map(|it| it.part.clone()?.summary);
+        let parts = self.parts.iter().filter_map(|located| located.part.clone()?.summary);
         Backup { parts: parts.collect(), ..self.facts() }
     }
 
     /// Returns the backup's part of a group, if it is in the same place as `destination`.
     pub(crate) fn part_in(&self, group: u32, destination: &Destination) -> Option<&LocatedPart> {
-        let place = |it: &Destination| (it.url.clone(), it.endpoint.clone());
-        self.parts.iter().find(|it| {
-            it.group() == group && it.destination.as_ref().map(place) == Some(place(destination))
+        let place =
+            |destination: &Destination| (destination.url.clone(), destination.endpoint.clone());
+        self.parts.iter().find(|part| {
+            part.group() == group
+                && part.destination.as_ref().map(place) == Some(place(destination))
         })
     }
 
@@ -133,7 +135,7 @@ impl LocatedPart {
 
 impl BackupSettings {
     pub(crate) fn destination_of(&self, group: u32) -> Option<&Destination> {
-        let own = self.cells.iter().find(|it| it.cell == group_name(group));
+        let own = self.cells.iter().find(|own| own.cell == group_name(group));
         own.map_or(&self.destination, |own| &own.destination).as_ref()
     }
 }
@@ -141,7 +143,9 @@ impl BackupSettings {
 /// Returns the warning for a complete backup that lacks attachments or archived conversations, or
 /// else an empty string.
 pub(crate) fn missing_data_note<'a>(parts: impl IntoIterator<Item = &'a Part>) -> String {
-    let (mut notes, mut files, mut cells) = (Vec::new(), 0, Vec::new());
+    let mut notes = Vec::new();
+    let mut files = 0;
+    let mut cells = Vec::new();
     for part in parts {
         files += u64::from(part.missing_files);
         cells.extend((part.dropped_upto > 0).then(|| group_name(part.group)));
@@ -161,11 +165,11 @@ pub(crate) fn missing_data_note<'a>(parts: impl IntoIterator<Item = &'a Part>) -
 /// Returns the backups whose verification has failed since the newest complete backup started. That
 /// one can share their damage, so it must not be built on.
 pub(crate) fn unresolved_damage(catalog: &[&CatalogEntry]) -> BTreeSet<String> {
-    let complete = catalog.iter().filter(|it| it.is_complete());
-    let newest = complete.map(|it| it.id()).max();
+    let complete = catalog.iter().filter(|entry| entry.is_complete());
+    let newest = complete.map(|entry| entry.id()).max();
     let is_unresolved =
-        |it: &&&CatalogEntry| newest.as_ref().is_some_and(|id| *id <= it.suspect_through);
-    catalog.iter().filter(is_unresolved).map(|it| it.id()).collect()
+        |entry: &&&CatalogEntry| newest.as_ref().is_some_and(|id| *id <= entry.suspect_through);
+    catalog.iter().filter(is_unresolved).map(|entry| entry.id()).collect()
 }
 
 /// Returns the ID of a backup that starts now. It sorts after `latest`, even if the clock is behind.
@@ -211,10 +215,12 @@ pub(crate) fn retained(
     now_ms: u64,
 ) -> BTreeSet<String> {
     let mut kept = unresolved_damage(catalog);
-    let is_flawless = |it: &&&CatalogEntry| it.is_complete() && it.facts().error.is_empty();
-    kept.extend(catalog.iter().find(is_flawless).map(|it| it.id()));
+    let is_flawless =
+        |entry: &&&CatalogEntry| entry.is_complete() && entry.facts().error.is_empty();
+    kept.extend(catalog.iter().find(is_flawless).map(|entry| entry.id()));
     let mut days = retained_days(catalog, settings.keep_daily as usize, now_ms);
-    let (mut complete, mut failed) = (0, 0);
+    let mut complete = 0;
+    let mut failed = 0;
     for backup in catalog.iter().map(|entry| entry.facts()) {
         let is_kept = match backup.state() {
             BackupState::Complete => {
@@ -272,11 +278,11 @@ pub(crate) fn normalize(
         }
     }
     let mut names = BTreeSet::from_iter(cells.iter().copied().map(group_name));
-    if let Some(unknown) = settings.cells.iter().find(|it| !names.remove(&it.cell)) {
+    if let Some(unknown) = settings.cells.iter().find(|own| !names.remove(&own.cell)) {
         let problem = format!("lists {:.32}, which is not a cell or is listed twice", unknown.cell);
         return Err(field_invalid("cells", problem));
     }
-    let of_cells = settings.cells.iter_mut().map(|it| &mut it.destination);
+    let of_cells = settings.cells.iter_mut().map(|own| &mut own.destination);
     for destination in of_cells.chain([&mut settings.destination]) {
         let missing = || field_invalid("destination", "is required");
         normalize_destination(destination.as_mut().ok_or_else(missing)?, own_node, nodes)?;
@@ -285,40 +291,48 @@ pub(crate) fn normalize(
 }
 
 fn normalize_destination(
-    it: &mut Destination,
+    destination: &mut Destination,
     own_node: &str,
     nodes: &[ClusterNode],
 ) -> Result<(), Refusal> {
-    for text in
-        [&it.url, &it.node, &it.endpoint, &it.region, &it.access_key_id, &it.secret, &it.ca_file]
-    {
+    for text in [
+        &destination.url,
+        &destination.node,
+        &destination.endpoint,
+        &destination.region,
+        &destination.access_key_id,
+        &destination.secret,
+        &destination.ca_file,
+    ] {
         validate::max_bytes("destination", text, TEXT_BYTES_MAX)?;
     }
-    if is_bucket(it) {
-        if outbound::s3::split_url(&it.url).0.is_empty()
-            || it.access_key_id.is_empty()
-            || it.secret.is_empty()
+    if is_bucket(destination) {
+        if outbound::s3::split_url(&destination.url).0.is_empty()
+            || destination.access_key_id.is_empty()
+            || destination.secret.is_empty()
         {
             return Err(field_invalid(
                 "destination",
                 "needs a bucket, an access key ID and a secret",
             ));
         }
-    } else if !it.url.starts_with('/') || it.url.contains('\0') {
+    } else if !destination.url.starts_with('/') || destination.url.contains('\0') {
         return Err(field_invalid(
             "destination.url",
             "must be an absolute path or s3://BUCKET/PREFIX",
         ));
-    } else if !it.shared && it.node.is_empty() {
-        own_node.clone_into(&mut it.node);
+    } else if !destination.shared && destination.node.is_empty() {
+        own_node.clone_into(&mut destination.node);
     }
-    it.sites = Vec::from_iter(BTreeSet::from_iter(std::mem::take(&mut it.sites)));
-    if !it.sites.iter().all(|site| nodes.iter().any(|node| node.site == *site)) {
+    destination.sites = Vec::from_iter(BTreeSet::from_iter(std::mem::take(&mut destination.sites)));
+    if !destination.sites.iter().all(|site| nodes.iter().any(|node| node.site == *site)) {
         return Err(field_invalid("destination.sites", "must be sites of the cluster"));
     }
-    match nodes.iter().find(|node| node.name == it.node) {
-        Some(node) if !is_bucket(it) && !it.shared => it.sites = vec![node.site.clone()],
-        None if !it.node.is_empty() => {
+    match nodes.iter().find(|node| node.name == destination.node) {
+        Some(node) if !is_bucket(destination) && !destination.shared => {
+            destination.sites = vec![node.site.clone()]
+        }
+        None if !destination.node.is_empty() => {
             return Err(field_invalid("destination.node", "is not a node of the cluster"));
         }
         _ => {}

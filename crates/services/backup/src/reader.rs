@@ -42,12 +42,12 @@ impl Sources {
     /// # Errors
     /// Fails if the settings of a bucket are malformed.
     pub async fn open(env: &Env, destinations: &[v1::Destination], secret: &str) -> Result<Self> {
-        let roots = destinations.iter().map(|it| Storage::open(env, it, secret));
+        let roots = destinations.iter().map(|destination| Storage::open(env, destination, secret));
         let roots = futures::future::try_join_all(roots).await?;
         Ok(Self {
             env: env.clone(),
             roots,
-            urls: destinations.iter().map(|it| it.url.clone()).collect(),
+            urls: destinations.iter().map(|destination| destination.url.clone()).collect(),
         })
     }
 
@@ -76,7 +76,8 @@ impl Sources {
     /// # Errors
     /// Fails if a destination cannot be listed.
     pub async fn list(&self) -> Result<Vec<ListedBackup>> {
-        let (mut listed, mut listings) = (Vec::new(), Listings::new());
+        let mut listed = Vec::new();
+        let mut listings = Listings::new();
         for (backup_id, cluster_id, cluster) in self.manifests().await? {
             let backup = match format::read_manifest(&cluster, &backup_id, None).await {
                 Ok(manifest) => self.check_parts(&manifest, &mut listings).await?,
@@ -114,7 +115,7 @@ impl Sources {
                     new.insert(names)
                 }
             };
-            if part.index.iter().any(|it| names.contains(&it.name)) {
+            if part.index.iter().any(|object| names.contains(&object.name)) {
                 continue;
             }
             backup.error = part.not_found().to_string();
@@ -135,7 +136,7 @@ impl Sources {
     pub async fn backup(self, wanted: Option<&str>, key: RecoveryKey) -> Result<StoredBackup> {
         let mut found = self.manifests().await?;
         found.retain(|(id, cluster_id, _)| {
-            wanted.is_none_or(|it| it == id || it == format!("{cluster_id}/{id}"))
+            wanted.is_none_or(|wanted| wanted == id || wanted == format!("{cluster_id}/{id}"))
         });
         let Some((backup_id, cluster_id, cluster)) = found.first() else {
             let what =
@@ -164,7 +165,8 @@ impl Part {
     }
 
     fn not_found(&self) -> BackupError {
-        let (name, url) = (group_name(self.group), self.url());
+        let name = group_name(self.group);
+        let url = self.url();
         BackupError::NotFound(format!(
             "the part {name} is not in the given places; it was written to {url}"
         ))
@@ -178,7 +180,7 @@ impl Manifest {
             state: v1::BackupState::Complete.into(),
             started_wall_ms: self.started_wall_ms,
             finished_wall_ms: self.finished_wall_ms,
-            parts: self.parts.iter().filter_map(|it| it.summary.clone()).collect(),
+            parts: self.parts.iter().filter_map(|part| part.summary.clone()).collect(),
             error: crate::model::missing_data_note(&self.parts),
             encrypted: self.encrypted,
             recovery_key_id: self.recovery_key_id.clone(),
@@ -273,10 +275,11 @@ impl StoredBackup {
     /// Durably writes a cell's archive files and attachments into a data directory.
     pub async fn extract_files(&self, cell: u32, data_dir: &Path) -> Result<()> {
         let (part, objects) = self.part(cell).await?;
-        let (files, disk) =
-            (objects.index(part.index.as_ref()).await?.files, &self.sources.env.disk);
-        let is_plain =
-            |path: &str| Path::new(path).components().all(|it| matches!(it, Component::Normal(_)));
+        let files = objects.index(part.index.as_ref()).await?.files;
+        let disk = &self.sources.env.disk;
+        let is_plain = |path: &str| {
+            Path::new(path).components().all(|component| matches!(component, Component::Normal(_)))
+        };
         if !files.iter().all(|file| is_plain(&file.path)) {
             return Err(BackupError::Damaged("a file's path leaves the data directory".to_owned()));
         }
@@ -294,7 +297,8 @@ impl StoredBackup {
     }
 
     async fn extract(&self, objects: &Objects, file: &File, data_dir: &Path) -> Result<()> {
-        let (path, mut offset) = (data_dir.join(&file.path), 0);
+        let path = data_dir.join(&file.path);
+        let mut offset = 0;
         for piece in &file.pieces {
             write_file(&self.sources.env, &path, offset, objects.get(piece).await?).await?;
             offset += piece.size_bytes;

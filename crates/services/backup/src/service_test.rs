@@ -165,15 +165,18 @@ impl Fixture {
     }
 
     fn adjusted(adjust: impl FnOnce(&mut ServiceContext)) -> Self {
-        let (mut env, clock, disk) =
-            (memory::env(39), ManualClock::default(), MemoryDisk::default());
+        let mut env = memory::env(39);
+        let clock = ManualClock::default();
+        let disk = MemoryDisk::default();
         (env.clock, env.disk) = (Arc::new(clock.clone()), Arc::new(disk.clone()));
         let (mut context, _) = testing::context(env, config::Config::default());
         adjust(&mut context);
-        let (world, mut registry) = (Arc::<World>::default(), Registry::default());
+        let world = Arc::<World>::default();
+        let mut registry = Registry::default();
         context.links.stored_files.set(&(world.clone() as _));
         let service = crate::start(&context, &mut registry, world.clone());
-        let (timers, metrics) = (registry.timers, registry.metrics);
+        let timers = registry.timers;
+        let metrics = registry.metrics;
         Self { context, service, world, disk, clock, timers, metrics }
     }
 
@@ -193,10 +196,8 @@ impl Fixture {
     }
 
     async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, ErrorReason> {
-        let (handlers, call) = (
-            requests::methods::Handlers::new(&[crate::handlers::declare]),
-            testing::admin_call(&request),
-        );
+        let handlers = requests::methods::Handlers::new(&[crate::handlers::declare]);
+        let call = testing::admin_call(&request);
         let response = handlers.call(&self.service, &call).await;
         proto_api::rpc::decode_response(response).map_err(|refused| refused.reason())
     }
@@ -207,7 +208,8 @@ impl Fixture {
 
     async fn configure(&self, settings: v1::BackupSettings) -> Result<(), ErrorReason> {
         let revision = self.call(v1::GetBackupSettingsRequest {}).await?.revision;
-        let (request_id, settings) = (self.id(), Some(settings));
+        let request_id = self.id();
+        let settings = Some(settings);
         self.call(v1::SetBackupSettingsRequest { request_id, settings, revision }).await.map(drop)
     }
 
@@ -229,7 +231,8 @@ impl Fixture {
     }
 
     async fn verify(&self, backup_id: &str) {
-        let (request_id, backup_id) = (self.id(), backup_id.to_owned());
+        let request_id = self.id();
+        let backup_id = backup_id.to_owned();
         let request = v1::VerifyBackupRequest { request_id, backup_id };
         self.call(request).await.unwrap();
         self.list().await;
@@ -273,7 +276,8 @@ impl Fixture {
             let Ok(relative) = path.strip_prefix(from) else {
                 continue;
             };
-            let (moved, content) = (Path::new(to).join(relative), self.disk.content(&path));
+            let moved = Path::new(to).join(relative);
+            let content = self.disk.content(&path);
             env.disk.create_dir_all(moved.parent().unwrap()).await.unwrap();
             write_file(env, &moved, 0, content.unwrap().into()).await.unwrap();
             env.disk.remove(&path).await.unwrap();
@@ -315,7 +319,8 @@ async fn later_backup_uploads_only_new_data_and_outlives_the_one_that_it_refers_
     let has_erased = |path: &PathBuf| node.disk.content(path).unwrap().ends_with(b"passport");
     assert!(!node.stored().iter().any(has_erased));
 
-    let (backup, restored) = (node.read(node.key()).await.unwrap(), Path::new("/restored"));
+    let backup = node.read(node.key()).await.unwrap();
+    let restored = Path::new("/restored");
     backup.extract_files(1, restored).await.unwrap();
     archive.extend(b"more");
     assert!(node.disk.content(&restored.join(SEGMENT)) == Some(archive));
@@ -334,7 +339,8 @@ async fn damage_to_any_file_is_detected() {
         assert_eq!(node.stored().iter().any(is_plain), !encrypt);
         for path in node.stored() {
             let intact = Bytes::from(node.disk.content(&path).unwrap());
-            let (mut flipped, last) = (intact.to_vec(), intact.len() - 1);
+            let mut flipped = intact.to_vec();
+            let last = intact.len() - 1;
             flipped[last / 2] ^= 1;
             for damaged in [flipped.into(), intact.slice(..last), Bytes::new()] {
                 write_file(&node.context.env, &path, 0, damaged).await.unwrap();
@@ -452,7 +458,7 @@ async fn schedule_waits_for_the_resume_and_keeps_the_last_backup_of_each_day() {
         node.list().await;
     }
     let kept = node.list().await;
-    let days = BTreeSet::from_iter(kept.iter().map(|it| &it.backup_id[..8]));
+    let days = BTreeSet::from_iter(kept.iter().map(|backup| &backup.backup_id[..8]));
     assert!(days.len() == 4 && kept.len() <= 5, "{kept:?}");
     assert_eq!(kept[0].started_wall_ms - kept[1].started_wall_ms, 12 * HOUR_MS);
     assert_eq!(node.sources().await.list().await.unwrap().len(), kept.len());
@@ -481,14 +487,14 @@ async fn restricted_cell_is_stored_only_within_its_sites() {
 async fn invalid_settings_change_nothing() {
     let node = Fixture::new();
     let changes: [fn(&mut v1::BackupSettings); 7] = [
-        |it| it.destination = None,
-        |it| it.destination = Some(directory("relative")),
-        |it| it.destination = Some(directory("s3://bucket")),
-        |it| it.destination.get_or_insert_default().node = "mars-n1".to_owned(),
-        |it| it.interval_ms = 1,
-        |it| it.keep_last = 201,
-        |it| {
-            it.cells.push(v1::CellDestination {
+        |settings| settings.destination = None,
+        |settings| settings.destination = Some(directory("relative")),
+        |settings| settings.destination = Some(directory("s3://bucket")),
+        |settings| settings.destination.get_or_insert_default().node = "mars-n1".to_owned(),
+        |settings| settings.interval_ms = 1,
+        |settings| settings.keep_last = 201,
+        |settings| {
+            settings.cells.push(v1::CellDestination {
                 cell: "c9".to_owned(),
                 destination: Some(directory("/c9")),
             })
@@ -505,8 +511,10 @@ async fn invalid_settings_change_nothing() {
 #[tokio::test(start_paused = true)]
 async fn node_that_has_dropped_the_least_history_writes_and_the_rest_is_reported() {
     let network = Arc::<Network>::default();
-    let node = Fixture::adjusted(|it| (it.cluster, it.peers) = (network.clone(), network));
-    let (mut context, other) = (node.context.clone(), Arc::<World>::default());
+    let node =
+        Fixture::adjusted(|context| (context.cluster, context.peers) = (network.clone(), network));
+    let mut context = node.context.clone();
+    let other = Arc::<World>::default();
     context.node_name = NODES[1].to_owned();
     crate::register(&context, &mut Registry::default(), other.clone());
     let mut shared = settings();
@@ -633,8 +641,10 @@ async fn replaced_destination_is_used_only_once_it_is_adopted() {
 #[tokio::test(start_paused = true)]
 async fn node_that_lacks_a_shared_destination_reports_it_and_never_writes() {
     let network = Arc::<Network>::default();
-    let node = Fixture::adjusted(|it| (it.cluster, it.peers) = (network.clone(), network));
-    let (mut other, own_disk) = (node.context.clone(), MemoryDisk::default());
+    let node =
+        Fixture::adjusted(|context| (context.cluster, context.peers) = (network.clone(), network));
+    let mut other = node.context.clone();
+    let own_disk = MemoryDisk::default();
     other.node_name = NODES[1].to_owned();
     other.problems = ports::Problems::default();
     other.env.disk = Arc::new(own_disk.clone());
@@ -710,7 +720,7 @@ impl platform::WallClock for Doubted {
 #[tokio::test(start_paused = true)]
 async fn daily_retention_waits_while_the_date_is_in_doubt() {
     let clock = ManualClock::default();
-    let node = Fixture::adjusted(|it| it.env.clock = Arc::new(Doubted(clock.clone())));
+    let node = Fixture::adjusted(|context| context.env.clock = Arc::new(Doubted(clock.clone())));
     let daily = v1::BackupSettings { keep_last: 1, keep_daily: 1, ..settings() };
     node.configure(daily).await.unwrap();
     node.lead();

@@ -67,7 +67,7 @@ impl Storage {
                 bucket,
                 endpoint: &destination.endpoint,
                 region: Some(&*destination.region)
-                    .filter(|it| !it.is_empty())
+                    .filter(|region| !region.is_empty())
                     .unwrap_or("us-east-1"),
                 credentials: (&destination.access_key_id, secret),
                 ca_file: ("the destination's CA file", &destination.ca_file),
@@ -151,7 +151,9 @@ impl Storage {
         let listed = bucket.list_with_delimiter(Some(&self.key(""))).await?;
         let name = |path: &object_store::path::Path| path.filename().map(str::to_owned);
         Ok(Listing {
-            files: Vec::from_iter(listed.objects.iter().filter_map(|it| name(&it.location))),
+            files: Vec::from_iter(
+                listed.objects.iter().filter_map(|object| name(&object.location)),
+            ),
             directories: listed.common_prefixes.iter().filter_map(name).collect(),
         })
     }

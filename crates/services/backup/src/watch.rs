@@ -22,7 +22,8 @@ const BUCKET_ROUNDS: u64 = 20;
 const TOPIC: &str = "backup destination";
 
 pub(crate) fn start(service: &Arc<Service>) {
-    let (context, service) = (&service.context, service.clone());
+    let context = &service.context;
+    let service = service.clone();
     let task = async move {
         // A destination that hangs must not hold up the schedule.
         let both = futures::future::join(service.watch_marks(), service.watch_schedule());
@@ -106,7 +107,8 @@ impl Service {
 
     /// Returns the marked destinations that this node may have to write to, by ID and mark.
     fn local_targets(&self) -> BTreeMap<(String, String), Target> {
-        let (store, own_name) = (&self.context.store, &self.context.node_name);
+        let store = &self.context.store;
+        let own_name = &self.context.node_name;
         let records = store.local_control();
         let settings = settings_in(&records);
         let target = |group| {

@@ -48,13 +48,13 @@ impl Service {
         let existing = BTreeSet::from_iter(objects.storage.list().await?.files);
         // If the previous index is unreadable, everything is uploaded again.
         let mut previous = objects.index(job.parent.as_ref()).await.unwrap_or_default().files;
-        previous.retain(|file| file.pieces.iter().all(|it| existing.contains(&it.name)));
+        previous.retain(|file| file.pieces.iter().all(|piece| existing.contains(&piece.name)));
         let writer = PartWriter {
             service: self,
             group,
             backup_id: &job.backup_id,
             objects,
-            previous: previous.into_iter().map(|it| (it.path.clone(), it)).collect(),
+            previous: previous.into_iter().map(|file| (file.path.clone(), file)).collect(),
             next_number: AtomicU64::new(0),
             uploaded_bytes: AtomicU64::new(0),
         };
@@ -66,7 +66,8 @@ impl PartWriter<'_> {
     async fn write(&self) -> Result<Part> {
         let records = self.catch_up().await?;
         let state = self.service.replicas.export(self.group).await?;
-        let (records, mut chunks) = (Snapshot(records.records()), state.chunks);
+        let records = Snapshot(records.records());
+        let mut chunks = state.chunks;
         let mut index = PartIndex::default();
         loop {
             let step = move || (chunks.next_chunk(), chunks);
@@ -91,7 +92,7 @@ impl PartWriter<'_> {
                 url: String::new(),
                 node: self.service.context.node_name.clone(),
                 log_index: state.index,
-                size_bytes: index.objects().map(|it| it.size_bytes).sum(),
+                size_bytes: index.objects().map(|object| object.size_bytes).sum(),
                 uploaded_bytes: self.uploaded_bytes.load(Relaxed),
                 files: index.files.len() as u64,
             }),
@@ -103,13 +104,14 @@ impl PartWriter<'_> {
 
     /// Waits until the local replica has every write that was acknowledged before this call.
     async fn catch_up(&self) -> Result<std::sync::Arc<dyn ports::RecordReplica>> {
-        let (store, mut writes) = (&self.service.context.store, Transaction::default());
+        let store = &self.service.context.store;
+        let mut writes = Transaction::default();
         let behind = || BackupError::Cluster("the replica is not up to date".to_owned());
         let replica = store.replica(self.group).ok_or_else(behind)?;
         writes.put(&Barrier {});
         let revision = store.commit(self.group, writes).await?.ok_or_else(behind)?;
         let mut revisions = replica.revisions();
-        let reached = async { revisions.wait_for(|it| *it >= revision).await.is_ok() };
+        let reached = async { revisions.wait_for(|applied| *applied >= revision).await.is_ok() };
         match tokio::time::timeout(CATCH_UP_TIMEOUT, reached).await {
             Ok(true) => Ok(replica),
             _ => Err(behind()),
@@ -118,8 +120,9 @@ impl PartWriter<'_> {
 
     /// Stores data as a new object, unless `previous` has the same content.
     async fn store(&self, data: Bytes, previous: Option<&Object>) -> Result<Object> {
-        let (hash, size_bytes) = (self.objects.hash(data.clone()).await, data.len() as u64);
-        if let Some(same) = previous.filter(|it| it.hash == hash) {
+        let hash = self.objects.hash(data.clone()).await;
+        let size_bytes = data.len() as u64;
+        if let Some(same) = previous.filter(|previous| previous.hash == hash) {
             return Ok(same.clone());
         }
         let name = format!("{}.{}", self.backup_id, self.next_number.fetch_add(1, Relaxed));
@@ -129,7 +132,8 @@ impl PartWriter<'_> {
     }
 
     async fn copy_archive(&self) -> Result<Vec<File>> {
-        let (context, dir) = (&self.service.context, format!("archive/{}", self.group));
+        let context = &self.service.context;
+        let dir = format!("archive/{}", self.group);
         let listed = context.env.disk.list(&context.data_dir.join(&dir)).await;
         let mut names = or_default_if_missing(listed)?;
         // The list of discarded records refers to the segments, and sorts after them.
@@ -150,12 +154,13 @@ impl PartWriter<'_> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             opened => opened?,
         };
-        let (size, header) = (file.len().await?, file.read_at(0, HEADER_BYTES).await?);
+        let size = file.len().await?;
+        let header = file.read_at(0, HEADER_BYTES).await?;
         let previous = self.previous.get(&path);
         // Segments are append-only, so one with the same salt and size need not be read.
-        let is_same = |it: &&File| {
-            let previous_size: u64 = it.pieces.iter().map(|piece| piece.size_bytes).sum();
-            path.ends_with(".seg") && it.header == header && previous_size == size
+        let is_same = |previous: &&File| {
+            let previous_size: u64 = previous.pieces.iter().map(|piece| piece.size_bytes).sum();
+            path.ends_with(".seg") && previous.header == header && previous_size == size
         };
         if let Some(same) = previous.filter(is_same) {
             return Ok(Some(same.clone()));
@@ -164,7 +169,7 @@ impl PartWriter<'_> {
         for offset in (0..size).step_by(PIECE_BYTES) {
             let length = usize::try_from(size - offset).unwrap_or(usize::MAX);
             let data = file.read_at(offset, length.min(PIECE_BYTES)).await?;
-            let earlier = previous.and_then(|it| it.pieces.get(pieces.len()));
+            let earlier = previous.and_then(|previous| previous.pieces.get(pieces.len()));
             pieces.push(self.store(data, earlier).await?);
         }
         Ok(Some(File { path, pieces, header }))
@@ -176,7 +181,8 @@ impl PartWriter<'_> {
         let source = self.service.context.links.stored_files.get()?;
         let listed = self.objects.pacer.run(move || source.list(&records)).await?;
         let copies = stream::iter(listed).map(|file| self.copy_attachment(file));
-        let (mut copies, mut missing) = (copies.buffered(CONCURRENT_REQUESTS), 0);
+        let mut copies = copies.buffered(CONCURRENT_REQUESTS);
+        let mut missing = 0;
         while let Some(copied) = copies.next().await {
             match copied {
                 Err(BackupError::Cluster(_)) if missing < MISSING_FILES_MAX => missing += 1,

@@ -38,7 +38,9 @@ pub(crate) struct Breakers(Mutex<BTreeMap<String, Breaker>>);
 impl Breakers {
     fn admits(&self, account: &str, revision: u64) -> bool {
         let mut breakers = self.0.lock();
-        let is_open = |it: &&mut Breaker| it.revision == revision && it.failures >= FAILURES_MAX;
+        let is_open = |breaker: &&mut Breaker| {
+            breaker.revision == revision && breaker.failures >= FAILURES_MAX
+        };
         let Some(open) = breakers.get_mut(account).filter(is_open) else {
             return true;
         };
@@ -51,11 +53,11 @@ impl Breakers {
 
     fn record(&self, account: &str, revision: u64, has_failed: bool) {
         let mut breakers = self.0.lock();
-        let before = (breakers.remove(account)).filter(|it| it.revision == revision);
+        let before = (breakers.remove(account)).filter(|breaker| breaker.revision == revision);
         if has_failed {
             let breaker = Breaker {
                 revision,
-                failures: before.map_or(0, |it| it.failures).saturating_add(1),
+                failures: before.map_or(0, |breaker| breaker.failures).saturating_add(1),
                 since: Instant::now(),
             };
             breakers.insert(account.to_owned(), breaker);
@@ -84,7 +86,7 @@ impl Service {
             // Searching again ensures that the article is still public.
             Query::Article { question, id } => search(question, false).await.map(|mut found| {
                 found.retain(|article| article.id == id);
-                found.iter_mut().for_each(|it| it.confidence_percent = 100);
+                found.iter_mut().for_each(|article| article.confidence_percent = 100);
                 Answer::Articles(found)
             }),
             Query::Question(text) => match turn.bot.kind() {
@@ -107,7 +109,7 @@ impl Service {
     async fn search(&self, query: ArticleQuery, deadline: Instant) -> Option<Vec<ArticleMatch>> {
         let knowledge = self.context.links.knowledge.get().ok()?;
         let found = timeout_at(deadline, knowledge.search_public(&query)).await;
-        logged(&query.account, found.map(|it| it.map_err(|it| it.message)))
+        logged(&query.account, found.map(|result| result.map_err(|refusal| refusal.message)))
     }
 
     /// Returns the orders of the conversation's own customer. An order number in `text` only
@@ -119,7 +121,7 @@ impl Service {
         };
         let crm = self.context.links.crm.get().ok()?;
         let found = timeout_at(deadline, crm.orders(&customer)).await;
-        let found = found.map(|it| it.map_err(|it| it.message));
+        let found = found.map(|result| result.map_err(|refusal| refusal.message));
         let mut orders = logged(&customer.account, found)?.unwrap_or_default();
         let text = text.to_lowercase();
         let is_named = |id: &str| !id.is_empty() && text.contains(&id.to_lowercase());
@@ -148,7 +150,7 @@ impl Service {
         }
         let models = self.context.links.models.get().ok()?;
         let call = async {
-            let reply = models.chat(&request).await.map_err(|it| it.message)?;
+            let reply = models.chat(&request).await.map_err(|refusal| refusal.message)?;
             // A customer can provoke a bad reply, so it does not count against the circuit.
             let checked = llm::check(reply, &request, sources, &session.last_answer);
             let answer = logged(&request.account, Ok(checked));

@@ -162,7 +162,7 @@ impl Service {
             message.author.unwrap_or_default().kind() == AuthorKind::Customer
                 && !(is_thanks && message.attachments.is_empty())
         };
-        let last = (page.items.last()).map_or(session.handled_sequence, |it| it.sequence);
+        let last = (page.items.last()).map_or(session.handled_sequence, |item| item.sequence);
         Ok((page.has_more || page.items.into_iter().any(needs_answer), last))
     }
 

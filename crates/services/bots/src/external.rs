@@ -68,7 +68,7 @@ pub(crate) async fn check(context: &ServiceContext, bot: &Bot) -> Result<(), Ref
     }
     let name = format!("secret/{}", bot.secret_name);
     let sealed = (context.store.get::<SealedValue>(CONTROL_GROUP, &name)).await?;
-    let secret = sealed.map(|it| context.vault.open(&it.value)).transpose()?;
+    let secret = sealed.map(|sealed| context.vault.open(&sealed.value)).transpose()?;
     let key = secret.and_then(|secret| parse_key(&secret));
     (key.map(drop)).ok_or_else(|| field_invalid("bot.secret_name", SECRET_PROBLEM))
 }
@@ -99,13 +99,14 @@ fn from_json(body: &[u8]) -> Option<TakeTurnResponse> {
 
 /// Returns what is wrong with a response, if anything.
 pub(crate) fn problem(response: &TakeTurnResponse, session: &Session) -> Option<&'static str> {
-    let (text, fields) = (&response.text, &response.fields);
+    let text = &response.text;
+    let fields = &response.fields;
     let may_be_silent = response.hand_off || session.stage() == Stage::Waiting;
     let is_field = |(name, value): (&String, &String)| {
         is_label(name, NAME_BYTES_MAX) && value.len() <= VALUE_BYTES_MAX
     };
     let has_valid_choices = response.choices.len() <= CHOICES_MAX
-        && (response.choices.iter()).all(|it| is_label(it, LABEL_BYTES_MAX));
+        && (response.choices.iter()).all(|choice| is_label(choice, LABEL_BYTES_MAX));
     let checks = [
         (text.is_empty() && !may_be_silent, "has no text"),
         (text.len() > TEXT_BYTES_MAX, "has more than 4 KiB of text"),
@@ -114,7 +115,7 @@ pub(crate) fn problem(response: &TakeTurnResponse, session: &Session) -> Option<
         (fields.len() > FIELDS_MAX, "has too many fields"),
         (!fields.iter().all(is_field), "has an invalid field"),
     ];
-    checks.into_iter().find(|it| it.0).map(|it| it.1)
+    checks.into_iter().find(|check| check.0).map(|check| check.1)
 }
 
 /// Returns true if the bot continues the dialogue with its previous text.
@@ -175,7 +176,7 @@ impl Service {
         let guard = guard(&self.context).map_err(|error| error.to_string())?;
         let url = (guard.parse(&bot.url)).map_err(|problem| format!("the URL {problem}"))?;
         let secret = (self.context.vault).get(&format!("secret/{}", bot.secret_name));
-        let key = secret.ok().flatten().and_then(|it| parse_key(&it));
+        let key = secret.ok().flatten().and_then(|secret| parse_key(&secret));
         let key = key.ok_or_else(|| format!("the bot {SECRET_PROBLEM}"))?;
         match bot.kind() {
             BotKind::Grpc => self.send_grpc((guard, url), &key, request).await,
@@ -226,19 +227,21 @@ impl Service {
         key: &[u8],
         request: TakeTurnRequest,
     ) -> Result<TakeTurnResponse, String> {
-        let (host, port) = (url.host_str(), url.port_or_known_default());
+        let host = url.host_str();
+        let port = url.port_or_known_default();
         let (host, port) = host.zip(port).ok_or("the URL has no host")?;
         let address = format!("{}://{host}:{port}", url.scheme());
         let account = request.account.clone();
         let cached = self.clients.grpc.lock().get(&account).cloned();
         let channel = match cached.filter(|(cached, _)| *cached == address) {
             Some((_, channel)) => channel,
-            None => (self.connect(guard, &address).await).map_err(|it| root_cause(&it))?,
+            None => (self.connect(guard, &address).await).map_err(|error| root_cause(&error))?,
         };
         // A host that loses power does not close its connections, so a failure discards the channel.
         let mut discard = Discard(Some((&self.clients, &account)));
         // Protobuf has no canonical encoding, so the signature covers an empty body.
-        let (id, now_s) = (request.turn_id.clone(), self.now_ms() / 1_000);
+        let id = request.turn_id.clone();
+        let now_s = self.now_ms() / 1_000;
         let mut call = tonic::Request::new(request);
         for (name, value) in [
             ("webhook-signature", signing::signature(key, &id, now_s, b"")),
@@ -251,7 +254,8 @@ impl Service {
         let client = tonic::client::Grpc::new(channel.clone());
         let mut client = client.max_decoding_message_size(RESPONSE_BYTES_MAX);
         client.ready().await.map_err(|error| root_cause(&error))?;
-        let (path, codec) = (PathAndQuery::from_static(METHOD), Default::default());
+        let path = PathAndQuery::from_static(METHOD);
+        let codec = Default::default();
         let response = client.unary::<_, _, tonic_prost::ProstCodec<_, _>>(call, path, codec);
         let response = (response.await).map_err(|status| describe(&status))?;
         discard.0 = None;

@@ -104,7 +104,8 @@ async fn write_ca_file(env: &Env, authority: &Authority) {
 async fn bots_over_tls_need_the_configured_ca() {
     // Certificates are checked against the system's time.
     let now_ms = platform::real::SystemClock.now_ms();
-    let [authority, other] = ["bot", "other"].map(|it| Authority::generate(it, now_ms).unwrap());
+    let [authority, other] =
+        ["bot", "other"].map(|name| Authority::generate(name, now_ms).unwrap());
     let issued = authority.issue_server(&["127.0.0.1".to_owned()], now_ms, 1);
     let (chain, key) = issued.unwrap();
     let tls = ApiTls::new(chain.as_bytes(), key.as_bytes()).unwrap();
@@ -134,7 +135,8 @@ async fn loops_hand_off_without_opening_the_circuit() {
     let env = platform::memory::env(1);
     let port = env.network.listen(([127, 0, 0, 1], 7500).into()).await;
     let _server = serve(&env, port.unwrap(), grpc_bot(&env));
-    let (service, mut turn) = (service(&env, LOCAL).await, Turn::default());
+    let service = service(&env, LOCAL).await;
+    let mut turn = Turn::default();
     turn.bot = bot(BotKind::Grpc, "http://127.0.0.1:7500");
     let session = Session { last_answer: "Again".to_owned(), ..Session::default() };
     let answer = |text: &str| service.answer(&turn, &session, Query::Question(text.to_owned()));
@@ -159,7 +161,8 @@ async fn webhook_bot_receives_signed_json_and_garbage_is_an_error() {
     let port = port.await.unwrap();
     let url = format!("http://{}/bot", port.local_addr().unwrap());
     let _server = serve(&env, port, axum::Router::new().route("/bot", axum::routing::post(bot)));
-    let (allowed, target) = (service(&env, LOCAL).await, (BotKind::Webhook, &*url));
+    let allowed = service(&env, LOCAL).await;
+    let target = (BotKind::Webhook, &*url);
     let valid = json!({"text": "Hi", "handOff": true, "later": 1}).to_string();
     let response = ask(&allowed, target, &valid).await.unwrap();
     assert_eq!((&*response.text, response.hand_off), ("Hi", true));
@@ -177,7 +180,8 @@ async fn grpc_bot_receives_a_signed_call() {
     let env = platform::memory::env(1);
     let port = env.network.listen(([127, 0, 0, 1], 7500).into()).await;
     let _server = serve(&env, port.unwrap(), grpc_bot(&env));
-    let (service, target) = (service(&env, LOCAL).await, (BotKind::Grpc, "http://127.0.0.1:7500"));
+    let service = service(&env, LOCAL).await;
+    let target = (BotKind::Grpc, "http://127.0.0.1:7500");
     assert_eq!(ask(&service, target, "Hi").await.unwrap().text, "Hi");
     let failed = ask(&service, target, "fail").await;
     assert_eq!(failed.unwrap_err(), "gRPC status Internal");
@@ -188,10 +192,10 @@ async fn grpc_bot_receives_a_signed_call() {
 fn empty_and_contradictory_responses_are_invalid() {
     let session = Session::default();
     let changes: [fn(&mut TakeTurnResponse); 4] = [
-        |it| it.text.clear(),
-        |it| it.choices = vec!["two\nlines".to_owned()],
-        |it| it.fields = [(String::new(), "nameless".to_owned())].into(),
-        |it| (it.hand_off, it.resolved) = (true, true),
+        |response| response.text.clear(),
+        |response| response.choices = vec!["two\nlines".to_owned()],
+        |response| response.fields = [(String::new(), "nameless".to_owned())].into(),
+        |response| (response.hand_off, response.resolved) = (true, true),
     ];
     for change in changes {
         let mut response =

@@ -18,19 +18,24 @@ use crate::turn::new_session;
 use crate::{Service, external, settings, v1};
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::ListBotsRequest>(|it, _, _| Box::pin(it.list()));
-    handlers.add::<v1::SetBotRequest>(|it, request, call| Box::pin(it.set(request, call)));
-    handlers.add::<v1::DeleteBotRequest>(|it, request, call| Box::pin(it.delete(request, call)));
+    handlers.add::<v1::ListBotsRequest>(|service, _, _| Box::pin(service.list()));
     handlers
-        .add::<v1::GetBotChoicesRequest>(|it, request, call| Box::pin(it.choices(request, call)));
-    handlers.add::<v1::HandOffConversationRequest>(|it, request, call| {
-        Box::pin(it.hand_off(request, call))
+        .add::<v1::SetBotRequest>(|service, request, call| Box::pin(service.set(request, call)));
+    handlers.add::<v1::DeleteBotRequest>(|service, request, call| {
+        Box::pin(service.delete(request, call))
+    });
+    handlers.add::<v1::GetBotChoicesRequest>(|service, request, call| {
+        Box::pin(service.choices(request, call))
+    });
+    handlers.add::<v1::HandOffConversationRequest>(|service, request, call| {
+        Box::pin(service.hand_off(request, call))
     });
 }
 
 impl Service {
     async fn list(&self) -> Result<v1::ListBotsResponse, Refusal> {
-        let (mut bots, mut scan) = (Vec::new(), Scan::prefix(Settings::KIND, Order::Id, ""));
+        let mut bots = Vec::new();
+        let mut scan = Scan::prefix(Settings::KIND, Order::Id, "");
         loop {
             let page = (self.context.store).scan::<Settings>(CONTROL_GROUP, scan.clone());
             let page = page.await?;
@@ -57,7 +62,8 @@ impl Service {
 
     /// Returns the writes that enable or disable an account's bot, and start a sweep.
     fn switch(&self, account: &str, is_enabled: bool) -> Transaction {
-        let (mut writes, now_ms) = (Transaction::default(), self.now_ms());
+        let mut writes = Transaction::default();
+        let now_ms = self.now_ms();
         match is_enabled {
             true => writes.put(&BotAccount { account: account.to_owned() }),
             false => writes.delete::<BotAccount>(account),
@@ -71,7 +77,8 @@ impl Service {
         request: &v1::SetBotRequest,
         call: &ForwardCall,
     ) -> Result<v1::SetBotResponse, Refusal> {
-        let (account, store) = (&request.account, &self.context.store);
+        let account = &request.account;
+        let store = &self.context.store;
         validate::name("account", account)?;
         let bot = (request.bot.as_ref()).ok_or_else(|| field_invalid("bot", "is required"))?;
         settings::check(bot)?;
@@ -103,7 +110,8 @@ impl Service {
         request: &v1::DeleteBotRequest,
         call: &ForwardCall,
     ) -> Result<v1::DeleteBotResponse, Refusal> {
-        let (account, store) = (&request.account, &self.context.store);
+        let account = &request.account;
+        let store = &self.context.store;
         validate::name("account", account)?;
         let rule = || async {
             let read = store.get::<Settings>(CONTROL_GROUP, account).await?;
@@ -130,7 +138,7 @@ impl Service {
         // The engine decides whether the caller may see the conversation.
         self.context.api.call_as_caller(&read, call).await?;
         let session = (self.context.store).get::<Session>(id.cell.0, &read.conversation_id);
-        let choices = session.await?.into_iter().flat_map(|it| it.value.choices);
+        let choices = session.await?.into_iter().flat_map(|stored| stored.value.choices);
         Ok(v1::GetBotChoicesResponse { choices: choices.map(|choice| choice.label).collect() })
     }
 

@@ -30,15 +30,16 @@ pub(crate) fn request(turn: &Turn, question: &str, sources: &[ArticleMatch]) -> 
     let mut messages = vec![ChatMessage { role: ChatRole::System, text: system }];
     let recent = &turn.history[turn.history.len().saturating_sub(HISTORY_MESSAGES)..];
     // Many chat templates require alternating roles, starting with the user.
-    let earlier =
-        (recent.iter().skip_while(|it| !it.from_customer)).map(|it| match it.from_customer {
-            true => (ChatRole::User, shorten(&it.text, HISTORY_BYTES_MAX)),
+    let earlier = (recent.iter().skip_while(|message| !message.from_customer)).map(|message| {
+        match message.from_customer {
+            true => (ChatRole::User, shorten(&message.text, HISTORY_BYTES_MAX)),
             false => {
                 // The model must not imitate the sources and the choices that follow an answer.
-                let answer = it.text.split("\n\n").next().unwrap_or_default();
+                let answer = message.text.split("\n\n").next().unwrap_or_default();
                 (ChatRole::Assistant, shorten(answer, HISTORY_BYTES_MAX))
             }
-        });
+        }
+    });
     for (role, text) in earlier.chain([(ChatRole::User, question.to_owned())]) {
         match messages.last_mut().filter(|last| last.role == role) {
             Some(last) => last.text += &format!("\n{text}"),
@@ -56,7 +57,7 @@ pub(crate) fn request(turn: &Turn, question: &str, sources: &[ArticleMatch]) -> 
 /// Estimates the most tokens that a request uses. Three bytes are one Chinese character, and less
 /// than a typical English token.
 pub(crate) fn estimate_tokens(request: &ChatRequest) -> u32 {
-    let bytes: usize = request.messages.iter().map(|it| it.text.len()).sum();
+    let bytes: usize = request.messages.iter().map(|message| message.text.len()).sum();
     let prompt = u32::try_from(bytes / 3).unwrap_or(u32::MAX);
     prompt.saturating_add(request.reply_tokens_max)
 }
@@ -64,7 +65,8 @@ pub(crate) fn estimate_tokens(request: &ChatRequest) -> u32 {
 /// Returns true if the text has a link that is not in the instructions or the articles.
 fn has_foreign_link(text: &str, trusted: &str) -> bool {
     let links = |text: &str| {
-        let words = text.split(|it: char| !it.is_ascii_graphic() || "()<>\"".contains(it));
+        let words = text
+            .split(|character: char| !character.is_ascii_graphic() || "()<>\"".contains(character));
         let words = words.map(|word| word.trim_end_matches(['.', ',', ';', ':', '!', '?']));
         let words = words.map(str::to_ascii_lowercase);
         Vec::from_iter(words.filter(|word| word.contains("://") || word.contains("www.")))

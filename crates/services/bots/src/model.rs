@@ -77,8 +77,9 @@ fn choice(label: &str, effect: Effect) -> Choice {
 /// Returns the choice that a message names by its number or its label.
 fn chosen(choices: &[Choice], text: &str) -> Option<Choice> {
     let words = intent::normalize(text);
-    let is_alike = |it: &&Choice| !words.is_empty() && intent::normalize(&it.label) == words;
-    let by_label = choices.iter().find(|it| it.label == text);
+    let is_alike =
+        |choice: &&Choice| !words.is_empty() && intent::normalize(&choice.label) == words;
+    let by_label = choices.iter().find(|choice| choice.label == text);
     let by_label = by_label.or_else(|| choices.iter().find(is_alike));
     let by_number = || choices.get(words.parse::<usize>().ok()?.checked_sub(1)?);
     // The widget sends labels, and a label can be a number.
@@ -90,15 +91,16 @@ fn parse_value(format: FieldFormat, text: &str) -> Option<&str> {
     match format {
         FieldFormat::Unspecified | FieldFormat::Text => Some(text),
         FieldFormat::Email => {
-            let words =
-                text.split(|it: char| !it.is_ascii_alphanumeric() && !"@._%+-'".contains(it));
+            let words = text.split(|character: char| {
+                !character.is_ascii_alphanumeric() && !"@._%+-'".contains(character)
+            });
             words.map(|word| word.trim_matches('.')).find(|word| {
                 let parts = word.split_once('@');
                 parts.is_some_and(|(name, host)| !name.is_empty() && host.contains('.'))
             })
         }
         FieldFormat::Phone => {
-            let digits = text.chars().filter(|it| it.is_numeric()).count();
+            let digits = text.chars().filter(|character| character.is_numeric()).count();
             (6..=15).contains(&digits).then_some(text)
         }
     }
@@ -128,10 +130,11 @@ impl Session {
     /// Returns the questions, what the bot has shown and the fields, one on each line.
     pub(crate) fn summary(&self) -> String {
         let tag = &self.language;
-        let questions = (self.questions.iter()).map(|it| texts::NOTE_QUESTION.with(tag, it));
-        let articles = (self.articles.iter()).map(|it| texts::NOTE_ARTICLE.with(tag, it));
+        let questions =
+            (self.questions.iter()).map(|question| texts::NOTE_QUESTION.with(tag, question));
+        let articles = (self.articles.iter()).map(|article| texts::NOTE_ARTICLE.with(tag, article));
         let mut lines: Vec<String> = questions.chain(articles).collect();
-        let mut fields = (self.fields.iter().filter(|it| !it.value.is_empty())).peekable();
+        let mut fields = (self.fields.iter().filter(|field| !field.value.is_empty())).peekable();
         lines.extend(fields.peek().map(|_| texts::NOTE_FIELDS.of(tag).to_owned()));
         lines.extend(fields.map(|field| format!("- {}: {}", field.name, field.value)));
         lines.join("\n")
@@ -177,7 +180,7 @@ impl Dialogue<'_> {
         if let Some(chosen) = chosen(&choices, text) {
             return self.choose(chosen);
         }
-        let offers = |effect| choices.iter().any(|it| it.effect() == effect);
+        let offers = |effect| choices.iter().any(|choice| choice.effect() == effect);
         let intent = match intent::normalize(text) == "0" {
             true => Some(Intent::Person),
             false => intent::of(text),
@@ -234,7 +237,8 @@ impl Dialogue<'_> {
         let own = self.bot.texts.get(self.language()).cloned();
         let own = own.unwrap_or_default();
         let suggestions = own.suggestions.iter();
-        let mut choices = Vec::from_iter(suggestions.map(|it| choice(it, Effect::Unspecified)));
+        let mut choices =
+            Vec::from_iter(suggestions.map(|suggestion| choice(suggestion, Effect::Unspecified)));
         if self.bot.order_lookup && !self.bot.is_external() {
             choices.push(choice(self.text(texts::MY_ORDERS), Effect::ShowOrders));
         }
@@ -262,14 +266,16 @@ impl Dialogue<'_> {
 
     fn quote_or_suggest(&mut self, found: &[ArticleMatch]) -> Option<String> {
         let threshold = self.bot.threshold_or_default();
-        if let Some(best) = found.first().filter(|it| it.confidence_percent >= threshold) {
+        if let Some(best) = found.first().filter(|article| article.confidence_percent >= threshold)
+        {
             let text = shorten(&best.text, QUOTE_BYTES_MAX);
             if text == self.session.last_answer {
                 return self.reject();
             }
             return self.answer(&text, std::slice::from_ref(best));
         }
-        let plausible = (found.iter()).filter(|it| it.confidence_percent >= PLAUSIBLE_PERCENT);
+        let plausible =
+            (found.iter()).filter(|article| article.confidence_percent >= PLAUSIBLE_PERCENT);
         let mut choices = Vec::from_iter(plausible.map(|article| Choice {
             article_id: article.id.clone(),
             ..choice(&article.title, Effect::ShowArticle)
@@ -348,8 +354,9 @@ impl Dialogue<'_> {
             return Some(text.to_owned());
         }
         let numbered = (1..).zip(&choices);
-        let lines = numbered.map(|(number, it)| format!("[{number}] {}\n", it.label));
-        let (lines, person) = (String::from_iter(lines), self.text(texts::PERSON));
+        let lines = numbered.map(|(number, choice)| format!("[{number}] {}\n", choice.label));
+        let lines = String::from_iter(lines);
+        let person = self.text(texts::PERSON);
         self.session.choices = choices;
         Some(format!("{text}\n\n{lines}[0] {person}"))
     }
@@ -429,7 +436,7 @@ impl Dialogue<'_> {
     /// Selects the next field that is missing, and returns its question.
     fn next_question(&mut self) -> Option<String> {
         for field in &self.bot.fields {
-            if self.session.fields.iter().any(|it| it.name == field.name) {
+            if self.session.fields.iter().any(|collected| collected.name == field.name) {
                 continue;
             }
             let written = self.session.questions.join("\n");
@@ -456,12 +463,13 @@ impl Dialogue<'_> {
     /// Takes the value of the field that was asked for, or else the description of the request.
     fn collect(&mut self, text: &str) -> Option<String> {
         let words = intent::normalize(text);
-        let is = |label: Text| label.0.iter().any(|it| intent::normalize(it) == words);
+        let is =
+            |label: Text| label.0.iter().any(|translation| intent::normalize(translation) == words);
         let intent = intent::of(text);
         let is_skipped = words.is_empty() || is(texts::SKIP) || is(texts::PERSON);
         let is_impatient = matches!(intent, Some(Intent::Person | Intent::Anger));
         let fields = &self.bot.fields;
-        match fields.iter().find(|it| it.name == self.session.asked_field) {
+        match fields.iter().find(|field| field.name == self.session.asked_field) {
             None if is_skipped => {}
             None => self.note_question(text),
             Some(field) => {

@@ -96,7 +96,8 @@ fn uncertain_matches_become_choices_and_implausible_ones_a_handoff() {
     let found = [article("Bags", 74), article("Pets", 20), article("Visa", 2)];
     let reply = chat.say("my dog's bag", &found);
     assert!(reply.ends_with("[1] Bags\n[2] Pets\n[3] None of these\n[0] Talk to a person"));
-    let (question, id) = ("my dog's bag".to_owned(), "pets".to_owned());
+    let question = "my dog's bag".to_owned();
+    let id = "pets".to_owned();
     let chosen = Step::Ask(Query::Article { question, id });
     assert_eq!(chat.dialogue().hear("pets"), chosen);
     chat.say("qwerty", &found[2..]);

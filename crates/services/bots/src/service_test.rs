@@ -81,7 +81,10 @@ struct World {
 impl World {
     fn with<R>(&self, id: &str, action: impl FnOnce(&mut Conversation) -> R) -> R {
         let mut all = self.conversations.lock();
-        action((all.iter_mut().find(|it| it.summary.conversation_id == id)).unwrap())
+        action(
+            (all.iter_mut().find(|conversation| conversation.summary.conversation_id == id))
+                .unwrap(),
+        )
     }
 
     async fn act(
@@ -90,14 +93,14 @@ impl World {
         call: &ForwardCall,
     ) -> Result<BotActionResponse, Refusal> {
         let id = &request.conversation_id;
-        if self.with(id, |it| it.summary.owner_epoch) != request.owner_epoch {
+        if self.with(id, |conversation| conversation.summary.owner_epoch) != request.owner_epoch {
             return Err(refusal(ErrorReason::StaleOwnerEpoch, "stale"));
         }
-        let is_overtaken = |it: &mut Conversation| {
-            if let Some(text) = it.last_moment.take() {
-                it.push(author::Kind::Customer, text, 0);
+        let is_overtaken = |conversation: &mut Conversation| {
+            if let Some(text) = conversation.last_moment.take() {
+                conversation.push(author::Kind::Customer, text, 0);
             }
-            it.customer_sequence > request.read_sequence
+            conversation.customer_sequence > request.read_sequence
         };
         if matches!(request.action, Some(Action::Close(_))) && self.with(id, is_overtaken) {
             return Err(refusal(ErrorReason::Conflict, "overtaken"));
@@ -107,14 +110,16 @@ impl World {
             let committed = self.memory.commit(1, txn).await?;
             committed.map_err(|_| refusal(ErrorReason::Conflict, "conflict"))?;
         }
-        self.with(id, |it| match request.action.clone().unwrap() {
+        self.with(id, |conversation| match request.action.clone().unwrap() {
             Action::Reply(text) => {
-                it.push(author::Kind::Bot, &text, 0);
-                it.replies.push(text);
+                conversation.push(author::Kind::Bot, &text, 0);
+                conversation.replies.push(text);
             }
-            Action::Note(text) => it.notes.push(text),
-            Action::HandOff(_) => (it.summary.state, it.summary.owner_epoch) = (Queued.into(), 1),
-            Action::Close(_) => it.summary.set_state(Closed),
+            Action::Note(text) => conversation.notes.push(text),
+            Action::HandOff(_) => {
+                (conversation.summary.state, conversation.summary.owner_epoch) = (Queued.into(), 1)
+            }
+            Action::Close(_) => conversation.summary.set_state(Closed),
         });
         Ok(BotActionResponse::default())
     }
@@ -124,12 +129,14 @@ fn engine(handlers: &mut Handlers<Arc<World>>) {
     handlers.add::<BotActionRequest>(|world, request, call| Box::pin(world.act(request, call)));
     handlers.add::<api::GetConversationRequest>(|world, request, _| {
         Box::pin(ready(Ok(api::GetConversationResponse {
-            conversation: Some(world.with(&request.conversation_id, |it| it.summary.clone())),
+            conversation: Some(
+                world.with(&request.conversation_id, |conversation| conversation.summary.clone()),
+            ),
             ..Default::default()
         })))
     });
     handlers.add::<api::GetTranscriptRequest>(|world, request, _| {
-        let items = world.with(&request.conversation_id, |it| it.items.clone());
+        let items = world.with(&request.conversation_id, |conversation| conversation.items.clone());
         Box::pin(ready(Ok(api::GetTranscriptResponse {
             items: items[request.after_sequence as usize..].to_vec(),
             ..Default::default()
@@ -137,14 +144,17 @@ fn engine(handlers: &mut Handlers<Arc<World>>) {
     });
     handlers.add::<api::ListConversationsRequest>(|world, request, _| {
         let all = world.conversations.lock().clone().into_iter();
-        let found = (all.map(|it| it.summary)).filter(|it| it.state == request.state);
+        let found = (all.map(|conversation| conversation.summary))
+            .filter(|summary| summary.state == request.state);
         Box::pin(ready(Ok(api::ListConversationsResponse {
             conversations: found.collect(),
             ..Default::default()
         })))
     });
     handlers.add::<api::KeepWaitingRequest>(|world, request, _| {
-        world.with(&request.conversation_id, |it| it.summary.asynchronous = true);
+        world.with(&request.conversation_id, |conversation| {
+            conversation.summary.asynchronous = true
+        });
         Box::pin(ready(Ok(Default::default())))
     });
 }
@@ -226,7 +236,8 @@ fn enabled(kind: v1::BotKind) -> v1::Bot {
 
 impl Fixture {
     async fn new(bot: v1::Bot) -> Self {
-        let (mut env, clock) = (platform::memory::env(1), Arc::new(ManualClock::default()));
+        let mut env = platform::memory::env(1);
+        let clock = Arc::new(ManualClock::default());
         clock.advance_ms(1_000);
         env.clock = clock.clone();
         let (mut context, memory) = testing::context(env, config::Config::default());
@@ -294,9 +305,9 @@ impl Fixture {
 
     fn write(&self, id: &str, text: &str) {
         let now_ms = self.context.env.clock.now_ms();
-        let kind = self.world.with(id, |it| {
-            it.push(author::Kind::Customer, text, now_ms);
-            match it.items.len() {
+        let kind = self.world.with(id, |conversation| {
+            conversation.push(author::Kind::Customer, text, now_ms);
+            match conversation.items.len() {
                 1 => "conversation.opened",
                 _ => "message.created",
             }
@@ -305,7 +316,7 @@ impl Fixture {
         let event = Event {
             kind: kind.to_owned(),
             subject: id.to_owned(),
-            data: data.map(|it| (it.0.to_owned(), it.1.to_owned())).to_vec(),
+            data: data.map(|pair| (pair.0.to_owned(), pair.1.to_owned())).to_vec(),
             ..Event::default()
         };
         self.world.memory.groups[1].append_event(event, now_ms);
@@ -314,7 +325,7 @@ impl Fixture {
     /// Returns a conversation after the 5 s that a bot may cost.
     async fn settled(&self, id: &str) -> Conversation {
         sleep(Duration::from_secs(5)).await;
-        self.world.with(id, |it| it.clone())
+        self.world.with(id, |conversation| conversation.clone())
     }
 
     async fn say(&self, id: &str, text: &str) -> Conversation {
@@ -325,9 +336,9 @@ impl Fixture {
     /// Returns the number of turns of each outcome, in alphabetical order.
     fn turns(&self) -> Vec<String> {
         let family = self.metrics.gather().remove(0);
-        let counts = family.get_metric().iter().map(|it| {
-            let outcome = it.get_label()[0].value();
-            format!("{outcome} {}", it.get_counter().get_value())
+        let counts = family.get_metric().iter().map(|metric| {
+            let outcome = metric.get_label()[0].value();
+            format!("{outcome} {}", metric.get_counter().get_value())
         });
         counts.collect()
     }
@@ -343,86 +354,86 @@ impl Fixture {
 async fn model_answers_with_citations_until_the_token_budget_is_spent() {
     let mut bot = enabled(v1::BotKind::Llm);
     bot.conversation_tokens_max = 1_500;
-    let it = Fixture::new(bot).await;
-    let id = it.open();
-    let reply = it.say(&id, "bags: Two.").await.replies.remove(0);
+    let fixture = Fixture::new(bot).await;
+    let id = fixture.open();
+    let reply = fixture.say(&id, "bags: Two.").await.replies.remove(0);
     assert!(reply.starts_with("Two.\n\nSource: Bags https://example.com/help/bags\n"));
-    it.say(&id, "bags again: Still two.").await;
-    let prompt = it.world.prompts.lock().pop().unwrap().messages;
-    let texts = Vec::from_iter(prompt.iter().map(|it| it.text.as_str()));
+    fixture.say(&id, "bags again: Still two.").await;
+    let prompt = fixture.world.prompts.lock().pop().unwrap().messages;
+    let texts = Vec::from_iter(prompt.iter().map(|message| message.text.as_str()));
     assert!(texts[0].ends_with("# Bags\nAll about Bags."));
     assert_eq!(texts[1..], ["bags: Two.", "Two.", "bags again: Still two."]);
-    let spent = it.say(&id, "more bags: Three.").await;
+    let spent = fixture.say(&id, "more bags: Three.").await;
     assert_eq!(spent.summary.state(), Queued);
     assert!(spent.notes[0].contains("token limit"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn model_that_has_no_answer_or_invents_a_link_hands_off() {
-    let it = Fixture::new(enabled(v1::BotKind::Llm)).await;
+    let fixture = Fixture::new(enabled(v1::BotKind::Llm)).await;
     for text in ["visas: Yes.", "bags: NO_ANSWER", "bags: 见https://evil.example"] {
-        let found = it.say(&it.open(), text).await;
+        let found = fixture.say(&fixture.open(), text).await;
         assert!(found.notes[0].contains("no confident answer"), "{text}");
         assert!(found.replies[0].contains("connecting you"), "{text}");
     }
-    assert_eq!(it.world.prompts.lock().len(), 2);
+    assert_eq!(fixture.world.prompts.lock().len(), 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn failing_bots_lead_to_the_queue_and_only_slow_ones_open_the_circuit() {
-    let it = Fixture::new(enabled(v1::BotKind::Llm)).await;
-    let looping = it.open();
-    it.say(&looping, "bags: Two.").await;
+    let fixture = Fixture::new(enabled(v1::BotKind::Llm)).await;
+    let looping = fixture.open();
+    fixture.say(&looping, "bags: Two.").await;
     let failures = [
         (looping, "which bags: Two."),
-        (it.open(), "bags: endless"),
-        (it.open(), "bags: endless"),
-        (it.open(), "bags: slow"),
-        (it.open(), "bags: slow"),
-        (it.open(), "bags: slow"),
-        (it.open(), "bags: Skipped."),
+        (fixture.open(), "bags: endless"),
+        (fixture.open(), "bags: endless"),
+        (fixture.open(), "bags: slow"),
+        (fixture.open(), "bags: slow"),
+        (fixture.open(), "bags: slow"),
+        (fixture.open(), "bags: Skipped."),
     ];
     let began = Instant::now();
     for (id, text) in failures {
-        let found = it.say(&id, text).await;
+        let found = fixture.say(&id, text).await;
         assert_eq!(found.summary.state(), Queued, "{text}");
         assert!(found.notes[0].contains("the bot failed"), "{text}");
-        assert!(!it.has_records(&id).await);
+        assert!(!fixture.has_records(&id).await);
     }
-    assert_eq!(it.world.prompts.lock().len(), 7);
-    assert_eq!(it.turns(), ["failed 7", "replied 1"]);
+    assert_eq!(fixture.world.prompts.lock().len(), 7);
+    assert_eq!(fixture.turns(), ["failed 7", "replied 1"]);
     tokio::time::sleep_until(began + Duration::from_secs(65)).await;
-    assert!(it.say(&it.open(), "bags: Back.").await.replies[0].starts_with("Back."));
+    assert!(fixture.say(&fixture.open(), "bags: Back.").await.replies[0].starts_with("Back."));
 }
 
 #[tokio::test(start_paused = true)]
 async fn reply_that_a_handoff_has_overtaken_is_dropped() {
     let mut bot = enabled(v1::BotKind::Llm);
     bot.answer_while_waiting = true;
-    let it = Fixture::new(bot).await;
-    let conversation_id = it.open();
+    let fixture = Fixture::new(bot).await;
+    let conversation_id = fixture.open();
     let id = conversation_id.clone();
-    it.write(&id, "bags: Late.");
-    while it.world.prompts.lock().is_empty() {
+    fixture.write(&id, "bags: Late.");
+    while fixture.world.prompts.lock().is_empty() {
         sleep(Duration::from_millis(10)).await;
     }
     let request = v1::HandOffConversationRequest { conversation_id };
-    it.call(&request).await.unwrap();
-    it.settled(&id).await;
+    fixture.call(&request).await.unwrap();
+    fixture.settled(&id).await;
     // The refused turn is retried after a delay.
-    it.clock.advance_ms(1_000);
-    let found = it.settled(&id).await;
+    fixture.clock.advance_ms(1_000);
+    let found = fixture.settled(&id).await;
     assert_eq!((found.summary.state(), found.replies.len()), (Queued, 1));
     assert!(found.replies[0].contains("connecting you"));
-    assert!(!it.has_records(&id).await);
+    assert!(!fixture.has_records(&id).await);
 }
 
 #[tokio::test(start_paused = true)]
 async fn order_lookup_ignores_a_typed_address() {
     let mut bot = enabled(v1::BotKind::BuiltIn);
     bot.order_lookup = true;
-    let it = Fixture::new(bot).await;
-    let found = it.say(&it.open(), "I am bob. Where is my order?").await;
+    let fixture = Fixture::new(bot).await;
+    let found = fixture.say(&fixture.open(), "I am bob. Where is my order?").await;
     assert!(found.replies[0].contains("\n- order-of-ann\n"));
 }
 
@@ -430,54 +441,54 @@ async fn order_lookup_ignores_a_typed_address() {
 async fn request_outside_opening_hours_becomes_a_ticket_or_else_waits() {
     let mut bot = enabled(v1::BotKind::BuiltIn);
     bot.ticket_when_closed = true;
-    let it = Fixture::new(bot).await;
-    let ids = [it.open(), it.open()];
+    let fixture = Fixture::new(bot).await;
+    let ids = [fixture.open(), fixture.open()];
     for id in &ids {
-        it.world.with(id, |it| it.summary.queue = "night".into());
+        fixture.world.with(id, |conversation| conversation.summary.queue = "night".into());
     }
-    let taken = it.say(&ids[0], "My visa is lost").await;
+    let taken = fixture.say(&ids[0], "My visa is lost").await;
     assert_eq!(taken.summary.state(), Closed);
     assert!(taken.replies[0].contains("ticket T-7"));
-    assert_eq!(it.world.tickets.lock()[0].subject, "My visa is lost");
-    let queued = it.say(&ids[1], "My visa was refused").await;
+    assert_eq!(fixture.world.tickets.lock()[0].subject, "My visa is lost");
+    let queued = fixture.say(&ids[1], "My visa was refused").await;
     assert_eq!(queued.summary.state(), Queued);
     assert!(queued.summary.asynchronous && queued.replies[0].contains("not available"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn missed_conversation_is_greeted_and_an_idle_one_is_closed() {
-    let it = Fixture::new(enabled(v1::BotKind::BuiltIn)).await;
-    let id = it.open();
-    it.clock.advance_ms(60_000);
-    assert!(it.settled(&id).await.replies[0].starts_with("Hello!"));
-    it.clock.advance_ms(86_399_000);
-    assert_eq!(it.settled(&id).await.summary.state(), ConversationState::Bot);
-    it.clock.advance_ms(1_000);
-    assert_eq!(it.settled(&id).await.summary.state(), Closed);
-    assert!(!it.has_records(&id).await);
+    let fixture = Fixture::new(enabled(v1::BotKind::BuiltIn)).await;
+    let id = fixture.open();
+    fixture.clock.advance_ms(60_000);
+    assert!(fixture.settled(&id).await.replies[0].starts_with("Hello!"));
+    fixture.clock.advance_ms(86_399_000);
+    assert_eq!(fixture.settled(&id).await.summary.state(), ConversationState::Bot);
+    fixture.clock.advance_ms(1_000);
+    assert_eq!(fixture.settled(&id).await.summary.state(), Closed);
+    assert!(!fixture.has_records(&id).await);
 }
 
 #[tokio::test(start_paused = true)]
 async fn deleting_the_bot_hands_off_its_conversations_and_leaves_no_timer() {
-    let it = Fixture::new(enabled(v1::BotKind::BuiltIn)).await;
-    let id = it.open();
-    it.say(&id, "bags").await;
+    let fixture = Fixture::new(enabled(v1::BotKind::BuiltIn)).await;
+    let id = fixture.open();
+    fixture.say(&id, "bags").await;
     let request =
         v1::DeleteBotRequest { request_id: "delete".to_owned(), account: ACCOUNT.to_owned() };
-    it.call(&request).await.unwrap();
-    assert!(it.settled(&id).await.notes[0].contains("disabled"));
-    it.clock.advance_ms(60_000);
-    assert_eq!(it.settled(&id).await.summary.state(), Queued);
-    let control = it.context.store.local_control().0;
+    fixture.call(&request).await.unwrap();
+    assert!(fixture.settled(&id).await.notes[0].contains("disabled"));
+    fixture.clock.advance_ms(60_000);
+    assert_eq!(fixture.settled(&id).await.summary.state(), Queued);
+    let control = fixture.context.store.local_control().0;
     assert!(control.timers("bot_sweep").next().is_none());
 }
 
 #[tokio::test(start_paused = true)]
 async fn stale_and_invalid_settings_are_refused() {
-    let it = Fixture::new(enabled(v1::BotKind::BuiltIn)).await;
-    let stale = it.set(v1::Bot::default(), 0).await;
+    let fixture = Fixture::new(enabled(v1::BotKind::BuiltIn)).await;
+    let stale = fixture.set(v1::Bot::default(), 0).await;
     assert_eq!(stale, Err(ErrorReason::Conflict));
-    let stored = it.call(&v1::ListBotsRequest {}).await.unwrap().bots;
+    let stored = fixture.call(&v1::ListBotsRequest {}).await.unwrap().bots;
     let changes: [fn(&mut v1::Bot); 5] = [
         |bot| bot.timeout_ms = 4_001,
         |bot| bot.kind = 9,
@@ -491,38 +502,39 @@ async fn stale_and_invalid_settings_are_refused() {
     for change in changes {
         let mut bot = enabled(v1::BotKind::BuiltIn);
         change(&mut bot);
-        let refused = it.set(bot, stored[0].revision).await;
+        let refused = fixture.set(bot, stored[0].revision).await;
         assert_eq!(refused, Err(ErrorReason::FieldInvalid));
     }
-    assert_eq!(it.call(&v1::ListBotsRequest {}).await.unwrap().bots, stored);
+    assert_eq!(fixture.call(&v1::ListBotsRequest {}).await.unwrap().bots, stored);
 }
 
 #[tokio::test(start_paused = true)]
 async fn message_during_the_last_turn_is_handed_off_unless_it_is_thanks() {
-    let it = Fixture::new(enabled(v1::BotKind::BuiltIn)).await;
+    let fixture = Fixture::new(enabled(v1::BotKind::BuiltIn)).await;
     for (text, expected) in [("Thanks!", Closed), ("And my visa?", Queued)] {
-        let (id, store) = (it.open(), &it.context.store);
-        it.say(&id, "bags").await;
+        let id = fixture.open();
+        let store = &fixture.context.store;
+        fixture.say(&id, "bags").await;
         let mut session = store.get::<Session>(1, &id).await.unwrap().unwrap().value;
         session.set_reason(Reason::Resolved);
         session.set_stage(Stage::ToClose);
         let mut writes = Transaction::default();
         writes.put(&session);
         store.commit(1, writes).await.unwrap();
-        assert_eq!(it.say(&id, text).await.summary.state(), expected, "{text}");
+        assert_eq!(fixture.say(&id, text).await.summary.state(), expected, "{text}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn message_just_before_the_close_is_handed_off_unless_it_is_thanks() {
-    let it = Fixture::new(enabled(v1::BotKind::BuiltIn)).await;
+    let fixture = Fixture::new(enabled(v1::BotKind::BuiltIn)).await;
     for (text, expected) in [("Thanks!", Closed), ("And my visa?", Queued)] {
-        let id = it.open();
-        it.say(&id, "bags").await;
-        it.world.with(&id, |it| it.last_moment = Some(text));
-        it.say(&id, "Yes").await;
+        let id = fixture.open();
+        fixture.say(&id, "bags").await;
+        fixture.world.with(&id, |conversation| conversation.last_moment = Some(text));
+        fixture.say(&id, "Yes").await;
         // The refused close is retried after a delay.
-        it.clock.advance_ms(1_000);
-        assert_eq!(it.settled(&id).await.summary.state(), expected, "{text}");
+        fixture.clock.advance_ms(1_000);
+        assert_eq!(fixture.settled(&id).await.summary.state(), expected, "{text}");
     }
 }

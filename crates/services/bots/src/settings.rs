@@ -108,7 +108,7 @@ pub(crate) fn check(bot: &Bot) -> Result<(), Refusal> {
     for texts in LANGUAGES.iter().filter_map(|tag| bot.texts.get(*tag)) {
         validate::max_bytes("bot.texts.greeting", &texts.greeting, VALUE_BYTES_MAX)?;
         let is_valid = texts.suggestions.len() <= ENTRIES_MAX
-            && (texts.suggestions.iter()).all(|it| is_label(it, LABEL_BYTES_MAX));
+            && (texts.suggestions.iter()).all(|suggestion| is_label(suggestion, LABEL_BYTES_MAX));
         let problem = "must be at most 5 lines of 1 to 120 bytes";
         require(is_valid, "bot.texts.suggestions", problem)?;
     }
@@ -127,7 +127,7 @@ fn check_field(field: &BotField, earlier: &[BotField]) -> Result<(), Refusal> {
     require(is_known, "bot.fields.format", "is unknown")?;
     check_languages("bot.fields.questions", &field.questions)?;
     let is_valid = !field.questions.is_empty()
-        && (field.questions.values()).all(|it| is_label(it, VALUE_BYTES_MAX));
+        && (field.questions.values()).all(|question| is_label(question, VALUE_BYTES_MAX));
     let problem = "needs at least one question, and each must be one line of 1 to 500 bytes";
     require(is_valid, "bot.fields.questions", problem)
 }

@@ -103,10 +103,12 @@ impl Timer for Service {
         let id = &wakeup.value.conversation_id;
         let next_ms = match self.serve(cell, id).await {
             Ok(next_ms) => next_ms,
-            Err(it) if matches!(it.reason(), ConversationNotFound | ConversationLost) => None,
-            Err(it) if is_overtaken(&it) => Some(self.now_ms() + POLL_MS),
-            Err(it) if is_permanent(&it) => {
-                let reason = it.reason().as_str_name();
+            Err(refusal) if matches!(refusal.reason(), ConversationNotFound | ConversationLost) => {
+                None
+            }
+            Err(refusal) if is_overtaken(&refusal) => Some(self.now_ms() + POLL_MS),
+            Err(refusal) if is_permanent(&refusal) => {
+                let reason = refusal.reason().as_str_name();
                 tracing::warn!(conversation = id, reason, "a bot cannot act, and will retry");
                 Some(self.now_ms() + BLOCKED_MS)
             }
@@ -128,16 +130,16 @@ impl Service {
         use ConversationState::{Offered, Queued};
         let store = &self.context.store;
         let has_events =
-            (store.replica(cell)).is_some_and(|it| it.records().wants_message_events());
+            (store.replica(cell)).is_some_and(|replica| replica.records().wants_message_events());
         let request = GetConversationRequest { conversation_id: id.to_owned() };
         let found = self.context.api.call_as_system(&request);
         let (found, stored) = try_join(found, store.get::<Session>(cell, id)).await?;
         let conversation = found.conversation.unwrap_or_default();
         let settings = (store.local_control()).get::<Settings>(&conversation.account)?;
-        let revision = settings.as_ref().map_or(0, |it| it.revision);
-        let bot = settings.and_then(|it| it.value.bot).unwrap_or_default();
-        let mut session =
-            (stored.as_ref()).map_or_else(|| new_session(&conversation), |it| it.value.clone());
+        let revision = settings.as_ref().map_or(0, |stored| stored.revision);
+        let bot = settings.and_then(|stored| stored.value.bot).unwrap_or_default();
+        let mut session = (stored.as_ref())
+            .map_or_else(|| new_session(&conversation), |stored| stored.value.clone());
         let keeps_answering = bot.enabled && bot.answer_while_waiting;
         match conversation.state() {
             ConversationState::Bot => {}

@@ -125,10 +125,11 @@ pub(crate) struct Sweeper(pub(crate) ServiceContext);
 impl Sweeper {
     /// Returns the IDs of a cell's conversations that have a wakeup.
     async fn served(&self, cell: u32) -> Result<BTreeSet<String>, Refusal> {
-        let (mut ids, mut scan) = (BTreeSet::new(), Scan::prefix(Wakeup::KIND, Order::Id, ""));
+        let mut ids = BTreeSet::new();
+        let mut scan = Scan::prefix(Wakeup::KIND, Order::Id, "");
         loop {
             let page = self.0.store.scan::<Wakeup>(cell, scan.clone()).await?;
-            ids.extend(page.items.into_iter().map(|it| it.value.conversation_id));
+            ids.extend(page.items.into_iter().map(|stored| stored.value.conversation_id));
             scan.cursor = page.next_cursor;
             if scan.cursor.is_empty() {
                 return Ok(ids);
@@ -143,7 +144,8 @@ impl Sweeper {
             page_size: 1_000,
             ..ListConversationsRequest::default()
         };
-        let (mut served, mut has_any) = (BTreeMap::new(), false);
+        let mut served = BTreeMap::new();
+        let mut has_any = false;
         loop {
             let page = self.0.api.call_as_system(&request).await?;
             has_any |= !page.conversations.is_empty() || !page.missing_cells.is_empty();

@@ -141,8 +141,9 @@ fn is_phone(text: &str) -> bool {
 
 /// Returns true for a single address without a display name, quotes or comments.
 fn is_email(text: &str) -> bool {
-    let is_special =
-        |it: char| it.is_whitespace() || it.is_control() || "@<>()[],;:\\\"".contains(it);
+    let is_special = |character: char| {
+        character.is_whitespace() || character.is_control() || "@<>()[],;:\\\"".contains(character)
+    };
     let is_part = |part: &str| !part.contains(is_special) && !part.split('.').any(str::is_empty);
     let is_address = |(local, domain)| is_part(local) && is_part(domain) && domain.contains('.');
     text.len() <= EMAIL_BYTES_MAX && text.split_once('@').is_some_and(is_address)
@@ -164,7 +165,8 @@ impl Attempt<'_> {
     /// Opens a conversation with the customer's message. Only the system may open one outside opening
     /// hours, so the restrictions on a visitor's own `Open` are applied here.
     async fn open(&self) -> Result<String, Refusal> {
-        let (context, request) = (self.context, &self.request);
+        let context = self.context;
+        let request = &self.request;
         let open = normalize::open(OpenRequest {
             request_id: request.request_id.clone(),
             account: request.account.clone(),
@@ -202,8 +204,8 @@ impl Attempt<'_> {
     ) -> Result<(), Refusal> {
         let offer = offer(self.context, account, queue)?;
         let (is_offered, address, what) = match &self.request {
-            it if it.email.is_empty() => (offer.phone, &it.phone, "phone callbacks"),
-            it => (offer.email_account.is_some(), &it.email, "replies by email"),
+            request if request.email.is_empty() => (offer.phone, &request.phone, "phone callbacks"),
+            request => (offer.email_account.is_some(), &request.email, "replies by email"),
         };
         if !is_offered {
             let message = format!("the channel account {account} does not offer {what}");
@@ -218,7 +220,7 @@ impl Attempt<'_> {
         ] {
             let scan = Scan::index_key(Callback::KIND, &key);
             let open = self.context.store.scan::<Callback>(cell, scan).await?.items;
-            let others = open.iter().filter(|it| it.value.customer != customer);
+            let others = open.iter().filter(|callback| callback.value.customer != customer);
             if others.count() >= limit {
                 return Err(exhausted("open callbacks", limit));
             }
@@ -228,7 +230,9 @@ impl Attempt<'_> {
 
     /// Keeps the conversation in its queue, with the customer's message and address.
     async fn keep_waiting(&self, cell: u32, found: &ConversationSummary) -> Result<(), Refusal> {
-        let (context, request, id) = (self.context, &self.request, &found.conversation_id);
+        let context = self.context;
+        let request = &self.request;
+        let id = &found.conversation_id;
         if has_ended(found) {
             let message = "the conversation has ended; request a callback without its ID";
             return Err(refusal(ErrorReason::ConversationClosed, message));
@@ -265,10 +269,11 @@ impl Attempt<'_> {
 
     /// Returns the writes that store the callback and report it.
     async fn writes(&self, cell: u32, found: &ConversationSummary) -> Result<Transaction, Refusal> {
-        let (request, id) = (&self.request, &found.conversation_id);
+        let request = &self.request;
+        let id = &found.conversation_id;
         let now_ms = self.context.env.clock.now_ms();
         let read = self.context.store.get::<Callback>(cell, id).await?;
-        let earlier = read.as_ref().map(|it| it.value.clone()).unwrap_or_default();
+        let earlier = read.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
         let or = |given: &str, other: &str| if given.is_empty() { other } else { given }.to_owned();
         let verified_name = match self.caller.verified {
             true => self.caller.display_name.as_str(),
@@ -285,7 +290,8 @@ impl Attempt<'_> {
             queue: found.queue.clone(),
             site: found.site.clone(),
             anonymous: self.is_anonymous() || earlier.anonymous,
-            requested_wall_ms: (read.as_ref()).map_or(now_ms, |it| it.value.requested_wall_ms),
+            requested_wall_ms: (read.as_ref())
+                .map_or(now_ms, |stored| stored.value.requested_wall_ms),
             check_wall_ms: now_ms + FIRST_CHECK_MS,
             expires_wall_ms: 0,
         };

@@ -35,7 +35,7 @@ struct World {
 impl World {
     fn open(&self, request: &api::OpenRequest) -> api::OpenResponse {
         let mut all = self.conversations.lock();
-        let known = all.iter().position(|it| it.customer == request.customer);
+        let known = all.iter().position(|conversation| conversation.customer == request.customer);
         let conversation_id = format!("c1-{}", known.unwrap_or(all.len()) + 1);
         all.extend(known.is_none().then(|| api::ConversationSummary {
             conversation_id: conversation_id.clone(),
@@ -55,9 +55,12 @@ impl World {
         call: &ForwardCall,
         action: impl FnOnce(&mut api::ConversationSummary) -> R,
     ) -> Result<R, Refusal> {
-        let (mut all, caller) = (self.conversations.lock(), service_kit::principal(call)?);
-        let found = all.iter_mut().find(|it| it.conversation_id == id);
-        let found = found.filter(|it| caller.role() == Role::Admin || caller.name == it.customer);
+        let mut all = self.conversations.lock();
+        let caller = service_kit::principal(call)?;
+        let found = all.iter_mut().find(|conversation| conversation.conversation_id == id);
+        let found = found.filter(|conversation| {
+            caller.role() == Role::Admin || caller.name == conversation.customer
+        });
         (found.map(action)).ok_or_else(|| refusal(ErrorReason::ConversationNotFound, "not found"))
     }
 }
@@ -68,18 +71,20 @@ fn engine(handlers: &mut Handlers<Arc<World>>) {
         Box::pin(ready(world.with(&request.conversation_id, call, |_| Default::default())))
     });
     handlers.add::<api::GetConversationRequest>(|world, request, call| {
-        let read = |it: &mut api::ConversationSummary| api::GetConversationResponse {
-            conversation: Some(it.clone()),
+        let read = |conversation: &mut api::ConversationSummary| api::GetConversationResponse {
+            conversation: Some(conversation.clone()),
             ..Default::default()
         };
         Box::pin(ready(world.with(&request.conversation_id, call, read)))
     });
     handlers.add::<api::KeepWaitingRequest>(|world, request, call| {
-        let kept = world.with(&request.conversation_id, call, |it| it.asynchronous = true);
+        let kept = world
+            .with(&request.conversation_id, call, |conversation| conversation.asynchronous = true);
         Box::pin(ready(kept.map(|()| Default::default())))
     });
     handlers.add::<api::SendRequest>(|world, request, call| {
-        let sent = world.with(&request.conversation_id, call, |it| it.last_sequence += 1);
+        let sent = world
+            .with(&request.conversation_id, call, |conversation| conversation.last_sequence += 1);
         Box::pin(ready(sent.map(|()| Default::default())))
     });
 }
@@ -157,7 +162,8 @@ fn call_me(conversation_id: &str) -> v1::RequestCallbackRequest {
 impl Fixture {
     /// Starts the service during an incident, so that phone callbacks are offered.
     fn new() -> Self {
-        let (mut env, clock) = (platform::memory::env(1), Arc::new(ManualClock::default()));
+        let mut env = platform::memory::env(1);
+        let clock = Arc::new(ManualClock::default());
         env.clock = clock.clone();
         let (mut context, memory) = testing::context(env, config::Config::default());
         let config = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
@@ -176,7 +182,8 @@ impl Fixture {
 
     async fn call<R: Rpc>(&self, by: Principal, request: &R) -> Result<R::Response, ErrorReason> {
         let call = ForwardCall { principal: Some(Box::new(by)), ..ForwardCall::new(request) };
-        decode_response(handlers().call(&self.context, &call).await).map_err(|it| it.reason())
+        decode_response(handlers().call(&self.context, &call).await)
+            .map_err(|refusal| refusal.reason())
     }
 
     async fn listed(&self, by: Principal) -> Vec<v1::Callback> {
@@ -276,14 +283,15 @@ async fn bad_requests_open_nothing() {
     let fixture = Fixture::new();
     type Breakage = fn(&mut v1::RequestCallbackRequest, &mut Principal);
     let breakages: [(Breakage, _); 5] = [
-        (|it, _| it.phone = "069 123".into(), ErrorReason::FieldInvalid),
-        (|it, _| it.email = "a@b.de".into(), ErrorReason::FieldInvalid),
-        (|it, _| it.text.clear(), ErrorReason::MessageEmpty),
-        (|it, _| it.customer = "bob".into(), ErrorReason::PermissionDenied),
+        (|request, _| request.phone = "069 123".into(), ErrorReason::FieldInvalid),
+        (|request, _| request.email = "a@b.de".into(), ErrorReason::FieldInvalid),
+        (|request, _| request.text.clear(), ErrorReason::MessageEmpty),
+        (|request, _| request.customer = "bob".into(), ErrorReason::PermissionDenied),
         (|_, by| by.account = "mail-de".into(), ErrorReason::PermissionDenied),
     ];
     for (breakage, reason) in breakages {
-        let (mut request, mut by) = (call_me(""), visitor("ann"));
+        let mut request = call_me("");
+        let mut by = visitor("ann");
         breakage(&mut request, &mut by);
         assert_eq!(fixture.call(by, &request).await, Err(reason));
     }

@@ -99,7 +99,8 @@ async fn get(
     context: &ServiceContext,
     request: &v1::GetCallbackSettingsRequest,
 ) -> Result<v1::GetCallbackSettingsResponse, Refusal> {
-    let (account, store) = (&request.account, &context.store);
+    let account = &request.account;
+    let store = &context.store;
     validate::name("account", account)?;
     let (settings, revision) = match store.get::<Settings>(CONTROL_GROUP, account).await? {
         Some(stored) => (stored.value, stored.revision),
@@ -115,7 +116,8 @@ async fn set(
     request: &v1::SetCallbackSettingsRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetCallbackSettingsResponse, Refusal> {
-    let (account, store) = (&request.account, &context.store);
+    let account = &request.account;
+    let store = &context.store;
     validate::name("account", account)?;
     let given = request.settings.as_ref();
     let given = given.ok_or_else(|| field_invalid("settings", "is required"))?;

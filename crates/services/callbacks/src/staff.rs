@@ -31,7 +31,8 @@ async fn get(
     // The engine does not restrict a call without a principal.
     principal(call)?;
     let id = validate::conversation(&request.conversation_id)?;
-    let (cell, id) = (id.cell.0, id.to_string());
+    let cell = id.cell.0;
+    let id = id.to_string();
     let read = GetConversationRequest { conversation_id: id.clone() };
     context.api.call_as_caller(&read, call).await?;
     let stored = context.store.get::<Callback>(cell, &id).await?;
@@ -54,7 +55,7 @@ async fn list(
             _ => response.missing_cells.push(group_name(cell)),
         }
     }
-    response.callbacks.sort_by_key(|it| it.requested_wall_ms);
+    response.callbacks.sort_by_key(|callback| callback.requested_wall_ms);
     response.callbacks.truncate(LISTED_MAX);
     Ok(response)
 }
@@ -66,8 +67,9 @@ async fn oldest(
     caller: &Principal,
 ) -> Result<Vec<v1::Callback>, Refusal> {
     let allows = |limit: &[String], name: &String| limit.is_empty() || limit.contains(name);
-    let is_visible =
-        |it: &Callback| allows(&caller.queues, &it.queue) && allows(&caller.sites, &it.site);
+    let is_visible = |callback: &Callback| {
+        allows(&caller.queues, &callback.queue) && allows(&caller.sites, &callback.site)
+    };
     let mut scan = Scan::prefix(Callback::KIND, Order::IndexKey, OPEN_PREFIX);
     let mut found = Vec::new();
     for _ in 0..PAGES_MAX {

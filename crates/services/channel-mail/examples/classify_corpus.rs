@@ -22,7 +22,10 @@ fn main() -> io::Result<ExitCode> {
         return Ok(ExitCode::from(2));
     };
     let verbose = arguments.next().is_some();
-    let (mut reports, mut recognized, mut others, mut flagged) = (0, 0, 0, 0);
+    let mut reports = 0;
+    let mut recognized = 0;
+    let mut others = 0;
+    let mut flagged = 0;
     for path in files(Path::new(&directory))? {
         let event = channel_mail::read_mail(&load(&path)?, "help@antiphon.test");
         let is_automatic = match &event {

@@ -36,7 +36,8 @@ fn guess(sample: &[u8], all: &[u8]) -> &'static str {
     if sample.is_ascii() && sample.windows(3).any(|window| window == b"\x1b$B") {
         return "iso-2022-jp";
     }
-    let (mut valid_bytes, mut errors) = (0, 0);
+    let mut valid_bytes = 0;
+    let mut errors = 0;
     for chunk in all.utf8_chunks() {
         valid_bytes += chunk.valid().bytes().filter(|byte| !byte.is_ascii()).count();
         errors += usize::from(!chunk.invalid().is_empty());

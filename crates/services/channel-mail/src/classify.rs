@@ -116,12 +116,15 @@ pub(crate) fn report(mail: &Part<'_>, domain: &str) -> Report {
         }
     }
     // The returned mail also names earlier mails of its thread, so only these headers count.
-    let returned = MESSAGE_ID.captures_iter(&text).filter_map(|it| Some(it.get(1)?.as_str()));
+    let returned =
+        MESSAGE_ID.captures_iter(&text).filter_map(|captures| Some(captures.get(1)?.as_str()));
     let mut candidates = returned.chain(mail.fields("In-Reply-To"));
     let message_id = candidates.find_map(|value| own_ids(value, domain).next());
 
     let subject = mail.headers.subject().unwrap_or_default().trim();
-    let actions = Vec::from_iter(ACTION.captures_iter(&text).map(|it| it[1].to_ascii_lowercase()));
+    let actions = Vec::from_iter(
+        ACTION.captures_iter(&text).map(|captures| captures[1].to_ascii_lowercase()),
+    );
     let is_harmless =
         |action: &String| matches!(&**action, "delayed" | "delivered" | "relayed" | "expanded");
     let report_type = mail.parameter("report-type").unwrap_or_default();
@@ -146,7 +149,9 @@ pub(crate) fn report(mail: &Part<'_>, domain: &str) -> Report {
 pub(crate) fn fails_dmarc(mail: &Part<'_>) -> bool {
     let header = mail.field("Authentication-Results").unwrap_or_default();
     // Comments and quoted strings repeat what the sender chose, so they are removed.
-    let (mut results, mut depth, mut is_quoted) = (String::new(), 0_usize, false);
+    let mut results = String::new();
+    let mut depth = 0_usize;
+    let mut is_quoted = false;
     let mut characters = header.chars();
     while let Some(character) = characters.next() {
         match character {

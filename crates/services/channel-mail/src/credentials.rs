@@ -68,7 +68,8 @@ impl OAuth {
         if url.scheme() != "https" && !is_local {
             return Err(OptionError::new("oauth_token_url", "must be an https URL"));
         }
-        let (id, secret) = (options.get("oauth_client_id"), options.get("oauth_client_secret"));
+        let id = options.get("oauth_client_id");
+        let secret = options.get("oauth_client_secret");
         let refresh = options.get("oauth_refresh_token").to_owned();
         if id.is_empty() {
             return Err(OptionError::new("oauth_client_id", "is required with OAuth2"));

@@ -33,7 +33,8 @@ impl Servers {
         servers.state().validity = 1;
         for port in [143, 587] {
             let mut listener = env.network.listen(([127, 0, 0, 1], port).into()).await.unwrap();
-            let (servers, edge) = (servers.clone(), env.edge.clone());
+            let servers = servers.clone();
+            let edge = env.edge.clone();
             let accept = async move {
                 while let Ok((connection, _)) = listener.accept().await {
                     servers.state().connections += 1;

@@ -55,7 +55,7 @@ impl Writer {
                 self.end_link();
                 let target = tag.attributes.get(b"href".as_slice());
                 let target =
-                    target.map(|it| one_line(&String::from_utf8_lossy(it), LINK_CHARS_MAX));
+                    target.map(|bytes| one_line(&String::from_utf8_lossy(bytes), LINK_CHARS_MAX));
                 self.link = target.map(|target| (target, self.text.len()));
             }
             _ => {}

@@ -57,7 +57,8 @@ impl Session {
         let mut session = Self::sign_in(account).await?;
         let select = format!("SELECT {}", quoted(&account.mailbox));
         let reply = session.require(&select, "cannot open the mailbox").await?;
-        let (mut validity, mut next_uid) = (None, None);
+        let mut validity = None;
+        let mut next_uid = None;
         for response in parsed(&reply) {
             if let Response::Data { outcome, .. } = response {
                 match outcome.code {

@@ -63,7 +63,7 @@ pub fn read_mail(raw: &[u8], own_address: &str) -> Option<Event> {
     let senders = mail
         .headers
         .from()
-        .map_or(0, |from| from.iter().filter(|it| it.address().is_some()).count());
+        .map_or(0, |from| from.iter().filter(|sender| sender.address().is_some()).count());
     if senders > 1 || mail.fields("From").count() > 1 {
         return rejected("the mail has several senders");
     }
@@ -118,7 +118,7 @@ fn rejection(raw: &[u8], sender: &str, reason: &str) -> Rejected {
 fn sender(mail: &Part<'_>) -> String {
     let mut from = mail.headers.from().into_iter().flat_map(|from| from.iter());
     let name = mail.headers.from().and_then(|from| from.first()?.name());
-    let address = from.find_map(|it| it.address()).or(name);
+    let address = from.find_map(|sender| sender.address()).or(name);
     one_line(address.unwrap_or_default(), 255).to_lowercase()
 }
 
@@ -128,7 +128,7 @@ fn message(mail: &Part<'_>, domain: &str) -> InboundMessage {
     let references: Vec<&str> = references.collect();
     let mut reply_tokens: Vec<String> = Vec::new();
     for own in references.iter().rev().flat_map(|id| own_ids(id, domain)) {
-        let token = own.reply_token.filter(|token| reply_tokens.iter().all(|it| it != token));
+        let token = own.reply_token.filter(|token| reply_tokens.iter().all(|known| known != token));
         if reply_tokens.len() < REPLY_TOKENS_MAX {
             reply_tokens.extend(token.map(str::to_owned));
         }
@@ -265,7 +265,8 @@ impl Content {
 }
 
 fn is_body(part: &Part<'_>) -> bool {
-    let is_attached = part.headers.content_disposition().is_some_and(|it| it.is_attachment());
+    let is_attached =
+        part.headers.content_disposition().is_some_and(|disposition| disposition.is_attachment());
     matches!(&*part.media_type, "text/plain" | "text/html")
         && !is_attached
         && part.headers.attachment_name().is_none()

@@ -103,7 +103,8 @@ impl Adapter for Email {
     }
 
     async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {
-        let (account, message) = (self.account.clone(), message.clone());
+        let account = self.account.clone();
+        let message = message.clone();
         let compose = move || compose::compose(&account, &message);
         let mail = self.account.env.compute.run(compose).await?;
         smtp::send(&self.account, &mail).await?;

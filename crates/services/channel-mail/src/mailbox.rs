@@ -140,7 +140,8 @@ impl Mailbox {
         cursor: &mut Cursor,
     ) -> Result<Vec<Event>, ProviderError> {
         let started = Instant::now();
-        let (mut events, mut batch_bytes) = (Vec::new(), 0);
+        let mut events = Vec::new();
+        let mut batch_bytes = 0;
         for (index, &uid) in uids.iter().take(BATCH_MAILS_MAX).enumerate() {
             match download(session, uid, account.mail_bytes_max).await? {
                 Some((raw, size_bytes)) => {
@@ -223,7 +224,8 @@ pub(crate) async fn download_file(
 /// Returns the UIDs to read next. Moves the cursor past a backlog that has nothing left to read.
 async fn unread(session: &mut Session, cursor: &mut Cursor) -> Result<Vec<u32>, ProviderError> {
     if cursor.uid < cursor.backlog_uid {
-        let (first, last) = (cursor.uid + 1, cursor.backlog_uid);
+        let first = cursor.uid + 1;
+        let last = cursor.backlog_uid;
         let criteria = format!("UID {first}:{last} {}", cursor.backlog_criteria());
         let mut uids = session.search(&criteria).await?;
         uids.retain(|uid| (first..=last).contains(uid));
@@ -257,7 +259,8 @@ async fn download(
 }
 
 async fn parse(account: &Account, raw: Bytes, size_bytes: usize) -> Option<Event> {
-    let (address, bytes_max) = (account.address.to_string(), account.mail_bytes_max);
+    let address = account.address.to_string();
+    let bytes_max = account.mail_bytes_max;
     let job = move || {
         let read = || match size_bytes > bytes_max {
             true => Some(reject_oversized(&raw, size_bytes, bytes_max)),

@@ -83,8 +83,11 @@ impl<'r> Part<'r> {
             ..Message::default()
         });
         let declared = headers.content_type();
-        let declared = declared.and_then(|it| Some(format!("{}/{}", it.ctype(), it.subtype()?)));
-        let media_type = declared.map_or("text/plain".into(), |it| it.to_ascii_lowercase());
+        let declared = declared.and_then(|content_type| {
+            Some(format!("{}/{}", content_type.ctype(), content_type.subtype()?))
+        });
+        let media_type =
+            declared.map_or("text/plain".into(), |declared| declared.to_ascii_lowercase());
         Self { head, headers, media_type, body, children: Vec::new() }
     }
 
@@ -119,7 +122,7 @@ impl<'r> Part<'r> {
         match self
             .field("Content-Transfer-Encoding")
             .as_deref()
-            .map(|it| it.trim_matches(['"', ';']))
+            .map(|encoding| encoding.trim_matches(['"', ';']))
         {
             Some("base64") => base64_decode(self.body).map_or(self.body.into(), Cow::Owned),
             Some("quoted-printable") => decode_quoted_printable(self.body).into(),
@@ -146,7 +149,9 @@ fn split_head(raw: &[u8]) -> (&[u8], &[u8]) {
 
 /// Returns the sections of a multipart body, and at most one more than a mail may have.
 fn sections<'r>(body: &'r [u8], boundary: &[u8]) -> Vec<&'r [u8]> {
-    let (mut sections, mut start, mut offset) = (Vec::new(), None, 0);
+    let mut sections = Vec::new();
+    let mut start = None;
+    let mut offset = 0;
     for line in lines(body) {
         let rest = line.strip_prefix(b"--").and_then(|rest| rest.strip_prefix(boundary));
         if let Some(rest @ (b"" | b"--")) = rest.map(<[u8]>::trim_ascii_end)

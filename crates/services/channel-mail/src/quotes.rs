@@ -83,7 +83,8 @@ fn content_end(lines: &[&str]) -> usize {
 /// Finds an earlier mail that follows a separator, headers or an attribution without `>` marks.
 fn unmarked_quote_start(lines: &[&str]) -> Option<usize> {
     let start = (0..lines.len()).find(|&index| {
-        let (line, below) = (lines[index], &lines[index + 1..]);
+        let line = lines[index];
+        let below = &lines[index + 1..];
         if line.is_empty() || is_quoted(line) {
             return false;
         }
@@ -101,7 +102,8 @@ fn unmarked_quote_start(lines: &[&str]) -> Option<usize> {
 fn starts_headers(lines: &[&str]) -> bool {
     let headers = lines.iter().take(6).take_while(|line| is_match(&HEADER, line));
     let headers: Vec<&str> = headers.copied().collect();
-    let is_sender = |line: &&str| HEADER.captures(line).is_some_and(|it| it.get(1).is_some());
+    let is_sender =
+        |line: &&str| HEADER.captures(line).is_some_and(|captures| captures.get(1).is_some());
     let has_address = headers.iter().any(|line| line.contains('@'));
     headers.len() >= if has_address { 3 } else { 4 } && headers.iter().any(is_sender)
 }

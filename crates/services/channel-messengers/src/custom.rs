@@ -86,7 +86,8 @@ impl Adapter for Custom {
     }
 
     fn receive(&self, request: &WebhookRequest) -> Result<Webhook, Unauthentic> {
-        let (body, now_s) = (&request.body, request.now_ms / 1_000);
+        let body = &request.body;
+        let now_s = request.now_ms / 1_000;
         signing::verify(&self.key, &request.headers, body, now_s).map_err(Unauthentic)?;
         let json: Value = serde_json::from_slice(body).unwrap_or_default();
         let events = json["events"].as_array().map(Vec::from_iter);
@@ -129,7 +130,8 @@ impl Adapter for Custom {
     }
 
     async fn probe(&self) -> Result<(), ProviderError> {
-        let (id, body) = (self.api.env.random.uuid(), json!({"type": "ping"}));
+        let id = self.api.env.random.uuid();
+        let body = json!({"type": "ping"});
         self.call(&id, &body).await.map(drop).map_err(as_outage)
     }
 }

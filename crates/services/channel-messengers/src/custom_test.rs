@@ -16,7 +16,8 @@ fn request(signature: &str, body: &str) -> WebhookRequest {
 }
 
 fn signed(body: impl ToString) -> WebhookRequest {
-    let (key, body) = (signing::parse_secret(CUSTOM_SECRET), body.to_string());
+    let key = signing::parse_secret(CUSTOM_SECRET);
+    let body = body.to_string();
     let signature = signing::signature(&key.unwrap(), "r1", NOW_MS / 1_000, body.as_bytes());
     request(&signature, &body)
 }

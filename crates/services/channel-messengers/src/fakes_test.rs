@@ -67,7 +67,8 @@ impl Fake {
 
     /// Queues a response. `head` is the status, optionally followed by header lines.
     pub(crate) fn respond(&self, head: impl ToString, body: impl ToString) -> &Self {
-        let (head, body) = (head.to_string(), body.to_string());
+        let head = head.to_string();
+        let body = body.to_string();
         let (status, headers) = head.split_at(3);
         let length = body.len();
         self.responses.lock().push_back(format!(

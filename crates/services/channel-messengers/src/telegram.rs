@@ -242,7 +242,8 @@ fn parse_file(message: &Value) -> Option<InboundFile> {
     let other = |(field, name): &(&str, &'static str)| Some((message.get(field)?, *name));
     let (file, default_name) =
         (photo.map(|photo| (photo, "photo.jpg"))).or_else(|| FILE_FIELDS.iter().find_map(other))?;
-    let (name, id) = (text(&file["file_name"]), text(&file["file_id"]));
+    let name = text(&file["file_name"]);
+    let id = text(&file["file_id"]);
     Some(inbound::remote_file(&name, default_name, id))
 }
 

@@ -197,7 +197,8 @@ impl Adapter for Twilio {
 /// Returns a URL with and without its port, because Twilio signs either form.
 fn port_variants(url: &str) -> Option<[String; 2]> {
     let url = Url::parse(url).ok()?;
-    let (origin, path) = (&url[..Position::AfterHost], url.path());
+    let origin = &url[..Position::AfterHost];
+    let path = url.path();
     let port = url.port_or_known_default()?;
     Some([format!("{origin}{path}"), format!("{origin}:{port}{path}")])
 }

@@ -157,7 +157,8 @@ impl WeChat {
     /// Verifies a safe-mode request, and returns the ciphertext that its signature covers.
     fn verify_envelope(&self, query: &Fields, body: &[u8]) -> Result<String, Unauthentic> {
         let envelope = xml::parse(body).map_err(Unauthentic)?;
-        let (timestamp, nonce) = (query.get("timestamp"), query.get("nonce"));
+        let timestamp = query.get("timestamp");
+        let nonce = query.get("nonce");
         let ciphertext = envelope.get("Encrypt");
         if ciphertext.is_empty() {
             return Err(Unauthentic("the request does not use safe mode"));

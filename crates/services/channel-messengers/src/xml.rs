@@ -25,7 +25,9 @@ pub(crate) fn parse(document: &[u8]) -> Result<Fields, &'static str> {
         return Err("the XML is too large");
     }
     let mut reader = Reader::from_str(str::from_utf8(document).map_err(|_| MALFORMED)?);
-    let (mut fields, mut value, mut depth) = (Fields::default(), String::new(), 0_usize);
+    let mut fields = Fields::default();
+    let mut value = String::new();
+    let mut depth = 0_usize;
     loop {
         let text = match reader.read_event().map_err(|_| MALFORMED)? {
             Event::Start(_) if depth == DEPTH_MAX => return Err("the XML is nested too deeply"),

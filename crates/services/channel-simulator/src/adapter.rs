@@ -104,7 +104,7 @@ impl Simulated {
         };
         let cursor = found.last().map(|last| last.revision.to_string());
         Ok(cursor.map(|cursor| Polled {
-            events: found.into_iter().map(|it| event(it.value)).collect(),
+            events: found.into_iter().map(|stored| event(stored.value)).collect(),
             cursor,
         }))
     }
@@ -155,7 +155,7 @@ impl Adapter for Simulated {
             key: format!("out-{}", message.idempotency_key),
             address: requests::normalize::customer(&message.recipient),
             text,
-            file_names: message.files.iter().map(|it| it.name.clone()).collect(),
+            file_names: message.files.iter().map(|file| file.name.clone()).collect(),
             wall_ms: self.env.clock.now_ms(),
             ..Entry::default()
         };

@@ -19,12 +19,14 @@ pub(crate) struct Simulator {
 }
 
 pub(crate) fn declare(handlers: &mut Handlers<Simulator>) {
-    handlers.add::<v1::SendSimulatedMessageRequest>(|it, request, call| {
-        Box::pin(it.send(request, call))
+    handlers.add::<v1::SendSimulatedMessageRequest>(|simulator, request, call| {
+        Box::pin(simulator.send(request, call))
     });
-    handlers.add::<v1::ListSimulatedMessagesRequest>(|it, request, _| Box::pin(it.list(request)));
-    handlers.add::<v1::SetSimulatedOutageRequest>(|it, request, call| {
-        Box::pin(it.set_outage(request, call))
+    handlers.add::<v1::ListSimulatedMessagesRequest>(|simulator, request, _| {
+        Box::pin(simulator.list(request))
+    });
+    handlers.add::<v1::SetSimulatedOutageRequest>(|simulator, request, call| {
+        Box::pin(simulator.set_outage(request, call))
     });
 }
 
@@ -83,7 +85,8 @@ impl Simulator {
         &self,
         request: &v1::ListSimulatedMessagesRequest,
     ) -> Result<v1::ListSimulatedMessagesResponse, Refusal> {
-        let (store, account) = (&self.context.store, &request.account);
+        let store = &self.context.store;
+        let account = &request.account;
         self.admit(account)?;
         validate::customer_id(&request.address)?;
         let outage = store.get::<Outage>(CONTROL_GROUP, account).await?;

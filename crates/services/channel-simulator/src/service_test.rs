@@ -34,8 +34,9 @@ impl Simulator {
     }
 
     async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, ErrorReason> {
-        let (handlers, call) = (Handlers::new(&[declare]), ForwardCall::new(&request));
-        decode_response(handlers.call(self, &call).await).map_err(|it| it.reason())
+        let handlers = Handlers::new(&[declare]);
+        let call = ForwardCall::new(&request);
+        decode_response(handlers.call(self, &call).await).map_err(|refusal| refusal.reason())
     }
 
     async fn write(&self, text: &str) -> Result<(), ErrorReason> {
@@ -64,7 +65,7 @@ impl Simulator {
             address: "ann".to_owned(),
         };
         let messages = self.call(request).await?.messages;
-        Ok(messages.into_iter().map(|it| it.text).collect())
+        Ok(messages.into_iter().map(|message| message.text).collect())
     }
 }
 
@@ -80,10 +81,12 @@ fn reply(text: &str) -> OutboundMessage {
 #[tokio::test(start_paused = true)]
 async fn waiting_poll_wakes_for_a_message_and_repeats_change_nothing() {
     let simulator = simulator(true);
-    let (adapter, started) = (simulator.adapter().await, Instant::now());
+    let adapter = simulator.adapter().await;
+    let started = Instant::now();
     let (polled, written) = tokio::join!(biased; adapter.poll(""), simulator.write("question"));
-    let (polled, ()) = (polled.unwrap(), written.unwrap());
-    assert!(matches!(&polled.events[..], [Event::Message(it)] if it.text == "question"));
+    let polled = polled.unwrap();
+    let () = written.unwrap();
+    assert!(matches!(&polled.events[..], [Event::Message(message)] if message.text == "question"));
     assert!(started.elapsed().is_zero());
     for _ in 0..2 {
         simulator.write("question").await.unwrap();

@@ -163,7 +163,9 @@ impl SendFailures {
         started: Instant,
         now: Instant,
     ) -> BTreeSet<String> {
-        if self.excused.contains(recipient) || self.last_success.is_some_and(|it| it > started) {
+        if self.excused.contains(recipient)
+            || self.last_success.is_some_and(|succeeded| succeeded > started)
+        {
             return BTreeSet::new();
         }
         if self.recipients.len() < RECIPIENTS_MAX {
@@ -203,7 +205,8 @@ mod tests {
 
     #[tokio::test]
     async fn one_result_changes_nothing_in_either_direction() {
-        let (mut breaker, start) = (Breaker::new(ChannelHealth::Up), Instant::now());
+        let mut breaker = Breaker::new(ChannelHealth::Up);
+        let start = Instant::now();
         let mut states = Vec::new();
         for (second, works) in
             [false, true, false, false, false, true, false, true, true].into_iter().enumerate()
@@ -221,7 +224,8 @@ mod tests {
 
     #[tokio::test]
     async fn probes_of_an_account_that_is_down_slow_down_with_the_adapters_interval() {
-        let (mut breaker, start) = (Breaker::new(ChannelHealth::Up), Instant::now());
+        let mut breaker = Breaker::new(ChannelHealth::Up);
+        let start = Instant::now();
         let seconds = Duration::from_secs;
         breaker.fail(start, start);
         assert_eq!(breaker.interval(seconds(60), start), seconds(1));
@@ -233,7 +237,8 @@ mod tests {
 
     #[tokio::test]
     async fn retries_of_one_message_do_not_open_the_breaker_during_a_slow_probe() {
-        let (mut breaker, start) = (Breaker::new(ChannelHealth::Up), Instant::now());
+        let mut breaker = Breaker::new(ChannelHealth::Up);
+        let start = Instant::now();
         for second in [0, 1, 3, 7] {
             breaker.suspect(start + Duration::from_secs(second));
         }

@@ -27,23 +27,27 @@ const NOTICE_BYTES_MAX: usize = 4 * 1024;
 pub(crate) const ATTEMPTS_MAX: usize = 8;
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::GetDeliveryRequest>(|it, request, call| Box::pin(get(it, request, call)));
-    handlers.add::<v1::MoveConversationRequest>(|it, request, call| {
-        Box::pin(move_conversation(it, request, call))
+    handlers.add::<v1::GetDeliveryRequest>(|service, request, call| {
+        Box::pin(get(service, request, call))
     });
-    handlers.add::<v1::SendTemplateRequest>(|it, request, call| {
-        Box::pin(send_template(it, request, call))
+    handlers.add::<v1::MoveConversationRequest>(|service, request, call| {
+        Box::pin(move_conversation(service, request, call))
     });
-    handlers.add::<v1::StartConversationRequest>(|it, request, call| {
-        Box::pin(start(it, request, call))
+    handlers.add::<v1::SendTemplateRequest>(|service, request, call| {
+        Box::pin(send_template(service, request, call))
     });
-    handlers.add::<v1::CreateResumeLinkRequest>(|it, request, call| {
-        Box::pin(create_link(it, request, call))
+    handlers.add::<v1::StartConversationRequest>(|service, request, call| {
+        Box::pin(start(service, request, call))
     });
-    handlers.add::<v1::FindMovedConversationRequest>(|it, request, call| {
-        Box::pin(find_moved(it, request, call))
+    handlers.add::<v1::CreateResumeLinkRequest>(|service, request, call| {
+        Box::pin(create_link(service, request, call))
     });
-    handlers.add::<v1::RedeemResumeLinkRequest>(|it, request, _| Box::pin(redeem(it, request)));
+    handlers.add::<v1::FindMovedConversationRequest>(|service, request, call| {
+        Box::pin(find_moved(service, request, call))
+    });
+    handlers.add::<v1::RedeemResumeLinkRequest>(|service, request, _| {
+        Box::pin(redeem(service, request))
+    });
 }
 
 fn allows(limit: &[String], name: &str) -> bool {
@@ -77,8 +81,8 @@ impl Service {
         id: &str,
         call: Option<&ForwardCall>,
     ) -> Result<ConversationSummary, Refusal> {
-        let (api, request) =
-            (&self.context.api, GetConversationRequest { conversation_id: id.to_owned() });
+        let api = &self.context.api;
+        let request = GetConversationRequest { conversation_id: id.to_owned() };
         let found = match call {
             Some(call) => {
                 // The engine does not restrict a call without a principal.
@@ -92,7 +96,8 @@ impl Service {
 
     /// Returns a conversation that the caller handles or supervises.
     async fn managed(&self, id: &str, call: &ForwardCall) -> Result<ConversationSummary, Refusal> {
-        let (found, caller) = (self.conversation(id, Some(call)).await?, principal(call)?);
+        let found = self.conversation(id, Some(call)).await?;
+        let caller = principal(call)?;
         let is_owner = !caller.agent.is_empty()
             && caller.agent == found.agent
             && found.state() != ConversationState::Offered;
@@ -149,8 +154,9 @@ impl Service {
     ) -> Result<Transaction, Refusal> {
         let (cell, id) = locate(&found.conversation_id)?;
         let stored = self.context.store.get::<Routing>(cell, &id).await?;
-        let mut routing =
-            stored.as_ref().map_or_else(|| self.first_routing(found), |it| it.value.clone());
+        let mut routing = stored
+            .as_ref()
+            .map_or_else(|| self.first_routing(found), |stored| stored.value.clone());
         if is_verified && !self.claim(&mut routing, to).await? {
             return Err(not_allowed("the customer has another open conversation at that address"));
         }
@@ -185,7 +191,7 @@ impl Service {
     async fn current_routing(&self, found: &ConversationSummary) -> Result<Routing, Refusal> {
         let (cell, id) = locate(&found.conversation_id)?;
         let stored = self.context.store.get::<Routing>(cell, &id).await?;
-        Ok(stored.map_or_else(|| self.first_routing(found), |it| it.value))
+        Ok(stored.map_or_else(|| self.first_routing(found), |stored| stored.value))
     }
 }
 
@@ -194,7 +200,8 @@ async fn get(
     request: &v1::GetDeliveryRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetDeliveryResponse, Refusal> {
-    let (store, (cell, id)) = (&service.context.store, locate(&request.conversation_id)?);
+    let store = &service.context.store;
+    let (cell, id) = locate(&request.conversation_id)?;
     let found = service.conversation(&id, Some(call)).await?;
     let latest = Scan {
         reverse: true,
@@ -206,16 +213,16 @@ async fn get(
         store.get::<Progress>(cell, &id),
         store.scan::<Status>(cell, latest),
     )?;
-    let status = |it: service_kit::Stored<Status>| v1::MessageStatus {
-        sequence: it.value.sequence,
-        state: it.value.state,
-        reason: it.value.reason,
+    let status = |stored: service_kit::Stored<Status>| v1::MessageStatus {
+        sequence: stored.value.sequence,
+        state: stored.value.state,
+        reason: stored.value.reason,
     };
     // The rest of the response is useful even if the profile's cell is unreachable.
     let mut alternatives = service.verified_routes(&routing.owner()).await.unwrap_or_default();
     let current = routing.route.as_ref().map_or_else(|| routing.owner(), Route::identity);
     let is_in_widget = routing.route.as_ref().is_none_or(|route| route.is_widget);
-    alternatives.retain(|it| it.identity() != current || it.is_widget != is_in_widget);
+    alternatives.retain(|route| route.identity() != current || route.is_widget != is_in_widget);
     let mut response = v1::GetDeliveryResponse {
         sent_through: value_or_default(progress.as_ref()).sequence.max(routing.start_sequence),
         statuses: statuses.items.into_iter().rev().map(status).collect(),
@@ -250,7 +257,8 @@ async fn move_conversation(
     let (cell, id) = locate(&request.conversation_id)?;
     validate::name("account", &request.account)?;
     validate::customer_id(&request.address)?;
-    let (found, caller) = (service.managed(&id, call).await?, principal(call)?);
+    let found = service.managed(&id, call).await?;
+    let caller = principal(call)?;
     let by = if caller.display_name.is_empty() { &caller.name } else { &caller.display_name };
     let rule = || async {
         require_open(&found)?;
@@ -278,7 +286,8 @@ async fn move_conversation(
 /// Replaces the placeholders `{{1}}`, `{{2}}` and so on. A value is never searched for placeholders.
 fn fill(text: &str, parameters: &[String]) -> Result<String, Refusal> {
     let mut pieces = text.split("{{");
-    let (mut filled, mut needed) = (pieces.next().unwrap_or_default().to_owned(), 0);
+    let mut filled = pieces.next().unwrap_or_default().to_owned();
+    let mut needed = 0;
     for piece in pieces {
         let placeholder = piece.split_once("}}");
         match placeholder.and_then(|(number, rest)| Some((number.parse::<usize>().ok()?, rest))) {
@@ -320,7 +329,8 @@ async fn send_template(
         return Err(not_allowed("the conversation's channel has no templates"));
     }
     let mut templates = account.settings().templates.into_iter();
-    let template = templates.find(|it| it.name == request.name && it.language == request.language);
+    let template = templates
+        .find(|template| template.name == request.name && template.language == request.language);
     let template = template.ok_or_else(|| not_found("template", &request.name))?;
     let text = fill(&template.text, &request.parameters)?;
     let mut writes = Transaction::default();
@@ -343,7 +353,8 @@ async fn start(
     request: &v1::StartConversationRequest,
     call: &ForwardCall,
 ) -> Result<v1::StartConversationResponse, Refusal> {
-    let (caller, request_id) = (principal(call)?, scoped_id(call, &request.request_id)?);
+    let caller = principal(call)?;
+    let request_id = scoped_id(call, &request.request_id)?;
     let config = service.configured(&request.account)?;
     validate::customer_id(&request.address)?;
     service.control::<Account>(&request.account).ok_or_else(|| no_adapter(&request.account))?;
@@ -368,7 +379,7 @@ async fn start(
         ));
     }
     let to = identity(&request.account, &request.address);
-    if let Some(moved) = service.aliased_routing(&to).await?.filter(|it| !it.is_closed) {
+    if let Some(moved) = service.aliased_routing(&to).await?.filter(|routing| !routing.is_closed) {
         return Ok(v1::StartConversationResponse {
             conversation_id: moved.conversation_id,
             existing: true,
@@ -410,14 +421,16 @@ async fn find_moved(
     request: &v1::FindMovedConversationRequest,
     call: &ForwardCall,
 ) -> Result<v1::FindMovedConversationResponse, Refusal> {
-    let (caller, nonce) = (principal(call)?, scoped_id(call, &request.request_id)?);
+    let caller = principal(call)?;
+    let nonce = scoped_id(call, &request.request_id)?;
     let visitor = identity(&caller.account, &caller.name);
     let moved = match caller.verified {
         true => service.aliased_routing(&visitor).await?,
         false => None,
     };
-    let is_here =
-        |it: &Routing| !it.is_closed && it.route().is_widget && it.route().identity() == visitor;
+    let is_here = |routing: &Routing| {
+        !routing.is_closed && routing.route().is_widget && routing.route().identity() == visitor
+    };
     let Some(moved) = moved.filter(is_here) else {
         return Ok(v1::FindMovedConversationResponse::default());
     };
@@ -433,14 +446,16 @@ async fn redeem(
 ) -> Result<v1::RedeemResumeLinkResponse, Refusal> {
     validate::request_id(&request.request_id)?;
     let resume = Resume::verify(&service.context, &request.token)?;
-    let (store, (cell, id)) = (&service.context.store, locate(&resume.conversation_id)?);
-    let (found, issuer) =
-        (service.conversation(&id, None).await?, service.context.links.visitor_tokens.get()?);
+    let store = &service.context.store;
+    let (cell, id) = locate(&resume.conversation_id)?;
+    let found = service.conversation(&id, None).await?;
+    let issuer = service.context.links.visitor_tokens.get()?;
     let owner = identity(&found.account, &found.customer);
     let fallbacks =
         service.control::<Account>(&found.account).unwrap_or_default().settings().fallback_accounts;
     let mut accounts = std::iter::once(&found.account).chain(&fallbacks);
-    let widget_account = accounts.find(|it| service.control::<Account>(it).is_none()).cloned();
+    let widget_account =
+        accounts.find(|account| service.control::<Account>(account).is_none()).cloned();
     let redeemed = Redeemed {
         id: format!("{id}/{}", resume.nonce),
         request_id: request.request_id.clone(),

@@ -77,12 +77,12 @@ async fn unlinked_identity_neither_receives_replies_nor_joins_the_conversation()
 #[tokio::test(start_paused = true)]
 async fn hanging_provider_is_down_within_5_s_and_blocks_no_other_channel() {
     let node = linked().await;
-    let messages = (0..70).map(|it| {
-        channel_adapter::Event::Message(crate::fixture_test::written(&format!("u{it}"), "hi"))
+    let messages = (0..70).map(|number| {
+        channel_adapter::Event::Message(crate::fixture_test::written(&format!("u{number}"), "hi"))
     });
     assert_eq!(node.post(CHAT, "signed", messages.collect()).await, 200);
     node.write(MAIL, "bob@example.com", "hello").await;
-    node.world.provider(CHAT, |it| it.hangs = true);
+    node.world.provider(CHAT, |provider| provider.hangs = true);
     (1..=71).for_each(|number| node.world.reply(&format!("c1-{number}"), "stuck"));
     node.world.reply("c2-72", "free");
     wait(1).await;
@@ -97,12 +97,12 @@ async fn hanging_provider_is_down_within_5_s_and_blocks_no_other_channel() {
 async fn another_site_sends_and_polls_for_one_that_is_cut_off() {
     let node = linked().await;
     for account in [CHAT, MAIL] {
-        node.world.provider(account, |it| it.cut.insert("fra"));
+        node.world.provider(account, |provider| provider.cut.insert("fra"));
     }
     node.world.reply("c1-1", "one");
     node.write(MAIL, "bob@example.com", "hello").await;
     wait(5).await;
-    assert_eq!(node.world.provider(CHAT, |it| it.sent[0].0), "iad");
+    assert_eq!(node.world.provider(CHAT, |provider| provider.sent[0].0), "iad");
     assert_eq!(node.world.messages("c2-2").len(), 1);
     let delivery = node.delivery("c1-1").await;
     assert_eq!((delivery.health(), delivery.changes.len()), (ChannelHealth::Degraded, 0));
@@ -186,7 +186,8 @@ async fn resume_link_works_once_and_expires() {
             CreateResumeLinkRequest { request_id: node.id(), conversation_id: "c1-1".into() };
         node.call(request).await.unwrap().url.split_once('#').unwrap().1.to_owned()
     };
-    let (token, unused) = (create().await, create().await);
+    let token = create().await;
+    let unused = create().await;
     let request = redeeming(&node, &token);
     for _ in 0..2 {
         assert_eq!(node.call(request.clone()).await.unwrap().visitor_token, "ann c1-1");
@@ -263,7 +264,7 @@ async fn separated_identity_does_not_reopen_the_other_customers_conversation() {
 /// Opens a conversation on [`CHAT`], and replies with a message that the provider fails.
 async fn fail_reply(node: &Fixture, customer: &str) {
     node.write(CHAT, customer, "hello").await;
-    node.world.provider(CHAT, |it| it.broken.insert(customer.to_owned()));
+    node.world.provider(CHAT, |provider| provider.broken.insert(customer.to_owned()));
     let id = format!("c1-{}", node.world.conversations.lock().len());
     node.world.reply(&id, customer);
 }
@@ -276,7 +277,7 @@ async fn provider_that_answers_probes_but_fails_every_send_is_down() {
     }
     wait(5).await;
     assert_eq!(node.events(0), ["channel.down"]);
-    node.world.provider(CHAT, |it| it.broken.clear());
+    node.world.provider(CHAT, |provider| provider.broken.clear());
     wait(20).await;
     assert_eq!(node.events(0), ["channel.down"]);
     wait(15).await;

@@ -120,9 +120,10 @@ impl service_kit::ClusterView for World {
 #[async_trait::async_trait]
 impl service_kit::Customers for World {
     async fn find(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
-        let person = self.people.lock().iter().find(|it| it.contains(identity)).cloned();
+        let person =
+            self.people.lock().iter().find(|identities| identities.contains(identity)).cloned();
         Ok(person.map(|person| CustomerProfile {
-            verified: person.into_iter().filter(|it| it != identity).collect(),
+            verified: person.into_iter().filter(|other| other != identity).collect(),
             language: "de".to_owned(),
             ..CustomerProfile::default()
         }))
@@ -223,13 +224,14 @@ impl Adapter for Site {
         if request.body != "signed" {
             return Err(Unauthentic("wrong signature"));
         }
-        let events = self.world.provider(&self.account, |it| std::mem::take(&mut it.inbox));
+        let events =
+            self.world.provider(&self.account, |provider| std::mem::take(&mut provider.inbox));
         Ok(Webhook { events, ..Webhook::default() })
     }
 
     async fn poll(&self, cursor: &str) -> Result<Polled, ProviderError> {
         self.probe().await?;
-        let inbox = self.world.provider(&self.account, |it| it.inbox.clone());
+        let inbox = self.world.provider(&self.account, |provider| provider.inbox.clone());
         let events = inbox[cursor.parse().unwrap_or(0)..].to_vec();
         Ok(Polled { events, cursor: inbox.len().to_string() })
     }
@@ -240,21 +242,24 @@ impl Adapter for Site {
 
     async fn send(&self, message: &OutboundMessage) -> Result<String, ProviderError> {
         self.probe().await?;
-        self.world.provider(&self.account, |it| {
-            if it.broken.contains(&message.recipient) {
+        self.world.provider(&self.account, |provider| {
+            if provider.broken.contains(&message.recipient) {
                 return Err(ProviderError::Unavailable("500".to_owned()));
             }
-            it.errors.pop().map_or(Ok(()), Err)?;
-            it.sent.push((SITES[self.index], message.clone()));
+            provider.errors.pop().map_or(Ok(()), Err)?;
+            provider.sent.push((SITES[self.index], message.clone()));
             Ok(message.text.clone())
         })
     }
 
     async fn probe(&self) -> Result<(), ProviderError> {
-        if self.world.provider(&self.account, |it| it.hangs) {
+        if self.world.provider(&self.account, |provider| provider.hangs) {
             std::future::pending::<()>().await;
         }
-        match self.world.provider(&self.account, |it| it.cut.contains(SITES[self.index])) {
+        match self
+            .world
+            .provider(&self.account, |provider| provider.cut.contains(SITES[self.index]))
+        {
             true => Err(ProviderError::Unavailable("connection refused".to_owned())),
             false => Ok(()),
         }
@@ -285,12 +290,12 @@ impl World {
 
     fn with<T>(&self, id: &str, change: impl FnOnce(&mut Conversation) -> T) -> Result<T, Refusal> {
         let mut all = self.conversations.lock();
-        let found = all.iter_mut().find(|it| it.summary.conversation_id == id);
+        let found = all.iter_mut().find(|conversation| conversation.summary.conversation_id == id);
         found.map(change).ok_or_else(|| not_found("conversation", id))
     }
 
     pub(crate) fn summary(&self, id: &str) -> api::ConversationSummary {
-        self.with(id, |it| it.summary.clone()).unwrap()
+        self.with(id, |conversation| conversation.summary.clone()).unwrap()
     }
 
     fn emit(&self, id: &str, kind: &str) {
@@ -302,10 +307,10 @@ impl World {
     }
 
     fn append(&self, id: &str, content: Content) {
-        let append = |it: &mut Conversation| {
-            it.items.push(content);
-            it.times.push(platform::WallClock::now_ms(self));
-            it.summary.last_sequence += 1;
+        let append = |conversation: &mut Conversation| {
+            conversation.items.push(content);
+            conversation.times.push(platform::WallClock::now_ms(self));
+            conversation.summary.last_sequence += 1;
         };
         self.with(id, append).unwrap();
         self.emit(id, "message.created");
@@ -328,15 +333,16 @@ impl World {
     }
 
     pub(crate) fn close(&self, id: &str) {
-        self.with(id, |it| it.summary.set_state(ConversationState::Closed)).unwrap();
+        self.with(id, |conversation| conversation.summary.set_state(ConversationState::Closed))
+            .unwrap();
         self.emit(id, "conversation.closed");
     }
 
     /// Returns the text and the number of files of each of a conversation's messages.
     pub(crate) fn messages(&self, id: &str) -> Vec<(String, usize)> {
-        let items = self.with(id, |it| it.items.clone()).unwrap().into_iter();
+        let items = self.with(id, |conversation| conversation.items.clone()).unwrap().into_iter();
         let message = |item| match item {
-            Content::Message(it) => Some((it.text, it.attachments.len())),
+            Content::Message(message) => Some((message.text, message.attachments.len())),
             Content::Change(_) => None,
         };
         items.filter_map(message).collect()
@@ -367,13 +373,17 @@ impl World {
         let cell = service_kit::ClusterView::cell_for_customer(self, &request.account, "")?;
         self.attach(cell, call).await?;
         let mut all = self.conversations.lock();
-        let mut open =
-            all.iter().map(|it| &it.summary).filter(|it| it.state() != ConversationState::Closed);
-        let found =
-            open.find(|it| it.account == request.account && it.customer == request.customer);
+        let mut open = all
+            .iter()
+            .map(|conversation| &conversation.summary)
+            .filter(|summary| summary.state() != ConversationState::Closed);
+        let found = open.find(|summary| {
+            summary.account == request.account && summary.customer == request.customer
+        });
         let existing = found.is_some();
-        let id =
-            found.map_or(format!("c{cell}-{}", all.len() + 1), |it| it.conversation_id.clone());
+        let id = found.map_or(format!("c{cell}-{}", all.len() + 1), |summary| {
+            summary.conversation_id.clone()
+        });
         if !existing {
             let summary = api::ConversationSummary {
                 conversation_id: id.clone(),
@@ -388,7 +398,7 @@ impl World {
             all.push(Conversation { summary, ..Default::default() });
         }
         drop(all);
-        self.with(&id, |it| it.summary.asynchronous |= request.asynchronous)?;
+        self.with(&id, |conversation| conversation.summary.asynchronous |= request.asynchronous)?;
         self.emit(&id, "conversation.opened");
         if !request.text.is_empty() {
             self.append(&id, message(author::Kind::Customer, &request.text, &request.attachments));
@@ -414,53 +424,61 @@ impl World {
         &self,
         request: &api::GetTranscriptRequest,
     ) -> Result<api::GetTranscriptResponse, Refusal> {
-        self.with(&request.conversation_id, |it| {
+        self.with(&request.conversation_id, |stored| {
             let item = |index: usize| api::CustomerTranscriptItem {
                 sequence: index as u64 + 1,
-                wall_ms: it.times[index],
-                content: Some(it.items[index].clone()),
+                wall_ms: stored.times[index],
+                content: Some(stored.items[index].clone()),
                 at_ms: 0,
             };
             let conversation = api::CustomerConversationSummary {
-                state: it.summary.state,
-                account: it.summary.account.clone(),
-                customer: it.summary.customer.clone(),
-                opened_wall_ms: it.summary.opened_wall_ms,
-                last_sequence: it.summary.last_sequence,
+                state: stored.summary.state,
+                account: stored.summary.account.clone(),
+                customer: stored.summary.customer.clone(),
+                opened_wall_ms: stored.summary.opened_wall_ms,
+                last_sequence: stored.summary.last_sequence,
                 ..Default::default()
             };
-            let items = (request.after_sequence as usize..it.items.len()).map(item).collect();
+            let items = (request.after_sequence as usize..stored.items.len()).map(item).collect();
             api::GetTranscriptResponse { conversation: Some(conversation), items, has_more: false }
         })
     }
 }
 
 fn engine(handlers: &mut Handlers<Arc<World>>) {
-    handlers.add::<api::OpenRequest>(|it, request, call| Box::pin(it.open(request, call)));
-    handlers.add::<api::SendRequest>(|it, request, call| Box::pin(it.send(request, call)));
-    handlers.add::<api::GetTranscriptRequest>(|it, request, _| Box::pin(it.transcript(request)));
-    handlers.add::<api::GetConversationRequest>(|it, request, _| {
-        let conversation = Some(it.summary(&request.conversation_id));
+    handlers.add::<api::OpenRequest>(|world, request, call| Box::pin(world.open(request, call)));
+    handlers.add::<api::SendRequest>(|world, request, call| Box::pin(world.send(request, call)));
+    handlers
+        .add::<api::GetTranscriptRequest>(|world, request, _| Box::pin(world.transcript(request)));
+    handlers.add::<api::GetConversationRequest>(|world, request, _| {
+        let conversation = Some(world.summary(&request.conversation_id));
         Box::pin(async { Ok(api::GetConversationResponse { conversation, ..Default::default() }) })
     });
-    handlers.add::<api::ListConversationsRequest>(|it, _, _| {
-        let conversations = it.conversations.lock().iter().map(|it| it.summary.clone()).collect();
+    handlers.add::<api::ListConversationsRequest>(|world, _, _| {
+        let conversations = world
+            .conversations
+            .lock()
+            .iter()
+            .map(|conversation| conversation.summary.clone())
+            .collect();
         Box::pin(async {
             Ok(api::ListConversationsResponse { conversations, ..Default::default() })
         })
     });
-    handlers.add::<api::CloseRequest>(|it, request, _| {
-        it.close(&request.conversation_id);
+    handlers.add::<api::CloseRequest>(|world, request, _| {
+        world.close(&request.conversation_id);
         Box::pin(async { Ok(Default::default()) })
     });
-    handlers.add::<api::KeepWaitingRequest>(|it, request, _| {
-        let kept = it.with(&request.conversation_id, |it| it.summary.asynchronous = true);
+    handlers.add::<api::KeepWaitingRequest>(|world, request, _| {
+        let kept = world.with(&request.conversation_id, |conversation| {
+            conversation.summary.asynchronous = true
+        });
         Box::pin(async { kept.map(|()| Default::default()) })
     });
-    handlers.add::<api::PostNoticeRequest>(|it, request, call| {
+    handlers.add::<api::PostNoticeRequest>(|world, request, call| {
         Box::pin(async move {
-            it.attach(cell_of(&request.conversation_id), call).await?;
-            it.notice(&request.conversation_id, &request.text);
+            world.attach(cell_of(&request.conversation_id), call).await?;
+            world.notice(&request.conversation_id, &request.text);
             Ok(Default::default())
         })
     });
@@ -533,7 +551,9 @@ impl Fixture {
             (context, registry)
         });
         Runner::start(&context, first.workers, first.timers);
-        let (router, methods, metrics) = (first.routes[0].clone(), first.methods, first.metrics);
+        let router = first.routes[0].clone();
+        let methods = first.methods;
+        let metrics = first.metrics;
         let fixture =
             Self { world, context, metrics, methods, router, _alive: (second, dispatcher) };
         fixture.call(fixture.setting(CHAT, &[MAIL, WEB])).await.unwrap();
@@ -550,7 +570,7 @@ impl Fixture {
         let settings = v1::ChannelSettings {
             adapter: "fake".to_owned(),
             options: [("token".to_owned(), "hunter2".to_owned())].into(),
-            fallback_accounts: fallbacks.iter().map(|it| (*it).to_owned()).collect(),
+            fallback_accounts: fallbacks.iter().map(|fallback| (*fallback).to_owned()).collect(),
             hotline: "+49 800 1".to_owned(),
             templates: vec![v1::MessageTemplate {
                 name: "order".into(),
@@ -586,7 +606,7 @@ impl Fixture {
 
     /// Calls the webhook, and returns the status.
     pub(crate) async fn post(&self, account: &str, body: &'static str, events: Vec<Event>) -> u16 {
-        self.world.provider(account, |it| it.inbox = events);
+        self.world.provider(account, |provider| provider.inbox = events);
         let request = axum::http::Request::post(format!("/channels/{account}"));
         let response =
             self.router.clone().oneshot(request.body(axum::body::Body::from(body)).unwrap());
@@ -596,7 +616,7 @@ impl Fixture {
     /// Delivers an event, and lets the service handle it.
     pub(crate) async fn deliver(&self, account: &str, event: Event) {
         match account {
-            MAIL => self.world.provider(MAIL, |it| it.inbox.push(event)),
+            MAIL => self.world.provider(MAIL, |provider| provider.inbox.push(event)),
             _ => assert_eq!(self.post(account, "signed", vec![event]).await, 200),
         }
         wait(1).await;
@@ -612,11 +632,15 @@ impl Fixture {
     }
 
     pub(crate) fn set_down(&self, account: &str, is_down: bool) {
-        self.world.provider(account, |it| it.cut = SITES.into_iter().filter(|_| is_down).collect());
+        self.world.provider(account, |provider| {
+            provider.cut = SITES.into_iter().filter(|_| is_down).collect()
+        });
     }
 
     pub(crate) fn sent(&self, account: &str) -> Vec<String> {
-        self.world.provider(account, |it| it.sent.iter().map(|sent| sent.1.text.clone()).collect())
+        self.world.provider(account, |provider| {
+            provider.sent.iter().map(|sent| sent.1.text.clone()).collect()
+        })
     }
 
     pub(crate) async fn delivery(&self, id: &str) -> v1::GetDeliveryResponse {
@@ -628,8 +652,8 @@ impl Fixture {
         let records = ports::RecordReplica::records(self.world.group(group));
         let own = records
             .events_after(0)
-            .filter(|it| it.event.data.iter().all(|fact| fact.0 != "asynchronous"));
-        own.map(|it| it.event.kind.clone()).collect()
+            .filter(|entry| entry.event.data.iter().all(|fact| fact.0 != "asynchronous"));
+        own.map(|entry| entry.event.kind.clone()).collect()
     }
 
     /// Moves the wall clock forward, and lets the timers run.

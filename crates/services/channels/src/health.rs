@@ -106,7 +106,8 @@ impl Monitor {
     pub(crate) fn receive_alarm(&self, has_failed: bool) {
         let mut state = self.state.lock();
         // A breaker that is down keeps its backoff.
-        if let Some(breaker) = state.breaker.as_mut().filter(|it| it.health != ChannelHealth::Down)
+        if let Some(breaker) =
+            state.breaker.as_mut().filter(|breaker| breaker.health != ChannelHealth::Down)
         {
             if has_failed {
                 breaker.suspect(Instant::now());
@@ -183,7 +184,7 @@ impl Service {
             Some(account) if account.disabled => ChannelHealth::Disabled,
             // Sites share their states while the control group cannot record them.
             Some(_) if !self.local(name).monitor.shared().is_empty() => self.health_of_sites(name),
-            Some(_) => match self.control::<Health>(name).map(|it| it.health()) {
+            Some(_) => match self.control::<Health>(name).map(|health| health.health()) {
                 None => ChannelHealth::Up,
                 Some(ChannelHealth::Disabled) => self.health_of_sites(name),
                 Some(recorded) => recorded,
@@ -199,11 +200,13 @@ impl Service {
     /// Probes for as long as this node is its site's prober.
     pub(crate) async fn run_probes(&self, account: &str) {
         let local = self.local(account);
-        let (monitor, mut is_requested) = (&local.monitor, false);
+        let monitor = &local.monitor;
+        let mut is_requested = false;
         // New settings may have removed the cause of an outage.
         monitor.state.lock().breaker = None;
         loop {
-            let (probers, started) = (self.probers(account), Instant::now());
+            let probers = self.probers(account);
+            let started = Instant::now();
             if !probers.iter().any(|node| node.name == self.context.node_name) {
                 monitor.state.lock().breaker = None;
                 sleep(5 * TICK).await;
@@ -222,7 +225,8 @@ impl Service {
         let recorded = self.recorded_state(account, &self.context.site).health();
         let create = || Breaker::new(recorded);
         let limit = monitor.state.lock().breaker.get_or_insert_with(create).probe_timeout;
-        let (connection, started) = (self.connect(account).await, Instant::now());
+        let connection = self.connect(account).await;
+        let started = Instant::now();
         let probe = async {
             let connection = connection.as_ref().map_err(|refused| refused.message.clone())?;
             connection.adapter.probe().await.or_else(|error| match error {
@@ -235,7 +239,8 @@ impl Service {
             true => timeout(limit, probe).await,
             false => monitor.watch(timeout(limit, probe)).await,
         };
-        let (mut state, now) = (monitor.state.lock(), Instant::now());
+        let mut state = monitor.state.lock();
+        let now = Instant::now();
         let breaker = state.breaker.get_or_insert_with(create);
         if breaker.health != ChannelHealth::Down && !matches!(result, Ok(Ok(()))) {
             monitor.alarm_raised.notify_one();
@@ -251,7 +256,8 @@ impl Service {
                 breaker.time_out(started, now);
             }
         }
-        let healthy = connection.map_or(RETRY_INTERVAL, |it| it.limits.probe_interval);
+        let healthy =
+            connection.map_or(RETRY_INTERVAL, |connection| connection.limits.probe_interval);
         breaker.interval(healthy, now)
     }
 
@@ -279,7 +285,8 @@ impl Service {
     /// Records the changes of this site's breaker. Without a control quorum, it sends them to every
     /// node, so that delivery still follows the provider's state.
     pub(crate) async fn run_site_records(&self, account: &str) {
-        let (local, site) = (self.local(account), &self.context.site);
+        let local = self.local(account);
+        let site = &self.context.site;
         let mut was_shared = false;
         loop {
             sleep(TICK).await;
@@ -330,7 +337,7 @@ impl Service {
         let account = records.get::<Account>(name).ok()??;
         let config = self.configured(name).ok()?;
         let stored = records.get::<Health>(name).ok()?;
-        let before = stored.as_ref().map(|it| it.value.clone()).unwrap_or_default();
+        let before = stored.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
         let health = match account.value.disabled {
             true => ChannelHealth::Disabled,
             false => self.health_of_sites(name),

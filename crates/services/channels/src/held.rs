@@ -151,13 +151,15 @@ impl Service {
     /// Returns a sender's oldest held message. If the cell does not answer, it finds none, because
     /// a message out of order is better than a delayed one.
     pub(crate) async fn first_held(&self, sender: &Address) -> Option<Held> {
-        let (cell, key) = (self.account_cell(&sender.account).ok()?, line_key(sender));
+        let cell = self.account_cell(&sender.account).ok()?;
+        let key = line_key(sender);
         let found = timeout(2 * LEADER_WAIT, self.find_available(cell, &key)).await;
         found.ok()?.ok()?
     }
 
     pub(crate) async fn is_held(&self, id: &str, account: &str) -> Result<bool, Refusal> {
-        let (cell, key) = (self.account_cell(account)?, message_key(id));
+        let cell = self.account_cell(account)?;
+        let key = message_key(id);
         Ok(self.find_available::<Held>(cell, &key).await?.is_some())
     }
 
@@ -173,7 +175,8 @@ impl Service {
 
     /// Returns a record with everything but its ID and its content.
     fn envelope(&self, arrival: &Arrival<'_>, reason: &str) -> Held {
-        let (message, owner) = (arrival.message, arrival.owner());
+        let message = arrival.message;
+        let owner = arrival.owner();
         let tokens = message.reply_tokens.iter().take(8);
         let thread = Some(&message.thread).filter(|thread| thread.len() <= THREAD_BYTES_MAX);
         Held {
@@ -203,7 +206,8 @@ impl Service {
 
     /// Returns true if a copy of a file leaves half of the store and of the held messages' quota.
     fn has_ample_room(&self, cell: u32, bytes: usize) -> bool {
-        let (records, bytes) = (self.local_records(cell), bytes as u64);
+        let records = self.local_records(cell);
+        let bytes = bytes as u64;
         records.0.revision() > 0
             && used_bytes(&records) + bytes <= self.held_quota_bytes(cell) / 2
             && records.0.usage().bytes + bytes <= self.context.store.quota_bytes(cell) / 2
@@ -326,7 +330,8 @@ impl Service {
     /// Stores a held message or file in its conversation, or as rejected data if that can never
     /// succeed. A failed download is counted in `held`.
     async fn store_held(&self, cell: u32, held: &mut Held) -> Result<(), Refusal> {
-        let (sender, message) = (held.identity(), held.to_message());
+        let sender = held.identity();
+        let message = held.to_message();
         let stored = async {
             if self.is_seen(&held.message_id, &sender).await? {
                 return Ok(());
@@ -469,7 +474,8 @@ impl Timer for HeldTimer {
     }
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let (service, due) = (&self.0, Stored::<Held>::decode(due)?);
+        let service = &self.0;
+        let due = Stored::<Held>::decode(due)?;
         let mut held = due.value.clone();
         let Err(refused) = service.store_through(cell, &mut held).await else {
             return Ok(());
@@ -500,7 +506,8 @@ impl Timer for ChunkTimer {
     }
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let (store, due) = (&self.0.context.store, Stored::<HeldChunk>::decode(due)?);
+        let store = &self.0.context.store;
+        let due = Stored::<HeldChunk>::decode(due)?;
         let (held_id, _) = due.value.id.rsplit_once('/').unwrap_or_default();
         let mut writes = Transaction::default();
         writes.require_unchanged(&due).use_reserve();

@@ -79,7 +79,8 @@ pub(crate) fn shown_name(name: &str) -> String {
 
 /// Returns the remark about a file that will never be stored.
 pub(crate) fn refusal_remark(name: &str, reason: &str) -> String {
-    let (name, reason) = (shown_name(name), truncate(reason, 256));
+    let name = shown_name(name);
+    let reason = truncate(reason, 256);
     format!("The file {name} was not accepted: {reason}")
 }
 
@@ -140,7 +141,8 @@ impl Service {
         events: Vec<Event>,
     ) -> Result<(), Refusal> {
         // The events that are not messages form one more lane.
-        let (mut lanes, mut lane_of) = (Vec::<Vec<Event>>::new(), BTreeMap::new());
+        let mut lanes = Vec::<Vec<Event>>::new();
+        let mut lane_of = BTreeMap::new();
         for event in events {
             let sender = match &event {
                 Event::Message(message) => Some(message.sender.clone()),
@@ -303,8 +305,8 @@ impl Service {
             None => None,
         };
         let is_verified =
-            |routing: &Routing| routing.aliases.iter().any(|it| it.identity() == *sender);
-        if let Some(open) = answered.as_ref().filter(|it| !it.is_closed) {
+            |routing: &Routing| routing.aliases.iter().any(|alias| alias.identity() == *sender);
+        if let Some(open) = answered.as_ref().filter(|routing| !routing.is_closed) {
             if self.is_unlinked(open, sender).await? {
                 return Ok((None, false, false));
             }
@@ -338,8 +340,10 @@ impl Service {
         &self,
         arrival: &Arrival<'_>,
     ) -> Result<(Vec<Attachment>, Vec<String>), Refusal> {
-        let (mut stored, mut remarks) = (Vec::new(), Vec::new());
-        let (files, deadline) = (&arrival.message.files, Instant::now() + DOWNLOADS_TIMEOUT);
+        let mut stored = Vec::new();
+        let mut remarks = Vec::new();
+        let files = &arrival.message.files;
+        let deadline = Instant::now() + DOWNLOADS_TIMEOUT;
         for (index, file) in files.iter().enumerate().take(FILES_MAX) {
             let reason = match self.store_file(arrival, file, deadline).await {
                 Ok(attachment) => {
@@ -375,7 +379,8 @@ impl Service {
         file: &InboundFile,
         deadline: Instant,
     ) -> Result<Attachment, FileFailure> {
-        let (owner, store) = (arrival.owner(), self.context.links.files.get()?);
+        let owner = arrival.owner();
+        let store = self.context.links.files.get()?;
         if store.size_bytes_max() == 0 {
             return Err(FileFailure::Refused("attachments are disabled".to_owned()));
         }
@@ -422,7 +427,7 @@ impl Service {
     ) -> Result<u32, Refusal> {
         let message = arrival.message;
         let request_id = format!("{}-{index}", arrival.id);
-        if let Some(routing) = arrival.joins.as_ref().filter(|it| !it.is_closed) {
+        if let Some(routing) = arrival.joins.as_ref().filter(|routing| !routing.is_closed) {
             let request = SendRequest {
                 conversation_id: routing.conversation_id.clone(),
                 request_id: request_id.clone(),
@@ -470,7 +475,8 @@ impl Service {
         cell: u32,
         is_last: bool,
     ) -> Result<(), Refusal> {
-        let (api, store) = (&self.context.api, &self.context.store);
+        let api = &self.context.api;
+        let store = &self.context.store;
         let records = self.records_of(arrival, is_last);
         let attached = store.attachment(cell, records.clone());
         let Err(refused) = api.call_as_system_with_writes(request, attached).await else {
@@ -507,7 +513,8 @@ impl Service {
 
     /// Returns the writes that commit with a part.
     fn records_of(&self, arrival: &Arrival<'_>, is_last: bool) -> Transaction {
-        let (message, wall_ms) = (arrival.message, self.now_ms());
+        let message = arrival.message;
+        let wall_ms = self.now_ms();
         let mut writes = Transaction::default();
         match is_last {
             true => writes.create(&Seen { id: arrival.id.clone(), wall_ms }),

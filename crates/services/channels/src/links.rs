@@ -37,7 +37,7 @@ impl Channels for Service {
         let factory = self.factories.get(settings.adapter.as_str());
         let options = settings.options.into_iter().collect();
         Some(ChannelInfo {
-            is_email: factory.is_some_and(|it| it.is_email(&options)),
+            is_email: factory.is_some_and(|factory| factory.is_email(&options)),
             display_name: self.display_name(account),
             public_address: settings.public_address,
             hotline: settings.hotline,
@@ -124,7 +124,7 @@ impl Service {
         let mut all = Vec::new();
         loop {
             let page = self.context.store.scan::<E>(cell, scan.clone()).await?;
-            all.extend(page.items.into_iter().map(|it| it.value));
+            all.extend(page.items.into_iter().map(|stored| stored.value));
             if page.next_cursor.is_empty() {
                 return Ok(all);
             }
@@ -142,7 +142,8 @@ impl Service {
 
     /// Returns the subject's conversations in the running cells, with their cells.
     fn conversations_of(&self, subject: &DataSubject) -> Vec<(u32, String)> {
-        let (cells, ids) = (self.cells(), subject.conversation_ids.iter());
+        let cells = self.cells();
+        let ids = subject.conversation_ids.iter();
         ids.filter_map(|id| locate(id).ok()).filter(|(cell, _)| cells.contains(cell)).collect()
     }
 
@@ -162,11 +163,13 @@ impl Service {
 #[async_trait::async_trait]
 impl PersonalData for Service {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
-        let (store, mut data) = (&self.context.store, Vec::new());
+        let store = &self.context.store;
+        let mut data = Vec::new();
         for cell in self.cells() {
-            if let Some(it) = store.get::<Contact>(cell, &identity_id(&subject.identity)).await? {
-                let contact =
-                    json!({"lastMessageWallMs": it.value.wall_ms, "thread": it.value.thread});
+            if let Some(stored) =
+                store.get::<Contact>(cell, &identity_id(&subject.identity)).await?
+            {
+                let contact = json!({"lastMessageWallMs": stored.value.wall_ms, "thread": stored.value.thread});
                 data.push((Contact::KIND, contact));
             }
             for held in self.held_from(cell, &subject.identity).await? {
@@ -176,7 +179,8 @@ impl PersonalData for Service {
                 data.push((Held::KIND, waiting));
             }
             for entry in self.rejected_from(cell, &subject.identity).await? {
-                let raw = store.get::<RejectedBody>(cell, &entry.id).await?.map(|it| it.value.raw);
+                let raw =
+                    store.get::<RejectedBody>(cell, &entry.id).await?.map(|body| body.value.raw);
                 let rejected = json!({
                     "sender": entry.sender,
                     "reason": entry.reason,
@@ -187,15 +191,16 @@ impl PersonalData for Service {
             }
         }
         for (cell, id) in self.conversations_of(subject) {
-            let Some(routing) = store.get::<Routing>(cell, &id).await?.map(|it| it.value) else {
+            let Some(routing) = store.get::<Routing>(cell, &id).await?.map(|stored| stored.value)
+            else {
                 continue;
             };
             let changes = routing
                 .changes
                 .iter()
-                .map(|it| json!({"to": it.to.as_ref().map(route_json), "wallMs": it.wall_ms}));
+                .map(|change| json!({"to": change.to.as_ref().map(route_json), "wallMs": change.wall_ms}));
             let statuses = self.scan_all::<Status>(cell, of_conversation::<Status>(&id)).await?;
-            let statuses = statuses.iter().map(|it| json!({"sequence": it.sequence, "state": it.state().as_str_name(), "reason": it.reason}));
+            let statuses = statuses.iter().map(|status| json!({"sequence": status.sequence, "state": status.state().as_str_name(), "reason": status.reason}));
             let delivery = json!({
                 "conversationId": id,
                 "route": routing.route.as_ref().map(route_json),
@@ -218,8 +223,9 @@ impl PersonalData for Service {
             };
             // An address that the customer typed is not one of their identities.
             let routes = routing.value.changes.iter().flat_map(|change| &change.to);
-            let ids =
-                std::collections::BTreeSet::from_iter(routes.map(|it| identity_id(&it.identity())));
+            let ids = std::collections::BTreeSet::from_iter(
+                routes.map(|route| identity_id(&route.identity())),
+            );
             let mut writes = Transaction::default();
             for id in &ids {
                 writes.delete::<Contact>(id).delete::<Usage>(id);

@@ -68,7 +68,8 @@ impl Metrics {
             register(registry, &gauge);
             gauge
         };
-        let (inbound, outbound) = (INBOUND.counter_vec(), OUTBOUND.counter_vec());
+        let inbound = INBOUND.counter_vec();
+        let outbound = OUTBOUND.counter_vec();
         register(registry, &inbound);
         register(registry, &outbound);
         Self {

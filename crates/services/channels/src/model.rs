@@ -124,19 +124,19 @@ fn after_finish(finished_wall_ms: u64) -> u64 {
 
 /// Implements [`Entity`] from a kind, an ID and any of the trait's other methods.
 macro_rules! entity {
-    ($type:ty, $kind:literal, reserved: $reserved:literal, |$it:ident| $id:expr
+    ($type:ty, $kind:literal, reserved: $reserved:literal, |$entity:ident| $id:expr
         $(, $method:ident -> $output:ty = $value:expr)*) => {
         impl Entity for $type {
             const KIND: &'static str = $kind;
             const RESERVED: bool = $reserved;
 
             fn id(&self) -> String {
-                let $it = self;
+                let $entity = self;
                 $id
             }
 
             $(fn $method(&self) -> $output {
-                let $it = self;
+                let $entity = self;
                 $value
             })*
         }
@@ -144,53 +144,53 @@ macro_rules! entity {
 }
 
 // These kinds are bounded by the number of accounts and sites.
-entity!(Account, "channel", reserved: false, |it| it.name.clone());
-entity!(Health, "channel_health", reserved: true, |it| it.account.clone());
-entity!(SiteState, "channel_site", reserved: true, |it| format!("{}/{}", it.account, it.site),
-    index_keys -> Vec<String> = vec![account_key(&it.account)]);
+entity!(Account, "channel", reserved: false, |account| account.name.clone());
+entity!(Health, "channel_health", reserved: true, |health| health.account.clone());
+entity!(SiteState, "channel_site", reserved: true, |state| format!("{}/{}", state.account, state.site),
+    index_keys -> Vec<String> = vec![account_key(&state.account)]);
 entity!(InboundBacklog, "channel_backlog", reserved: true,
     |backlog| format!("{}/{}", backlog.account, backlog.node));
-entity!(Swept, "channel_swept", reserved: true, |it| it.account.clone());
-entity!(PollCursor, "channel_cursor", reserved: true, |it| it.account.clone());
+entity!(Swept, "channel_swept", reserved: true, |swept| swept.account.clone());
+entity!(PollCursor, "channel_cursor", reserved: true, |cursor| cursor.account.clone());
 
 // Their timers delete these kinds.
-entity!(Rescan, "channel_rescan", reserved: true, |_it| "rescan".to_owned(),
-    due_at_ms -> u64 = _it.due_wall_ms);
-entity!(Wake, "channel_outbox", reserved: true, |it| it.conversation_id.clone(),
-    due_at_ms -> u64 = it.due_wall_ms,
-    index_keys -> Vec<String> = Vec::from_iter(it.is_pending.then(|| account_key(&it.account))));
-entity!(Report, "channel_report", reserved: true, |it| format!("{}/{}", it.sent_id, it.state),
-    due_at_ms -> u64 = it.due_wall_ms);
+entity!(Rescan, "channel_rescan", reserved: true, |_rescan| "rescan".to_owned(),
+    due_at_ms -> u64 = _rescan.due_wall_ms);
+entity!(Wake, "channel_outbox", reserved: true, |wake| wake.conversation_id.clone(),
+    due_at_ms -> u64 = wake.due_wall_ms,
+    index_keys -> Vec<String> = Vec::from_iter(wake.is_pending.then(|| account_key(&wake.account))));
+entity!(Report, "channel_report", reserved: true, |report| format!("{}/{}", report.sent_id, report.state),
+    due_at_ms -> u64 = report.due_wall_ms);
 
 // These kinds expire.
-entity!(Routing, "channel_routing", reserved: true, |it| it.conversation_id.clone(),
-    index_keys -> Vec<String> = routing_keys(it),
-    expires_at_ms -> u64 = after_finish(it.finished_wall_ms));
-entity!(Progress, "channel_progress", reserved: true, |it| it.conversation_id.clone(),
-    expires_at_ms -> u64 = after_finish(it.finished_wall_ms));
-entity!(Seen, "channel_seen", reserved: true, |it| it.id.clone(),
-    expires_at_ms -> u64 = it.wall_ms + WEEK_MS);
-entity!(Contact, "channel_contact", reserved: true, |it| it.id.clone(),
-    expires_at_ms -> u64 = it.wall_ms + RETENTION_MS);
-entity!(Usage, "channel_usage", reserved: true, |it| it.id.clone(),
-    expires_at_ms -> u64 = it.wall_ms + RETENTION_MS);
-entity!(Heard, "channel_heard", reserved: true, |it| it.id.clone(),
-    expires_at_ms -> u64 = it.wall_ms + WEEK_MS);
-entity!(Alias, "channel_alias", reserved: true, |it| it.id.clone(),
-    expires_at_ms -> u64 = it.expires_wall_ms);
-entity!(Status, "channel_status", reserved: true, |it| status_id(&it.conversation_id, it.sequence),
-    expires_at_ms -> u64 = it.wall_ms + RETENTION_MS);
-entity!(Sent, "channel_sent", reserved: true, |it| it.id.clone(),
-    expires_at_ms -> u64 = it.wall_ms + WEEK_MS);
-entity!(Template, "channel_template", reserved: false, |it| it.id.clone(),
-    expires_at_ms -> u64 = it.wall_ms + WEEK_MS + DAY_MS);
-entity!(Redeemed, "channel_redeemed", reserved: true, |it| it.id.clone(),
-    expires_at_ms -> u64 = it.expires_wall_ms + DAY_MS);
-entity!(RejectedBody, "rejected_body", reserved: true, |it| it.id.clone(),
-    expires_at_ms -> u64 = it.wall_ms + RETENTION_MS);
-entity!(RejectedMessage, "rejected_message", reserved: true, |it| it.id.clone(),
-    index_keys -> Vec<String> = rejected_keys(it),
-    expires_at_ms -> u64 = it.received_wall_ms + RETENTION_MS);
+entity!(Routing, "channel_routing", reserved: true, |routing| routing.conversation_id.clone(),
+    index_keys -> Vec<String> = routing_keys(routing),
+    expires_at_ms -> u64 = after_finish(routing.finished_wall_ms));
+entity!(Progress, "channel_progress", reserved: true, |progress| progress.conversation_id.clone(),
+    expires_at_ms -> u64 = after_finish(progress.finished_wall_ms));
+entity!(Seen, "channel_seen", reserved: true, |seen| seen.id.clone(),
+    expires_at_ms -> u64 = seen.wall_ms + WEEK_MS);
+entity!(Contact, "channel_contact", reserved: true, |contact| contact.id.clone(),
+    expires_at_ms -> u64 = contact.wall_ms + RETENTION_MS);
+entity!(Usage, "channel_usage", reserved: true, |usage| usage.id.clone(),
+    expires_at_ms -> u64 = usage.wall_ms + RETENTION_MS);
+entity!(Heard, "channel_heard", reserved: true, |heard| heard.id.clone(),
+    expires_at_ms -> u64 = heard.wall_ms + WEEK_MS);
+entity!(Alias, "channel_alias", reserved: true, |alias| alias.id.clone(),
+    expires_at_ms -> u64 = alias.expires_wall_ms);
+entity!(Status, "channel_status", reserved: true, |status| status_id(&status.conversation_id, status.sequence),
+    expires_at_ms -> u64 = status.wall_ms + RETENTION_MS);
+entity!(Sent, "channel_sent", reserved: true, |sent| sent.id.clone(),
+    expires_at_ms -> u64 = sent.wall_ms + WEEK_MS);
+entity!(Template, "channel_template", reserved: false, |template| template.id.clone(),
+    expires_at_ms -> u64 = template.wall_ms + WEEK_MS + DAY_MS);
+entity!(Redeemed, "channel_redeemed", reserved: true, |redeemed| redeemed.id.clone(),
+    expires_at_ms -> u64 = redeemed.expires_wall_ms + DAY_MS);
+entity!(RejectedBody, "rejected_body", reserved: true, |body| body.id.clone(),
+    expires_at_ms -> u64 = body.wall_ms + RETENTION_MS);
+entity!(RejectedMessage, "rejected_message", reserved: true, |message| message.id.clone(),
+    index_keys -> Vec<String> = rejected_keys(message),
+    expires_at_ms -> u64 = message.received_wall_ms + RETENTION_MS);
 
 fn routing_keys(routing: &Routing) -> Vec<String> {
     if routing.finished_wall_ms != 0 {

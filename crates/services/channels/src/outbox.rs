@@ -62,7 +62,8 @@ impl Timer for OutboxTimer {
     }
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let (service, due) = (&*self.0, Stored::<Wake>::decode(due)?);
+        let service = &*self.0;
+        let due = Stored::<Wake>::decode(due)?;
         service.check_room_for_progress(cell)?;
         let next = match Run::load(service, cell, &due.value.conversation_id).await? {
             Some(run) => run.execute().await?,
@@ -236,7 +237,7 @@ impl<'a> Run<'a> {
     async fn follow_customer(&mut self, events: &mut Transaction) -> Result<(), Refusal> {
         let heard = self.local::<Heard>(&identity_id(&self.routing.owner()))?;
         let Some(Heard { route: Some(route), message_id, wall_ms, is_verified, .. }) =
-            heard.map(|it| it.value)
+            heard.map(|stored| stored.value)
         else {
             return Ok(());
         };
@@ -275,7 +276,8 @@ impl<'a> Run<'a> {
     /// Returns to the conversation's own route before anything is sent to an identity that staff
     /// have removed from the customer's profile.
     async fn leave_unlinked_route(&mut self, events: &mut Transaction) -> Result<(), Refusal> {
-        let (service, routing) = (self.service, &self.routing);
+        let service = self.service;
+        let routing = &self.routing;
         let own = service.route_to(&routing.owner());
         if let Some(home) = &routing.home
             && service.is_unlinked(routing, &home.identity()).await?
@@ -284,7 +286,8 @@ impl<'a> Run<'a> {
         }
         let routing = &self.routing;
         let is_announcing = routing.announces && self.progress.announced_version != routing.version;
-        let may_send = is_announcing || self.items.iter().any(|it| rules::outgoing(it).is_some());
+        let may_send =
+            is_announcing || self.items.iter().any(|item| rules::outgoing(item).is_some());
         let current = routing.route().identity();
         if may_send && service.is_unlinked(routing, &current).await? {
             self.move_to(own, RouteChangeCause::Failback, events).await?;
@@ -294,7 +297,8 @@ impl<'a> Run<'a> {
 
     /// Fails back or over. Returns when to decide again, if time alone can change the decision.
     async fn reroute(&mut self, events: &mut Transaction) -> Result<Option<u64>, Refusal> {
-        let (service, is_down) = (self.service, self.is_down(&self.routing.route()));
+        let service = self.service;
+        let is_down = self.is_down(&self.routing.route());
         let mut again_ms = None;
         if let Some(home) = self.routing.home.clone()
             && let Some(failback_ms) = service.failback_wall_ms(&home.account)
@@ -326,7 +330,8 @@ impl<'a> Run<'a> {
     }
 
     async fn save_progress(&mut self) -> Result<(), Refusal> {
-        let is_changed = self.stored_progress.as_ref().is_none_or(|it| it.value != self.progress);
+        let is_changed =
+            self.stored_progress.as_ref().is_none_or(|stored| stored.value != self.progress);
         if is_changed || !self.writes.is_empty() {
             let mut writes = std::mem::take(&mut self.writes);
             writes.create_or_update(self.stored_progress.as_ref(), &self.progress);
@@ -339,7 +344,8 @@ impl<'a> Run<'a> {
 
     /// Tells the customer on a new route why it has changed. Returns when to retry, if necessary.
     async fn announce(&mut self) -> Result<Option<u64>, Refusal> {
-        let (service, routing) = (self.service, &self.routing);
+        let service = self.service;
+        let routing = &self.routing;
         let is_due = routing.announces && self.progress.announced_version != routing.version;
         let Some(change) = routing.changes.last().filter(|_| is_due) else {
             return Ok(None);
@@ -375,7 +381,8 @@ impl<'a> Run<'a> {
 
     /// Handles the transcript after the cursor. Returns when to continue, if anything is left.
     async fn drain(&mut self) -> Result<Option<u64>, Refusal> {
-        let (route, id) = (self.routing.route(), self.routing.conversation_id.clone());
+        let route = self.routing.route();
+        let id = self.routing.conversation_id.clone();
         // After a failover to a widget, replies stay pending until the customer appears there.
         let is_streamed = route.is_widget && self.routing.home.is_none();
         for item in std::mem::take(&mut self.items) {
@@ -387,7 +394,8 @@ impl<'a> Run<'a> {
             if purpose == Purpose::Notice
                 && let Some(template) = self.local::<Template>(&template_id(&id, &message.text))?
             {
-                message.template = Some(template.value).filter(|it| it.account == route.account);
+                message.template =
+                    Some(template.value).filter(|template| template.account == route.account);
                 purpose =
                     if message.template.is_some() { Purpose::Template } else { Purpose::Reply };
             }
@@ -449,7 +457,8 @@ impl<'a> Run<'a> {
         message: Outgoing,
         (name, sequence): (&str, u64),
     ) -> Result<Outcome, Refusal> {
-        let (service, route) = (self.service, self.routing.route());
+        let service = self.service;
+        let route = self.routing.route();
         if route.is_widget || self.is_down(&route) {
             return Ok(Outcome::Waits(self.now_ms() + RECHECK_MS));
         }
@@ -458,8 +467,8 @@ impl<'a> Run<'a> {
         if (1..=HOUR_MS).contains(&wait_ms) {
             return Ok(Outcome::Waits(self.progress.retry_wall_ms));
         }
-        let (id, mut allowance) =
-            (self.routing.conversation_id.clone(), self.load_allowance(&route).await?);
+        let id = self.routing.conversation_id.clone();
+        let mut allowance = self.load_allowance(&route).await?;
         let message = Outgoing {
             recipient: route.address.clone(),
             owner_account: self.routing.account.clone(),
@@ -469,8 +478,8 @@ impl<'a> Run<'a> {
             reply_token: tokens::reply_token(&service.context, &route.account, &id),
             ..message
         };
-        let (parts, first) =
-            (rules::split(message, &allowance.limits), self.progress.parts_sent as usize);
+        let parts = rules::split(message, &allowance.limits);
+        let first = self.progress.parts_sent as usize;
         if let Err(reason) =
             allowance.check(purpose, parts.len().saturating_sub(first), self.now_ms())
         {
@@ -533,7 +542,8 @@ impl<'a> Run<'a> {
 
     /// Closes a waiting conversation whose reply window has passed. Returns when to check again.
     async fn close_if_idle(&mut self) -> Result<u64, Refusal> {
-        let (route, now_ms) = (self.routing.route(), self.now_ms());
+        let route = self.routing.route();
+        let now_ms = self.now_ms();
         let is_down = self.is_down(&route) || (route.is_widget && self.routing.home.is_some());
         self.progress.pause(is_down, now_ms);
         if is_down || self.routing.is_closed {
@@ -545,7 +555,8 @@ impl<'a> Run<'a> {
         };
         // The cursor can be behind the customer's last message.
         let heard = self.local::<Heard>(&identity_id(&self.routing.owner()))?;
-        let active_ms = [heard.map_or(0, |it| it.value.wall_ms), self.summary.opened_wall_ms];
+        let active_ms =
+            [heard.map_or(0, |stored| stored.value.wall_ms), self.summary.opened_wall_ms];
         let active_ms = active_ms.into_iter().fold(self.progress.customer_wall_ms, u64::max);
         let idle_ms =
             (active_ms + self.progress.paused_ms).saturating_add(window.map_or(WEEK_MS, millis));

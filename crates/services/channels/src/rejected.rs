@@ -23,10 +23,14 @@ pub(crate) const ENTRIES_MAX: usize = 200;
 const PAGE_SIZE: usize = 100;
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::ListRejectedMessagesRequest>(|it, request, _| Box::pin(list(it, request)));
-    handlers.add::<v1::GetRejectedMessageRequest>(|it, request, _| Box::pin(get(it, request)));
-    handlers.add::<v1::DeleteRejectedMessageRequest>(|it, request, call| {
-        Box::pin(delete(it, request, call))
+    handlers.add::<v1::ListRejectedMessagesRequest>(|service, request, _| {
+        Box::pin(list(service, request))
+    });
+    handlers.add::<v1::GetRejectedMessageRequest>(|service, request, _| {
+        Box::pin(get(service, request))
+    });
+    handlers.add::<v1::DeleteRejectedMessageRequest>(|service, request, call| {
+        Box::pin(delete(service, request, call))
     });
 }
 
@@ -48,7 +52,8 @@ impl Service {
         rejected: &Rejected,
     ) -> Result<(), Refusal> {
         // An account that has left the routing configuration has no cell, and its data is refused.
-        let (cell, wall_ms) = (self.account_cell(account)?, self.now_ms());
+        let cell = self.account_cell(account)?;
+        let wall_ms = self.now_ms();
         let raw = &rejected.raw[..rejected.raw.len().min(RAW_BYTES_MAX)];
         let content = String::from_utf8_lossy(raw);
         let id = format!(
@@ -86,14 +91,17 @@ async fn list(
     if !request.page_token.is_empty() {
         scan.end = rejected_prefix(&request.account) + &request.page_token;
     }
-    let (cells, store) = (service.cells(), &service.context.store);
+    let cells = service.cells();
+    let store = &service.context.store;
     let read = |cell: &u32| {
         tokio::time::timeout(limits::CELLS_WAIT, store.scan::<RejectedMessage>(*cell, scan.clone()))
     };
     let mut response = v1::ListRejectedMessagesResponse::default();
     for (cell, page) in cells.iter().zip(join_all(cells.iter().map(read)).await) {
         match page {
-            Ok(Ok(page)) => response.messages.extend(page.items.into_iter().map(|it| it.value)),
+            Ok(Ok(page)) => {
+                response.messages.extend(page.items.into_iter().map(|stored| stored.value))
+            }
             _ => response.missing_cells.push(group_name(*cell)),
         }
     }
@@ -117,14 +125,15 @@ async fn get(
     service: &Service,
     request: &v1::GetRejectedMessageRequest,
 ) -> Result<v1::GetRejectedMessageResponse, Refusal> {
-    let (store, id) = (&service.context.store, &request.id);
+    let store = &service.context.store;
+    let id = &request.id;
     let cell = cell_of(service, id)?;
     let entry = store.get::<RejectedMessage>(cell, id).await?;
     let entry = entry.ok_or_else(|| not_found(RejectedMessage::KIND, id))?;
     let body = store.get::<RejectedBody>(cell, id).await?;
     Ok(v1::GetRejectedMessageResponse {
         message: Some(entry.value),
-        raw: body.map(|it| it.value.raw).unwrap_or_default(),
+        raw: body.map(|body| body.value.raw).unwrap_or_default(),
     })
 }
 
@@ -133,7 +142,8 @@ async fn delete(
     request: &v1::DeleteRejectedMessageRequest,
     call: &ForwardCall,
 ) -> Result<v1::DeleteRejectedMessageResponse, Refusal> {
-    let (store, id) = (&service.context.store, &request.id);
+    let store = &service.context.store;
+    let id = &request.id;
     let cell = cell_of(service, id)?;
     let rule = || async {
         let entry = store.get::<RejectedMessage>(cell, id).await?;

@@ -92,7 +92,8 @@ impl Service {
             Action::Send(message) => Some(hash(&[&message.recipient])),
             _ => None,
         };
-        let (local, started) = (self.local(account), Instant::now());
+        let local = self.local(account);
+        let started = Instant::now();
         let result = tokio::select! {
             biased;
             result = self.relay(node, account, action, limit + STORE_TIMEOUT) => result,
@@ -111,8 +112,9 @@ impl Service {
     /// Returns whether an account is usable, and whether a site reaches its provider.
     fn reach(&self, account: &str, site: &str) -> (bool, bool) {
         let mut sites = self.sites(account).into_iter();
-        let reaches =
-            sites.any(|it| it.node.site == site && it.state.health() != ChannelHealth::Down);
+        let reaches = sites.any(|candidate| {
+            candidate.node.site == site && candidate.state.health() != ChannelHealth::Down
+        });
         (self.is_usable(account), reaches)
     }
 
@@ -131,7 +133,7 @@ impl Service {
         let request = PeerRequest { account: account.to_owned(), action: Some(action) };
         let response = self.context.peers.call(node, METHOD, request.encode_to_vec().into(), limit);
         let response = response.await.map_err(|refused| unavailable(&refused.message))?;
-        match PeerResponse::decode(response).ok().and_then(|it| it.outcome) {
+        match PeerResponse::decode(response).ok().and_then(|response| response.outcome) {
             Some(Outcome::Done(value)) => Ok(value.into()),
             Some(Outcome::Unavailable(reason)) => Err(ProviderError::Unavailable(reason)),
             Some(Outcome::RetryAfterMs(ms)) => {
@@ -213,17 +215,18 @@ impl Service {
             author_name: outgoing.author_name,
             text: outgoing.text,
             files,
-            template: outgoing.template.map(|it| channel_adapter::Template {
-                name: it.name,
-                language: it.language,
-                parameters: it.parameters,
+            template: outgoing.template.map(|template| channel_adapter::Template {
+                name: template.name,
+                language: template.language,
+                parameters: template.parameters,
             }),
             is_automatic: outgoing.is_automatic,
             thread: outgoing.thread,
             reply_token: outgoing.reply_token,
             webhook_url: self.webhook_urls(account).into_iter().next().unwrap_or_default(),
         };
-        let (local, send) = (self.local(account), connection.adapter.send(&message));
+        let local = self.local(account);
+        let send = connection.adapter.send(&message);
         let sent = local.monitor.watch(self.observe(account, CALL_TIMEOUT, send)).await;
         sent.map(String::into_bytes)
     }

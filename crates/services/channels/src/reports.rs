@@ -95,7 +95,8 @@ impl Timer for ReportTimer {
     }
 
     async fn fire(&self, cell: u32, due: &records::Record) -> Result<(), Refusal> {
-        let (service, due) = (&self.0, Stored::<Report>::decode(due)?);
+        let service = &self.0;
+        let due = Stored::<Report>::decode(due)?;
         let mut report = due.value.clone();
         let mut results = vec![service.apply_report(cell, &report).await];
         if results[0] == Ok(false) {

@@ -94,7 +94,7 @@ impl Service {
         others.retain(|other| {
             other != owner && self.shares_residency(&owner.account, &other.account)
         });
-        Ok(std::iter::once(owner).chain(&others).map(|it| self.route_to(it)).collect())
+        Ok(std::iter::once(owner).chain(&others).map(|identity| self.route_to(identity)).collect())
     }
 
     /// Returns true if an identity joined a conversation as a verified one, and staff have since
@@ -119,11 +119,13 @@ impl Service {
         routing: &mut Routing,
         route: &Route,
     ) -> Result<bool, Refusal> {
-        let (identity, store) = (route.identity(), &self.context.store);
+        let identity = route.identity();
+        let store = &self.context.store;
         if identity == routing.owner() {
             return Ok(true);
         }
-        let (cell, id) = (self.cell_of(&identity)?, identity_id(&identity));
+        let cell = self.cell_of(&identity)?;
+        let id = identity_id(&identity);
         let (own, alias) =
             futures::try_join!(self.open_routing(&identity), store.get::<Alias>(cell, &id))?;
         let other = alias.as_ref().map(|alias| &alias.value.conversation_id);
@@ -156,7 +158,7 @@ impl Service {
             };
             let alias = self.context.store.get::<Alias>(cell, &identity_id(&identity)).await?;
             if let Some(alias) =
-                alias.filter(|it| it.value.conversation_id == routing.conversation_id)
+                alias.filter(|alias| alias.value.conversation_id == routing.conversation_id)
             {
                 let ending =
                     Alias { expires_wall_ms: self.now_ms() + DAY_MS, ..alias.value.clone() };

@@ -164,7 +164,8 @@ pub(crate) fn split(mut whole: Outgoing, limits: &Capabilities) -> Vec<Outgoing>
     if whole.template.is_some() {
         return vec![whole];
     }
-    let (text, file_ids) = (std::mem::take(&mut whole.text), std::mem::take(&mut whole.file_ids));
+    let text = std::mem::take(&mut whole.text);
+    let file_ids = std::mem::take(&mut whole.file_ids);
     let texts = split_text(&text, limits.text_bytes_max).into_iter();
     let with_text = |text: &str| Outgoing { text: text.to_owned(), ..whole.clone() };
     let mut parts = Vec::from_iter(texts.map(with_text));

@@ -40,7 +40,8 @@ impl Worker for Scheduler {
         if group == CONTROL_GROUP {
             return Ok(());
         }
-        let (event, now_ms) = (&entry.event, self.0.now_ms());
+        let event = &entry.event;
+        let now_ms = self.0.now_ms();
         // The feed retains events that were handled, so its oldest one is new only after a gap.
         if entry.sequence > 1 && entry.sequence == *records.0.feed_range().start() {
             let control = self.0.context.store.local_control();
@@ -48,10 +49,12 @@ impl Worker for Scheduler {
                 writes.overwrite(&Rescan { due_wall_ms: now_ms, page_token: String::new() });
             }
         }
-        let fact =
-            |name: &str| event.data.iter().find(|it| it.0 == name).map_or("", |it| it.1.as_str());
+        let fact = |name: &str| {
+            event.data.iter().find(|fact| fact.0 == name).map_or("", |fact| fact.1.as_str())
+        };
         if fact("asynchronous") == "true" && WAKING_EVENTS.contains(&event.kind.as_str()) {
-            let route = records.get::<Routing>(&event.subject)?.and_then(|it| it.value.route);
+            let route =
+                records.get::<Routing>(&event.subject)?.and_then(|routing| routing.value.route);
             let account = route.as_ref().map_or(fact("account"), |route| &route.account);
             writes.overwrite(&Wake::due(&event.subject, account, now_ms));
             // Replies must leave a full store.
@@ -75,7 +78,8 @@ impl Timer for RescanTimer {
     }
 
     async fn fire(&self, cell: u32, due: &records::Record) -> Result<(), Refusal> {
-        let (service, due) = (&self.0, Stored::<Rescan>::decode(due)?);
+        let service = &self.0;
+        let due = Stored::<Rescan>::decode(due)?;
         if due.value.page_token.is_empty() {
             let unfinished = Scan::prefix(Routing::KIND, Order::IndexKey, &account_key(""));
             service.wake_all(cell, unfinished).await?;
@@ -90,7 +94,8 @@ impl Timer for RescanTimer {
         if page.missing_cells.contains(&service_kit::group_name(cell)) {
             return Err(requests::errors::read_timed_out());
         }
-        let (mut writes, now_ms) = (Transaction::default(), service.now_ms());
+        let mut writes = Transaction::default();
+        let now_ms = service.now_ms();
         for found in page.conversations.iter().filter(|found| found.asynchronous) {
             if locate(&found.conversation_id)?.0 == cell {
                 writes.overwrite(&Wake::due(&found.conversation_id, &found.account, now_ms));
@@ -109,11 +114,13 @@ impl Service {
     /// Wakes an account's conversations in the cells that this node leads, whenever the account or
     /// one of its fallbacks goes down or up.
     pub(crate) async fn run_sweeps(&self, account: &Stored<Account>) {
-        let (name, fallbacks) = (&account.value.name, account.value.settings().fallback_accounts);
+        let name = &account.value.name;
+        let fallbacks = account.value.settings().fallback_accounts;
         loop {
             let mut state = account.revision.to_string();
             for name in std::iter::once(name).chain(&fallbacks) {
-                let recovered = self.control::<Health>(name).map_or(0, |it| it.recovered_wall_ms);
+                let recovered =
+                    self.control::<Health>(name).map_or(0, |health| health.recovered_wall_ms);
                 state += &format!(" {}/{recovered}", self.is_usable(name));
             }
             let swept = Swept { account: name.clone(), state };
@@ -130,7 +137,7 @@ impl Service {
         let Some(records) = self.led(cell) else {
             return Ok(());
         };
-        if records.get::<Swept>(&swept.account)?.is_some_and(|it| it.value == *swept) {
+        if records.get::<Swept>(&swept.account)?.is_some_and(|stored| stored.value == *swept) {
             return Ok(());
         }
         self.wake_all(cell, Scan::index_key(Routing::KIND, &account_key(&swept.account))).await?;

@@ -115,7 +115,7 @@ impl Service {
 
     /// Returns true if both accounts exist, and their data may be at the same sites.
     pub(crate) fn shares_residency(&self, one: &str, other: &str) -> bool {
-        let residency = |account| self.configured(account).ok().map(|it| it.residency);
+        let residency = |account| self.configured(account).ok().map(|config| config.residency);
         residency(one).is_some_and(|own| Some(own) == residency(other))
     }
 
@@ -123,7 +123,8 @@ impl Service {
     pub(crate) async fn connect(&self, name: &str) -> Result<Connection, Refusal> {
         let control = self.context.store.local_control();
         let account = control.get::<Account>(name)?.ok_or_else(|| no_adapter(name))?;
-        let (settings, local) = (account.value.settings(), self.local(name));
+        let settings = account.value.settings();
+        let local = self.local(name);
         let mut cached = local.adapter.lock().await;
         let adapter = match &*cached {
             Some((revision, adapter)) if *revision >= account.revision => adapter.clone(),
@@ -167,7 +168,8 @@ impl Service {
 
     /// Returns the name that customers know an account by.
     pub(crate) fn display_name(&self, account: &str) -> String {
-        let Some(settings) = self.control::<Account>(account).and_then(|it| it.settings) else {
+        let Some(settings) = self.control::<Account>(account).and_then(|account| account.settings)
+        else {
             return "Web".to_owned();
         };
         match self.factories.get(settings.adapter.as_str()) {
@@ -273,11 +275,12 @@ impl Service {
     /// Returns what may still be sent to an identity from a conversation in `cell`.
     pub(crate) async fn allowance(&self, cell: u32, to: &Address) -> Result<Allowance, Refusal> {
         let limits = self.connect(&to.account).await?.limits;
-        let (store, id) = (&self.context.store, identity_id(to));
+        let store = &self.context.store;
+        let id = identity_id(to);
         let (contact, usage) =
             futures::try_join!(store.get::<Contact>(cell, &id), store.get::<Usage>(cell, &id))?;
-        let mut contact = contact.map(|it| it.value).unwrap_or_default();
-        let mut usage = usage.map(|it| it.value).unwrap_or_default();
+        let mut contact = contact.map(|stored| stored.value).unwrap_or_default();
+        let mut usage = usage.map(|stored| stored.value).unwrap_or_default();
         let home = self.cell_of(to)?;
         let is_limited = limits.reply_window.is_some() || limits.reply_quota.is_some();
         // The identity may have written more recently in a conversation of its own.

@@ -20,7 +20,7 @@ async fn rejected(node: &Fixture) -> ListRejectedMessagesResponse {
 
 async fn states(node: &Fixture, id: &str) -> Vec<(u64, DeliveryState)> {
     let statuses = node.delivery(id).await.statuses;
-    statuses.iter().map(|it| (it.sequence, it.state())).collect()
+    statuses.iter().map(|status| (status.sequence, status.state())).collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -73,7 +73,8 @@ async fn webhook_is_acknowledged_only_after_commit_and_redelivery_is_ignored() {
 async fn provider_must_retry_its_webhook_until_a_restored_cluster_is_resumed() {
     let node = Fixture::start().await;
     let hello = || vec![Event::Message(written("ann", "hello"))];
-    let (mut pause, mut resume) = (Transaction::default(), Transaction::default());
+    let mut pause = Transaction::default();
+    let mut resume = Transaction::default();
     pause.put(&OutboundPause::default());
     resume.delete::<OutboundPause>(OutboundPause::ID);
     for (writes, status, conversations) in [(pause, 503, 0), (resume, 200, 1)] {
@@ -109,7 +110,7 @@ async fn senders_of_one_batch_are_stored_concurrently_and_each_in_order() {
 async fn large_message_is_split_and_a_refused_file_becomes_a_line() {
     let node = Fixture::start().await;
     let file = |name: String| InboundFile { name, content: FileContent::Remote(String::new()) };
-    let names = (0..11).map(|it| format!("{it}.png")).chain(["a.exe".to_owned()]);
+    let names = (0..11).map(|number| format!("{number}.png")).chain(["a.exe".to_owned()]);
     let message = InboundMessage {
         files: names.map(file).collect(),
         quoted: "one\ntwo".to_owned(),
@@ -126,7 +127,9 @@ async fn unacceptable_mail_is_kept_within_a_bound_and_blocks_nothing() {
     let junk = |index: usize| {
         Event::Rejected(Rejected { raw: index.to_string().into(), ..Rejected::default() })
     };
-    node.world.provider(MAIL, |it| it.inbox.extend((0..crate::rejected::ENTRIES_MAX).map(junk)));
+    node.world.provider(MAIL, |provider| {
+        provider.inbox.extend((0..crate::rejected::ENTRIES_MAX).map(junk))
+    });
     wait(1).await;
     node.write(MAIL, "bad\u{1}sender", "lost?").await;
     node.write(MAIL, "ann@example.com", "hello").await;
@@ -165,7 +168,7 @@ async fn replies_keep_their_order_through_errors_and_stop_at_the_quota() {
         ProviderError::Unavailable("500".into()),
         ProviderError::RetryAfter(Duration::from_secs(1)),
     ];
-    node.world.provider(CHAT, |it| it.errors.extend(errors));
+    node.world.provider(CHAT, |provider| provider.errors.extend(errors));
     node.world.notice("c1-1", "welcome");
     node.world.notice("c1-1", "still waiting");
     for text in ["a reply that needs two messages", "3", "4", "5"] {
@@ -211,7 +214,7 @@ async fn outside_the_window_only_a_template_is_sent() {
     node.call(template).await.unwrap();
     wait(1).await;
     assert_eq!(node.sent(CHAT), ["Order 42"]);
-    assert!(node.world.provider(CHAT, |it| it.sent[0].1.template.is_some()));
+    assert!(node.world.provider(CHAT, |provider| provider.sent[0].1.template.is_some()));
     assert!(node.delivery("c1-1").await.statuses[0].reason.contains("window"));
 }
 
@@ -245,7 +248,7 @@ async fn left_message_is_answered_by_mail_and_only_a_genuine_token_returns() {
     wait(1).await;
     assert_eq!(node.sent(MAIL), ["later"]);
 
-    let token = node.world.provider(MAIL, |it| it.sent[0].1.reply_token.clone());
+    let token = node.world.provider(MAIL, |provider| provider.sent[0].1.reply_token.clone());
     let answer = |sender, token: String| {
         Event::Message(InboundMessage { reply_tokens: vec![token], ..written(sender, "thanks") })
     };
@@ -316,7 +319,7 @@ async fn secrets_are_required_again_when_the_server_changes() {
         let options = &mut request.settings.as_mut().unwrap().options;
         options.retain(|_, _| gives_secret);
         options.insert("api_url".into(), "https://other.example.com".into());
-        let refused = node.call(request).await.err().map(|it| it.reason());
+        let refused = node.call(request).await.err().map(|refusal| refusal.reason());
         assert_eq!(refused, (!gives_secret).then_some(ErrorReason::FieldInvalid));
     }
 }

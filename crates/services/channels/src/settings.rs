@@ -34,19 +34,23 @@ const ENDPOINT_OPTIONS: &[&str] =
     &["_host", "_port", "_url", "_security", "ca_file", "allow_plaintext"];
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::ListAdaptersRequest>(|it, _, _| {
-        let adapters = it.factories.values().map(|factory| adapter_info(factory.spec())).collect();
+    handlers.add::<v1::ListAdaptersRequest>(|service, _, _| {
+        let adapters =
+            service.factories.values().map(|factory| adapter_info(factory.spec())).collect();
         Box::pin(async { Ok(v1::ListAdaptersResponse { adapters }) })
     });
-    handlers.add::<v1::ListChannelsRequest>(|it, _, call| Box::pin(list(it, call)));
-    handlers.add::<v1::GetChannelRequest>(|it, request, _| Box::pin(get(it, request)));
-    handlers.add::<v1::SetChannelRequest>(|it, request, call| Box::pin(set(it, request, call)));
-    handlers
-        .add::<v1::DeleteChannelRequest>(|it, request, call| Box::pin(delete(it, request, call)));
-    handlers.add::<v1::SetChannelEnabledRequest>(|it, request, call| {
-        Box::pin(set_enabled(it, request, call))
+    handlers.add::<v1::ListChannelsRequest>(|service, _, call| Box::pin(list(service, call)));
+    handlers.add::<v1::GetChannelRequest>(|service, request, _| Box::pin(get(service, request)));
+    handlers.add::<v1::SetChannelRequest>(|service, request, call| {
+        Box::pin(set(service, request, call))
     });
-    handlers.add::<v1::TestChannelRequest>(|it, request, _| Box::pin(test(it, request)));
+    handlers.add::<v1::DeleteChannelRequest>(|service, request, call| {
+        Box::pin(delete(service, request, call))
+    });
+    handlers.add::<v1::SetChannelEnabledRequest>(|service, request, call| {
+        Box::pin(set_enabled(service, request, call))
+    });
+    handlers.add::<v1::TestChannelRequest>(|service, request, _| Box::pin(test(service, request)));
 }
 
 fn adapter_info(spec: &AdapterSpec) -> v1::AdapterInfo {
@@ -98,7 +102,8 @@ fn describe(
     if channel.health() == ChannelHealth::Up && !channel.inbound_error.is_empty() {
         channel.set_health(ChannelHealth::Degraded);
     }
-    channel.since_wall_ms = service.control::<Health>(name).map_or(0, |it| it.since_wall_ms);
+    channel.since_wall_ms =
+        service.control::<Health>(name).map_or(0, |health| health.since_wall_ms);
     channel.sites = service.sites(name).into_iter().map(site).collect();
     channel.fallback_accounts = settings.fallback_accounts;
     channel
@@ -127,8 +132,8 @@ async fn get(
     let name = &request.account;
     let config = service.configured(name)?;
     let stored = service.context.store.get::<Account>(CONTROL_GROUP, name).await?;
-    let channel = describe(service, name, &config, stored.as_ref().map(|it| &it.value));
-    let polls = service.connect(name).await.is_ok_and(|it| it.limits.polls);
+    let channel = describe(service, name, &config, stored.as_ref().map(|stored| &stored.value));
+    let polls = service.connect(name).await.is_ok_and(|connection| connection.limits.polls);
     let account = value_or_default(stored.as_ref());
     Ok(v1::GetChannelResponse {
         channel: Some(channel),
@@ -139,7 +144,7 @@ async fn get(
         },
         settings: account.settings,
         secret_options_set: account.secret_options,
-        revision: stored.map_or(0, |it| it.revision),
+        revision: stored.map_or(0, |stored| stored.revision),
     })
 }
 
@@ -203,12 +208,12 @@ fn check_kept_secrets(
 ) -> Result<(), Refusal> {
     let before = stored.settings();
     let is_changed = |option: &&OptionSpec| {
-        let [old, new] = [&before, settings].map(|it| {
-            let given = it.options.get(option.name).filter(|it| !it.is_empty());
+        let [old, new] = [&before, settings].map(|settings| {
+            let given = settings.options.get(option.name).filter(|text| !text.is_empty());
             given.map(String::as_str).or(option.default)
         });
         let mut endings = ENDPOINT_OPTIONS.iter();
-        !option.secret && old != new && endings.any(|it| option.name.ends_with(it))
+        !option.secret && old != new && endings.any(|ending| option.name.ends_with(ending))
     };
     let mut secrets = stored.secret_options.iter();
     let omitted = secrets.find(|name| !settings.options.contains_key(*name));
@@ -226,7 +231,8 @@ async fn set(
     request: &v1::SetChannelRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetChannelResponse, Refusal> {
-    let (store, name) = (&service.context.store, &request.account);
+    let store = &service.context.store;
+    let name = &request.account;
     service.configured(name)?;
     let settings =
         request.settings.as_ref().ok_or_else(|| field_invalid("settings", "is required"))?;
@@ -235,11 +241,12 @@ async fn set(
         field_invalid("adapter", format!("must be one of: {names}"))
     })?;
     check_settings(service, name, settings)?;
-    let is_secret =
-        |name: &str| factory.spec().options.iter().any(|it| it.secret && it.name == name);
+    let is_secret = |name: &str| {
+        factory.spec().options.iter().any(|option| option.secret && option.name == name)
+    };
     let rule = || async {
         let stored = store.get::<Account>(CONTROL_GROUP, name).await?;
-        if stored.as_ref().map_or(0, |it| it.revision) != request.revision {
+        if stored.as_ref().map_or(0, |stored| stored.revision) != request.revision {
             let message = "the channel's settings have changed; read them again";
             return Err(refusal(ErrorReason::Conflict, message));
         }
@@ -258,7 +265,7 @@ async fn set(
         built.map_err(|error| field_invalid(&format!("options.{}", error.name), error.problem))?;
         options.retain(|_, value| !value.is_empty());
         let (secrets, public): (BTreeMap<_, _>, _) =
-            options.into_iter().partition(|it| is_secret(&it.0));
+            options.into_iter().partition(|option| is_secret(&option.0));
         account.secret_options = secrets.keys().cloned().collect();
         account.settings =
             Some(ChannelSettings { options: public.into_iter().collect(), ..settings.clone() });
@@ -282,7 +289,8 @@ async fn delete(
     request: &v1::DeleteChannelRequest,
     call: &ForwardCall,
 ) -> Result<v1::DeleteChannelResponse, Refusal> {
-    let (store, name) = (&service.context.store, &request.account);
+    let store = &service.context.store;
+    let name = &request.account;
     let rule = || async {
         let mut writes = Transaction::default();
         writes.require_unchanged(&existing(service, name).await?).delete::<Account>(name);
@@ -296,8 +304,10 @@ async fn delete(
         }
         match store.get::<Health>(CONTROL_GROUP, name).await? {
             Some(health) if health.value.health().is_outage() => {
-                let site =
-                    service.configured(name).map(|it| it.site.to_string()).unwrap_or_default();
+                let site = service
+                    .configured(name)
+                    .map(|config| config.site.to_string())
+                    .unwrap_or_default();
                 let event = health_event(name, &site, ChannelHealth::Unspecified);
                 writes.require_unchanged(&health).event(event)
             }

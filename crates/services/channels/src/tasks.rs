@@ -70,7 +70,8 @@ async fn run_account(service: Arc<Service>, account: Stored<Account>) {
 
 impl Service {
     fn export_gauges(&self, account: &Account) {
-        let (name, metrics) = (account.name.as_str(), &self.metrics);
+        let name = account.name.as_str();
+        let metrics = &self.metrics;
         let led = self.cells().into_iter().filter_map(|cell| self.led(cell));
         let key = account_key(name);
         let backlog: usize = led.map(|records| records.0.find(Wake::KIND, &key).count()).sum();
@@ -99,7 +100,7 @@ impl Service {
     async fn run_polls(&self, account: &Account) {
         loop {
             let connection = self.connect(&account.name).await;
-            if connection.as_ref().is_ok_and(|it| !it.limits.polls) {
+            if connection.as_ref().is_ok_and(|connection| !connection.limits.polls) {
                 return;
             }
             let cell = self.home_cell(account).filter(|cell| self.led(*cell).is_some());
@@ -126,9 +127,10 @@ impl Service {
         let mut stored = self.context.store.get::<PollCursor>(cell, name).await?;
         let mut failures = 0;
         loop {
-            let current = stored.as_ref().map(|it| &it.value);
-            let current = current.filter(|it| it.connected_wall_ms == account.connected_wall_ms);
-            let cursor = current.map(|it| it.cursor.clone()).unwrap_or_default();
+            let current = stored.as_ref().map(|stored| &stored.value);
+            let current =
+                current.filter(|position| position.connected_wall_ms == account.connected_wall_ms);
+            let cursor = current.map(|position| position.cursor.clone()).unwrap_or_default();
             let started = Instant::now();
             let next = match self.call_provider(name, Action::Poll(cursor.clone()), failures).await
             {
@@ -167,7 +169,8 @@ impl Service {
 
     /// Waits for `delay`, or until the account's health changes.
     async fn pause_polling(&self, account: &str, delay: Duration) {
-        let (health, end) = (self.health(account), Instant::now() + delay);
+        let health = self.health(account);
+        let end = Instant::now() + delay;
         while Instant::now() < end && self.health(account) == health {
             sleep(TICK).await;
         }

@@ -70,7 +70,8 @@ async fn receive(
         now_ms: service.now_ms(),
     };
     // The work continues if the provider hangs up, so that its retry finds the message stored.
-    let (edge, stop) = (service.context.env.edge.clone(), service.context.stop.clone());
+    let edge = service.context.env.edge.clone();
+    let stop = service.context.stop.clone();
     let task = edge.spawn("channel webhook", async move {
         let handled = timeout(STORE_TIMEOUT, service.handle_webhook(&account, request));
         let response = stop.run_until_cancelled(handled).await;

@@ -62,7 +62,8 @@ struct KeyService {
 /// Adds the service to a node, and starts the task that follows key rotations.
 pub fn register(context: &ServiceContext, registry: &mut Registry, host: Arc<dyn KeyHost>) {
     let service = KeyService { context: context.clone(), host };
-    let (follower, stop) = (service.clone(), context.stop.clone());
+    let follower = service.clone();
+    let stop = context.stop.clone();
     let following = async move {
         stop.run_until_cancelled(follower.follow_rotations()).await;
     };

@@ -79,7 +79,8 @@ impl KeyService {
             return Err(refusal(ErrorReason::ClusterDegraded, message));
         }
         let reservation = self.reserve().await?;
-        let (key_id, mut key) = (reservation.value.reserved, Key::default());
+        let key_id = reservation.value.reserved;
+        let mut key = Key::default();
         self.context.env.random.fill(&mut key);
         let sends = members.iter().map(|member| self.host.send(member.id, key_id, key));
         let stored = join_all(sends).await;
@@ -116,7 +117,8 @@ impl KeyService {
 
     /// Encrypts every value that an older key encrypted with the active key.
     async fn reseal(&self) -> Result<(), Refusal> {
-        let (store, keyring) = (&self.context.store, &self.context.keyring);
+        let store = &self.context.store;
+        let keyring = &self.context.keyring;
         let is_current = |state: &Stored<KeyState>| state.value.active >= keyring.active();
         for _ in 0..ATTEMPTS_MAX {
             // A replica that has applied the rotation has all values from before it.
@@ -134,7 +136,8 @@ impl KeyService {
 
     /// Encrypts the outdated ones of `values` again. Returns false if one changed in the meantime.
     async fn reseal_values(&self, values: &[Stored<SealedValue>]) -> Result<bool, Refusal> {
-        let (context, mut batch) = (&self.context, Transaction::default());
+        let context = &self.context;
+        let mut batch = Transaction::default();
         let active = Some(context.keyring.active());
         for (at, read) in values.iter().enumerate() {
             if Keyring::sealed_by(&read.value.ciphertext) < active {
@@ -160,11 +163,13 @@ impl KeyService {
 
     /// Activates on this node each key that the control group records as active.
     pub(crate) async fn follow_rotations(&self) {
-        let (store, keyring) = (&self.context.store, &self.context.keyring);
+        let store = &self.context.store;
+        let keyring = &self.context.keyring;
         let Some(replica) = store.replica(CONTROL_GROUP) else {
             return;
         };
-        let (mut revisions, mut has_warned) = (replica.revisions(), false);
+        let mut revisions = replica.revisions();
+        let mut has_warned = false;
         loop {
             let state = store.local_control().get::<KeyState>(STATE_ID);
             let key_id = state.ok().flatten().map_or(0, |state| state.value.active);

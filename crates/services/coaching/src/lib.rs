@@ -69,7 +69,8 @@ impl Service {
 
     /// Reads all records of a kind from the control group's leader.
     async fn read_all<E: Entity>(&self) -> Result<Vec<E>, Refusal> {
-        let (mut all, mut scan) = (Vec::new(), Scan::prefix(E::KIND, Order::Id, ""));
+        let mut all = Vec::new();
+        let mut scan = Scan::prefix(E::KIND, Order::Id, "");
         loop {
             let page = (self.context.store.scan::<E>(CONTROL_GROUP, scan.clone())).await?;
             all.extend(page.items.into_iter().map(|stored| stored.value));
@@ -91,23 +92,25 @@ fn staffs(config: &RoutingConfig, agent: &AgentProfile, queue: &str) -> bool {
     };
     let is_in_time = |step: &&OverflowStep| step.after_ms <= rules.service_level.threshold_ms;
     let steps = rules.overflow.iter().take_while(is_in_time).count();
-    let is_met = |it: &Requirement| match it {
+    let is_met = |requirement: &Requirement| match requirement {
         Requirement::Sites(_) => true,
         Requirement::Pools(_) if agent.pool == Pool::Reserve => true,
-        _ => it.is_met_by(agent),
+        _ => requirement.is_met_by(agent),
     };
     let mut accounts = config.channel_accounts.values();
     rules.is_eligible(agent)
         && rules.requirements_at(steps).iter().all(is_met)
-        && accounts.all(|it| it.queue.as_str() != queue || it.residency.allows(&agent.site))
+        && accounts
+            .all(|account| account.queue.as_str() != queue || account.residency.allows(&agent.site))
 }
 
 /// Returns true if the caller is more than an agent, and the agent is within their sites and queues.
 fn supervises(config: &RoutingConfig, caller: &Principal, agent: &str) -> bool {
-    let (sites, queues) = (&caller.sites, &caller.queues);
+    let sites = &caller.sites;
+    let queues = &caller.queues;
     let is_covered = |profile: &AgentProfile| {
         (sites.is_empty() || sites.iter().any(|site| site == profile.site.as_str()))
-            && (queues.is_empty() || queues.iter().any(|it| staffs(config, profile, it)))
+            && (queues.is_empty() || queues.iter().any(|queue| staffs(config, profile, queue)))
     };
     let is_unlimited = sites.is_empty() && queues.is_empty();
     caller.role() != Role::Agent

@@ -38,7 +38,7 @@ fn as_of(mut plan: AgentDevelopment, now_ms: u64) -> AgentDevelopment {
 
 /// Raises an earned skill, and never lowers it.
 pub(crate) fn raise(plan: &mut AgentDevelopment, raises: &v1::TrainedSkill) {
-    match plan.skills.iter_mut().find(|it| it.skill == raises.skill) {
+    match plan.skills.iter_mut().find(|earned| earned.skill == raises.skill) {
         Some(earned) => earned.level = earned.level.max(raises.level),
         None => plan.skills.push(EarnedSkill { skill: raises.skill.clone(), level: raises.level }),
     }
@@ -82,7 +82,9 @@ async fn list(
     service: &Service,
     call: &ForwardCall,
 ) -> Result<v1::ListDevelopmentPlansResponse, Refusal> {
-    let (caller, config, now_ms) = (principal(call)?, service.config()?, service.now_ms());
+    let caller = principal(call)?;
+    let config = service.config()?;
+    let now_ms = service.now_ms();
     let stored = service.read_all::<AgentDevelopment>().await?.into_iter();
     let mut stored: BTreeMap<_, _> = stored.map(|plan| (plan.agent.clone(), plan)).collect();
     let agents = config.agents.iter();
@@ -102,7 +104,8 @@ async fn update(
     request: &v1::UpdateDevelopmentPlanRequest,
     call: &ForwardCall,
 ) -> Result<v1::UpdateDevelopmentPlanResponse, Refusal> {
-    let (config, agent) = (service.config()?, &request.agent);
+    let config = service.config()?;
+    let agent = &request.agent;
     let profile = require_agent(&config, agent)?;
     require_supervisor(&config, principal(call)?, agent)?;
     for (field, value, limit) in [

@@ -77,7 +77,8 @@ pub(crate) fn scorecard(settings: &CoachingSettings, values: [Option<f64>; 6]) -
         let points = points(MEASURES[at].1, value, goals[at].target);
         Some(ScorecardResult { value, points })
     });
-    let (mut sum, mut weights) = (0.0, 0);
+    let mut sum = 0.0;
+    let mut weights = 0;
     for (result, goal) in results.iter().zip(goals) {
         if let Some(result) = result {
             sum += result.points * f64::from(goal.weight);
@@ -140,13 +141,16 @@ pub(crate) fn to_csv(
     });
     let header = first.map(str::to_owned).into_iter().chain(measures);
     writer.write_record(header.chain(["sample_data".to_owned()]))?;
-    let decimal = |value: Option<f64>| value.map_or_else(String::new, |it| format!("{it:.1}"));
+    let decimal =
+        |value: Option<f64>| value.map_or_else(String::new, |number| format!("{number:.1}"));
     for card in cards {
         let names = [month, &card.agent, &card.display_name, &card.site, &card.team];
         let rank = (card.rank > 0).then(|| card.rank.to_string());
         let totals = [card.handled.to_string(), rank.unwrap_or_default(), decimal(card.score)];
         let results = card.results().into_iter();
-        let results = results.flat_map(|it| [it.map(|it| it.value), it.map(|it| it.points)]);
+        let results = results.flat_map(|result| {
+            [result.map(|result| result.value), result.map(|result| result.points)]
+        });
         let names = names.into_iter().map(escape_formula);
         let fields = names.chain(totals).chain(results.map(decimal));
         writer.write_record(fields.chain([has_sample.to_string()]))?;

@@ -75,7 +75,7 @@ fn build(
     [quality, adherence]: [BTreeMap<String, f64>; 2],
 ) -> Vec<v1::AgentScorecard> {
     let reviewed = quality.keys().map(|agent| (agent.clone(), AgentTotals::default()));
-    let handled = totals.into_iter().map(|it| (it.agent.clone(), it));
+    let handled = totals.into_iter().map(|totals| (totals.agent.clone(), totals));
     let agents: BTreeMap<String, AgentTotals> = reviewed.chain(handled).collect();
     let card = |(agent, totals): (String, AgentTotals)| {
         let percent = |share: Option<f64>| share.map(|share| 100.0 * share);
@@ -90,8 +90,8 @@ fn build(
         let profile = agent_profile(config, &agent);
         v1::AgentScorecard {
             display_name: display_name(profile, &agent),
-            site: profile.map(|it| it.site.to_string()).unwrap_or_default(),
-            team: profile.map(|it| it.team.clone()).unwrap_or_default(),
+            site: profile.map(|profile| profile.site.to_string()).unwrap_or_default(),
+            team: profile.map(|profile| profile.team.clone()).unwrap_or_default(),
             handled: totals.handled.try_into().unwrap_or(u32::MAX),
             agent,
             ..score::scorecard(settings, values)
@@ -103,12 +103,14 @@ fn build(
 /// Returns a month's recent figures, or reads them.
 async fn figures(service: &Service, wall_ms: Range<u64>) -> Result<Figures, Refusal> {
     let mut cache = service.figures.lock().await;
-    let (links, now_ms) = (&service.context.links, service.now_ms());
-    cache.retain(|it| now_ms.abs_diff(it.read_wall_ms) < CACHE_MS);
-    if let Some(found) = cache.iter().find(|it| it.start_wall_ms == wall_ms.start) {
+    let links = &service.context.links;
+    let now_ms = service.now_ms();
+    cache.retain(|cached| now_ms.abs_diff(cached.read_wall_ms) < CACHE_MS);
+    if let Some(found) = cache.iter().find(|cached| cached.start_wall_ms == wall_ms.start) {
         return Ok(found.clone());
     }
-    let (history, quality) = (links.history.get()?, links.quality.get()?);
+    let history = links.history.get()?;
+    let quality = links.quality.get()?;
     let schedules = links.schedules.get()?;
     let (totals, reviews, adherence) = futures::try_join!(
         history.agent_totals(wall_ms.clone()),
@@ -136,7 +138,8 @@ async fn get(
     request: &v1::GetScorecardsRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetScorecardsResponse, Refusal> {
-    let (caller, config) = (principal(call)?, service.config()?);
+    let caller = principal(call)?;
+    let config = service.config()?;
     let (settings, _) = service.settings().await?;
     let (month, wall_ms) = month(&request.month, &settings.time_zone, service.now_ms())?;
     let figures = figures(service, wall_ms).await?;

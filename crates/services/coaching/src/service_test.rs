@@ -96,13 +96,15 @@ fn supervisor_of(site: &str) -> Principal {
 
 impl Fixture {
     fn start() -> Self {
-        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        let mut env = platform::memory::env(1);
+        let clock = ManualClock::default();
         clock.advance_ms(DAY_MS);
         env.clock = Arc::new(clock.clone());
         let (mut context, _) = testing::context(env, config::Config::default());
         let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
         context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
-        let (world, mut registry) = (Arc::<World>::default(), Registry::default());
+        let world = Arc::<World>::default();
+        let mut registry = Registry::default();
         context.links.history.set(&(world.clone() as _));
         context.links.quality.set(&(world.clone() as _));
         context.links.schedules.set(&(world.clone() as _));
@@ -157,13 +159,14 @@ async fn agent_sees_the_board_but_only_their_own_figures() {
     let fixture = Fixture::start();
     let request = || v1::GetScorecardsRequest { csv: true, ..Default::default() };
     let seen = fixture.call(ANNA, request()).await.unwrap();
-    let cards = Vec::from_iter(seen.scorecards.iter().map(|it| (&*it.agent, it.rank, it.score)));
+    let cards =
+        Vec::from_iter(seen.scorecards.iter().map(|card| (&*card.agent, card.rank, card.score)));
     assert_eq!(cards, [(ANNA, 2, Some(90.0))]);
-    assert_eq!(Vec::from_iter(seen.board.iter().map(|it| &it.agent)), [LI, ANNA]);
+    assert_eq!(Vec::from_iter(seen.board.iter().map(|entry| &entry.agent)), [LI, ANNA]);
     assert!(!seen.csv.contains(LI));
     assert_eq!(seen.missing_sites, ["iad"]);
     let seen = fixture.call_as(supervisor_of("sha"), request()).await.unwrap();
-    assert_eq!(Vec::from_iter(seen.scorecards.iter().map(|it| &it.agent)), [LI]);
+    assert_eq!(Vec::from_iter(seen.scorecards.iter().map(|card| &card.agent)), [LI]);
     let plans = fixture.call(ANNA, v1::ListDevelopmentPlansRequest {}).await;
     assert_eq!(plans.unwrap().plans.len(), 1);
 }

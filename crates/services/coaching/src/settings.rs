@@ -81,7 +81,7 @@ impl Service {
     /// Returns the settings and their revision, which is 0 for the defaults.
     pub(crate) async fn settings(&self) -> Result<(CoachingSettings, u64), Refusal> {
         let stored = self.context.store.get(CONTROL_GROUP, SINGLETON).await?;
-        Ok(stored.map_or_else(|| (defaults(), 0), |it| (it.value, it.revision)))
+        Ok(stored.map_or_else(|| (defaults(), 0), |stored| (stored.value, stored.revision)))
     }
 }
 

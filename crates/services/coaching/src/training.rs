@@ -163,11 +163,13 @@ async fn list(
     call: &ForwardCall,
 ) -> Result<v1::ListTrainingResponse, Refusal> {
     validate::name_or_empty("agent", &request.agent)?;
-    let (caller, config) = (principal(call)?, service.config()?);
+    let caller = principal(call)?;
+    let config = service.config()?;
     let mut assignments = service.read_all::<TrainingAssignment>().await?;
-    assignments.retain(|it| request.agent.is_empty() || it.agent == request.agent);
-    assignments.retain(|it| may_see(&config, caller, &it.agent));
-    assignments.sort_by_key(|it| (it.is_finished(), Reverse(it.changed_wall_ms)));
+    assignments.retain(|assignment| request.agent.is_empty() || assignment.agent == request.agent);
+    assignments.retain(|assignment| may_see(&config, caller, &assignment.agent));
+    assignments
+        .sort_by_key(|assignment| (assignment.is_finished(), Reverse(assignment.changed_wall_ms)));
     let truncated = assignments.len() > LISTED_MAX;
     assignments.truncate(LISTED_MAX);
     Ok(v1::ListTrainingResponse { assignments, truncated })
@@ -178,7 +180,8 @@ async fn assign(
     request: &v1::AssignTrainingRequest,
     call: &ForwardCall,
 ) -> Result<v1::AssignTrainingResponse, Refusal> {
-    let (caller, context) = (principal(call)?, &service.context);
+    let caller = principal(call)?;
+    let context = &service.context;
     validate::name("agent", &request.agent)?;
     require_supervisor(&*service.config()?, caller, &request.agent)?;
     let rule = || async {
@@ -203,7 +206,8 @@ async fn complete(
     request: &v1::CompleteTrainingRequest,
     call: &ForwardCall,
 ) -> Result<v1::CompleteTrainingResponse, Refusal> {
-    let (caller, store) = (principal(call)?, &service.context.store);
+    let caller = principal(call)?;
+    let store = &service.context.store;
     let rule = || async {
         let read = service.unfinished(caller, &request.training_id).await?;
         let TrainingAssignment { agent, raises, .. } = &read.value;
@@ -230,7 +234,8 @@ async fn cancel(
     request: &v1::CancelTrainingRequest,
     call: &ForwardCall,
 ) -> Result<v1::CancelTrainingResponse, Refusal> {
-    let (caller, store) = (principal(call)?, &service.context.store);
+    let caller = principal(call)?;
+    let store = &service.context.store;
     let rule = || async {
         let read = service.unfinished(caller, &request.training_id).await?;
         require_supervisor(&*service.config()?, caller, &read.value.agent)?;
@@ -253,15 +258,15 @@ impl Coaching for Service {
     fn open_training(&self) -> Result<Vec<TrainingTask>, Refusal> {
         let all = self.context.store.local_control().all::<TrainingAssignment>()?;
         let all = all.into_iter().map(|stored| stored.value);
-        let open = all.filter(|it| it.state() == TrainingState::Open);
-        let task = |it: TrainingAssignment| TrainingTask {
-            id: it.training_id,
-            agent: it.agent,
-            title: it.title,
-            conversation_id: it.conversation_id,
-            minutes: it.minutes,
-            due_wall_ms: it.due_wall_ms,
-            assigned_by: it.assigned_by,
+        let open = all.filter(|assignment| assignment.state() == TrainingState::Open);
+        let task = |assignment: TrainingAssignment| TrainingTask {
+            id: assignment.training_id,
+            agent: assignment.agent,
+            title: assignment.title,
+            conversation_id: assignment.conversation_id,
+            minutes: assignment.minutes,
+            due_wall_ms: assignment.due_wall_ms,
+            assigned_by: assignment.assigned_by,
         };
         Ok(open.map(task).collect())
     }

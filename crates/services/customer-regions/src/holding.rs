@@ -37,13 +37,15 @@ impl Holding {
     /// Returns the profile and the wait in milliseconds, if an account's region posts the message.
     fn rule(&self, account: &str) -> Result<Option<(RegionProfile, u64)>, Refusal> {
         let found = self.0.of_account(account)?;
-        let found = found.map(|(it, times)| (it, u64::from(times.holding_after_s) * 1_000));
+        let found =
+            found.map(|(profile, times)| (profile, u64::from(times.holding_after_s) * 1_000));
         Ok(found.filter(|(profile, after_ms)| profile.posts_holding_message && *after_ms > 0))
     }
 
     /// Posts the message if it is due. Returns the delay until the next check, if one is needed.
     async fn check(&self, id: &str) -> Result<Option<u64>, Refusal> {
-        let (api, conversation_id) = (&self.0.context.api, id.to_owned());
+        let api = &self.0.context.api;
+        let conversation_id = id.to_owned();
         let read = GetConversationRequest { conversation_id };
         let found = api.call_as_system(&read).await?.conversation;
         let found = found.unwrap_or_default();
@@ -120,7 +122,8 @@ impl Timer for Holding {
     }
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let (due, mut writes) = (Stored::<HoldingCheck>::decode(due)?, Transaction::default());
+        let due = Stored::<HoldingCheck>::decode(due)?;
+        let mut writes = Transaction::default();
         let id = &due.value.conversation_id;
         match self.check(id).await {
             Err(refused) if is_transient(&refused) => return Err(refused),

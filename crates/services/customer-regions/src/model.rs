@@ -32,10 +32,11 @@ pub(crate) fn estimate(waits: &[RegionWaits]) -> BTreeMap<String, PatienceEstima
         estimate.abandoned += row.abandoned;
         *wait_ms += row.wait_ms;
     }
-    let finish = |(region, (mut it, wait_ms)): (&str, (PatienceEstimate, u64))| {
-        let is_known = it.abandoned >= ABANDONED_MIN && wait_ms > 0;
-        it.patience_s = is_known.then(|| wait_ms as f64 / 1_000.0 / it.abandoned as f64);
-        (region.to_owned(), it)
+    let finish = |(region, (mut estimate, wait_ms)): (&str, (PatienceEstimate, u64))| {
+        let is_known = estimate.abandoned >= ABANDONED_MIN && wait_ms > 0;
+        estimate.patience_s =
+            is_known.then(|| wait_ms as f64 / 1_000.0 / estimate.abandoned as f64);
+        (region.to_owned(), estimate)
     };
     totals.into_iter().map(finish).collect()
 }
@@ -62,7 +63,7 @@ pub(crate) fn times(profile: &RegionProfile, patience_s: Option<f64>) -> RegionT
 pub(crate) fn holiday(profile: &RegionProfile, wall_ms: u64) -> Option<&str> {
     let now = Timestamp::from_millisecond(wall_ms.try_into().ok()?).ok()?;
     let today = now.in_tz(&profile.time_zone).ok()?.date().to_string();
-    let found = profile.holidays.iter().find(|it| it.date == today)?;
+    let found = profile.holidays.iter().find(|holiday| holiday.date == today)?;
     Some(&found.name)
 }
 
@@ -71,8 +72,8 @@ pub(crate) fn holiday(profile: &RegionProfile, wall_ms: u64) -> Option<&str> {
 pub(crate) fn holding_message<'a>(profile: &'a RegionProfile, tag: &str) -> Option<&'a str> {
     let primary = |tag: &str| tag.split(['-', '_']).next().map(str::to_ascii_lowercase);
     let messages = || profile.holding_messages.iter();
-    let found = (messages().find(|it| it.language.eq_ignore_ascii_case(tag)))
-        .or_else(|| messages().find(|it| primary(&it.language) == primary(tag)))
+    let found = (messages().find(|message| message.language.eq_ignore_ascii_case(tag)))
+        .or_else(|| messages().find(|message| primary(&message.language) == primary(tag)))
         .or_else(|| messages().next())?;
     Some(&found.text)
 }
@@ -86,27 +87,28 @@ pub(crate) fn validated(mut profile: RegionProfile) -> Result<RegionProfile, Ref
         let problem = "must be an IANA time zone, such as Europe/Berlin";
         return Err(field_invalid("profile.time_zone", problem));
     }
-    let dates = profile.holidays.iter().map(|it| it.date.clone());
+    let dates = profile.holidays.iter().map(|holiday| holiday.date.clone());
     distinct("profile.holidays", dates, HOLIDAYS_MAX)?;
-    for it in &profile.holidays {
-        if !(it.date.parse::<Date>()).is_ok_and(|date| date.to_string() == it.date) {
+    for holiday in &profile.holidays {
+        if !(holiday.date.parse::<Date>()).is_ok_and(|date| date.to_string() == holiday.date) {
             let problem = "must be a date such as 2027-02-06";
             return Err(field_invalid("profile.holidays.date", problem));
         }
-        required("profile.holidays.name", &it.name, 100)?;
+        required("profile.holidays.name", &holiday.name, 100)?;
     }
-    let (field, messages) = ("profile.holding_messages", &profile.holding_messages);
-    for it in messages {
-        validate::name("profile.holding_messages.language", &it.language)?;
-        required("profile.holding_messages.text", &it.text, 1_000)?;
+    let field = "profile.holding_messages";
+    let messages = &profile.holding_messages;
+    for message in messages {
+        validate::name("profile.holding_messages.language", &message.language)?;
+        required("profile.holding_messages.text", &message.text, 1_000)?;
     }
-    let languages = messages.iter().map(|it| it.language.to_ascii_lowercase());
+    let languages = messages.iter().map(|message| message.language.to_ascii_lowercase());
     distinct(field, languages, MESSAGES_MAX)?;
     if profile.posts_holding_message && messages.is_empty() {
         return Err(field_invalid(field, "needs a message to post"));
     }
-    let it = profile.overrides.unwrap_or_default();
-    let overrides = [it.answer_within_s, it.holding_after_s, it.callback_after_s];
+    let times = profile.overrides.unwrap_or_default();
+    let overrides = [times.answer_within_s, times.holding_after_s, times.callback_after_s];
     if overrides.iter().any(|time_s| *time_s > TIME_S_MAX) {
         let problem = format!("must be at most {TIME_S_MAX} seconds");
         return Err(field_invalid("profile.overrides", problem));

@@ -33,8 +33,8 @@ pub(crate) fn profile() -> RegionProfile {
     }
 }
 
-fn seconds(it: RegionTimes) -> [u32; 3] {
-    [it.answer_within_s, it.holding_after_s, it.callback_after_s]
+fn seconds(times: RegionTimes) -> [u32; 3] {
+    [times.answer_within_s, times.holding_after_s, times.callback_after_s]
 }
 
 #[test]
@@ -58,7 +58,8 @@ fn times_follow_patience_within_bounds_unless_overridden() {
 
 #[test]
 fn holiday_follows_the_local_date() {
-    let (profile, midnight_ms) = (profile(), 16 * 3_600_000);
+    let profile = profile();
+    let midnight_ms = 16 * 3_600_000;
     assert_eq!(holiday(&profile, midnight_ms - 1), None);
     assert_eq!(holiday(&profile, midnight_ms), Some("Second Day"));
 }
@@ -74,17 +75,17 @@ fn holding_message_is_in_the_closest_language() {
 fn invalid_profile_is_refused_with_its_field() {
     type Damage = fn(&mut RegionProfile);
     let cases: [(&str, Damage); 8] = [
-        ("name", |it| it.name = " ".to_owned()),
-        ("time_zone", |it| it.time_zone = "Mars/Base".to_owned()),
-        ("time_zone", |it| it.time_zone = "Etc/Unknown".to_owned()),
-        ("date", |it| it.holidays[0].date = "2027-02-30".to_owned()),
-        ("date", |it| it.holidays[0].date = "20270206".to_owned()),
-        ("holidays", |it| it.holidays.push(it.holidays[0].clone())),
-        ("holding_messages", |it| {
-            (it.posts_holding_message, it.holding_messages) = (true, Vec::new());
+        ("name", |profile| profile.name = " ".to_owned()),
+        ("time_zone", |profile| profile.time_zone = "Mars/Base".to_owned()),
+        ("time_zone", |profile| profile.time_zone = "Etc/Unknown".to_owned()),
+        ("date", |profile| profile.holidays[0].date = "2027-02-30".to_owned()),
+        ("date", |profile| profile.holidays[0].date = "20270206".to_owned()),
+        ("holidays", |profile| profile.holidays.push(profile.holidays[0].clone())),
+        ("holding_messages", |profile| {
+            (profile.posts_holding_message, profile.holding_messages) = (true, Vec::new());
         }),
-        ("overrides", |it| {
-            it.overrides.get_or_insert_default().callback_after_s = 3_601;
+        ("overrides", |profile| {
+            profile.overrides.get_or_insert_default().callback_after_s = 3_601;
         }),
     ];
     assert_eq!(validated(profile()), Ok(profile()));

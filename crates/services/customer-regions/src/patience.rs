@@ -31,7 +31,7 @@ impl Entity for Estimates {
 
 impl Estimates {
     pub(crate) fn of(&self, region: &str) -> Option<v1::PatienceEstimate> {
-        self.regions.iter().find(|it| it.region == region)?.estimate
+        self.regions.iter().find(|entry| entry.region == region)?.estimate
     }
 }
 
@@ -43,12 +43,13 @@ pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
 
 /// Returns new estimates. While a site is missing, a region without enough data keeps its old one.
 async fn estimate(service: &Service, old: Option<&Estimates>) -> Result<Estimates, Refusal> {
-    let (history, now_ms) = (service.context.links.history.get()?, service.now_ms());
+    let history = service.context.links.history.get()?;
+    let now_ms = service.now_ms();
     let window = now_ms.saturating_sub(WINDOW_MS)..now_ms;
     let waits = history.waits(window).await?;
     let mut regions = model::estimate(&waits.rows);
     let kept = old.filter(|_| !waits.missing_sites.is_empty());
-    for old in kept.iter().flat_map(|it| &it.regions) {
+    for old in kept.iter().flat_map(|estimates| &estimates.regions) {
         let new = regions.entry(old.region.clone()).or_default();
         if new.patience_s.is_none() {
             *new = old.estimate.unwrap_or_default();
@@ -59,7 +60,7 @@ async fn estimate(service: &Service, old: Option<&Estimates>) -> Result<Estimate
         regions: regions.into_iter().map(entry).collect(),
         estimated_wall_ms: now_ms,
         due_wall_ms: now_ms + REFRESH_INTERVAL_MS,
-        has_sample: waits.has_sample || kept.is_some_and(|it| it.has_sample),
+        has_sample: waits.has_sample || kept.is_some_and(|estimates| estimates.has_sample),
         missing_sites: waits.missing_sites,
     })
 }
@@ -72,7 +73,7 @@ async fn estimate_now(
     let store = &service.context.store;
     let rule = || async {
         let read = store.get::<Estimates>(CONTROL_GROUP, ESTIMATES_ID).await?;
-        let estimates = estimate(service, read.as_ref().map(|it| &it.value)).await?;
+        let estimates = estimate(service, read.as_ref().map(|stored| &stored.value)).await?;
         let mut writes = Transaction::default();
         writes.create_or_update(read.as_ref(), &estimates);
         let estimated_wall_ms = estimates.estimated_wall_ms;
@@ -95,7 +96,8 @@ impl Timer for Refresh {
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let (service, due) = (&self.0, Stored::<Estimates>::decode(due)?);
+        let service = &self.0;
+        let due = Stored::<Estimates>::decode(due)?;
         let scan = Scan::prefix(Profile::KIND, Order::Id, "");
         let profiles = service.context.store.scan::<Profile>(group, scan).await?;
         let result = match profiles.items.is_empty() {

@@ -28,12 +28,15 @@ impl Entity for Profile {
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
     handlers.add::<v1::ListRegionsRequest>(|service, _, call| Box::pin(list(service, call)));
-    handlers
-        .add::<v1::SetRegionProfileRequest>(|it, request, call| Box::pin(set(it, request, call)));
+    handlers.add::<v1::SetRegionProfileRequest>(|service, request, call| {
+        Box::pin(set(service, request, call))
+    });
     handlers.add::<v1::DeleteRegionProfileRequest>(|service, request, call| {
         Box::pin(delete(service, request, call))
     });
-    handlers.add::<v1::GetRegionCardRequest>(|it, request, _| Box::pin(ready(card(it, request))));
+    handlers.add::<v1::GetRegionCardRequest>(|service, request, _| {
+        Box::pin(ready(card(service, request)))
+    });
 }
 
 /// Describes every site, and every region whose profile has outlived its site.
@@ -57,7 +60,7 @@ fn describe(
     let describe = |(region, (profile, revision)): (String, (RegionProfile, u64))| {
         let estimate = estimates.of(&region);
         CustomerRegion {
-            times: Some(model::times(&profile, estimate.and_then(|it| it.patience_s))),
+            times: Some(model::times(&profile, estimate.and_then(|estimate| estimate.patience_s))),
             region,
             profile: Some(profile),
             revision,
@@ -79,7 +82,8 @@ impl Service {
         account: &str,
     ) -> Result<Option<(RegionProfile, RegionTimes)>, Refusal> {
         let site = || {
-            let (config, id) = (self.config().ok()?, AccountId::new(account).ok()?);
+            let config = self.config().ok()?;
+            let id = AccountId::new(account).ok()?;
             Some(config.channel_accounts.get(&id)?.site.to_string())
         };
         let local = self.context.store.local_control();
@@ -91,15 +95,17 @@ impl Service {
         };
         let profile = stored.value.profile.unwrap_or_default();
         let estimates = local.get::<Estimates>(ESTIMATES_ID)?;
-        let patience_s = estimates.and_then(|it| it.value.of(&region)?.patience_s);
+        let patience_s = estimates.and_then(|stored| stored.value.of(&region)?.patience_s);
         let times = model::times(&profile, patience_s);
         Ok(Some((profile, times)))
     }
 }
 
 async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListRegionsResponse, Refusal> {
-    let (store, config) = (&service.context.store, service.config()?);
-    let (mut scan, mut profiles) = (Scan::prefix(Profile::KIND, Order::Id, ""), Vec::new());
+    let store = &service.context.store;
+    let config = service.config()?;
+    let mut scan = Scan::prefix(Profile::KIND, Order::Id, "");
+    let mut profiles = Vec::new();
     loop {
         let page = store.scan::<Profile>(CONTROL_GROUP, scan.clone()).await?;
         profiles.extend(page.items);
@@ -109,10 +115,10 @@ async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListRegionsRe
         }
     }
     let estimates = store.get::<Estimates>(CONTROL_GROUP, ESTIMATES_ID).await?;
-    let estimates = estimates.map(|it| it.value).unwrap_or_default();
+    let estimates = estimates.map(|stored| stored.value).unwrap_or_default();
     let mut regions = describe(&config, profiles, &estimates);
     let sites = &service_kit::principal(call)?.sites;
-    regions.retain(|it| sites.is_empty() || sites.contains(&it.region));
+    regions.retain(|region| sites.is_empty() || sites.contains(&region.region));
     Ok(v1::ListRegionsResponse {
         regions,
         estimated_wall_ms: estimates.estimated_wall_ms,
@@ -126,7 +132,8 @@ async fn set(
     request: &v1::SetRegionProfileRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetRegionProfileResponse, Refusal> {
-    let (store, region) = (&service.context.store, &request.region);
+    let store = &service.context.store;
+    let region = &request.region;
     validate::name("region", region)?;
     if !(service.config()?.sites.keys()).any(|site| site.as_str() == region) {
         return Err(not_found("site", region));
@@ -143,7 +150,7 @@ async fn set(
         writes.create_or_update(read.as_ref(), &profile);
         let estimates = store.get::<Estimates>(CONTROL_GROUP, ESTIMATES_ID).await?;
         if read.is_none() {
-            let mut due = estimates.clone().map(|it| it.value).unwrap_or_default();
+            let mut due = estimates.clone().map(|stored| stored.value).unwrap_or_default();
             due.due_wall_ms = service.now_ms();
             writes.create_or_update(estimates.as_ref(), &due);
         }
@@ -157,7 +164,8 @@ async fn delete(
     request: &v1::DeleteRegionProfileRequest,
     call: &ForwardCall,
 ) -> Result<v1::DeleteRegionProfileResponse, Refusal> {
-    let (store, region) = (&service.context.store, &request.region);
+    let store = &service.context.store;
+    let region = &request.region;
     validate::name("region", region)?;
     let rule = || async {
         let read = store.get::<Profile>(CONTROL_GROUP, region).await?;
@@ -188,19 +196,21 @@ fn card(
 
 impl Regions for Service {
     fn list(&self) -> Result<Vec<RegionFacts>, Refusal> {
-        let (local, config) = (self.context.store.local_control(), self.config()?);
+        let local = self.context.store.local_control();
+        let config = self.config()?;
         let estimates = local.get::<Estimates>(ESTIMATES_ID)?;
-        let estimates = estimates.map(|it| it.value).unwrap_or_default();
+        let estimates = estimates.map(|stored| stored.value).unwrap_or_default();
         let mut regions = describe(&config, local.all()?, &estimates);
-        regions.retain(|it| it.revision != 0 || it.estimate.is_some());
-        let facts = |it: CustomerRegion| {
-            let (profile, times) = (it.profile.unwrap_or_default(), it.times.unwrap_or_default());
+        regions.retain(|region| region.revision != 0 || region.estimate.is_some());
+        let facts = |region: CustomerRegion| {
+            let profile = region.profile.unwrap_or_default();
+            let times = region.times.unwrap_or_default();
             let holidays = profile.holidays.into_iter();
             RegionFacts {
-                region: it.region,
+                region: region.region,
                 time_zone: profile.time_zone,
-                holidays: holidays.map(|it| (it.date, it.name)).collect(),
-                patience_s: it.estimate.and_then(|it| it.patience_s),
+                holidays: holidays.map(|holiday| (holiday.date, holiday.name)).collect(),
+                patience_s: region.estimate.and_then(|estimate| estimate.patience_s),
                 answer_within_s: (times.answer_within_s > 0).then(|| times.answer_within_s.into()),
             }
         };

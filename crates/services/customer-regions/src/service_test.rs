@@ -43,7 +43,8 @@ fn engine(handlers: &mut Handlers<Arc<World>>) {
     });
     // The response to the first attempt is lost.
     handlers.add::<api::PostNoticeRequest>(|world, request, _| {
-        let (key, text) = (request.request_id.clone(), request.text.clone());
+        let key = request.request_id.clone();
+        let text = request.text.clone();
         let earlier = world.notices.lock().insert(key, text);
         let response = earlier.map(|_| api::PostNoticeResponse::default());
         Box::pin(ready(response.ok_or_else(outcome_unknown)))
@@ -87,12 +88,14 @@ struct Fixture {
 impl Fixture {
     /// Starts the service with a history in which the region `sha` has a patience of 400 s.
     fn start() -> Self {
-        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        let mut env = platform::memory::env(1);
+        let clock = ManualClock::default();
         env.clock = Arc::new(clock.clone());
         let (mut context, memory) = testing::context(env, config::Config::default());
         let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
         context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
-        let (world, mut registry) = (Arc::<World>::default(), Registry::default());
+        let world = Arc::<World>::default();
+        let mut registry = Registry::default();
         world.waits.lock().rows = vec![waits("sha", 30, 12_000)];
         context.links.history.set(&(world.clone() as _));
         crate::register(&context, &mut registry);
@@ -188,35 +191,35 @@ impl Fixture {
 
 #[tokio::test(start_paused = true)]
 async fn holding_message_is_posted_once_after_the_wait_that_follows_a_bot() {
-    let it = Fixture::start();
-    it.create("sha", true).await.unwrap();
-    it.open().await;
-    assert!(it.wait(42_000, ConversationState::Bot, 0).await.is_empty());
-    let early = it.wait(42_000, ConversationState::Queued, 30_000).await;
+    let fixture = Fixture::start();
+    fixture.create("sha", true).await.unwrap();
+    fixture.open().await;
+    assert!(fixture.wait(42_000, ConversationState::Bot, 0).await.is_empty());
+    let early = fixture.wait(42_000, ConversationState::Queued, 30_000).await;
     assert!(early.is_empty());
-    let posted = it.wait(12_000, ConversationState::Queued, 42_000).await;
+    let posted = fixture.wait(12_000, ConversationState::Queued, 42_000).await;
     assert_eq!(posted, ["请稍候"]);
-    assert!(!it.has_check().await);
+    assert!(!fixture.has_check().await);
 }
 
 #[tokio::test(start_paused = true)]
 async fn answered_customer_gets_no_holding_message() {
-    let it = Fixture::start();
-    it.create("sha", true).await.unwrap();
-    it.open().await;
-    assert!(it.has_check().await);
-    let posted = it.wait(42_000, ConversationState::Active, 0).await;
-    assert!(posted.is_empty() && !it.has_check().await);
+    let fixture = Fixture::start();
+    fixture.create("sha", true).await.unwrap();
+    fixture.open().await;
+    assert!(fixture.has_check().await);
+    let posted = fixture.wait(42_000, ConversationState::Active, 0).await;
+    assert!(posted.is_empty() && !fixture.has_check().await);
 }
 
 #[tokio::test(start_paused = true)]
 async fn customers_notice_nothing_until_the_profile_enables_it() {
     for is_enabled in [false, true] {
-        let it = Fixture::start();
-        it.create("sha", is_enabled).await.unwrap();
-        it.open().await;
-        assert_eq!(it.has_check().await, is_enabled);
-        let link = it.context.links.regions.get().unwrap();
+        let fixture = Fixture::start();
+        fixture.create("sha", is_enabled).await.unwrap();
+        fixture.open().await;
+        assert_eq!(fixture.has_check().await, is_enabled);
+        let link = fixture.context.links.regions.get().unwrap();
         assert_eq!(link.offers_callback(ACCOUNT, 115_000), is_enabled);
         assert!(!link.offers_callback(ACCOUNT, 114_999));
         assert!(!link.offers_callback("web-de", 115_000));
@@ -225,52 +228,53 @@ async fn customers_notice_nothing_until_the_profile_enables_it() {
 
 #[tokio::test(start_paused = true)]
 async fn estimate_is_refreshed_hourly_and_survives_a_missing_site() {
-    let it = Fixture::start();
-    assert_eq!(it.target_s(), None);
+    let fixture = Fixture::start();
+    assert_eq!(fixture.target_s(), None);
     let request = v1::EstimatePatienceRequest::default();
-    it.call(request).await.unwrap();
-    assert_eq!(it.target_s(), Some(21.0));
-    it.world.waits.lock().rows = vec![waits("sha", 30, 24_000)];
-    it.pass(REFRESH_INTERVAL_MS).await;
-    assert_eq!(it.target_s(), Some(21.0), "no profile exists");
-    it.world.waits.lock().rows = vec![waits("sha", 30, 12_000)];
-    it.create("sha", false).await.unwrap();
-    it.world.waits.lock().rows = vec![waits("sha", 30, 24_000)];
-    it.pass(REFRESH_INTERVAL_MS).await;
-    assert_eq!(it.target_s(), Some(41.0));
-    *it.world.waits.lock() =
+    fixture.call(request).await.unwrap();
+    assert_eq!(fixture.target_s(), Some(21.0));
+    fixture.world.waits.lock().rows = vec![waits("sha", 30, 24_000)];
+    fixture.pass(REFRESH_INTERVAL_MS).await;
+    assert_eq!(fixture.target_s(), Some(21.0), "no profile exists");
+    fixture.world.waits.lock().rows = vec![waits("sha", 30, 12_000)];
+    fixture.create("sha", false).await.unwrap();
+    fixture.world.waits.lock().rows = vec![waits("sha", 30, 24_000)];
+    fixture.pass(REFRESH_INTERVAL_MS).await;
+    assert_eq!(fixture.target_s(), Some(41.0));
+    *fixture.world.waits.lock() =
         HistoryRows { missing_sites: vec!["sha".to_owned()], ..HistoryRows::default() };
-    it.pass(REFRESH_INTERVAL_MS).await;
-    let listed = it.call(v1::ListRegionsRequest {}).await.unwrap();
+    fixture.pass(REFRESH_INTERVAL_MS).await;
+    let listed = fixture.call(v1::ListRegionsRequest {}).await.unwrap();
     assert_eq!(listed.missing_sites, ["sha"]);
-    assert_eq!(it.target_s(), Some(41.0));
+    assert_eq!(fixture.target_s(), Some(41.0));
 }
 
 #[tokio::test(start_paused = true)]
 async fn profile_needs_a_site_and_the_current_revision() {
-    let it = Fixture::start();
-    assert_eq!(it.create("mars", false).await, Err(ErrorReason::NotFound));
-    it.create("sha", false).await.unwrap();
-    assert_eq!(it.create("sha", true).await, Err(ErrorReason::Conflict));
+    let fixture = Fixture::start();
+    assert_eq!(fixture.create("mars", false).await, Err(ErrorReason::NotFound));
+    fixture.create("sha", false).await.unwrap();
+    assert_eq!(fixture.create("sha", true).await, Err(ErrorReason::Conflict));
 }
 
 #[tokio::test(start_paused = true)]
 async fn card_exists_while_the_region_has_a_profile() {
-    let it = Fixture::start();
+    let fixture = Fixture::start();
     let account = ACCOUNT.to_owned();
     let read = v1::GetRegionCardRequest { account };
-    it.create("sha", false).await.unwrap();
-    let card = it.call(read.clone()).await.unwrap().card.unwrap();
+    fixture.create("sha", false).await.unwrap();
+    let card = fixture.call(read.clone()).await.unwrap().card.unwrap();
     assert_eq!([card.name, card.time_zone], ["China", "Asia/Shanghai"]);
     let delete = v1::DeleteRegionProfileRequest { region: "sha".to_owned(), ..Default::default() };
-    it.call(delete).await.unwrap();
-    assert_eq!(it.call(read).await.unwrap().card, None);
+    fixture.call(delete).await.unwrap();
+    assert_eq!(fixture.call(read).await.unwrap().card, None);
 }
 
 #[tokio::test(start_paused = true)]
 async fn caller_who_is_limited_to_a_site_lists_only_its_region() {
-    let (it, sites) = (Fixture::start(), vec!["fra".to_owned()]);
-    let listed = it.call_limited(v1::ListRegionsRequest {}, sites).await;
-    let regions = listed.unwrap().regions.into_iter().map(|it| it.region);
+    let fixture = Fixture::start();
+    let sites = vec!["fra".to_owned()];
+    let listed = fixture.call_limited(v1::ListRegionsRequest {}, sites).await;
+    let regions = listed.unwrap().regions.into_iter().map(|region| region.region);
     assert_eq!(regions.collect::<Vec<_>>(), ["fra"]);
 }

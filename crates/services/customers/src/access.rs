@@ -47,7 +47,7 @@ impl Service {
         for identity in added {
             accounts.push(self.account(&identity.account)?);
         }
-        match accounts.windows(2).all(|it| it[0].residency == it[1].residency) {
+        match accounts.windows(2).all(|pair| pair[0].residency == pair[1].residency) {
             true => Ok(()),
             false => Err(not_allowed(
                 "one profile cannot have identities on accounts of different residency",

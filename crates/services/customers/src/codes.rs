@@ -40,11 +40,11 @@ impl Entity for Code {
 }
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::SendVerificationCodeRequest>(|it, request, call| {
-        Box::pin(send(it, request, call))
+    handlers.add::<v1::SendVerificationCodeRequest>(|service, request, call| {
+        Box::pin(send(service, request, call))
     });
-    handlers.add::<v1::ConfirmVerificationCodeRequest>(|it, request, call| {
-        Box::pin(confirm(it, request, call))
+    handlers.add::<v1::ConfirmVerificationCodeRequest>(|service, request, call| {
+        Box::pin(confirm(service, request, call))
     });
 }
 
@@ -74,7 +74,8 @@ async fn send(
     if channels.info(&identity.account).is_none() {
         return Err(not_allowed("the identity's account has no adapter"));
     }
-    let (cell, id) = (cell_of(&profile.id)?, code_id(&profile, &identity));
+    let cell = cell_of(&profile.id)?;
+    let id = code_id(&profile, &identity);
     let before = service.context.store.get::<Code>(cell, &id).await?;
     let live = before.as_ref().map(|before| before.value.clone());
     let live = live.filter(|code| service.now_ms() < code.expires_wall_ms);
@@ -115,7 +116,7 @@ async fn has_written(
     let page = service.context.api.call_as_caller(&read, call).await?;
     Ok(page.items.into_iter().any(|item| match item.content {
         Some(Content::Message(message)) => {
-            let digits = message.text.replace(|it: char| !it.is_ascii_digit(), "");
+            let digits = message.text.replace(|character: char| !character.is_ascii_digit(), "");
             let author = message.author.unwrap_or_default();
             author.kind() == author::Kind::Customer && digits.contains(code)
         }
@@ -137,7 +138,7 @@ async fn witness(
     }
     // With a forged sender, a stranger could link their own phone to the victim's address.
     let channels = service.context.links.channels.get()?;
-    if (channels.info(&conversation.account)).is_some_and(|it| it.is_email) {
+    if (channels.info(&conversation.account)).is_some_and(|channel| channel.is_email) {
         return Err(not_allowed(
             "an email does not prove its sender; send the code to the email address, and ask for it on another channel",
         ));
@@ -166,7 +167,8 @@ async fn confirm(
             return Err(field_invalid("conversation_id", problem));
         }
         let wrong = || field_invalid("code", "is wrong or has expired");
-        let (cell, id) = (cell_of(&profile.id)?, code_id(&profile, identity));
+        let cell = cell_of(&profile.id)?;
+        let id = code_id(&profile, identity);
         let before = service.context.store.get::<Code>(cell, &id).await?;
         let before = before.ok_or_else(wrong)?;
         let mut code = before.value.clone();

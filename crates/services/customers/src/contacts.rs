@@ -54,7 +54,7 @@ impl Service {
             let found = self.lookup(&identity).await?;
             if let Some(profile) = found.profile {
                 self.renew(&profile, expires_wall_ms).await;
-                if found.pointer.map(|it| it.0) != home {
+                if found.pointer.map(|pointer| pointer.0) != home {
                     // The region has moved. After a failure, the next contact tries again.
                     drop(self.update_pointer(identity, &profile.value.id).await);
                 }
@@ -116,7 +116,7 @@ impl Worker for ContactWorker {
         writes: &mut Transaction,
     ) -> Result<(), Refusal> {
         let event = &entry.event;
-        let has = |fact: &str| event.data.iter().any(|it| it.0 == fact && it.1 == "true");
+        let has = |fact: &str| event.data.iter().any(|pair| pair.0 == fact && pair.1 == "true");
         if event.kind == "conversation.opened" && has("asynchronous") && !has("synthetic") {
             writes.overwrite(&Contact {
                 conversation_id: event.subject.clone(),

@@ -53,12 +53,12 @@ impl Default for Caller {
 }
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::GetCrmSettingsRequest>(|it, _, _| Box::pin(get_settings(it)));
-    handlers.add::<v1::SetCrmSettingsRequest>(|it, request, call| {
-        Box::pin(set_settings(it, request, call))
+    handlers.add::<v1::GetCrmSettingsRequest>(|service, _, _| Box::pin(get_settings(service)));
+    handlers.add::<v1::SetCrmSettingsRequest>(|service, request, call| {
+        Box::pin(set_settings(service, request, call))
     });
-    handlers.add::<v1::GetCrmRecordsRequest>(|it, request, call| {
-        Box::pin(get_records(it, request, call))
+    handlers.add::<v1::GetCrmRecordsRequest>(|service, request, call| {
+        Box::pin(get_records(service, request, call))
     });
 }
 
@@ -121,7 +121,7 @@ async fn set_settings(
     let store = &service.context.store;
     let rule = || async {
         let before = store.get::<CrmSettings>(CONTROL_GROUP, SETTINGS_ID).await?;
-        if before.as_ref().map_or(0, |it| it.revision) != request.revision {
+        if before.as_ref().map_or(0, |stored| stored.revision) != request.revision {
             let message = "the CRM settings have changed since they were read; read them again";
             return Err(refusal(ErrorReason::Conflict, message));
         }
@@ -140,7 +140,7 @@ async fn get_records(
 ) -> Result<v1::GetCrmRecordsResponse, Refusal> {
     let profile = service.visible(&request.customer_id, call).await?.value;
     // An identity that an agent merely added must not reveal its owner's orders.
-    let established = (profile.members.iter()).filter(|it| profile.is_established(it));
+    let established = (profile.members.iter()).filter(|member| profile.is_established(member));
     let body = request_body(Some(&profile), established);
     let Some(answer) = look_up(service, &profile.members, body).await? else {
         return Ok(v1::GetCrmRecordsResponse::default());
@@ -190,13 +190,14 @@ async fn look_up(
 ) -> Result<Option<Result<Value, String>>, Refusal> {
     let control = service.context.store.local_control();
     let settings = control.get::<CrmSettings>(SETTINGS_ID)?;
-    let endpoints = settings.map(|it| it.value.endpoints).unwrap_or_default();
-    let account = members.first().map(|it| it.account.clone());
+    let endpoints = settings.map(|stored| stored.value.endpoints).unwrap_or_default();
+    let account = members.first().map(|member| member.account.clone());
     let account = account.unwrap_or_default();
-    let is_free = |name: &str| (service.account(name)).is_ok_and(|it| it.residency.is_anywhere());
-    let is_unrestricted = members.iter().all(|it| is_free(&it.account));
-    let serves = |it: &Endpoint| {
-        it.accounts.contains(&account) || (it.accounts.is_empty() && is_unrestricted)
+    let is_free =
+        |name: &str| (service.account(name)).is_ok_and(|account| account.residency.is_anywhere());
+    let is_unrestricted = members.iter().all(|member| is_free(&member.account));
+    let serves = |endpoint: &Endpoint| {
+        endpoint.accounts.contains(&account) || (endpoint.accounts.is_empty() && is_unrestricted)
     };
     let Some(endpoint) = endpoints.into_iter().find(serves) else {
         return Ok(None);
@@ -215,7 +216,8 @@ async fn look_up(
 /// included only if the identity is proven to own it, and no merge has mixed in another person's.
 fn own_request_body(profile: &Profile, identity: &Address) -> String {
     let own = profile.member(identity);
-    let is_proven = |it: &&Member| it.is(identity) || own.is_some_and(|own| own.is_proven_same(it));
+    let is_proven =
+        |member: &&Member| member.is(identity) || own.is_some_and(|own| own.is_proven_same(member));
     let is_owner = own.is_some_and(|own| profile.is_owner(own)) && profile.merged.is_empty();
     let members = profile.members.iter().filter(is_proven);
     request_body(is_owner.then_some(profile), members)
@@ -226,10 +228,10 @@ fn request_body<'a>(
     members: impl Iterator<Item = &'a Member>,
 ) -> String {
     let identities = members
-        .map(|it| json!({"account": it.account, "address": it.address, "verified": it.verified}));
+        .map(|member| json!({"account": member.account, "address": member.address, "verified": member.verified}));
     let data = json!({
-        "customerId": profile.map_or("", |it| &it.id),
-        "externalId": profile.map(|it| it.details().external_id).unwrap_or_default(),
+        "customerId": profile.map_or("", |profile| &profile.id),
+        "externalId": profile.map(|profile| profile.details().external_id).unwrap_or_default(),
         "identities": Vec::from_iter(identities),
     });
     json!({"type": "customer.lookup", "data": data}).to_string()
@@ -254,7 +256,8 @@ async fn ask(service: &Service, endpoint: &Endpoint, body: String) -> Result<Val
         let builder = builder.map_err(|error| error.to_string())?;
         builder.build().map_err(|error| error.to_string())
     });
-    let (id, now_s) = (env.random.uuid(), service.now_ms() / 1_000);
+    let id = env.random.uuid();
+    let now_s = service.now_ms() / 1_000;
     let request = (client.await?.post(&endpoint.url)).header("content-type", "application/json");
     let request = signing::sign(request, &key, &id, now_s, body.into());
     let response = request.send().await.map_err(|error| {

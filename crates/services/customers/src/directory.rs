@@ -82,7 +82,8 @@ pub(crate) struct Lookup {
 impl Service {
     /// Returns a profile's own record, even if it was merged.
     pub(crate) async fn read(&self, id: &str) -> Result<Option<Stored<Profile>>, Refusal> {
-        let (store, cell) = (&self.context.store, cell_of(id)?);
+        let store = &self.context.store;
+        let cell = cell_of(id)?;
         match store.get(cell, id).await {
             // The cell does not exist or was abandoned.
             Err(refused) if refused.retry_after_ms == 0 && !store.groups().contains(&cell) => {
@@ -140,7 +141,7 @@ impl Service {
             if let Some(pointer) = self.context.store.get::<Pointer>(cell, &id).await? {
                 let profile = self.resolve(&pointer.value.profile_id).await?;
                 return Ok(Lookup {
-                    profile: profile.filter(|it| it.value.member(identity).is_some()),
+                    profile: profile.filter(|profile| profile.value.member(identity).is_some()),
                     pointer: Some((cell, pointer)),
                 });
             }
@@ -161,7 +162,7 @@ impl Service {
         }) {
             return Err(busy());
         }
-        let before = before.filter(|it| it.0 == cell).map(|it| &it.1);
+        let before = before.filter(|pointer| pointer.0 == cell).map(|pointer| &pointer.1);
         let mut writes = Transaction::default();
         writes.create_or_update(before, pointer);
         Ok(writes)
@@ -169,7 +170,7 @@ impl Service {
 
     /// Reserves identities for a profile, or fails with `ALREADY_EXISTS` before it reserves any.
     pub(crate) async fn claim(&self, identities: &[Address], id: &str) -> Result<(), Refusal> {
-        let lookups = Vec::from_iter(identities.iter().map(|it| self.lookup(it)));
+        let lookups = Vec::from_iter(identities.iter().map(|identity| self.lookup(identity)));
         let mut claims = Vec::new();
         for (identity, found) in identities.iter().zip(try_join_all(lookups).await?) {
             match &found.profile {
@@ -218,7 +219,7 @@ impl Service {
         profile.revision = self.context.store.era().next(profile.revision);
         let mut members = profile.members.clone();
         let removed = before.iter().flat_map(|before| &before.value.members);
-        let removed = removed.filter(|it| profile.member(&it.identity()).is_none());
+        let removed = removed.filter(|member| profile.member(&member.identity()).is_none());
         members.extend(removed.cloned());
         let mut writes = Transaction::default();
         writes.create_or_update(before, &profile);
@@ -302,9 +303,10 @@ impl Service {
         };
         let wanted = profile.and_then(|profile| pointer_to(&profile.value, &identity));
         let home = self.home_cell(&identity).ok();
-        let home = home.or(pointer.as_ref().map(|it| it.0));
+        let home = home.or(pointer.as_ref().map(|pointer| pointer.0));
         if let Some((wanted, home)) = wanted.as_ref().zip(home) {
-            let before = pointer.as_ref().filter(|it| it.0 == home).map(|it| &it.1);
+            let before =
+                pointer.as_ref().filter(|pointer| pointer.0 == home).map(|pointer| &pointer.1);
             if before.is_none_or(|before| before.value != *wanted) {
                 let mut writes = Transaction::default();
                 writes.create_or_update(before, wanted).use_reserve();

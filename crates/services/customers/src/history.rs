@@ -24,11 +24,11 @@ const HISTORY_MAX: usize = 100;
 const CELL_DEADLINE_MS: u64 = 2_000;
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::ListCustomerConversationsRequest>(|it, request, call| {
-        Box::pin(list(it, request, call))
+    handlers.add::<v1::ListCustomerConversationsRequest>(|service, request, call| {
+        Box::pin(list(service, request, call))
     });
-    handlers.add::<v1::GetCustomerTranscriptRequest>(|it, request, call| {
-        Box::pin(transcript(it, request, call))
+    handlers.add::<v1::GetCustomerTranscriptRequest>(|service, request, call| {
+        Box::pin(transcript(service, request, call))
     });
 }
 
@@ -58,7 +58,8 @@ async fn read_list<R: Rpc>(
     request: &R,
     call: &ForwardCall,
 ) -> Result<R::Response, Refusal> {
-    let (api, caller) = (&service.context.api, principal(call)?);
+    let api = &service.context.api;
+    let caller = principal(call)?;
     if caller.sites.is_empty() && caller.queues.is_empty() {
         let read = api.call_as_system_with_deadline(request, CELL_DEADLINE_MS);
         return read.await;
@@ -90,12 +91,15 @@ async fn list(
     for identity in profile.identities() {
         reads.push(list_identity(service, identity, call));
     }
-    let (mut conversations, mut missing_cells) = (Vec::new(), Vec::new());
+    let mut conversations = Vec::new();
+    let mut missing_cells = Vec::new();
     for found in try_join_all(reads).await? {
         conversations.extend(found.conversations);
         missing_cells.extend(found.missing_cells);
     }
-    conversations.sort_by_key(|it| Reverse((it.opened_wall_ms, it.conversation_id.clone())));
+    conversations.sort_by_key(|conversation| {
+        Reverse((conversation.opened_wall_ms, conversation.conversation_id.clone()))
+    });
     conversations.dedup_by(|a, b| a.conversation_id == b.conversation_id);
     conversations.truncate(HISTORY_MAX);
     if principal(call)?.role() == Role::Agent {
@@ -129,7 +133,8 @@ async fn transcript(
     request: &v1::GetCustomerTranscriptRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetCustomerTranscriptResponse, Refusal> {
-    let (api, caller) = (&service.context.api, principal(call)?);
+    let api = &service.context.api;
+    let caller = principal(call)?;
     let profile = service.visible(&request.customer_id, call).await?.value;
     let read = SupervisorServiceGetTranscriptRequest {
         conversation_id: request.conversation_id.clone(),
@@ -141,7 +146,9 @@ async fn transcript(
         let conversation_id = request.current_conversation_id.clone();
         let own = GetConversationRequest { conversation_id };
         current = api.call_as_caller(&own, call).await?.conversation;
-        let is_own = |it: &ConversationSummary| it.agent == caller.agent && it.ended_wall_ms == 0;
+        let is_own = |conversation: &ConversationSummary| {
+            conversation.agent == caller.agent && conversation.ended_wall_ms == 0
+        };
         if caller.agent.is_empty() || !current.as_ref().is_some_and(is_own) {
             let message = "current_conversation_id must be a conversation that you are handling";
             return Err(permission_denied(message));

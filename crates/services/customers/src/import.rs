@@ -40,7 +40,9 @@ pub struct ImportBatch {
 }
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::ImportCustomersRequest>(|it, request, _| Box::pin(import(it, request)));
+    handlers.add::<v1::ImportCustomersRequest>(|service, request, _| {
+        Box::pin(import(service, request))
+    });
 }
 
 /// Validates a whole CSV file, and splits it into batches of at most `rows_max` rows.
@@ -51,8 +53,9 @@ pub fn split_import(csv: &str, rows_max: usize) -> Result<Vec<ImportBatch>, Vec<
     let (header, rows) = parse(csv)?;
     let mut batches: Vec<ImportBatch> = Vec::new();
     for row in rows {
-        let has_room = |it: &ImportBatch| it.lines.len() < rows_max && it.csv.len() < BATCH_BYTES;
-        let mut batch = batches.pop_if(|it| has_room(it)).unwrap_or_default();
+        let has_room =
+            |batch: &ImportBatch| batch.lines.len() < rows_max && batch.csv.len() < BATCH_BYTES;
+        let mut batch = batches.pop_if(|batch| has_room(batch)).unwrap_or_default();
         if batch.csv.is_empty() {
             batch.csv = encode(&header);
         }
@@ -82,7 +85,9 @@ fn parse(csv: &str) -> Result<(StringRecord, Vec<Row>), Vec<v1::ImportError>> {
     let mut reader = builder.from_reader(csv.as_bytes());
     let header = reader.headers().cloned().unwrap_or_default();
     check_header(&header).map_err(|message| vec![error(1, message)])?;
-    let (mut rows, mut errors, mut seen) = (Vec::new(), Vec::new(), BTreeMap::new());
+    let mut rows = Vec::new();
+    let mut errors = Vec::new();
+    let mut seen = BTreeMap::new();
     for record in reader.into_records() {
         let record = record.map_err(|cause| vec![error(1, cause.to_string())])?;
         let line = record.position().map_or(0, csv::Position::line);
@@ -90,7 +95,7 @@ fn parse(csv: &str) -> Result<(StringRecord, Vec<Row>), Vec<v1::ImportError>> {
         match parse_row(&header, record, line) {
             Ok(row) => {
                 let identities = row.identities.iter();
-                let earlier = identities.filter_map(|it| seen.insert(it.clone(), line));
+                let earlier = identities.filter_map(|identity| seen.insert(identity.clone(), line));
                 let repeats =
                     |earlier| error(line, format!("repeats an identity of line {earlier}"));
                 errors.extend(earlier.max().map(repeats));
@@ -132,8 +137,9 @@ fn parse_row(header: &StringRecord, record: StringRecord, line: u32) -> Result<R
         let problem = format!("has {} columns instead of {}", record.len(), header.len());
         return Err(field_invalid("row", problem));
     }
-    let (mut details, mut identities) = (v1::CustomerDetails::default(), Vec::new());
-    for (column, cell) in header.iter().zip(&record).filter(|it| !it.1.is_empty()) {
+    let mut details = v1::CustomerDetails::default();
+    let mut identities = Vec::new();
+    for (column, cell) in header.iter().zip(&record).filter(|field| !field.1.is_empty()) {
         let text = cell.to_owned();
         match column.split_once('.').unwrap_or((column, "")) {
             ("identity", account) => identities.push(address(account, cell)?),
@@ -169,7 +175,8 @@ async fn import(
         plans.push(service.plan(&row.identities, &row.details));
     }
     let plans: Vec<_> = stream::iter(plans).buffered(CONCURRENT_ROWS).collect().await;
-    let (mut response, mut matched) = (failed(Vec::new()), BTreeMap::new());
+    let mut response = failed(Vec::new());
+    let mut matched = BTreeMap::new();
     for (row, plan) in rows.iter().zip(plans) {
         match plan.map(|plan| plan.before) {
             Ok(None) => response.created += 1,

@@ -17,10 +17,11 @@ use crate::stored::{Member, Merged, Profile};
 use crate::{Service, v1};
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers
-        .add::<v1::MergeCustomersRequest>(|it, request, call| Box::pin(merge(it, request, call)));
-    handlers.add::<v1::UnmergeCustomerRequest>(|it, request, call| {
-        Box::pin(unmerge(it, request, call))
+    handlers.add::<v1::MergeCustomersRequest>(|service, request, call| {
+        Box::pin(merge(service, request, call))
+    });
+    handlers.add::<v1::UnmergeCustomerRequest>(|service, request, call| {
+        Box::pin(unmerge(service, request, call))
     });
 }
 

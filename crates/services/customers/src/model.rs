@@ -45,7 +45,7 @@ pub(crate) fn profile_id(cell: u32, seed: &str) -> String {
 /// Returns the cell that a profile's ID names.
 pub(crate) fn cell_of(id: &str) -> Result<u32, Refusal> {
     validate::name("customer_id", id)?;
-    let parts = id.strip_prefix("cus_").and_then(|it| it.split_once('_'));
+    let parts = id.strip_prefix("cus_").and_then(|rest| rest.split_once('_'));
     let cell = parts.and_then(|(cell, _)| cell.parse().ok());
     let cell = cell.filter(|cell| *cell != CONTROL_GROUP);
     cell.ok_or_else(|| not_found(Profile::KIND, id))
@@ -123,7 +123,7 @@ impl Profile {
     /// Returns false for a member that is in the profile only because an agent added it. A merge
     /// does not change that.
     pub(crate) fn is_established(&self, member: &Member) -> bool {
-        let first = self.members.iter().find(|it| it.origin == member.origin);
+        let first = self.members.iter().find(|other| other.origin == member.origin);
         first == Some(member) || self.is_owner(member)
     }
 
@@ -156,10 +156,11 @@ impl Profile {
     /// Records that these members are one person. If none of them has a group yet and the profile
     /// is another person's, they form the group `unused_group`.
     pub(crate) fn prove(&mut self, identities: &[Address], unused_group: &str) {
-        let proven = || identities.iter().filter_map(|it| self.member(it));
+        let proven = || identities.iter().filter_map(|identity| self.member(identity));
         let is_unowned = self.members.iter().all(|member| member.group != self.id);
-        let is_owner = proven()
-            .any(|it| it.group == self.id || (is_unowned && self.members.first() == Some(it)));
+        let is_owner = proven().any(|member| {
+            member.group == self.id || (is_unowned && self.members.first() == Some(member))
+        });
         let group = match is_owner {
             true => self.id.as_str(),
             false => proven()
@@ -173,11 +174,11 @@ impl Profile {
 
     /// Verifies these members, and moves them to `group` with the rest of their own groups.
     fn join(&mut self, identities: &[Address], group: &str) {
-        let proven = identities.iter().filter_map(|it| self.member(it));
+        let proven = identities.iter().filter_map(|identity| self.member(identity));
         let proven: Vec<Member> = proven.cloned().collect();
         for member in &mut self.members {
             let is_named = proven.contains(member);
-            if is_named || proven.iter().any(|it| it.is_proven_same(member)) {
+            if is_named || proven.iter().any(|other| other.is_proven_same(member)) {
                 group.clone_into(&mut member.group);
                 member.verified |= is_named;
             }

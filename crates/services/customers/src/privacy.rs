@@ -40,10 +40,12 @@ impl Entity for Erasure {
 }
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers
-        .add::<v1::ExportCustomerRequest>(|it, request, call| Box::pin(export(it, request, call)));
-    handlers
-        .add::<v1::EraseCustomerRequest>(|it, request, call| Box::pin(erase(it, request, call)));
+    handlers.add::<v1::ExportCustomerRequest>(|service, request, call| {
+        Box::pin(export(service, request, call))
+    });
+    handlers.add::<v1::EraseCustomerRequest>(|service, request, call| {
+        Box::pin(erase(service, request, call))
+    });
 }
 
 /// Refuses a list that lacks some cells' conversations, or some that are being repaired.
@@ -84,7 +86,9 @@ impl Service {
         token.clone_into(&mut request.page_token);
         let ended = self.context.api.call_as_system(&request).await?;
         require_complete(&ended.missing_cells, ended.damaged)?;
-        let has_ended = |id: &str| ended.conversations.iter().any(|it| it.conversation_id == id);
+        let has_ended = |id: &str| {
+            ended.conversations.iter().any(|conversation| conversation.conversation_id == id)
+        };
         found.retain(|open| !has_ended(&open.conversation_id));
         found.extend(ended.conversations);
         Ok((found, ended.next_page_token))
@@ -92,7 +96,9 @@ impl Service {
 
     /// Returns all conversations of an identity, and when the last ended one was opened.
     async fn subject(&self, identity: Address) -> Result<(DataSubject, u64), Refusal> {
-        let (mut conversation_ids, mut latest_ms, mut token) = (Vec::new(), 0, String::new());
+        let mut conversation_ids = Vec::new();
+        let mut latest_ms = 0;
+        let mut token = String::new();
         loop {
             let (page, next) = self.list_page(&identity, &token).await?;
             for conversation in page {
@@ -114,11 +120,11 @@ impl Service {
         let mut records: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
         for merged in &profile.merged {
             let found = self.read(&merged.id).await?;
-            let it = found.map(|found| found.value.details()).unwrap_or_default();
+            let details = found.map(|found| found.value.details()).unwrap_or_default();
             records.entry("merged_profile").or_default().push(json!({
-                "customerId": merged.id, "name": it.name, "language": it.language,
-                "region": it.region, "timeZone": it.time_zone, "level": it.level,
-                "tags": it.tags, "fields": it.fields, "externalId": it.external_id,
+                "customerId": merged.id, "name": details.name, "language": details.language,
+                "region": details.region, "timeZone": details.time_zone, "level": details.level,
+                "tags": details.tags, "fields": details.fields, "externalId": details.external_id,
             }));
         }
         for identity in profile.identities() {
@@ -168,7 +174,7 @@ impl Service {
         let id = hash_of(&subject.identity);
         for cell in cells {
             let before = self.context.store.get::<Erasure>(cell, &id).await?;
-            let earlier_ms = before.as_ref().map_or(0, |it| it.value.erased_wall_ms);
+            let earlier_ms = before.as_ref().map_or(0, |erasure| erasure.value.erased_wall_ms);
             let tombstone = Erasure {
                 // A cell's clock can be ahead of this node's.
                 erased_wall_ms: latest_ms.max(opened_ms).max(earlier_ms),
@@ -204,7 +210,7 @@ async fn export(
 ) -> Result<v1::ExportCustomerResponse, Refusal> {
     let profile = service.visible(&request.customer_id, call).await?.value;
     // A customer who merely claimed an address must not receive its owner's conversations.
-    if let Some(claimed) = (profile.members.iter()).find(|it| !profile.is_established(it)) {
+    if let Some(claimed) = (profile.members.iter()).find(|member| !profile.is_established(member)) {
         return Err(not_allowed(format!(
             "the identity on {} may be another person's; verify or remove it before the export",
             claimed.account

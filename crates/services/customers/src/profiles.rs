@@ -15,14 +15,21 @@ use crate::stored::{Details, Profile};
 use crate::{Service, v1};
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::GetCustomerRequest>(|it, request, call| Box::pin(get(it, request, call)));
-    handlers
-        .add::<v1::CreateCustomerRequest>(|it, request, call| Box::pin(create(it, request, call)));
-    handlers
-        .add::<v1::UpdateCustomerRequest>(|it, request, call| Box::pin(update(it, request, call)));
-    handlers.add::<v1::AddIdentityRequest>(|it, request, call| Box::pin(add(it, request, call)));
-    handlers
-        .add::<v1::RemoveIdentityRequest>(|it, request, call| Box::pin(remove(it, request, call)));
+    handlers.add::<v1::GetCustomerRequest>(|service, request, call| {
+        Box::pin(get(service, request, call))
+    });
+    handlers.add::<v1::CreateCustomerRequest>(|service, request, call| {
+        Box::pin(create(service, request, call))
+    });
+    handlers.add::<v1::UpdateCustomerRequest>(|service, request, call| {
+        Box::pin(update(service, request, call))
+    });
+    handlers.add::<v1::AddIdentityRequest>(|service, request, call| {
+        Box::pin(add(service, request, call))
+    });
+    handlers.add::<v1::RemoveIdentityRequest>(|service, request, call| {
+        Box::pin(remove(service, request, call))
+    });
 }
 
 async fn get(
@@ -31,7 +38,8 @@ async fn get(
     call: &ForwardCall,
 ) -> Result<v1::GetCustomerResponse, Refusal> {
     let caller = principal(call)?;
-    let (id, conversation_id) = (&request.customer_id, &request.conversation_id);
+    let id = &request.customer_id;
+    let conversation_id = &request.conversation_id;
     let profile = match (id.is_empty(), &request.identity, conversation_id.is_empty()) {
         (false, None, true) => service.visible(id, call).await?.value,
         (true, Some(key), true) => {
@@ -180,7 +188,7 @@ async fn remove(
             return Err(not_allowed(message));
         }
         profile.members.retain(|member| !member.is(identity));
-        if profile.members.iter().all(|it| !it.origin.is_empty()) {
+        if profile.members.iter().all(|member| !member.origin.is_empty()) {
             return Err(not_allowed("a profile's last identity cannot be removed"));
         }
         let writes = service.save(Some(&found), profile)?;

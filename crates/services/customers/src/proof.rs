@@ -30,17 +30,18 @@ impl Service {
         let first = identities.first();
         let first = first.ok_or_else(|| not_allowed("a profile needs an identity"))?;
         self.check_residency(&Profile::default(), identities)?;
-        let lookups = Vec::from_iter(identities.iter().map(|it| self.lookup(it)));
-        let (mut owners, mut claimed) = (Vec::<Stored<Profile>>::new(), None);
+        let lookups = Vec::from_iter(identities.iter().map(|identity| self.lookup(identity)));
+        let mut owners = Vec::<Stored<Profile>>::new();
+        let mut claimed = None;
         for (identity, found) in identities.iter().zip(try_join_all(lookups).await?) {
             let Some(owner) = found.profile else {
-                let claim = found.pointer.map(|it| it.1.value);
-                let claim = claim.filter(|it| self.now_ms() < it.claimed_until_wall_ms);
-                claimed = claimed.or(claim.map(|it| it.profile_id));
+                let claim = found.pointer.map(|pointer| pointer.1.value);
+                let claim = claim.filter(|claim| self.now_ms() < claim.claimed_until_wall_ms);
+                claimed = claimed.or(claim.map(|claim| claim.profile_id));
                 continue;
             };
             let profile = &owner.value;
-            if !profile.member(identity).is_some_and(|it| profile.is_established(it)) {
+            if !profile.member(identity).is_some_and(|member| profile.is_established(member)) {
                 return Err(not_allowed(format!(
                     "the identity on {} is an unverified one of {}; verify or remove it there",
                     identity.account, profile.id
@@ -52,7 +53,8 @@ impl Service {
         }
         owners.sort_by_key(|owner| is_absorbable(&owner.value));
         let mut owners = owners.into_iter();
-        let (before, absorbed) = (owners.next(), Vec::from_iter(owners));
+        let before = owners.next();
+        let absorbed = Vec::from_iter(owners);
         let random = self.context.env.random.uuid();
         let mut after = match &before {
             Some(before) => before.value.clone(),
@@ -74,7 +76,7 @@ impl Service {
             }
             self.absorb(&mut after, &other.value)?;
         }
-        identities.iter().try_for_each(|it| after.add(it))?;
+        identities.iter().try_for_each(|identity| after.add(identity))?;
         self.check_residency(&after, &[])?;
         after.prove(identities, &random);
         after.details = Some(details.clone().or(after.details()));
@@ -98,7 +100,8 @@ impl Service {
 
     async fn try_link(&self, identities: &[Address], details: &Details) -> Result<bool, Refusal> {
         let plan = self.plan(identities, details).await?;
-        let (before, id) = (plan.before.as_ref(), plan.after.id.as_str());
+        let before = plan.before.as_ref();
+        let id = plan.after.id.as_str();
         if before.is_some_and(|before| before.value == plan.after) {
             return Ok(false);
         }
@@ -139,7 +142,7 @@ impl Customers for Service {
             id: profile.id.clone(),
             language: profile.details().language,
             level: pointer_to(&profile, identity).unwrap_or_default().level,
-            identities: profile.members.iter().map(|it| it.identity()).collect(),
+            identities: profile.members.iter().map(|member| member.identity()).collect(),
             verified: proven.map(|member| member.identity()).collect(),
         }))
     }

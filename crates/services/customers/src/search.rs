@@ -35,15 +35,16 @@ const UMLAUTS: [[&str; 2]; 3] = [["ä", "ae"], ["ö", "oe"], ["ü", "ue"]];
 static TRADITIONAL: LazyLock<BTreeMap<char, Vec<char>>> = LazyLock::new(|| {
     let mut forms: BTreeMap<char, Vec<char>> = BTreeMap::new();
     let characters = ('\u{3400}'..='\u{9fff}').chain('\u{20000}'..='\u{323af}');
-    for form in characters.filter(|it| simplified(*it) != *it) {
+    for form in characters.filter(|character| simplified(*character) != *character) {
         forms.entry(simplified(form)).or_default().push(form);
     }
     forms
 });
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers
-        .add::<v1::SearchCustomersRequest>(|it, request, call| Box::pin(search(it, request, call)));
+    handlers.add::<v1::SearchCustomersRequest>(|service, request, call| {
+        Box::pin(search(service, request, call))
+    });
 }
 
 /// Returns true for the scripts whose names have no spaces: Chinese, Japanese and Korean.
@@ -64,22 +65,25 @@ fn canonical(text: &str) -> String {
 /// Returns sorted prefixes of index keys that together cover every spelling of a folded word.
 fn spelling_keys(word: &str) -> BTreeSet<String> {
     let word = canonical(word);
-    let (mut spellings, mut rest) = (vec![String::new()], word.as_str());
+    let mut spellings = vec![String::new()];
+    let mut rest = word.as_str();
     while let Some(next) = rest.chars().next() {
         let umlaut = UMLAUTS.iter().find(|[_, pair]| rest.starts_with(pair));
-        let mut forms = vec![umlaut.map_or_else(|| next.to_string(), |it| it[1].to_owned())];
+        let mut forms =
+            vec![umlaut.map_or_else(|| next.to_string(), |umlaut| umlaut[1].to_owned())];
         rest = &rest[forms[0].len()..];
-        forms.extend(umlaut.map(|it| it[0].to_owned()));
+        forms.extend(umlaut.map(|umlaut| umlaut[0].to_owned()));
         if is_unspaced(next) {
             forms.extend(TRADITIONAL.get(&next).into_iter().flatten().map(char::to_string));
         }
         if spellings.len() * forms.len() > SPELLINGS_MAX {
             break;
         }
-        let extend = |start: &String| Vec::from_iter(forms.iter().map(|it| format!("{start}{it}")));
+        let extend =
+            |start: &String| Vec::from_iter(forms.iter().map(|form| format!("{start}{form}")));
         spellings = spellings.iter().flat_map(extend).collect();
     }
-    spellings.iter().map(|it| word_key(it)).collect()
+    spellings.iter().map(|spelling| word_key(spelling)).collect()
 }
 
 /// Returns the texts whose prefixes find a profile, most important first.
@@ -140,7 +144,9 @@ impl Service {
         scans: Vec<(u32, Scan)>,
         missing: &mut Vec<String>,
     ) -> Vec<((u32, String), Page<Profile>)> {
-        let (mut cells, mut reads, mut pages) = (Vec::new(), Vec::new(), Vec::new());
+        let mut cells = Vec::new();
+        let mut reads = Vec::new();
+        let mut pages = Vec::new();
         for (cell, scan) in scans {
             cells.push((cell, scan.start.clone()));
             reads.push(timeout(CELL_TIMEOUT, self.context.store.scan(cell, scan)));
@@ -168,10 +174,10 @@ impl Service {
         } else if !token.is_empty() {
             return Err(field_invalid("page_token", "is not from this search"));
         }
-        let scans = Vec::from_iter(self.all_cells().into_iter().map(|it| (it, scan.clone())));
+        let scans = Vec::from_iter(self.all_cells().into_iter().map(|cell| (cell, scan.clone())));
         let pages = self.scan_cells(scans, &mut response.missing_cells).await;
-        let found = pages.into_iter().flat_map(|it| it.1.items);
-        let mut found = Vec::from_iter(found.map(|it| it.value));
+        let found = pages.into_iter().flat_map(|page| page.1.items);
+        let mut found = Vec::from_iter(found.map(|stored| stored.value));
         found.sort_by_cached_key(|profile| std::cmp::Reverse(time_key(profile)));
         if found.len() > PAGE_SIZE {
             found.truncate(PAGE_SIZE);
@@ -219,7 +225,7 @@ impl Service {
             if !page.next_cursor.is_empty() {
                 cursors.insert(cell, page.next_cursor);
             }
-            let items = page.items.into_iter().map(|it| it.value);
+            let items = page.items.into_iter().map(|stored| stored.value);
             let items = items.filter(|profile| is_match(profile, query));
             found.extend(items.map(|profile| (profile.id.clone(), profile)));
         }
@@ -238,7 +244,8 @@ async fn search(
     let caller = principal(call)?;
     validate::max_bytes("query", &request.query, limits::SHORT_BYTES_MAX)?;
     let query = fold(&normalize::customer(&request.query));
-    let (query, token) = (query.trim_start_matches('+'), request.page_token.as_str());
+    let query = query.trim_start_matches('+');
+    let token = request.page_token.as_str();
     let mut response = v1::SearchCustomersResponse::default();
     let found = match query {
         "" => service.recent(token, &mut response).await?,
@@ -258,7 +265,7 @@ async fn search(
     }
     for profile in join_all(resolving).await.into_iter().flatten() {
         let customers = &mut response.customers;
-        let is_new = customers.iter().all(|it| it.customer_id != profile.id);
+        let is_new = customers.iter().all(|customer| customer.customer_id != profile.id);
         if is_new && service.may_see(caller, &profile) {
             customers.push(profile.to_api());
         }

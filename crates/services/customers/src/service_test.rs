@@ -85,7 +85,8 @@ fn at(text: &str) -> Address {
 }
 
 fn key(text: &str) -> Option<IdentityKey> {
-    let (account, address) = (at(text).account, at(text).customer);
+    let account = at(text).account;
+    let address = at(text).customer;
     Some(IdentityKey { account, address })
 }
 
@@ -114,20 +115,23 @@ fn declare_engine(handlers: &mut Handlers<Items>) {
     }
     handlers.add::<engine::GetConversationRequest>(|_, request, _| {
         ready(engine::GetConversationResponse {
-            conversation: conversations().find(|it| it.conversation_id == request.conversation_id),
+            conversation: conversations()
+                .find(|conversation| conversation.conversation_id == request.conversation_id),
             ..Default::default()
         })
     });
     handlers.add::<engine::SupervisorServiceGetTranscriptRequest>(|items, request, _| {
         ready(engine::SupervisorServiceGetTranscriptResponse {
             items: items.lock().clone(),
-            conversation: conversations().find(|it| it.conversation_id == request.conversation_id),
+            conversation: conversations()
+                .find(|conversation| conversation.conversation_id == request.conversation_id),
             ..Default::default()
         })
     });
     handlers.add::<engine::ListConversationsRequest>(|_, _, _| ready(Default::default()));
     handlers.add::<engine::SearchArchiveRequest>(|_, request, _| {
-        let found = conversations().filter(|it| it.customer == request.customer);
+        let found =
+            conversations().filter(|conversation| conversation.customer == request.customer);
         ready(engine::SearchArchiveResponse {
             conversations: found.collect(),
             ..Default::default()
@@ -147,7 +151,8 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
-        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        let mut env = platform::memory::env(1);
+        let clock = ManualClock::default();
         env.clock = Arc::new(clock.clone());
         let (mut context, memory) = context(env, config::Config::default());
         let mut routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
@@ -245,7 +250,8 @@ impl Fixture {
 
     /// Returns the level that the leader of the identity's cell would read.
     async fn level(&self, text: &str) -> Option<String> {
-        let (cell, id) = (1 + u32::from(text.contains("-de:")), hash_of(&at(text)));
+        let cell = 1 + u32::from(text.contains("-de:"));
+        let id = hash_of(&at(text));
         let found = self.context.store.get::<Pointer>(cell, &id).await.unwrap()?;
         Some(RoutingFacts::decode(&*found.value.encode_to_vec()).unwrap().level)
     }
@@ -263,42 +269,42 @@ const ANN: &str =
 
 #[tokio::test(start_paused = true)]
 async fn first_contact_on_an_asynchronous_channel_creates_one_profile() {
-    let it = Fixture::new();
+    let fixture = Fixture::new();
     let opened = Event {
         kind: "conversation.opened".to_owned(),
         subject: "c1-2".to_owned(),
         data: vec![("asynchronous".to_owned(), "true".to_owned())],
         ..Event::default()
     };
-    it.memory.groups[1].append_event(opened, it.context.env.clock.now_ms());
-    while it.get(MAIL).await.is_err() {
-        it.changed(2).await;
+    fixture.memory.groups[1].append_event(opened, fixture.context.env.clock.now_ms());
+    while fixture.get(MAIL).await.is_err() {
+        fixture.changed(2).await;
     }
-    assert_eq!(it.id_of("c1-2").await, it.id_of(MAIL).await);
-    assert_eq!(cell_of(&it.id_of(MAIL).await), Ok(2));
+    assert_eq!(fixture.id_of("c1-2").await, fixture.id_of(MAIL).await);
+    assert_eq!(cell_of(&fixture.id_of(MAIL).await), Ok(2));
 }
 
 #[tokio::test(start_paused = true)]
 async fn import_joins_automatic_profiles_and_can_be_repeated() {
-    let it = Fixture::new();
-    assert_ne!(it.id_of("c1-1").await, it.id_of("c1-2").await);
-    assert_eq!(it.import(ANN).await.updated, 1);
-    let before = it.get(MAIL).await.unwrap();
-    assert_eq!(it.proven(MAIL).await, [at("app-us:ann")]);
-    assert_eq!(it.level(MAIL).await.unwrap(), "gold");
-    it.import(ANN).await;
-    assert_eq!(it.get("c1-1").await.unwrap(), before);
+    let fixture = Fixture::new();
+    assert_ne!(fixture.id_of("c1-1").await, fixture.id_of("c1-2").await);
+    assert_eq!(fixture.import(ANN).await.updated, 1);
+    let before = fixture.get(MAIL).await.unwrap();
+    assert_eq!(fixture.proven(MAIL).await, [at("app-us:ann")]);
+    assert_eq!(fixture.level(MAIL).await.unwrap(), "gold");
+    fixture.import(ANN).await;
+    assert_eq!(fixture.get("c1-1").await.unwrap(), before);
 }
 
 #[tokio::test(start_paused = true)]
 async fn one_invalid_row_imports_nothing() {
-    let it = Fixture::new();
+    let fixture = Fixture::new();
     let header = "time_zone,identity.web-us,identity.web-cn\r\n,ok,\r\n";
     for row in ["Mars/Base,b,", ",ok,", ",b,c", ",,", "b"] {
-        let errors = it.import(&format!("{header}{row}\r\n")).await.errors;
-        assert_eq!(Vec::from_iter(errors.iter().map(|it| it.line)), [3], "{row}");
+        let errors = fixture.import(&format!("{header}{row}\r\n")).await.errors;
+        assert_eq!(Vec::from_iter(errors.iter().map(|error| error.line)), [3], "{row}");
     }
-    assert!(it.get("web-us:ok").await.is_err());
+    assert!(fixture.get("web-us:ok").await.is_err());
 }
 
 #[test]
@@ -311,16 +317,16 @@ fn batches_remember_the_lines_of_their_rows() {
 
 #[tokio::test(start_paused = true)]
 async fn identity_that_an_agent_adds_gains_nothing() {
-    let it = Fixture::new();
-    it.import(ANN).await;
-    let id = it.id_of(MAIL).await;
+    let fixture = Fixture::new();
+    fixture.import(ANN).await;
+    let id = fixture.id_of(MAIL).await;
     let eve = |verified| identity("web-us:eve", verified);
-    let refused = it.add(Role::Agent, &id, eve(true)).await;
+    let refused = fixture.add(Role::Agent, &id, eve(true)).await;
     assert_eq!(refused, Err(ErrorReason::PermissionDenied));
-    it.add(Role::Agent, &id, eve(false)).await.unwrap();
-    assert_eq!(it.proven("web-us:eve").await, []);
-    assert_eq!(it.proven(MAIL).await, [at("app-us:ann")]);
-    assert_eq!(it.level("web-us:eve").await.unwrap(), "");
+    fixture.add(Role::Agent, &id, eve(false)).await.unwrap();
+    assert_eq!(fixture.proven("web-us:eve").await, []);
+    assert_eq!(fixture.proven(MAIL).await, [at("app-us:ann")]);
+    assert_eq!(fixture.level("web-us:eve").await.unwrap(), "");
     for (current, is_allowed) in [("c1-3", false), ("c1-1", true)] {
         let read = GetCustomerTranscriptRequest {
             customer_id: id.clone(),
@@ -328,59 +334,63 @@ async fn identity_that_an_agent_adds_gains_nothing() {
             current_conversation_id: current.to_owned(),
             after_sequence: 0,
         };
-        assert_eq!(it.call_as(Role::Agent, read).await.is_ok(), is_allowed);
+        assert_eq!(fixture.call_as(Role::Agent, read).await.is_ok(), is_allowed);
     }
-    let errors = it.import("name,identity.web-us\nEve,eve\n").await.errors;
+    let errors = fixture.import("name,identity.web-us\nEve,eve\n").await.errors;
     assert_eq!(errors.len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn identity_has_one_profile_and_one_residency() {
-    let it = Fixture::new();
-    let (ann, eve) = (it.id_of("c1-2").await, it.id_of("c1-3").await);
-    let taken = it.add(Role::Admin, &eve, identity(MAIL, true)).await;
+    let fixture = Fixture::new();
+    let ann = fixture.id_of("c1-2").await;
+    let eve = fixture.id_of("c1-3").await;
+    let taken = fixture.add(Role::Admin, &eve, identity(MAIL, true)).await;
     assert_eq!(taken, Err(ErrorReason::AlreadyExists));
-    let abroad = it.add(Role::Admin, &ann, identity("web-cn:a", true)).await;
+    let abroad = fixture.add(Role::Admin, &ann, identity("web-cn:a", true)).await;
     assert_eq!(abroad, Err(ErrorReason::NotAllowed));
 }
 
 #[tokio::test(start_paused = true)]
 async fn merge_proves_nothing_and_unmerge_restores_both_profiles() {
-    let it = Fixture::new();
-    it.import(ANN).await;
-    let (ann, eve) = (it.id_of(MAIL).await, it.get("c1-3").await.unwrap());
-    it.merge(&ann, &eve.customer_id).await.unwrap();
-    assert_eq!(it.id_of("c1-3").await, ann);
-    assert_eq!(it.proven("web-us:eve").await, []);
-    assert_eq!(it.level("web-us:eve").await.unwrap(), "gold");
-    assert!(it.merge(&eve.customer_id, &ann).await.is_err());
-    let unmerge =
-        UnmergeCustomerRequest { request_id: it.id(), merged_customer_id: eve.customer_id.clone() };
+    let fixture = Fixture::new();
+    fixture.import(ANN).await;
+    let ann = fixture.id_of(MAIL).await;
+    let eve = fixture.get("c1-3").await.unwrap();
+    fixture.merge(&ann, &eve.customer_id).await.unwrap();
+    assert_eq!(fixture.id_of("c1-3").await, ann);
+    assert_eq!(fixture.proven("web-us:eve").await, []);
+    assert_eq!(fixture.level("web-us:eve").await.unwrap(), "gold");
+    assert!(fixture.merge(&eve.customer_id, &ann).await.is_err());
+    let unmerge = UnmergeCustomerRequest {
+        request_id: fixture.id(),
+        merged_customer_id: eve.customer_id.clone(),
+    };
     for _ in 0..2 {
-        it.call(unmerge.clone()).await.unwrap();
+        fixture.call(unmerge.clone()).await.unwrap();
     }
-    assert_eq!(it.get("c1-3").await.unwrap(), eve);
-    assert_eq!(it.level("web-us:eve").await.unwrap(), "");
-    assert_eq!(it.get(MAIL).await.unwrap().identities.len(), 2);
+    assert_eq!(fixture.get("c1-3").await.unwrap(), eve);
+    assert_eq!(fixture.level("web-us:eve").await.unwrap(), "");
+    assert_eq!(fixture.get(MAIL).await.unwrap().identities.len(), 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn level_reaches_a_cell_that_was_down() {
-    let it = Fixture::new();
-    it.import(ANN).await;
+    let fixture = Fixture::new();
+    fixture.import(ANN).await;
     let update = UpdateCustomerRequest {
-        request_id: it.id(),
-        customer_id: it.id_of(MAIL).await,
+        request_id: fixture.id(),
+        customer_id: fixture.id_of(MAIL).await,
         details: None,
         revision: 1,
     };
-    assert!(it.call_as(Role::Agent, update.clone()).await.is_err());
-    it.memory.groups[2].set_quorum(false);
-    it.call(update).await.unwrap();
-    it.memory.groups[2].set_quorum(true);
-    it.clock.advance_ms(5_000);
-    while it.level(MAIL).await.unwrap() == "gold" {
-        it.changed(2).await;
+    assert!(fixture.call_as(Role::Agent, update.clone()).await.is_err());
+    fixture.memory.groups[2].set_quorum(false);
+    fixture.call(update).await.unwrap();
+    fixture.memory.groups[2].set_quorum(true);
+    fixture.clock.advance_ms(5_000);
+    while fixture.level(MAIL).await.unwrap() == "gold" {
+        fixture.changed(2).await;
     }
 }
 
@@ -389,101 +399,107 @@ async fn code_verifies_within_five_attempts_and_never_by_email() {
     for (conversation, guesses, is_proven) in
         [("c1-1", 4, true), ("c1-1", 5, false), ("c1-2", 0, false)]
     {
-        let it = Fixture::new();
-        let customer_id = it.id_of(conversation).await;
+        let fixture = Fixture::new();
+        let customer_id = fixture.id_of(conversation).await;
         let phone = "phone-us:+15550100199";
-        let added = it.add(Role::Agent, &customer_id, identity(phone, false));
+        let added = fixture.add(Role::Agent, &customer_id, identity(phone, false));
         added.await.unwrap();
         let send = SendVerificationCodeRequest {
-            request_id: it.id(),
+            request_id: fixture.id(),
             customer_id: customer_id.clone(),
             identity: key(phone),
         };
-        it.call(send).await.unwrap();
-        let digits = it.others.0.lock()[0].replace(|it: char| !it.is_ascii_digit(), "");
+        fixture.call(send).await.unwrap();
+        let digits =
+            fixture.others.0.lock()[0].replace(|character: char| !character.is_ascii_digit(), "");
         for code in std::iter::repeat_n("wrong", guesses).chain([digits.as_str()]) {
             let confirm = ConfirmVerificationCodeRequest {
-                request_id: it.id(),
+                request_id: fixture.id(),
                 customer_id: customer_id.clone(),
                 identity: key(phone),
                 code: code.to_owned(),
                 conversation_id: conversation.to_owned(),
             };
-            assert_eq!(it.call(confirm).await.is_ok(), is_proven && code == digits);
+            assert_eq!(fixture.call(confirm).await.is_ok(), is_proven && code == digits);
         }
-        assert_eq!(it.proven(phone).await.len(), usize::from(is_proven));
+        assert_eq!(fixture.proven(phone).await.len(), usize::from(is_proven));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn agent_confirms_only_a_code_that_the_customer_wrote() {
     use engine::author::Kind;
-    let it = Fixture::new();
-    let (customer_id, phone) = (it.id_of("c1-1").await, "phone-us:+15550100199");
-    let added = it.add(Role::Agent, &customer_id, identity(phone, false));
+    let fixture = Fixture::new();
+    let customer_id = fixture.id_of("c1-1").await;
+    let phone = "phone-us:+15550100199";
+    let added = fixture.add(Role::Agent, &customer_id, identity(phone, false));
     added.await.unwrap();
     let send = SendVerificationCodeRequest {
-        request_id: it.id(),
+        request_id: fixture.id(),
         customer_id: customer_id.clone(),
         identity: key(phone),
     };
-    it.call_as(Role::Agent, send).await.unwrap();
-    let code = it.others.0.lock()[0].replace(|it: char| !it.is_ascii_digit(), "");
+    fixture.call_as(Role::Agent, send).await.unwrap();
+    let code =
+        fixture.others.0.lock()[0].replace(|character: char| !character.is_ascii_digit(), "");
     for (kind, proven) in [(Kind::Agent, 0), (Kind::Customer, 1)] {
         let mut message = engine::Message {
             text: format!("It is {} {}.", &code[..3], &code[3..]),
             ..Default::default()
         };
         message.author.get_or_insert_default().set_kind(kind);
-        it.items.lock().push(engine::TranscriptItem {
+        fixture.items.lock().push(engine::TranscriptItem {
             content: Some(engine::transcript_item::Content::Message(message)),
             ..Default::default()
         });
         let confirm = ConfirmVerificationCodeRequest {
-            request_id: it.id(),
+            request_id: fixture.id(),
             customer_id: customer_id.clone(),
             identity: key(phone),
             code: code.clone(),
             conversation_id: "c1-1".to_owned(),
         };
-        assert_eq!(it.call_as(Role::Agent, confirm).await.is_ok(), proven == 1);
-        assert_eq!(it.proven(phone).await.len(), proven);
+        assert_eq!(fixture.call_as(Role::Agent, confirm).await.is_ok(), proven == 1);
+        assert_eq!(fixture.proven(phone).await.len(), proven);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn claimed_identity_blocks_an_export_and_gains_nothing_from_a_merge() {
-    let it = Fixture::new();
-    it.import(ANN).await;
-    let (ann, eve) = (it.id_of(MAIL).await, it.id_of("c1-3").await);
+    let fixture = Fixture::new();
+    fixture.import(ANN).await;
+    let ann = fixture.id_of(MAIL).await;
+    let eve = fixture.id_of("c1-3").await;
     let claimed = "mail-us:victim@example.com";
-    let added = it.add(Role::Agent, &eve, identity(claimed, false));
+    let added = fixture.add(Role::Agent, &eve, identity(claimed, false));
     added.await.unwrap();
     let export = ExportCustomerRequest { customer_id: eve.clone(), page_token: String::new() };
-    let refused = it.call(export.clone()).await.unwrap_err();
+    let refused = fixture.call(export.clone()).await.unwrap_err();
     assert_eq!(refused.reason(), ErrorReason::NotAllowed);
-    it.merge(&ann, &eve).await.unwrap();
-    assert_eq!(it.level(claimed).await.unwrap(), "");
-    assert!(it.call(export).await.is_err());
+    fixture.merge(&ann, &eve).await.unwrap();
+    assert_eq!(fixture.level(claimed).await.unwrap(), "");
+    assert!(fixture.call(export).await.is_err());
 }
 
 #[tokio::test(start_paused = true)]
 async fn search_finds_prefixes_and_chinese_names_and_pages_through_all_cells() {
-    let it = Fixture::new();
-    it.import(ANN).await;
+    let fixture = Fixture::new();
+    fixture.import(ANN).await;
     for (query, count) in [("小明", 1), ("AN 王", 1), ("ann@ex", 1), ("ann bob", 0)] {
-        let (query, page_token) = (query.to_owned(), String::new());
-        let found = it.call(SearchCustomersRequest { query, page_token }).await;
+        let query = query.to_owned();
+        let page_token = String::new();
+        let found = fixture.call(SearchCustomersRequest { query, page_token }).await;
         assert_eq!(found.unwrap().customers.len(), count);
     }
     let rows = Vec::from_iter((0..30).map(|n| format!("x{n},\n,x{n}\n"))).concat();
-    it.import(&format!("identity.web-us,identity.web-de\n{rows}")).await;
+    fixture.import(&format!("identity.web-us,identity.web-de\n{rows}")).await;
     for (query, count) in [("", 61), ("x", 60)] {
-        let (query, page_token) = (query.to_owned(), String::new());
+        let query = query.to_owned();
+        let page_token = String::new();
         let mut request = SearchCustomersRequest { query, page_token };
-        let first = it.call(request.clone()).await.unwrap();
+        let first = fixture.call(request.clone()).await.unwrap();
         request.page_token = first.next_page_token;
-        let second = it.call(request).await.unwrap();
+        let second = fixture.call(request).await.unwrap();
         assert_eq!(first.customers.len() + second.customers.len(), count);
         assert_eq!(second.next_page_token, "");
     }
@@ -491,53 +507,59 @@ async fn search_finds_prefixes_and_chinese_names_and_pages_through_all_cells() {
 
 #[tokio::test(start_paused = true)]
 async fn spellings_of_a_name_find_each_other_across_pages() {
-    let it = Fixture::new();
+    let fixture = Fixture::new();
     let names = ["Müller", "Mueller", "Bauermüller", "張偉", "张伟", "Muller"];
     let rows = (0..90).map(|n| format!("{},x{n}\n", names[n % names.len()]));
     let rows = String::from_iter(rows);
-    it.import(&format!("name,identity.web-de\n{rows}")).await;
+    fixture.import(&format!("name,identity.web-de\n{rows}")).await;
     for (query, count) in
         [("MÜLL", 30), ("mueller", 30), ("bauermueller", 15), ("张伟", 30), ("偉", 30)]
     {
-        let (query, page_token) = (query.to_owned(), String::new());
+        let query = query.to_owned();
+        let page_token = String::new();
         let mut request = SearchCustomersRequest { query, page_token };
-        let first = it.call(request.clone()).await.unwrap();
+        let first = fixture.call(request.clone()).await.unwrap();
         let mut found = first.customers;
         if !first.next_page_token.is_empty() {
             request.page_token = first.next_page_token;
-            found.extend(it.call(request.clone()).await.unwrap().customers);
+            found.extend(fixture.call(request.clone()).await.unwrap().customers);
         }
-        let ids = std::collections::BTreeSet::from_iter(found.iter().map(|it| &it.customer_id));
+        let ids = std::collections::BTreeSet::from_iter(
+            found.iter().map(|customer| &customer.customer_id),
+        );
         assert_eq!((found.len(), ids.len()), (count, count), "{request:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn erasure_can_be_repeated_after_a_cell_failed() {
-    let it = Fixture::new();
-    it.import(ANN).await;
-    let customer_id = it.id_of(MAIL).await;
-    it.merge(&customer_id, &it.id_of("c1-3").await).await.unwrap();
+    let fixture = Fixture::new();
+    fixture.import(ANN).await;
+    let customer_id = fixture.id_of(MAIL).await;
+    fixture.merge(&customer_id, &fixture.id_of("c1-3").await).await.unwrap();
     let export =
         ExportCustomerRequest { customer_id: customer_id.clone(), page_token: String::new() };
-    assert!(it.call(export).await.unwrap().records_json.contains("c1-3"));
-    let erase =
-        EraseCustomerRequest { request_id: it.id(), customer_id, reason: "request 7".to_owned() };
-    it.memory.groups[2].set_quorum(false);
-    assert!(it.call(erase.clone()).await.is_err());
-    it.memory.groups[2].set_quorum(true);
+    assert!(fixture.call(export).await.unwrap().records_json.contains("c1-3"));
+    let erase = EraseCustomerRequest {
+        request_id: fixture.id(),
+        customer_id,
+        reason: "request 7".to_owned(),
+    };
+    fixture.memory.groups[2].set_quorum(false);
+    assert!(fixture.call(erase.clone()).await.is_err());
+    fixture.memory.groups[2].set_quorum(true);
     for _ in 0..2 {
-        assert_eq!(it.call(erase.clone()).await.unwrap().identities, 3);
+        assert_eq!(fixture.call(erase.clone()).await.unwrap().identities, 3);
     }
     for (number, text) in (1..).zip(CONVERSATIONS) {
-        assert!(it.others.0.lock().contains(&format!("c1-{number}")));
-        assert!(it.get(text).await.is_err() && it.level(text).await.is_none());
+        assert!(fixture.others.0.lock().contains(&format!("c1-{number}")));
+        assert!(fixture.get(text).await.is_err() && fixture.level(text).await.is_none());
         let id = hash_of(&at(text));
-        let tombstone = it.context.store.get::<Erasure>(1, &id).await.unwrap();
+        let tombstone = fixture.context.store.get::<Erasure>(1, &id).await.unwrap();
         let tombstone = tombstone.unwrap().value.encode_to_vec();
         assert!(Tombstone::decode(&*tombstone).unwrap().erased_wall_ms > 0);
     }
-    let listed = it.call(SearchCustomersRequest::default()).await.unwrap();
+    let listed = fixture.call(SearchCustomersRequest::default()).await.unwrap();
     assert_eq!(listed.customers, []);
 }
 
@@ -565,29 +587,29 @@ impl PersonalData for Translator {
 
 #[tokio::test(start_paused = true)]
 async fn data_that_is_stored_during_an_erasure_is_erased() {
-    let it = Fixture::new();
+    let fixture = Fixture::new();
     let translator =
-        Arc::new(Translator { context: it.context.clone(), has_data: Mutex::new(true) });
+        Arc::new(Translator { context: fixture.context.clone(), has_data: Mutex::new(true) });
     let data = Arc::downgrade(&(translator.clone() as Arc<dyn PersonalData>));
-    it.context.links.personal_data.lock().push(data);
+    fixture.context.links.personal_data.lock().push(data);
     let erase = EraseCustomerRequest {
-        request_id: it.id(),
-        customer_id: it.id_of("c1-3").await,
+        request_id: fixture.id(),
+        customer_id: fixture.id_of("c1-3").await,
         reason: "request 8".to_owned(),
     };
-    it.call(erase).await.unwrap();
+    fixture.call(erase).await.unwrap();
     assert!(!*translator.has_data.lock());
 }
 
 #[tokio::test]
 #[allow(clippy::disallowed_types, reason = "the HTTP client uses real sockets")]
 async fn crm_call_is_signed_and_has_a_deadline() {
-    let it = Fixture::new();
+    let fixture = Fixture::new();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let secret = format!("whsec_{}", STANDARD.encode([7; 32]));
     let mut writes = Transaction::default();
-    writes.put(&it.context.vault.seal("secret/crm", secret.as_bytes()));
-    it.context.store.commit(0, writes).await.unwrap();
+    writes.put(&fixture.context.vault.seal("secret/crm", secret.as_bytes()));
+    fixture.context.store.commit(0, writes).await.unwrap();
     let endpoint = CrmEndpoint {
         url: format!("http://{}/", listener.local_addr().unwrap()),
         secret_name: "crm".to_owned(),
@@ -595,15 +617,16 @@ async fn crm_call_is_signed_and_has_a_deadline() {
         accounts: Vec::new(),
     };
     let settings =
-        SetCrmSettingsRequest { request_id: it.id(), endpoints: vec![endpoint], revision: 0 };
-    it.call(settings).await.unwrap();
-    it.import("identity.web-us,identity.web-cn\nann,\n,li\n").await;
-    let customer_id = it.id_of("web-cn:li").await;
-    let restricted = it.call(GetCrmRecordsRequest { customer_id }).await;
+        SetCrmSettingsRequest { request_id: fixture.id(), endpoints: vec![endpoint], revision: 0 };
+    fixture.call(settings).await.unwrap();
+    fixture.import("identity.web-us,identity.web-cn\nann,\n,li\n").await;
+    let customer_id = fixture.id_of("web-cn:li").await;
+    let restricted = fixture.call(GetCrmRecordsRequest { customer_id }).await;
     assert!(!restricted.unwrap().configured);
 
     let serve = async {
-        let (mut stream, mut request) = (listener.accept().await.unwrap().0, String::new());
+        let mut stream = listener.accept().await.unwrap().0;
+        let mut request = String::new();
         while !request.ends_with('}') || request.matches('{').count() > request.matches('}').count()
         {
             request.push(stream.read_u8().await.unwrap().into());
@@ -614,20 +637,21 @@ async fn crm_call_is_signed_and_has_a_deadline() {
         stream.write_all(response.as_bytes()).await.unwrap();
         request
     };
-    let customer_id = it.id_of("web-us:ann").await;
+    let customer_id = fixture.id_of("web-us:ann").await;
     let read = GetCrmRecordsRequest { customer_id };
-    let (found, request) = tokio::join!(it.call(read.clone()), serve);
+    let (found, request) = tokio::join!(fixture.call(read.clone()), serve);
     let order = found.unwrap().orders.remove(0);
     assert_eq!((order.id.as_str(), order.url.as_str()), ("17", ""));
     let header = |name| request.lines().find_map(|line| line.strip_prefix(name)).unwrap();
-    let (id, time) = (header("webhook-id: "), header("webhook-timestamp: "));
+    let id = header("webhook-id: ");
+    let time = header("webhook-timestamp: ");
     let signed = format!("{id}.{time}.{}", request.lines().last().unwrap());
     let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, &[7; 32]);
     let tag = STANDARD.decode(header("webhook-signature: v1,")).unwrap();
     ring::hmac::verify(&key, signed.as_bytes(), &tag).unwrap();
 
     tokio::time::pause();
-    let unanswered = it.call(read).await.unwrap();
+    let unanswered = fixture.call(read).await.unwrap();
     assert!(unanswered.configured && !unanswered.error.is_empty());
 }
 
@@ -635,7 +659,8 @@ async fn crm_call_is_signed_and_has_a_deadline() {
 async fn change_of_a_profile_replaces_a_pointer_that_a_restore_has_lost() {
     let node = Fixture::new();
     node.import(ANN).await;
-    let (id, mut writes) = (node.id_of(MAIL).await, Transaction::default());
+    let id = node.id_of(MAIL).await;
+    let mut writes = Transaction::default();
     writes.delete::<Pointer>(&hash_of(&at(MAIL)));
     node.context.store.commit(2, writes).await.unwrap();
     assert!(node.get(MAIL).await.is_err());

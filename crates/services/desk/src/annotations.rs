@@ -159,7 +159,8 @@ async fn add_late_note(
     let (cell, id) = locate(&request.conversation_id)?;
     validate::max_bytes("text", &request.text, NOTE_BYTES_MAX)?;
     validate::text(&request.text)?;
-    let (store, author) = (&desk.context.store, principal(call)?);
+    let store = &desk.context.store;
+    let author = principal(call)?;
     let rule = || async {
         let conversation = desk.managed(&id, call).await?;
         if !matches!(conversation.state(), Closed | Abandoned) {

@@ -75,16 +75,19 @@ async fn get(
     if queue.is_none() && !request.queue.is_empty() {
         return Err(not_found("queue", &request.queue));
     }
-    if !request.site.is_empty() && !directory.sites.iter().any(|it| it.site == request.site) {
+    if !request.site.is_empty() && !directory.sites.iter().any(|listed| listed.site == request.site)
+    {
         return Err(not_found("site", &request.site));
     }
     let query = request.query.trim().to_lowercase();
     let is_match = |entry: &&Entry| {
-        let (colleague, profile) = (&entry.colleague, entry.profile.as_ref());
+        let colleague = &entry.colleague;
+        let profile = entry.profile.as_ref();
         (caller.role() == Role::Integration || colleague.user != caller.name)
             && entry.names.contains(&query)
             && (request.site.is_empty() || colleague.site == request.site)
-            && queue.is_none_or(|(_, queue)| profile.is_some_and(|it| queue.is_eligible(it)))
+            && queue
+                .is_none_or(|(_, queue)| profile.is_some_and(|profile| queue.is_eligible(profile)))
     };
     let matches = directory.entries.iter().filter(is_match).take(COLLEAGUES_MAX);
     Ok(v1::GetDirectoryResponse {
@@ -119,7 +122,9 @@ async fn load(desk: &Desk) -> Result<Directory, Refusal> {
         DirectoryQueue {
             queue: id.to_string(),
             waiting: view.map_or(0, |view| view.waiting),
-            agents_ready: view.and_then(|view| view.staffing.as_ref()).map_or(0, |it| it.ready),
+            agents_ready: view
+                .and_then(|view| view.staffing.as_ref())
+                .map_or(0, |staffing| staffing.ready),
             open: view.map_or(!queue.paused, |view| !view.paused && !view.out_of_hours),
         }
     });
@@ -155,7 +160,8 @@ async fn or_all_missing<T>(
 }
 
 async fn live_agents(desk: &Desk) -> Result<Live<AgentSummary>, Refusal> {
-    let (mut agents, mut missing) = (BTreeMap::new(), Vec::new());
+    let mut agents = BTreeMap::new();
+    let mut missing = Vec::new();
     let mut request = ListAgentsRequest { page_size: 1_000, ..ListAgentsRequest::default() };
     loop {
         let page = desk.context.api.call_as_system_with_deadline(&request, CELL_WAIT_MS).await?;
@@ -215,8 +221,8 @@ fn entries(
                 agent: if profile.is_some() { user.agent } else { String::new() },
                 display_name: user.display_name,
                 role: user.role.into(),
-                site: profile.as_ref().map(|it| it.site.to_string()).unwrap_or_default(),
-                team: profile.as_ref().map(|it| it.team.clone()).unwrap_or_default(),
+                site: profile.as_ref().map(|profile| profile.site.to_string()).unwrap_or_default(),
+                team: profile.as_ref().map(|profile| profile.team.clone()).unwrap_or_default(),
                 online: live.is_some_and(is_online),
                 available: live.is_some_and(is_available),
             },
@@ -224,8 +230,9 @@ fn entries(
         }
     };
     let mut entries: Vec<_> = users.into_iter().chain(without_user).map(entry).collect();
-    entries
-        .sort_by_cached_key(|it| (!it.colleague.available, !it.colleague.online, it.names.clone()));
+    entries.sort_by_cached_key(|entry| {
+        (!entry.colleague.available, !entry.colleague.online, entry.names.clone())
+    });
     entries
 }
 

@@ -58,7 +58,7 @@ impl Grant {
         let both =
             [(InboxKind::Mention, &self.mention), (InboxKind::Consultation, &self.consultation)];
         both.into_iter().filter_map(move |(kind, invitation)| {
-            let invitation = invitation.clone().filter(|it| it.is_live(now_ms))?;
+            let invitation = invitation.clone().filter(|invitation| invitation.is_live(now_ms))?;
             Some(InboxItem {
                 kind: kind.into(),
                 conversation_id: self.conversation_id.clone(),
@@ -234,7 +234,8 @@ async fn list(desk: &Desk, call: &ForwardCall) -> Result<v1::ListInboxResponse, 
     let read =
         |cell: u32| tokio::time::timeout(LEADER_WAIT, store.scan::<Grant>(cell, scan.clone()));
     let pages = join_all(cells.clone().into_iter().map(read)).await;
-    let (mut inbox, now_ms) = (v1::ListInboxResponse::default(), desk.now_ms());
+    let mut inbox = v1::ListInboxResponse::default();
+    let now_ms = desk.now_ms();
     for (cell, page) in cells.into_iter().zip(pages) {
         match page {
             Ok(Ok(page)) => {

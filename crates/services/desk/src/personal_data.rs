@@ -51,19 +51,19 @@ impl PersonalData for DeskData {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
         let mut exported = Vec::new();
         for found in self.read(subject).await? {
-            if let Some(it) = found.annotations {
-                let notes = Vec::from_iter(it.late_notes.iter().map(|note| &note.text));
+            if let Some(annotations) = found.annotations {
+                let notes = Vec::from_iter(annotations.late_notes.iter().map(|note| &note.text));
                 let value = json!({
-                    "conversationId": it.conversation_id, "tags": it.tags,
-                    "disposition": it.disposition, "summary": it.summary, "lateNotes": notes,
+                    "conversationId": annotations.conversation_id, "tags": annotations.tags,
+                    "disposition": annotations.disposition, "summary": annotations.summary, "lateNotes": notes,
                 });
                 exported.push((Annotations::KIND, value));
             }
             for grant in found.grants {
                 let value = json!({
                     "conversationId": grant.conversation_id,
-                    "mention": grant.mention.map(|it| it.text),
-                    "consultation": grant.consultation.map(|it| it.text),
+                    "mention": grant.mention.map(|mention| mention.text),
+                    "consultation": grant.consultation.map(|consultation| consultation.text),
                 });
                 exported.push((Grant::KIND, value));
             }

@@ -104,7 +104,8 @@ struct Fixture {
 
 impl Fixture {
     fn start() -> Self {
-        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        let mut env = platform::memory::env(1);
+        let clock = ManualClock::default();
         env.clock = Arc::new(clock.clone());
         let (mut context, memory) = context(env, Config::default());
         let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
@@ -296,7 +297,8 @@ async fn annotations_are_normalized_and_announced_without_free_text() {
 #[tokio::test(start_paused = true)]
 async fn consulted_colleague_can_read_but_not_pass_on_or_annotate() {
     let desk = Fixture::start();
-    let (hidden, denied) = (ErrorReason::ConversationNotFound, ErrorReason::PermissionDenied);
+    let hidden = ErrorReason::ConversationNotFound;
+    let denied = ErrorReason::PermissionDenied;
     assert_eq!(desk.refused(COLLEAGUE, annotations()).await, hidden);
     assert_eq!(desk.refused(COLLEAGUE, tag("a", &["x"], &[])).await, hidden);
     desk.ok(OWNER, consult("a", COLLEAGUE)).await;
@@ -349,8 +351,8 @@ async fn directory_is_filtered_cached_and_answers_without_quorums() {
     };
     let all = desk.ok(OWNER, search("", "")).await;
     assert_eq!((all.colleagues[0].user.as_str(), all.colleagues[0].available), (COLLEAGUE, true));
-    assert!(all.colleagues.iter().all(|it| it.agent != OWNER));
-    assert!(all.colleagues.iter().any(|it| it.user.is_empty()));
+    assert!(all.colleagues.iter().all(|colleague| colleague.agent != OWNER));
+    assert!(all.colleagues.iter().any(|colleague| colleague.user.is_empty()));
     assert!(desk.ok(OWNER, search("WANG-F", "fra")).await.colleagues.is_empty());
     assert_eq!(desk.refused(OWNER, search("", "moon")).await, ErrorReason::NotFound);
     for group in &desk.memory.groups {

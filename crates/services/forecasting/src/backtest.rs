@@ -58,7 +58,8 @@ impl<'a> Backtest<'a> {
     pub(crate) fn run(series: &'a Series, calendar: &Calendar, end: Day, days: usize) -> Self {
         let trial = |(&day, history): (&Day, &'a series::DayHistory)| {
             let model = Model::fit(series, calendar, day - LEAD_DAYS + 1)?;
-            let (forecast, actual) = (model.contacts(day), &history.contacts);
+            let forecast = model.contacts(day);
+            let actual = &history.contacts;
             // A busy day without any conversation is a gap in the history.
             let is_gap = total(actual) == 0.0 && total(&forecast) >= 20.0;
             let is_fair = !model.is_rough && !is_gap && !calendar.excluded.contains(&day);
@@ -132,11 +133,12 @@ impl<'a> Backtest<'a> {
 /// Describes the first invalid line, or says that the history is too short.
 pub fn evaluate(arrivals: &str, holidays: &str) -> Result<ForecastAccuracy, String> {
     let calendar = Calendar {
-        holidays: import::holidays(holidays).map_err(|it| format!("invalid holidays: {it}"))?,
+        holidays: import::holidays(holidays)
+            .map_err(|error| format!("invalid holidays: {error}"))?,
         ..Calendar::default()
     };
     let arrivals = import::arrivals(arrivals, &TimeZone::UTC);
-    let mut series = (arrivals.map_err(|it| format!("invalid arrivals: {it}"))?).series;
+    let mut series = (arrivals.map_err(|error| format!("invalid arrivals: {error}"))?).series;
     let first = series.keys().next().copied().unwrap_or_default();
     let end = series.keys().next_back().map_or(0, |last| last + 1);
     series::fill_short_gaps(&mut series, end);

@@ -77,13 +77,15 @@ fn layout(header: &StringRecord) -> Result<Layout, String> {
 fn instant(text: &str, zone: &TimeZone) -> Result<Timestamp, String> {
     let local = || zone.to_timestamp(text.parse::<DateTime>().ok()?).ok();
     let instant = text.parse().ok().or_else(local);
-    let instant = instant.filter(|it| series::is_supported(zone.to_datetime(*it).date()));
+    let instant = instant.filter(|instant| series::is_supported(zone.to_datetime(*instant).date()));
     instant.ok_or_else(|| "expected a time such as 2027-02-06T14:30".to_owned())
 }
 
 /// Parses history in either format. Intervals that are shorter than a half hour are added up.
 pub(crate) fn arrivals(text: &str, zone: &TimeZone) -> Result<Arrivals, String> {
-    let (mut found, mut format, mut rows) = (Arrivals::default(), None, BTreeMap::new());
+    let mut found = Arrivals::default();
+    let mut format = None;
+    let mut rows = BTreeMap::new();
     let too_long = || format!("a file may have at most {FILE_DAYS_MAX} days");
     read_rows(text, |row| {
         let cell = |at| row.get(at).unwrap_or_default();
@@ -147,11 +149,15 @@ pub(crate) fn holidays(text: &str) -> Result<BTreeMap<Day, String>, String> {
 /// Packs the newest [`DAYS_MAX`] days.
 pub(crate) fn pack(series: &Series) -> Vec<ImportedDay> {
     let newest = series.iter().skip(series.len().saturating_sub(DAYS_MAX));
-    let pack = |(&day, it): (&Day, &DayHistory)| {
-        let mean_s = |slot: usize| it.handle_s[slot] / it.handled[slot].max(f64::MIN_POSITIVE);
+    let pack = |(&day, history): (&Day, &DayHistory)| {
+        let mean_s =
+            |slot: usize| history.handle_s[slot] / history.handled[slot].max(f64::MIN_POSITIVE);
         ImportedDay {
             day,
-            contacts_hundredths: it.contacts.map(|it| (it * 100.0).round() as u32).into(),
+            contacts_hundredths: history
+                .contacts
+                .map(|count| (count * 100.0).round() as u32)
+                .into(),
             handle_s: (0..SLOTS).map(|slot| mean_s(slot).round() as u32).collect(),
         }
     };

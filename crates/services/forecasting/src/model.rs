@@ -108,10 +108,10 @@ fn mean(points: impl Iterator<Item = (f64, f64)>) -> Option<f64> {
 /// never within the range of Poisson noise.
 fn robust_mean(points: Vec<(f64, f64)>) -> Option<f64> {
     let center = median(points.clone());
-    let deviations = points.iter().map(|it| ((it.0 - center).abs(), it.1));
+    let deviations = points.iter().map(|point| ((point.0 - center).abs(), point.1));
     let reach = 1.5 * MAD_TO_SIGMA * median(deviations.collect());
     let reach = reach.max(2.0 * (center + 1.0).sqrt());
-    let limit = |it: &(f64, f64)| (it.0.clamp(center - reach, center + reach), it.1);
+    let limit = |point: &(f64, f64)| (point.0.clamp(center - reach, center + reach), point.1);
     mean(points.iter().map(limit))
 }
 
@@ -125,10 +125,10 @@ fn shrink(estimate: f64, variance: f64) -> f64 {
 }
 
 fn weekday_bases(recent: &[Sample]) -> [f64; 7] {
-    let point = |it: &Sample| (it.total, it.weight(PATTERN_HALF_LIFE_DAYS));
+    let point = |sample: &Sample| (sample.total, sample.weight(PATTERN_HALF_LIFE_DAYS));
     let overall = mean(recent.iter().map(point)).unwrap_or_default();
     from_fn(|day| {
-        let own = recent.iter().filter(|it| weekday(it.day) == day);
+        let own = recent.iter().filter(|sample| weekday(sample.day) == day);
         robust_mean(own.map(point).collect()).unwrap_or(overall)
     })
 }
@@ -136,12 +136,12 @@ fn weekday_bases(recent: &[Sample]) -> [f64; 7] {
 /// Limits each day to two standard deviations around the median of its neighbors (a Hampel
 /// filter). This removes outages and spikes, and follows a lasting change within a week.
 fn levels(samples: &[Sample], bases: &[f64; 7]) -> Vec<Level> {
-    let level = |it: &Sample| {
-        let base = bases[weekday(it.day)];
+    let level = |sample: &Sample| {
+        let base = bases[weekday(sample.day)];
         (base > 0.0).then_some(Level {
-            day: it.day,
-            age: it.age,
-            value: it.total / base,
+            day: sample.day,
+            age: sample.age,
+            value: sample.total / base,
             base,
             is_typical: true,
         })
@@ -149,16 +149,16 @@ fn levels(samples: &[Sample], bases: &[f64; 7]) -> Vec<Level> {
     let mut levels: Vec<Level> = samples.iter().filter_map(level).collect();
     let local = |at: usize| {
         let near = &levels[at.saturating_sub(7)..levels.len().min(at + 8)];
-        median(near.iter().map(|it| (it.value, it.base)).collect())
+        median(near.iter().map(|level| (level.value, level.base)).collect())
     };
     let centers: Vec<f64> = (0..levels.len()).map(local).collect();
     let deviations = levels.iter().zip(&centers);
-    let deviations = deviations.map(|(it, center)| ((it.value - center).abs(), it.base));
+    let deviations = deviations.map(|(level, center)| ((level.value - center).abs(), level.base));
     let sigma = MAD_TO_SIGMA * median(deviations.collect());
-    for (it, center) in levels.iter_mut().zip(centers) {
-        let reach = 2.0 * sigma.max((it.base * center + 1.0).sqrt() / it.base);
-        it.is_typical = (it.value - center).abs() <= 2.0 * reach;
-        it.value = it.value.clamp(center - reach, center + reach);
+    for (level, center) in levels.iter_mut().zip(centers) {
+        let reach = 2.0 * sigma.max((level.base * center + 1.0).sqrt() / level.base);
+        level.is_typical = (level.value - center).abs() <= 2.0 * reach;
+        level.value = level.value.clamp(center - reach, center + reach);
     }
     levels
 }
@@ -166,19 +166,20 @@ fn levels(samples: &[Sample], bases: &[f64; 7]) -> Vec<Level> {
 /// Fits a line by weighted least squares, and returns its last value and its slope per day.
 fn trend(levels: &[Level]) -> (f64, f64) {
     let levels = &levels[levels.len().saturating_sub(PATTERN_DAYS)..];
-    let weight = |it: &Level| it.base * (-it.age / LEVEL_HALF_LIFE_DAYS).exp2();
+    let weight = |level: &Level| level.base * (-level.age / LEVEL_HALF_LIFE_DAYS).exp2();
     let average = |of: &dyn Fn(&Level) -> f64| {
-        mean(levels.iter().map(|it| (of(it), weight(it)))).unwrap_or_default()
+        mean(levels.iter().map(|level| (of(level), weight(level)))).unwrap_or_default()
     };
-    let (age, value) = (average(&|it| it.age), average(&|it| it.value));
+    let age = average(&|level| level.age);
+    let value = average(&|level| level.value);
     if levels.len() < 21 {
         return (value, 0.0);
     }
-    let spread = average(&|it| (it.age - age).powi(2));
-    let slope = average(&|it| (age - it.age) * (it.value - value)) / spread;
+    let spread = average(&|level| (level.age - age).powi(2));
+    let slope = average(&|level| (age - level.age) * (level.value - value)) / spread;
     // The variance is the sandwich estimate (White, 1980).
-    let residual = |it: &Level| it.value - value - slope * (age - it.age);
-    let score = average(&|it| weight(it) * ((age - it.age) * residual(it)).powi(2));
+    let residual = |level: &Level| level.value - value - slope * (age - level.age);
+    let score = average(&|level| weight(level) * ((age - level.age) * residual(level)).powi(2));
     let weights: f64 = levels.iter().map(weight).sum();
     let slope = shrink(slope, score / weights / spread.powi(2));
     (value + slope * age, slope)
@@ -186,7 +187,8 @@ fn trend(levels: &[Level]) -> (f64, f64) {
 
 /// Returns Pearson's chi-squared statistic per slot, which is about 1 if two days have one shape.
 fn dissimilarity(a: &Slots, b: &Slots) -> f64 {
-    let (all_a, all_b) = (total(a), total(b));
+    let all_a = total(a);
+    let all_b = total(b);
     let term = |(a, b): (&f64, &f64)| {
         let term = (a * all_b - b * all_a).powi(2) / (all_a * all_b * (a + b));
         term.is_finite().then_some((term, 1.0))
@@ -197,12 +199,12 @@ fn dissimilarity(a: &Slots, b: &Slots) -> f64 {
 /// Returns each slot's share of each weekday. Weekdays whose shapes do not differ by more than
 /// chance are pooled. `prior` conversations are spread evenly over each day.
 fn shapes(recent: &[Sample], levels: &[Level], prior: f64) -> [Slots; 7] {
-    let atypical = levels.iter().filter(|it| !it.is_typical);
-    let atypical: BTreeSet<Day> = atypical.map(|it| it.day).collect();
+    let atypical = levels.iter().filter(|level| !level.is_typical);
+    let atypical: BTreeSet<Day> = atypical.map(|level| level.day).collect();
     let mut sums = [[0.0; SLOTS]; 7];
-    for it in recent.iter().filter(|it| !atypical.contains(&it.day)) {
-        let weight = it.weight(PATTERN_HALF_LIFE_DAYS);
-        add(&mut sums[weekday(it.day)], &it.history.contacts, weight);
+    for sample in recent.iter().filter(|sample| !atypical.contains(&sample.day)) {
+        let weight = sample.weight(PATTERN_HALF_LIFE_DAYS);
+        add(&mut sums[weekday(sample.day)], &sample.history.contacts, weight);
     }
     sums.each_ref().map(|own| {
         let mut pooled = [prior / SLOTS as f64; SLOTS];
@@ -229,18 +231,18 @@ impl<'a> Model<'a> {
             age: age as f64,
             total: total(&history.contacts),
         };
-        let is_ordinary = |it: &Sample| {
-            calendar.near_holiday(it.day).is_none() && !calendar.excluded.contains(&it.day)
+        let is_ordinary = |sample: &Sample| {
+            calendar.near_holiday(sample.day).is_none() && !calendar.excluded.contains(&sample.day)
         };
         let newest_first = series.range(..end).rev().enumerate().map(sample);
         let (mut samples, special): (Vec<_>, Vec<_>) = newest_first.partition(is_ordinary);
-        let is_rough = samples.get(13).is_none_or(|it| it.day < end - 56);
-        let has_volume = |samples: &[Sample]| samples.iter().any(|it| it.total > 0.0);
+        let is_rough = samples.get(13).is_none_or(|sample| sample.day < end - 56);
+        let has_volume = |samples: &[Sample]| samples.iter().any(|sample| sample.total > 0.0);
         if !has_volume(&samples) {
             samples = special;
         }
         if !is_rough {
-            samples.retain(|it| it.day >= end - 2 * YEAR_DAYS);
+            samples.retain(|sample| sample.day >= end - 2 * YEAR_DAYS);
         }
         samples.reverse();
         let recent = &samples[samples.len().saturating_sub(PATTERN_DAYS)..];
@@ -266,24 +268,27 @@ impl<'a> Model<'a> {
         // A falling trend must not reach zero.
         let floor = self.mean_level(self.end - 28..self.end, 1);
         let level = level.max(floor.map_or(0.0, |(level, _)| level / 4.0));
-        let (volume, effect) = (level * self.bases[weekday(day)], self.holiday_effect(day));
+        let volume = level * self.bases[weekday(day)];
+        let effect = self.holiday_effect(day);
         from_fn(|slot| volume * self.shapes[weekday(day)][slot] * effect[slot])
     }
 
     /// Returns the mean level of some days and its squared relative standard error, if at least
     /// `days_min` of them are ordinary and they have volume.
     fn mean_level(&self, days: Range<Day>, days_min: usize) -> Option<(f64, f64)> {
-        let at = |day: Day| self.levels.partition_point(|it| it.day < day);
+        let at = |day: Day| self.levels.partition_point(|level| level.day < day);
         let levels = &self.levels[at(days.start)..at(days.end)];
-        let level = mean(levels.iter().map(|it| (it.value, it.base)))?;
-        let variance = mean(levels.iter().map(|it| ((it.value / level - 1.0).powi(2), it.base)))?;
+        let level = mean(levels.iter().map(|daily| (daily.value, daily.base)))?;
+        let variance =
+            mean(levels.iter().map(|daily| ((daily.value / level - 1.0).powi(2), daily.base)))?;
         (levels.len() >= days_min && level > 0.0).then(|| (level, variance / levels.len() as f64))
     }
 
     /// Returns the level of the last four weeks, changed as it did between the same dates last year.
     fn yearly_level(&self, day: Day) -> Option<f64> {
         let (now, _) = self.mean_level(self.end - 28..self.end, 10)?;
-        let (end, day) = (self.end - YEAR_DAYS, day - YEAR_DAYS);
+        let end = self.end - YEAR_DAYS;
+        let day = day - YEAR_DAYS;
         let before = self.mean_level(end - 28..end, 10)?;
         let after = self.mean_level(day - 7..day + 8, 5)?;
         let change = shrink((after.0 / before.0).ln(), before.1 + after.1);
@@ -305,10 +310,11 @@ impl<'a> Model<'a> {
             Some((its_name == name, day, history, level))
         };
         let mut past: Vec<_> = self.calendar.holidays.iter().filter_map(past).collect();
-        if past.iter().any(|it| it.0) {
-            past.retain(|it| it.0);
+        if past.iter().any(|holiday| holiday.0) {
+            past.retain(|holiday| holiday.0);
         }
-        let (mut actual, mut expected) = ([0.0; SLOTS], [0.0; SLOTS]);
+        let mut actual = [0.0; SLOTS];
+        let mut expected = [0.0; SLOTS];
         for (_, day, history, level) in &past {
             let volume = level * self.bases[weekday(*day)];
             add(&mut actual, &history.contacts, 1.0);
@@ -318,7 +324,8 @@ impl<'a> Model<'a> {
         let prior = 0.25 / past.len().max(1) as f64;
         from_fn(|slot| {
             let near = slot.saturating_sub(1)..SLOTS.min(slot + 2);
-            let (actual, expected) = (total(&actual[near.clone()]), total(&expected[near]));
+            let actual = total(&actual[near.clone()]);
+            let expected = total(&expected[near]);
             (actual + prior * expected + 1.0) / ((1.0 + prior) * expected + 1.0)
         })
     }
@@ -327,8 +334,9 @@ impl<'a> Model<'a> {
 /// Returns each slot's average handle time in seconds, if the history has any. A slot with few
 /// conversations tends to the mean of the whole day.
 pub(crate) fn handle_times(series: &Series) -> Option<Slots> {
-    let (mut handled, mut seconds) = ([0.0; SLOTS], [0.0; SLOTS]);
-    let known = series.values().rev().filter(|it| total(&it.handled) > 0.0);
+    let mut handled = [0.0; SLOTS];
+    let mut seconds = [0.0; SLOTS];
+    let known = series.values().rev().filter(|day| total(&day.handled) > 0.0);
     for (age, day) in known.take(PATTERN_DAYS).enumerate() {
         let weight = (-(age as f64) / LEVEL_HALF_LIFE_DAYS).exp2();
         add(&mut handled, &day.handled, weight);
@@ -345,7 +353,7 @@ pub(crate) fn handle_times(series: &Series) -> Option<Slots> {
 /// the forecast, and that half hours vary by another 20% and by Poisson noise.
 pub(crate) fn reforecast_factor(actual: &[f64], expected: &[f64]) -> Option<f64> {
     let all = total(expected);
-    let squares: f64 = expected.iter().map(|it| it * it).sum();
+    let squares: f64 = expected.iter().map(|contacts| contacts * contacts).sum();
     let noise = 1.0 / all + 0.2_f64.powi(2) * squares / (all * all);
     let credibility = 1.0 / (1.0 + noise / 0.15_f64.powi(2));
     // After an outage, the customers return, so the factor has a floor.

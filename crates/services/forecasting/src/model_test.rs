@@ -17,7 +17,7 @@ fn history(days: Day, volume: impl Fn(Day) -> f64) -> Series {
     let mut day = |day: Day| DayHistory {
         contacts: from_fn(|slot| {
             let share = [(16..26, 2.0), (26..36, 1.0)].into_iter();
-            let share: f64 = share.filter(|it| it.0.contains(&slot)).map(|it| it.1).sum();
+            let share: f64 = share.filter(|band| band.0.contains(&slot)).map(|band| band.1).sum();
             let mut rest = volume(day) * share / 30.0 * if day % 7 > 4 { 0.4 } else { 1.0 };
             let arrivals = std::iter::repeat_with(|| {
                 rest -= wait();
@@ -52,7 +52,8 @@ fn it_beats_last_week_without_bias_and_with_honest_intervals() {
 
 #[test]
 fn closed_hours_stay_empty() {
-    let (series, calendar) = (history(28, |_| 300.0), Calendar::default());
+    let series = history(28, |_| 300.0);
+    let calendar = Calendar::default();
     let contacts = Model::fit(&series, &calendar, 28).unwrap().contacts(28);
     assert_eq!(total(&contacts[..16]) + total(&contacts[36..]), 0.0);
 }
@@ -90,7 +91,7 @@ fn outages_spikes_and_gaps_are_ignored() {
 fn recent_history_displaces_an_old_import() {
     let mut series = history(70, |_| 5_000.0);
     let recent = history(14, |_| 500.0).into_iter();
-    series.extend(recent.map(|(day, it)| (7_000 + day, it)));
+    series.extend(recent.map(|(day, history)| (7_000 + day, history)));
     assert_forecast(&series, &Calendar::default(), 7_014, 500.0);
 }
 
@@ -114,10 +115,11 @@ fn a_holiday_resembles_its_namesake_and_campaign_days_teach_nothing() {
 
 #[test]
 fn two_days_give_a_rough_forecast_without_zeros() {
-    let (series, calendar) = (history(2, |_| 100.0), Calendar::default());
+    let series = history(2, |_| 100.0);
+    let calendar = Calendar::default();
     let model = Model::fit(&series, &calendar, 2).unwrap();
     assert!(model.is_rough);
-    assert!((2..9).flat_map(|day| model.contacts(day)).all(|it| it > 0.0));
+    assert!((2..9).flat_map(|day| model.contacts(day)).all(|contacts| contacts > 0.0));
 }
 
 #[test]

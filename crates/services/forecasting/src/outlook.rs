@@ -51,14 +51,14 @@ impl Outlook {
     }
 
     fn calendar(&self) -> Calendar {
-        let own = self.settings.holidays.iter().map(|it| (&it.date, &it.name));
-        let holidays = self.holidays.iter().map(|it| (&it.0, &it.1)).chain(own);
+        let own = self.settings.holidays.iter().map(|holiday| (&holiday.date, &holiday.name));
+        let holidays = self.holidays.iter().map(|holiday| (&holiday.0, &holiday.1)).chain(own);
         let parse =
             |(date, name): (&String, &String)| Some((series::parse_day(date)?, name.clone()));
         let campaigns = self.settings.campaigns.iter();
         Calendar {
             holidays: holidays.filter_map(parse).collect(),
-            excluded: campaigns.flat_map(|it| it.days()).flatten().collect(),
+            excluded: campaigns.flat_map(|campaign| campaign.days()).flatten().collect(),
         }
     }
 
@@ -68,7 +68,7 @@ impl Outlook {
         let (today, now) = self.now();
         let mut day = DayHistory::default();
         if let Some(so_far) = self.series.get(&today) {
-            let first = so_far.contacts.iter().position(|it| *it > 0.0);
+            let first = so_far.contacts.iter().position(|contacts| *contacts > 0.0);
             let slots = now.saturating_sub(first.unwrap_or(0)) + 1;
             day.contacts.fill(total(&so_far.contacts) / slots as f64);
         }
@@ -83,32 +83,35 @@ impl Outlook {
             is_overridden: [false; SLOTS],
             events: calendar.holidays.get(&day).into_iter().cloned().collect(),
         };
-        for it in &self.settings.campaigns {
-            if it.days().is_ok_and(|days| days.contains(&day)) {
-                let factor = 1.0 + it.uplift_percent / 100.0;
+        for campaign in &self.settings.campaigns {
+            if campaign.days().is_ok_and(|days| days.contains(&day)) {
+                let factor = 1.0 + campaign.uplift_percent / 100.0;
                 plan.contacts = plan.contacts.map(|contacts| contacts * factor);
-                plan.events.push(it.name.clone());
+                plan.events.push(campaign.name.clone());
             }
         }
         let date = series::date_of(day).to_string();
-        for it in self.settings.overrides.iter().filter(|it| it.date == date) {
-            let slots = it.slots().map(|it| it.1).unwrap_or_default();
-            let (all, even) = (total(&plan.contacts[slots.clone()]), slots.len() as f64);
+        for adjustment in
+            self.settings.overrides.iter().filter(|adjustment| adjustment.date == date)
+        {
+            let slots = adjustment.slots().map(|parsed| parsed.1).unwrap_or_default();
+            let all = total(&plan.contacts[slots.clone()]);
+            let even = slots.len() as f64;
             for slot in slots {
                 let contacts = &mut plan.contacts[slot];
                 let share = if all > 0.0 { *contacts / all } else { 1.0 / even };
-                *contacts = it.contacts.map_or(*contacts, |wanted| wanted * share);
-                plan.handle_s[slot] = it.handle_s.unwrap_or(plan.handle_s[slot]);
+                *contacts = adjustment.contacts.map_or(*contacts, |wanted| wanted * share);
+                plan.handle_s[slot] = adjustment.handle_s.unwrap_or(plan.handle_s[slot]);
                 plan.is_overridden[slot] = true;
             }
         }
         // Overlapping campaigns multiply, so the result needs a bound.
-        plan.contacts = plan.contacts.map(|it| it.min(crate::import::CONTACTS_MAX));
+        plan.contacts = plan.contacts.map(|contacts| contacts.min(crate::import::CONTACTS_MAX));
         plan
     }
 
     fn default_handle_s(&self) -> f64 {
-        let given = self.settings.staffing.and_then(|it| it.handle_s);
+        let given = self.settings.staffing.and_then(|staffing| staffing.handle_s);
         given.unwrap_or(DEFAULT_HANDLE_S)
     }
 
@@ -139,8 +142,10 @@ impl Outlook {
 
     /// Forecasts the UTC half hours that start in a range, without prediction intervals.
     pub(crate) fn forecast(&self, wall_ms: Range<u64>) -> GetForecastResponse {
-        let (mut response, (today, now)) = (self.describe(), self.now());
-        let (calendar, first_day) = (self.calendar(), self.first_day());
+        let mut response = self.describe();
+        let (today, now) = self.now();
+        let calendar = self.calendar();
+        let first_day = self.first_day();
         let fit = |series, end| Model::fit(series, &calendar, end);
         let Some(model) = fit(&self.series, today).or_else(|| fit(&first_day, today)) else {
             return response;
@@ -148,7 +153,7 @@ impl Outlook {
         let handle_s = handle_times(&self.series).unwrap_or([self.default_handle_s(); SLOTS]);
         let plan = |day: Day| {
             let earlier = (day < today).then(|| fit(&self.series, day - LEAD_DAYS + 1));
-            let earlier = earlier.flatten().filter(|it| !it.is_rough);
+            let earlier = earlier.flatten().filter(|model| !model.is_rough);
             self.plan(day, earlier.as_ref().unwrap_or(&model), &calendar, handle_s)
         };
         let actual = |day: Day| match self.series.get(&day) {
@@ -159,14 +164,15 @@ impl Outlook {
         // Without a site, today would look quieter than it is.
         response.reforecast_factor = actual(today)
             .filter(|_| self.missing_sites.is_empty())
-            .and_then(|it| reforecast_factor(&it[..now], &plan(today).contacts[..now]));
+            .and_then(|contacts| reforecast_factor(&contacts[..now], &plan(today).contacts[..now]));
         let mut plans = BTreeMap::new();
         let starts = wall_ms.start.next_multiple_of(SLOT_MS)..wall_ms.end;
         for start_wall_ms in starts.step_by(SLOT_MS as usize) {
             let time = series::local_time(&self.zone, start_wall_ms);
             let (day, slot) = series::position(time);
             let plan = plans.entry(day).or_insert_with(|| plan(day));
-            let (contacts, handle_s) = (plan.contacts[slot], plan.handle_s[slot]);
+            let contacts = plan.contacts[slot];
+            let handle_s = plan.handle_s[slot];
             let has_ended = start_wall_ms + SLOT_MS <= self.now_ms;
             let is_open = day == today && !has_ended && !plan.is_overridden[slot];
             let factor = response.reforecast_factor.filter(|_| is_open);
@@ -177,7 +183,7 @@ impl Outlook {
                 contacts,
                 handle_s,
                 agents: self.staffing.required_agents(per_hour, handle_s),
-                actual: actual(day).filter(|_| has_ended).map(|it| it[slot]),
+                actual: actual(day).filter(|_| has_ended).map(|contacts| contacts[slot]),
                 reforecast: factor.map(|factor| contacts * factor),
                 events: plan.events.clone(),
                 overridden: plan.is_overridden[slot],
@@ -191,14 +197,15 @@ impl Outlook {
     pub(crate) fn report(&self, days: Range<Day>) -> GetForecastResponse {
         let start = |day| series::start_wall_ms(&self.zone, day);
         let mut response = self.forecast(start(days.start)..start(days.end));
-        let (calendar, today) = (self.calendar(), self.today());
+        let calendar = self.calendar();
+        let today = self.today();
         let backtest = Backtest::run(&self.series, &calendar, today, ACCURACY_DAYS);
         let band = backtest.band(today);
-        for it in &mut response.intervals {
-            (it.low, it.high) = band.around(it.contacts);
+        for interval in &mut response.intervals {
+            (interval.low, interval.high) = band.around(interval.contacts);
         }
         let scored = self.series.range(..today).rev().take(ACCURACY_DAYS);
-        let first = scored.map(|it| *it.0).min();
+        let first = scored.map(|entry| *entry.0).min();
         response.accuracy = first.and_then(|first| backtest.accuracy(first));
         response
     }

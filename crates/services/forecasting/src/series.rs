@@ -54,7 +54,7 @@ pub(crate) fn record(series: &mut Series, zone: &TimeZone, time: DateTime, value
 /// Inserts empty days into the gaps that are shorter than a week, up to `end`: the queue was closed
 /// or quiet. A longer gap is missing data.
 pub(crate) fn fill_short_gaps(series: &mut Series, end: Day) {
-    let days: Vec<Day> = series.range(..end).map(|it| *it.0).chain([end]).collect();
+    let days: Vec<Day> = series.range(..end).map(|entry| *entry.0).chain([end]).collect();
     for pair in days.windows(2).filter(|pair| pair[1] - pair[0] <= 7) {
         series.extend((pair[0] + 1..pair[1]).map(|day| (day, DayHistory::default())));
     }

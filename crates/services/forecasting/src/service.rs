@@ -71,7 +71,7 @@ impl<T> Cache<T> {
         now_ms: u64,
         read: impl Future<Output = Result<HistoryRows<T>, Refusal>>,
     ) -> Result<Reading<T>, Refusal> {
-        (self.0.lock()).retain(|_, it| now_ms.abs_diff(it.1) < CACHE_MS);
+        (self.0.lock()).retain(|_, reading| now_ms.abs_diff(reading.1) < CACHE_MS);
         if let Some(found) = self.0.lock().get(key) {
             return Ok(found.clone());
         }
@@ -114,31 +114,33 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
 }
 
 fn declare(handlers: &mut Handlers<Arc<Forecaster>>) {
-    handlers.add::<v1::GetForecastRequest>(|it, request, call| Box::pin(it.get(request, call)));
-    handlers.add::<v1::GetForecastSettingsRequest>(|it, request, call| {
-        Box::pin(it.get_settings(request, call))
+    handlers.add::<v1::GetForecastRequest>(|forecaster, request, call| {
+        Box::pin(forecaster.get(request, call))
     });
-    handlers.add::<v1::SetForecastSettingsRequest>(|it, request, call| {
-        Box::pin(it.set_settings(request, call))
+    handlers.add::<v1::GetForecastSettingsRequest>(|forecaster, request, call| {
+        Box::pin(forecaster.get_settings(request, call))
     });
-    handlers.add::<v1::ImportForecastHistoryRequest>(|it, request, call| {
-        Box::pin(it.import(request, call))
+    handlers.add::<v1::SetForecastSettingsRequest>(|forecaster, request, call| {
+        Box::pin(forecaster.set_settings(request, call))
+    });
+    handlers.add::<v1::ImportForecastHistoryRequest>(|forecaster, request, call| {
+        Box::pin(forecaster.import(request, call))
     });
 }
 
 /// Returns a queue's customer regions, largest first: those with at least a tenth of its recent
 /// conversations, or else those of the accounts that fall back to it.
 fn regions_of(queue: &str, waits: &[RegionWaits], config: &RoutingConfig) -> Vec<String> {
-    let own = waits.iter().filter(|it| it.queue == queue && it.offered > 0);
+    let own = waits.iter().filter(|row| row.queue == queue && row.offered > 0);
     let mut own: Vec<_> = own.collect();
-    let all: u64 = own.iter().map(|it| it.offered).sum();
-    own.retain(|it| it.offered * 10 >= all);
-    own.sort_by_key(|it| (Reverse(it.offered), &it.region));
+    let all: u64 = own.iter().map(|row| row.offered).sum();
+    own.retain(|row| row.offered * 10 >= all);
+    own.sort_by_key(|row| (Reverse(row.offered), &row.region));
     let accounts = config.channel_accounts.values();
-    let accounts = accounts.filter(|it| it.queue.as_str() == queue);
+    let accounts = accounts.filter(|account| account.queue.as_str() == queue);
     match own.is_empty() {
-        true => accounts.map(|it| it.site.as_str().to_owned()).collect(),
-        false => own.iter().map(|it| it.region.clone()).collect(),
+        true => accounts.map(|account| account.site.as_str().to_owned()).collect(),
+        false => own.iter().map(|row| row.region.clone()).collect(),
     }
 }
 
@@ -147,9 +149,10 @@ impl Profile {
     fn staffing(&self) -> StaffingSettings {
         let given = self.settings.staffing.unwrap_or_default();
         let target_percent = f64::from(self.service_level.target_permille) / 10.0;
-        let targets = self.regions.iter().filter_map(|it| it.answer_within_s);
+        let targets = self.regions.iter().filter_map(|region| region.answer_within_s);
         let within_s = targets.fold(self.service_level.threshold_ms as f64 / 1e3, f64::min);
-        let patience: Vec<f64> = self.regions.iter().filter_map(|it| it.patience_s).collect();
+        let patience: Vec<f64> =
+            self.regions.iter().filter_map(|region| region.patience_s).collect();
         let patience_s = series::total(&patience) / patience.len() as f64;
         let patience_s = (patience_s > 0.0).then(|| patience_s.clamp(1.0, PATIENCE_S_MAX));
         StaffingSettings {
@@ -162,9 +165,9 @@ impl Profile {
 
     fn outlook(self, (demand, now_ms): Reading<QueueDemand>) -> Result<Outlook, Refusal> {
         let mut series = Series::new();
-        for it in &demand.rows {
-            let time = series::local_time(&self.zone, it.start_wall_ms);
-            let values = [it.offered.into(), it.answered.into(), it.handle_ms as f64 / 1e3];
+        for row in &demand.rows {
+            let time = series::local_time(&self.zone, row.start_wall_ms);
+            let values = [row.offered.into(), row.answered.into(), row.handle_ms as f64 / 1e3];
             series::record(&mut series, &self.zone, time, values);
         }
         series.extend(import::unpack(&self.imported.days));
@@ -176,7 +179,7 @@ impl Profile {
             series,
             imported_days: self.imported.days.len() as u32,
             now_ms,
-            holidays: self.regions.into_iter().flat_map(|it| it.holidays).collect(),
+            holidays: self.regions.into_iter().flat_map(|region| region.holidays).collect(),
             settings: self.settings,
             missing_sites: demand.missing_sites.clone(),
             has_sample: demand.has_sample,
@@ -199,9 +202,10 @@ impl Forecaster {
     }
 
     fn service_level(&self, queue: &str) -> Result<ServiceLevel, Refusal> {
-        let (config, id) = (self.config()?, QueueId::new(queue).ok());
+        let config = self.config()?;
+        let id = QueueId::new(queue).ok();
         let found = id.and_then(|id| config.queues.get(&id));
-        found.map(|it| it.service_level.clone()).ok_or_else(|| {
+        found.map(|queue| queue.service_level.clone()).ok_or_else(|| {
             let message = format!("the queue {queue} does not exist");
             refusal(ErrorReason::QueueNotFound, message).with("queue", queue)
         })
@@ -210,7 +214,7 @@ impl Forecaster {
     fn authorize(&self, queue: &str, call: &ForwardCall) -> Result<(), Refusal> {
         requests::validate::name("queue", queue)?;
         let allowed = &principal(call)?.queues;
-        if !allowed.is_empty() && !allowed.iter().any(|it| it == queue) {
+        if !allowed.is_empty() && !allowed.iter().any(|name| name == queue) {
             return Err(permission_denied(format!("you do not supervise the queue {queue}")));
         }
         self.service_level(queue).map(drop)
@@ -231,24 +235,26 @@ impl Forecaster {
     }
 
     async fn profile(&self, queue: &str) -> Result<Profile, Refusal> {
-        let (links, config) = (&self.context.links, self.config()?);
-        let (history, now_ms) = (links.history.get()?, self.context.env.clock.now_ms());
+        let links = &self.context.links;
+        let config = self.config()?;
+        let history = links.history.get()?;
+        let now_ms = self.context.env.clock.now_ms();
         let waits = history.waits(now_ms.saturating_sub(28 * DAY_MS)..now_ms);
         let (waits, _) = self.waits.get("", now_ms, waits).await?;
         let names = regions_of(queue, &waits.rows, &config);
         let mut regions = links.regions.get()?.list()?;
-        regions.retain(|it| names.contains(&it.region));
+        regions.retain(|region| names.contains(&region.region));
         let records = self.context.store.local_control();
         let settings = records.get::<QueueSettings>(queue)?;
-        let settings = settings.and_then(|it| it.value.settings).unwrap_or_default();
+        let settings = settings.and_then(|stored| stored.value.settings).unwrap_or_default();
         let imported = records.get::<ImportedHistory>(queue)?;
-        let imported = imported.map(|it| it.value).unwrap_or_default();
+        let imported = imported.map(|stored| stored.value).unwrap_or_default();
         let is_largest = |name: &str| names.first().is_some_and(|largest| largest == name);
-        let region = regions.iter().find(|it| is_largest(&it.region));
-        let site = config.sites.iter().find(|it| is_largest(it.0.as_str()));
+        let region = regions.iter().find(|region| is_largest(&region.region));
+        let site = config.sites.iter().find(|site| is_largest(site.0.as_str()));
         let zones = [&settings.time_zone, &imported.time_zone].into_iter();
-        let zone = (zones.chain(region.map(|it| &it.time_zone)))
-            .chain(site.map(|it| &it.1.time_zone))
+        let zone = (zones.chain(region.map(|region| &region.time_zone)))
+            .chain(site.map(|site| &site.1.time_zone))
             .find_map(|name| TimeZone::get(name).ok());
         Ok(Profile {
             zone: zone.unwrap_or(TimeZone::UTC),
@@ -305,8 +311,8 @@ impl Forecaster {
         let store = &self.context.store;
         let read = (store.get::<QueueSettings>(CONTROL_GROUP, &request.queue)).await?;
         Ok(v1::GetForecastSettingsResponse {
-            revision: read.as_ref().map_or(0, |it| it.revision),
-            settings: Some(read.and_then(|it| it.value.settings).unwrap_or_default()),
+            revision: read.as_ref().map_or(0, |stored| stored.revision),
+            settings: Some(read.and_then(|stored| stored.value.settings).unwrap_or_default()),
         })
     }
 
@@ -315,14 +321,15 @@ impl Forecaster {
         request: &v1::SetForecastSettingsRequest,
         call: &ForwardCall,
     ) -> Result<v1::SetForecastSettingsResponse, Refusal> {
-        let (queue, store) = (&request.queue, &self.context.store);
+        let queue = &request.queue;
+        let store = &self.context.store;
         self.authorize_write(queue, call)?;
         let given = request.settings.as_ref();
         settings::validate(given.ok_or_else(|| field_invalid("settings", "is required"))?)?;
         let record = QueueSettings { queue: queue.clone(), settings: given.cloned() };
         let rule = || async {
             let read = store.get::<QueueSettings>(CONTROL_GROUP, queue).await?;
-            if read.as_ref().map_or(0, |it| it.revision) != request.revision {
+            if read.as_ref().map_or(0, |stored| stored.revision) != request.revision {
                 let message = "the forecast settings have changed; read them and try again";
                 return Err(refusal(ErrorReason::Conflict, message));
             }
@@ -339,19 +346,22 @@ impl Forecaster {
         request: &v1::ImportForecastHistoryRequest,
         call: &ForwardCall,
     ) -> Result<v1::ImportForecastHistoryResponse, Refusal> {
-        let (queue, store) = (&request.queue, &self.context.store);
+        let queue = &request.queue;
+        let store = &self.context.store;
         self.authorize_write(queue, call)?;
-        let (csv, zone) = (request.csv.clone(), self.profile(queue).await?.zone);
+        let csv = request.csv.clone();
+        let zone = self.profile(queue).await?.zone;
         let time_zone = zone.iana_name().unwrap_or("UTC").to_owned();
         let file = match request.replace && csv.is_empty() {
             true => Ok(import::Arrivals::default()),
             false => self.compute(move || import::arrivals(&csv, &zone)).await,
         };
-        let file = file.map_err(|it| field_invalid("csv", format!("is invalid: {it}")))?;
+        let file = file.map_err(|error| field_invalid("csv", format!("is invalid: {error}")))?;
         let rule = || async {
             let read = store.get::<ImportedHistory>(CONTROL_GROUP, queue).await?;
             let kept = read.as_ref().filter(|_| !request.replace);
-            let mut series = kept.map_or_else(Series::new, |it| import::unpack(&it.value.days));
+            let mut series =
+                kept.map_or_else(Series::new, |stored| import::unpack(&stored.value.days));
             series.extend(file.series.clone());
             let record = ImportedHistory {
                 queue: queue.clone(),
@@ -385,11 +395,11 @@ impl Forecaster {
             );
             return Err(refusal(ErrorReason::NotAllowed, message));
         }
-        let need = |it: &v1::ForecastInterval| IntervalNeed {
-            start_wall_ms: it.start_wall_ms,
-            contacts: it.reforecast.unwrap_or(it.contacts),
-            handle_s: it.handle_s,
-            agents: it.agents,
+        let need = |interval: &v1::ForecastInterval| IntervalNeed {
+            start_wall_ms: interval.start_wall_ms,
+            contacts: interval.reforecast.unwrap_or(interval.contacts),
+            handle_s: interval.handle_s,
+            agents: interval.agents,
         };
         Ok(QueueNeed {
             queue,
@@ -410,12 +420,13 @@ impl Forecasts for Forecaster {
             let problem = format!("must be at most {RANGE_DAYS_MAX} days");
             return Err(field_invalid("range", problem));
         }
-        let (config, wall_ms) = (self.config()?, wall_ms.start / SLOT_MS * SLOT_MS..wall_ms.end);
+        let config = self.config()?;
+        let wall_ms = wall_ms.start / SLOT_MS * SLOT_MS..wall_ms.end;
         let need = |queue: &QueueId| self.need(queue.as_str().to_owned(), wall_ms.clone());
         let needs: Vec<_> = config.queues.keys().map(need).collect();
         let needs = futures::stream::iter(needs).buffered(JOBS_MAX);
         let mut needs: Vec<QueueNeed> = needs.try_collect().await?;
-        needs.retain(|it| !it.intervals.is_empty());
+        needs.retain(|need| !need.intervals.is_empty());
         Ok(needs)
     }
 }

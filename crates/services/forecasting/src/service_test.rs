@@ -32,7 +32,7 @@ struct World(Mutex<HistoryRows<QueueDemand>>);
 impl History for World {
     async fn demand(&self, queue: &str, _: Range<u64>) -> Rows<QueueDemand> {
         let mut found = self.0.lock().clone();
-        found.rows.retain(|it| it.queue == queue);
+        found.rows.retain(|row| row.queue == queue);
         Ok(found)
     }
 
@@ -79,13 +79,15 @@ struct Fixture {
 
 impl Fixture {
     fn start() -> Self {
-        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        let mut env = platform::memory::env(1);
+        let clock = ManualClock::default();
         clock.advance_ms(NOW_MS - clock.now_ms());
         env.clock = Arc::new(clock.clone());
         let (mut context, _) = testing::context(env, config::Config::default());
         let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
         context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
-        let (world, mut registry) = (Arc::<World>::default(), Registry::default());
+        let world = Arc::<World>::default();
+        let mut registry = Registry::default();
         context.links.history.set(&(world.clone() as _));
         context.links.regions.set(&(world.clone() as _));
         crate::register(&context, &mut registry);
@@ -124,7 +126,8 @@ impl Fixture {
             panic!("services run on the edge");
         };
         let mut call = testing::admin_call(&request);
-        call.principal.as_mut().unwrap().queues = queues.iter().map(|it| (*it).into()).collect();
+        call.principal.as_mut().unwrap().queues =
+            queues.iter().map(|queue| (*queue).into()).collect();
         decode_response(handlers.call(&call).await).map_err(|refused| refused.reason())
     }
 
@@ -194,7 +197,7 @@ async fn requirements_follow_the_history_and_the_queues_regions() {
     assert_eq!((need.model.within_s, need.model.patience_s), (20.0, Some(120.0)));
     assert_eq!((need.intervals.len(), need.is_rough), (336, false));
     // The queue's target of 85% takes 13 agents before shrinkage.
-    assert!(need.intervals.iter().all(|it| it.agents == 18));
+    assert!(need.intervals.iter().all(|interval| interval.agents == 18));
     assert!(link.requirements(0..NOW_MS).await.is_err());
 }
 
@@ -203,7 +206,8 @@ async fn campaigns_and_overrides_change_their_days() {
     let fixture = Fixture::with_history(100);
     fixture.set(plans("2027-03-26", "00:00")).await.unwrap();
     let day = fixture.day("2027-03-26").await;
-    let (campaign, overridden) = (&day.intervals[45], &day.intervals[46]);
+    let campaign = &day.intervals[45];
+    let overridden = &day.intervals[46];
     assert_eq!(campaign.events, ["Holiday in fra", "Sale"]);
     assert_eq!(campaign.contacts.round(), 150.0);
     assert_eq!((overridden.contacts.round(), overridden.handle_s), (10.0, 60.0));
@@ -239,7 +243,11 @@ async fn the_first_hour_gives_a_rough_forecast() {
     fixture.clock.advance_ms(crate::service::CACHE_MS);
     let day = fixture.day("2027-03-30").await;
     assert!(day.rough && day.accuracy.is_none());
-    assert!(day.intervals.iter().all(|it| it.contacts.round() == 4.0 && it.agents > 0));
+    assert!(
+        day.intervals
+            .iter()
+            .all(|interval| interval.contacts.round() == 4.0 && interval.agents > 0)
+    );
 }
 
 #[tokio::test]
@@ -283,7 +291,7 @@ async fn site_limited_supervisor_cannot_write() {
         let mut call = testing::admin_call(&request);
         call.principal.as_mut().unwrap().sites = vec!["sha".to_owned()];
         let response = decode_response::<R::Response>(handlers.call(&call).await);
-        response.err().map(|it| it.reason())
+        response.err().map(|refused| refused.reason())
     }
     let denied = Some(ErrorReason::PermissionDenied);
     assert_eq!(refused(v1::SetForecastSettingsRequest::default()).await, denied);

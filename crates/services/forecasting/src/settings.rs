@@ -35,21 +35,21 @@ pub(crate) fn day(field: &str, text: &str) -> Result<Day, Refusal> {
 ///
 /// # Errors
 /// Returns `FIELD_INVALID` if an assumption is out of range.
-pub fn staffing_model(it: &StaffingSettings) -> Result<StaffingModel, Refusal> {
-    within("concurrency", it.concurrency, 1.0, 20.0)?;
-    within("shrinkage_percent", it.shrinkage_percent, 0.0, 90.0)?;
-    within("occupancy_max_percent", it.occupancy_max_percent, 10.0, 100.0)?;
-    within("target_percent", it.target_percent, 1.0, 99.9)?;
-    within("within_s", it.within_s, 0.0, WITHIN_S_MAX)?;
-    within("patience_s", it.patience_s, 1.0, PATIENCE_S_MAX)?;
-    within("handle_s", it.handle_s, 1.0, HANDLE_S_MAX)?;
+pub fn staffing_model(staffing: &StaffingSettings) -> Result<StaffingModel, Refusal> {
+    within("concurrency", staffing.concurrency, 1.0, 20.0)?;
+    within("shrinkage_percent", staffing.shrinkage_percent, 0.0, 90.0)?;
+    within("occupancy_max_percent", staffing.occupancy_max_percent, 10.0, 100.0)?;
+    within("target_percent", staffing.target_percent, 1.0, 99.9)?;
+    within("within_s", staffing.within_s, 0.0, WITHIN_S_MAX)?;
+    within("patience_s", staffing.patience_s, 1.0, PATIENCE_S_MAX)?;
+    within("handle_s", staffing.handle_s, 1.0, HANDLE_S_MAX)?;
     Ok(StaffingModel {
-        target: it.target_percent.unwrap_or(80.0) / 100.0,
-        within_s: it.within_s.unwrap_or(20.0),
-        patience_s: it.patience_s.filter(|_| it.erlang_a),
-        concurrency: it.concurrency.unwrap_or(1.0),
-        shrinkage: it.shrinkage_percent.unwrap_or(0.0) / 100.0,
-        occupancy_max: it.occupancy_max_percent.unwrap_or(90.0) / 100.0,
+        target: staffing.target_percent.unwrap_or(80.0) / 100.0,
+        within_s: staffing.within_s.unwrap_or(20.0),
+        patience_s: staffing.patience_s.filter(|_| staffing.erlang_a),
+        concurrency: staffing.concurrency.unwrap_or(1.0),
+        shrinkage: staffing.shrinkage_percent.unwrap_or(0.0) / 100.0,
+        occupancy_max: staffing.occupancy_max_percent.unwrap_or(90.0) / 100.0,
     })
 }
 
@@ -70,7 +70,7 @@ impl ForecastOverride {
     pub(crate) fn slots(&self) -> Result<(Day, Range<usize>), Refusal> {
         let slot = |field, text: &str| {
             let time = Time::strptime("%H:%M", text).ok();
-            let slot = time.filter(|it| it.minute() % 30 == 0).map(series::slot_of);
+            let slot = time.filter(|time| time.minute() % 30 == 0).map(series::slot_of);
             slot.ok_or_else(|| field_invalid(field, "must be a time such as 14:00 or 14:30"))
         };
         let start = slot("overrides.start_time", &self.start_time)?;
@@ -101,23 +101,23 @@ pub(crate) fn validate(settings: &ForecastSettings) -> Result<(), Refusal> {
             return Err(field_invalid(field, problem));
         }
     }
-    for it in &settings.holidays {
-        day("holidays.date", &it.date)?;
-        max_bytes("holidays.name", &it.name, NAME_BYTES_MAX)?;
+    for holiday in &settings.holidays {
+        day("holidays.date", &holiday.date)?;
+        max_bytes("holidays.name", &holiday.name, NAME_BYTES_MAX)?;
     }
-    for it in &settings.campaigns {
-        it.days()?;
-        max_bytes("campaigns.name", &it.name, NAME_BYTES_MAX)?;
-        if it.name.is_empty() {
+    for campaign in &settings.campaigns {
+        campaign.days()?;
+        max_bytes("campaigns.name", &campaign.name, NAME_BYTES_MAX)?;
+        if campaign.name.is_empty() {
             return Err(field_invalid("campaigns.name", "is required"));
         }
-        within("campaigns.uplift_percent", Some(it.uplift_percent), -100.0, 1e3)?;
+        within("campaigns.uplift_percent", Some(campaign.uplift_percent), -100.0, 1e3)?;
     }
-    for it in &settings.overrides {
-        it.slots()?;
-        within("overrides.contacts", it.contacts, 0.0, CONTACTS_MAX)?;
-        within("overrides.handle_s", it.handle_s, 1.0, HANDLE_S_MAX)?;
-        if it.contacts.or(it.handle_s).is_none() {
+    for adjustment in &settings.overrides {
+        adjustment.slots()?;
+        within("overrides.contacts", adjustment.contacts, 0.0, CONTACTS_MAX)?;
+        within("overrides.handle_s", adjustment.handle_s, 1.0, HANDLE_S_MAX)?;
+        if adjustment.contacts.or(adjustment.handle_s).is_none() {
             return Err(field_invalid("overrides", "must set contacts or handle_s"));
         }
     }

@@ -48,7 +48,7 @@ impl Target {
     pub(crate) fn is_open(&self, now_ms: u64, nodes: &[ClusterNode]) -> bool {
         let of_site = || nodes.iter().filter(|node| node.site == self.site);
         let is_drained = of_site().next().is_some() && of_site().all(|node| node.is_drained);
-        !is_drained && self.hours.as_ref().is_none_or(|it| it.at(now_ms).is_open())
+        !is_drained && self.hours.as_ref().is_none_or(|hours| hours.at(now_ms).is_open())
     }
 }
 
@@ -70,13 +70,15 @@ impl Plan {
                 address: sip::pbx_address(&given.uri)?,
                 weight: given.weight.into(),
                 hours: config.and_then(|config| hours_of(config, &given.queue)),
-                credit: earlier.filter(|_| is_unchanged).map_or(0, |it| it.credit),
-                redirects: earlier.map_or(0, |it| it.redirects),
+                credit: earlier.filter(|_| is_unchanged).map_or(0, |earlier| earlier.credit),
+                redirects: earlier.map_or(0, |earlier| earlier.redirects),
             })
         };
         Self {
             account,
-            sources: Vec::from_iter(settings.sources.iter().filter_map(|it| parse_source(it))),
+            sources: Vec::from_iter(
+                settings.sources.iter().filter_map(|source| parse_source(source)),
+            ),
             targets: settings.targets.iter().filter_map(target).collect(),
             settings,
         }
@@ -90,7 +92,8 @@ impl Plan {
     /// Counts a call, and returns the URIs of the available PBXs in the order in which to try them.
     /// The first is chosen by smooth weighted round robin, which interleaves the PBXs.
     pub(crate) fn distribute(&mut self, is_available: impl Fn(&Target) -> bool) -> Vec<Arc<str>> {
-        let mut available = Vec::from_iter(self.targets.iter_mut().filter(|it| is_available(it)));
+        let mut available =
+            Vec::from_iter(self.targets.iter_mut().filter(|target| is_available(target)));
         let total: i64 = available.iter().map(|target| target.weight).sum();
         for target in &mut available {
             target.credit += target.weight;

@@ -96,7 +96,8 @@ impl Redirector {
         settings: &v1::HotlineSettings,
     ) -> Vec<v1::HotlineTargetState> {
         self.refresh();
-        let (config, known) = (self.config.as_deref(), self.plan_of(account));
+        let config = self.config.as_deref();
+        let known = self.plan_of(account);
         let plan = Plan::new(account.to_owned(), settings.clone(), config, known);
         let now_ms = self.context.env.clock.now_ms();
         let nodes = self.context.cluster.nodes();
@@ -141,8 +142,9 @@ impl Redirector {
         }
         let now_ms = self.context.env.clock.now_ms();
         let nodes = self.context.cluster.nodes();
-        let uris =
-            plan.distribute(|it| it.is_open(now_ms, &nodes) && is_responding(&self.health, it));
+        let uris = plan.distribute(|target| {
+            target.is_open(now_ms, &nodes) && is_responding(&self.health, target)
+        });
         match uris.is_empty() {
             true => Answer::Unavailable,
             false => Answer::Redirect(uris),
@@ -161,8 +163,10 @@ impl Redirector {
         (self.revision, self.config) = (records.0.revision(), config);
         let plans = records.all::<stored::Hotline>().and_then(|hotlines| {
             let plans = hotlines.into_iter().map(|stored| {
-                let (settings, account) = (stored.value.decode_settings()?, stored.value.account);
-                let (config, previous) = (self.config.as_deref(), self.plan_of(&account));
+                let settings = stored.value.decode_settings()?;
+                let account = stored.value.account;
+                let config = self.config.as_deref();
+                let previous = self.plan_of(&account);
                 Ok(Plan::new(account, settings, config, previous))
             });
             plans.collect()
@@ -181,7 +185,7 @@ impl Redirector {
 }
 
 fn is_responding(health: &BTreeMap<Arc<str>, Health>, target: &Target) -> bool {
-    health.get(&target.uri).is_some_and(|it| it.is_responding)
+    health.get(&target.uri).is_some_and(|health| health.is_responding)
 }
 
 /// Returns the announcement that an incident redirects this account's calls to.

@@ -115,7 +115,8 @@ impl Fixture {
     }
 
     async fn call<R: Rpc>(&self, request: &R) -> Result<R::Response, Refusal> {
-        let (handlers, call) = (Handlers::new(&[settings::declare]), testing::admin_call(request));
+        let handlers = Handlers::new(&[settings::declare]);
+        let call = testing::admin_call(request);
         decode_response(handlers.call(&self.service, &call).await)
     }
 
@@ -132,8 +133,8 @@ impl Fixture {
     /// Returns the URIs that a call is redirected to.
     fn dial(&self, call: u32) -> Vec<String> {
         let answer = self.answer(&request("INVITE", call));
-        let contacts = answer.lines().filter_map(|it| it.strip_prefix("Contact: <"));
-        Vec::from_iter(contacts.map(|it| it.split('>').next().unwrap().to_owned()))
+        let contacts = answer.lines().filter_map(|line| line.strip_prefix("Contact: <"));
+        Vec::from_iter(contacts.map(|contact| contact.split('>').next().unwrap().to_owned()))
     }
 
     /// Sends rounds of probes, which the PBXs with these URIs answer.
@@ -162,7 +163,7 @@ async fn calls_follow_the_weights_without_a_quorum_and_retransmissions_do_not_co
         assert_eq!(fixture.dial(call)[0], first);
     }
     let listed = fixture.call(&v1::ListHotlinesRequest {}).await.unwrap();
-    let counts = listed.hotlines[0].targets.iter().map(|it| it.redirects);
+    let counts = listed.hotlines[0].targets.iter().map(|target| target.redirects);
     assert_eq!(Vec::from_iter(counts), [6, 2]);
 }
 
@@ -252,13 +253,13 @@ async fn corrupted_datagrams_never_panic_or_redirect_the_response() {
 async fn invalid_settings_are_refused_and_a_deleted_hotline_is_silent() {
     let fixture = Fixture::new().await;
     let breakages: [fn(&mut v1::HotlineSettings); 7] = [
-        |it| it.number.clear(),
-        |it| it.sources.clear(),
-        |it| it.targets[0].uri = "sip:a@pbx.example".to_owned(),
-        |it| it.targets[0].uri = "sip:a>\r\nX: y@10.0.0.1".to_owned(),
-        |it| it.targets[0].weight = 0,
-        |it| it.targets[0].site = "mars".to_owned(),
-        |it| it.targets[0].queue = "none".to_owned(),
+        |settings| settings.number.clear(),
+        |settings| settings.sources.clear(),
+        |settings| settings.targets[0].uri = "sip:a@pbx.example".to_owned(),
+        |settings| settings.targets[0].uri = "sip:a>\r\nX: y@10.0.0.1".to_owned(),
+        |settings| settings.targets[0].weight = 0,
+        |settings| settings.targets[0].site = "mars".to_owned(),
+        |settings| settings.targets[0].queue = "none".to_owned(),
     ];
     for breakage in breakages {
         let mut set = set_request("web-cn");

@@ -59,12 +59,14 @@ async fn read_all(store: &Store) -> Result<Vec<Stored<Hotline>>, Refusal> {
 }
 
 async fn list(service: &Hotlines, call: &ForwardCall) -> Result<v1::ListHotlinesResponse, Refusal> {
-    let (caller, store) = (principal(call)?, &service.context.store);
+    let caller = principal(call)?;
+    let store = &service.context.store;
     // Operators need the state of the PBXs most during an outage.
     let stored = read_all(store).await;
     let mut hotlines = Vec::new();
     for stored in stored.or_else(|_| store.local_control().all())? {
-        let (mut settings, account) = (stored.value.decode_settings()?, stored.value.account);
+        let mut settings = stored.value.decode_settings()?;
+        let account = stored.value.account;
         let allows = |limit: &[String], name: &String| limit.is_empty() || limit.contains(name);
         settings.targets.retain(|target| {
             allows(&caller.sites, &target.site)
@@ -87,7 +89,7 @@ async fn list(service: &Hotlines, call: &ForwardCall) -> Result<v1::ListHotlines
     }
     Ok(v1::ListHotlinesResponse {
         hotlines,
-        sip_address: service.address.map(|it| it.to_string()).unwrap_or_default(),
+        sip_address: service.address.map(|address| address.to_string()).unwrap_or_default(),
     })
 }
 
@@ -96,7 +98,8 @@ async fn set(
     request: &v1::SetHotlineRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetHotlineResponse, Refusal> {
-    let (account, store) = (&request.account, &service.context.store);
+    let account = &request.account;
+    let store = &service.context.store;
     validate::name("account", account)?;
     let settings = request.settings.as_ref();
     let settings = settings.ok_or_else(|| field_invalid("settings", "is required"))?;
@@ -110,12 +113,13 @@ async fn set(
         let config = service.context.cluster.routing_config();
         check_names(&*config.ok_or_else(no_routing_config)?, account, settings)?;
         let stored = read_all(store).await?.into_iter();
-        let (own, others): (Vec<_>, Vec<_>) = stored.partition(|it| it.value.account == *account);
+        let (own, others): (Vec<_>, Vec<_>) =
+            stored.partition(|stored| stored.value.account == *account);
         if own.first().map_or(0, |own| own.revision) != request.revision {
             let message = "the hotline has changed; read it and try again";
             return Err(refusal(ErrorReason::Conflict, message));
         }
-        if others.iter().any(|it| it.value.number == hotline.number) {
+        if others.iter().any(|other| other.value.number == hotline.number) {
             return Err(already_exists("hotline", &hotline.number));
         }
         if own.is_empty() && others.len() >= HOTLINES_MAX {
@@ -149,13 +153,15 @@ async fn delete(
 }
 
 fn check(settings: &v1::HotlineSettings) -> Result<(), Refusal> {
-    let (number, sources, targets) = (&settings.number, &settings.sources, &settings.targets);
+    let number = &settings.number;
+    let sources = &settings.sources;
+    let targets = &settings.targets;
     let is_number_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"+-._*".contains(&byte);
     if !(1..=NUMBER_BYTES_MAX).contains(&number.len()) || !number.bytes().all(is_number_byte) {
         let problem = format!("must be 1 to {NUMBER_BYTES_MAX} digits, letters or +-._*");
         return Err(field_invalid("settings.number", problem));
     }
-    let are_sources = sources.iter().all(|it| parse_source(it).is_some());
+    let are_sources = sources.iter().all(|source| parse_source(source).is_some());
     if !(1..=SOURCES_MAX).contains(&sources.len()) || !are_sources {
         let problem = format!("must be 1 to {SOURCES_MAX} IP addresses or CIDR ranges");
         return Err(field_invalid("settings.sources", problem));

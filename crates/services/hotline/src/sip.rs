@@ -65,10 +65,12 @@ pub(crate) fn parse(datagram: &[u8], source: SocketAddr) -> Option<Message> {
         }
     };
     let first = |name| values(&request.headers, name).next();
-    let (from, to) = (first("From")?, first("To")?);
-    let (call_id, sequence) = (first("Call-ID")?, first("CSeq")?);
+    let from = first("From")?;
+    let to = first("To")?;
+    let call_id = first("Call-ID")?;
+    let sequence = first("CSeq")?;
     let vias = Vec::from_iter(values(&request.headers, "Via")).join(", ");
-    let is_control = |it: char| it.is_control() && it != '\t';
+    let is_control = |character: char| character.is_control() && character != '\t';
     let copied = [&vias, from, to, call_id, sequence];
     if copied.iter().any(|value| value.contains(is_control)) {
         return None;
@@ -84,7 +86,7 @@ pub(crate) fn parse(datagram: &[u8], source: SocketAddr) -> Option<Message> {
     let transaction = hasher.finish();
     let (top, reply_to) = stamp_via(top, source)?;
     let to_parameters = to.rsplit('>').next().unwrap_or_default().split(';');
-    let tag = match to_parameters.skip(1).any(|it| is_named(it, "tag")) {
+    let tag = match to_parameters.skip(1).any(|parameter| is_named(parameter, "tag")) {
         true => String::new(),
         false => format!(";tag={transaction:x}"),
     };
@@ -176,7 +178,7 @@ pub(crate) fn pbx_address(uri: &str) -> Option<SocketAddr> {
     let Host::IpAddr(ip) = parsed.host_with_port.host else {
         return None;
     };
-    let port = parsed.host_with_port.port.map_or(DEFAULT_PORT, |it| it.0);
+    let port = parsed.host_with_port.port.map_or(DEFAULT_PORT, |port| port.0);
     let is_plain = parsed.scheme == Some(Scheme::Sip) && parsed.headers.is_empty();
     let is_unicast = !ip.is_unspecified() && !ip.is_multicast() && port != 0;
     (is_safe_uri(uri) && is_plain && is_unicast).then(|| SocketAddr::new(ip.to_canonical(), port))

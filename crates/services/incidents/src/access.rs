@@ -61,7 +61,7 @@ impl Service {
         let is_within = |scope: &IncidentScope| {
             !scope.is_everything()
                 && scope.sites.iter().all(|site| controls_site(caller, site))
-                && scope.queues.iter().all(|it| controls_queue(caller, it))
+                && scope.queues.iter().all(|queue| controls_queue(caller, queue))
                 && scope.accounts.iter().all(controls_account)
         };
         let is_unlimited = caller.sites.is_empty() && caller.queues.is_empty();

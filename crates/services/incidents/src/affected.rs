@@ -97,7 +97,7 @@ pub(crate) fn handle_event(
         "conversation.channel_changed" => (false, true),
         _ => return Ok(()),
     };
-    let fact = |name: &str| event.data.iter().find(|it| it.0 == name).map(|it| &*it.1);
+    let fact = |name: &str| event.data.iter().find(|field| field.0 == name).map(|field| &*field.1);
     let account = fact("account").unwrap_or_default();
     let queue = fact("toQueue").or(fact("queue")).unwrap_or_default();
     let view = service.board.view();
@@ -132,8 +132,10 @@ impl Timer for SightingTimer {
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let (service, due) = (&*self.0, Stored::<Sighting>::decode(due)?);
-        let (view, seen) = (service.board.view(), &due.value);
+        let service = &*self.0;
+        let due = Stored::<Sighting>::decode(due)?;
+        let view = service.board.view();
+        let seen = &due.value;
         let was_open = |shown: &&Shown| {
             let lifetime = shown.record.opened_wall_ms..=shown.record.resolved_wall_ms;
             shown.record.is_open() || lifetime.contains(&seen.wall_ms)
@@ -198,15 +200,18 @@ pub(crate) async fn sweep(
             ..Default::default()
         },
     };
-    let (shown, seen) = (notices::show(service, incident.clone()), Sighting::default());
+    let shown = notices::show(service, incident.clone());
+    let seen = Sighting::default();
     let calls = page.conversations.iter();
-    let calls =
-        calls.filter(|it| incident.is_open() || it.opened_wall_ms <= incident.resolved_wall_ms);
-    let calls: Vec<_> = calls.map(|it| record(service, &shown, it, &seen)).collect();
+    let calls = calls.filter(|conversation| {
+        incident.is_open() || conversation.opened_wall_ms <= incident.resolved_wall_ms
+    });
+    let calls: Vec<_> =
+        calls.map(|conversation| record(service, &shown, conversation, &seen)).collect();
     let results = futures::stream::iter(calls).buffered(SWEEP_CONCURRENCY);
     let results: Vec<_> = results.collect().await;
     sweep.is_incomplete |= !page.missing_cells.is_empty()
-        || results.iter().any(|it| it.as_ref().is_err_and(is_transient));
+        || results.iter().any(|result| result.as_ref().is_err_and(is_transient));
     sweep.page_token = page.next_page_token;
     if !sweep.page_token.is_empty() {
         return Ok(Some(sweep));
@@ -239,11 +244,11 @@ async fn record(
         ..Affected::default()
     };
     let before = promptly(store.get::<Affected>(cell, &new.id())).await?;
-    let mut after = before.as_ref().map_or(new, |it| it.value.clone());
+    let mut after = before.as_ref().map_or(new, |stored| stored.value.clone());
     after.abandoned |= seen.abandoned;
     after.moved |= seen.moved;
     after.is_notified = after.is_notified || post_notice(service, shown, found).await?;
-    if before.as_ref().is_some_and(|it| it.value == after) {
+    if before.as_ref().is_some_and(|stored| stored.value == after) {
         return Ok(());
     }
     let mut writes = Transaction::default();
@@ -259,8 +264,9 @@ async fn post_notice(
     found: &ConversationSummary,
 ) -> Result<bool, Refusal> {
     let language = texts::language_index(&found.language);
-    let (record, state) = (&shown.record, found.state());
-    let is_source = (record.source.as_ref()).is_some_and(|it| it.account == found.account);
+    let record = &shown.record;
+    let state = found.state();
+    let is_source = (record.source.as_ref()).is_some_and(|source| source.account == found.account);
     let is_due = record.is_open()
         && found.asynchronous
         && matches!(state, ConversationState::Queued | ConversationState::Offered)
@@ -286,7 +292,8 @@ impl Service {
     /// Returns an identity's records in every cell.
     async fn records_of(&self, identity: &Address) -> Result<Vec<(u32, Affected)>, Refusal> {
         let key = identity_key(&identity.account, &identity.customer);
-        let (mut all, cells) = (Vec::new(), self.cells());
+        let mut all = Vec::new();
+        let cells = self.cells();
         if cells.is_empty() {
             return Err(quorum_lost());
         }

@@ -55,11 +55,12 @@ pub(crate) fn handle_event(event: &Event, writes: &mut Transaction) {
 
 /// Records the changes of site health while this node leads the control group.
 pub(crate) async fn watch_sites(service: &Service) {
-    let (store, cluster) = (&service.context.store, &service.context.cluster);
+    let store = &service.context.store;
+    let cluster = &service.context.cluster;
     let mut since = BTreeMap::new();
     loop {
         sleep(SITE_CHECK_INTERVAL).await;
-        let leads = store.replica(CONTROL_GROUP).is_some_and(|it| it.is_leader());
+        let leads = store.replica(CONTROL_GROUP).is_some_and(|replica| replica.is_leader());
         if !leads || cluster.routing_config().is_none() || cluster.first_cell().is_none() {
             since.clear();
             continue;
@@ -85,8 +86,9 @@ pub(crate) async fn watch_sites(service: &Service) {
 fn site_changes(nodes: &[ClusterNode], outages: Vec<Stored<Outage>>) -> Vec<(String, bool)> {
     let down = outages.into_iter().filter(|found| found.value.is_down);
     let down = down.filter_map(|found| Some(found.value.source?.site));
-    let mut was_down: BTreeMap<_, _> = nodes.iter().map(|it| (it.site.clone(), false)).collect();
-    was_down.extend(down.filter(|it| !it.is_empty()).map(|site| (site, true)));
+    let mut was_down: BTreeMap<_, _> =
+        nodes.iter().map(|node| (node.site.clone(), false)).collect();
+    was_down.extend(down.filter(|site| !site.is_empty()).map(|site| (site, true)));
     let changes = was_down.into_iter().filter_map(|(site, was_down)| {
         let members = || nodes.iter().filter(|node| node.site == site);
         // Draining prevents an incident, but does not end one.
@@ -121,10 +123,11 @@ pub(crate) struct OutageTimer(pub(crate) Arc<Service>);
 impl OutageTimer {
     /// Returns the change that makes the source's newest incident reflect its health.
     async fn change(&self, source: Source, is_down: bool) -> Result<Option<Edit>, Refusal> {
-        let (service, store) = (&*self.0, &self.0.context.store);
+        let service = &*self.0;
+        let store = &self.0.context.store;
         let scan = model::newest(&format!("{}/", source.key()), 1);
         let mut page = store.scan::<IncidentRecord>(CONTROL_GROUP, scan).await?;
-        let newest = page.items.pop().map(|it| Edit::of(service, it, None));
+        let newest = page.items.pop().map(|stored| Edit::of(service, stored, None));
         let can_reopen = |edit: &Edit| {
             edit.record.follow_up.is_none()
                 && edit.now_ms < edit.record.resolved_wall_ms + REOPEN_MS

@@ -106,7 +106,8 @@ impl Edit {
 
     /// Appends the event `incident.{verb}` to the feed.
     pub(crate) fn emit(&mut self, verb: &str) {
-        let (details, source) = (self.record.details(), self.record.source.clone());
+        let details = self.record.details();
+        let source = self.record.source.clone();
         let source = source.unwrap_or_default();
         let data = [
             ("state", label(self.record.state().as_str_name())),

@@ -72,7 +72,8 @@ impl Timer for MailingTimer {
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let (store, due) = (&self.0.context.store, Stored::<Mailing>::decode(due)?);
+        let store = &self.0.context.store;
+        let due = Stored::<Mailing>::decode(due)?;
         let mut mailing = due.value.clone();
         let scan = Scan {
             cursor: mailing.cursor,
@@ -81,7 +82,8 @@ impl Timer for MailingTimer {
         };
         let page = store.scan::<Affected>(group, scan).await?;
         let compensation = mailing.follow_up.clone().unwrap_or_default().compensation;
-        let (mut writes, mut at_ms) = (Transaction::default(), self.0.now_ms());
+        let mut writes = Transaction::default();
+        let mut at_ms = self.0.now_ms();
         for found in &page.items {
             let scheduled = Affected {
                 follow_up: FollowUpState::Pending.into(),
@@ -132,7 +134,8 @@ impl SendTimer {
     /// Makes one attempt, and returns the customer's next record. Returns `None` if another record
     /// already stands for the same person.
     async fn attempt(&self, cell: u32, found: &Affected) -> Result<Option<Affected>, Refusal> {
-        let (store, mut next) = (&self.0.context.store, found.clone());
+        let store = &self.0.context.store;
+        let mut next = found.clone();
         let (addresses, language) = self.addresses(found).await?;
         if let [_, _, ..] = &*addresses
             && let Some(first) = addresses.iter().min().filter(|_| found.person.is_empty())
@@ -143,7 +146,7 @@ impl SendTimer {
         }
         let id = model::record_id(found.incident);
         let mailing = store.get::<Mailing>(cell, &id).await?;
-        let follow_up = mailing.and_then(|it| it.value.follow_up).unwrap_or_default();
+        let follow_up = mailing.and_then(|stored| stored.value.follow_up).unwrap_or_default();
         let text = texts::pick(&follow_up.texts, texts::language_index(&language));
         // An address receives a key once, even if records in several cells lead to it.
         let key = format!("follow-up-{}", found.incident);
@@ -187,7 +190,8 @@ impl Timer for SendTimer {
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let (store, due) = (&self.0.context.store, Stored::<Affected>::decode(due)?);
+        let store = &self.0.context.store;
+        let due = Stored::<Affected>::decode(due)?;
         // A former leader's replica may not show that the message was sent.
         let current = store.get::<Affected>(group, &due.value.id()).await?;
         if current.is_none_or(|current| current.revision != due.revision) {

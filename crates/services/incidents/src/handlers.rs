@@ -27,23 +27,29 @@ const TEXT_BYTES_MAX: usize = 4_096;
 const PAGE_ITEMS: u32 = 50;
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::OpenIncidentRequest>(|it, request, call| Box::pin(open(it, request, call)));
-    handlers
-        .add::<v1::UpdateIncidentRequest>(|it, request, call| Box::pin(update(it, request, call)));
-    handlers.add::<v1::ResolveIncidentRequest>(|it, request, call| {
-        Box::pin(resolve(it, request, call))
+    handlers.add::<v1::OpenIncidentRequest>(|service, request, call| {
+        Box::pin(open(service, request, call))
     });
-    handlers.add::<v1::AddIncidentNoteRequest>(|it, request, call| {
-        Box::pin(add_note(it, request, call))
+    handlers.add::<v1::UpdateIncidentRequest>(|service, request, call| {
+        Box::pin(update(service, request, call))
+    });
+    handlers.add::<v1::ResolveIncidentRequest>(|service, request, call| {
+        Box::pin(resolve(service, request, call))
+    });
+    handlers.add::<v1::AddIncidentNoteRequest>(|service, request, call| {
+        Box::pin(add_note(service, request, call))
+    });
+    handlers.add::<v1::ProposeScriptRequest>(|service, request, call| {
+        Box::pin(propose(service, request, call))
+    });
+    handlers.add::<v1::ApproveScriptRequest>(|service, request, call| {
+        Box::pin(approve(service, request, call))
     });
     handlers
-        .add::<v1::ProposeScriptRequest>(|it, request, call| Box::pin(propose(it, request, call)));
-    handlers
-        .add::<v1::ApproveScriptRequest>(|it, request, call| Box::pin(approve(it, request, call)));
-    handlers.add::<v1::ListIncidentsRequest>(|it, request, _| Box::pin(list(it, request)));
-    handlers.add::<v1::GetIncidentRequest>(|it, request, _| Box::pin(get(it, request)));
-    handlers.add::<v1::ListDeskIncidentsRequest>(|it, _, call| {
-        Box::pin(async move { list_for_desk(it, principal(call)?) })
+        .add::<v1::ListIncidentsRequest>(|service, request, _| Box::pin(list(service, request)));
+    handlers.add::<v1::GetIncidentRequest>(|service, request, _| Box::pin(get(service, request)));
+    handlers.add::<v1::ListDeskIncidentsRequest>(|service, _, call| {
+        Box::pin(async move { list_for_desk(service, principal(call)?) })
     });
 }
 
@@ -78,7 +84,8 @@ impl Service {
 
     /// Reads an incident through the control leader, or else from the local replica.
     pub(crate) async fn incident(&self, id: &str) -> Result<IncidentRecord, Refusal> {
-        let (store, number) = (&self.context.store, model::parse_id(id)?);
+        let store = &self.context.store;
+        let number = model::parse_id(id)?;
         let id = model::record_id(number);
         let found = promptly(store.get::<IncidentRecord>(CONTROL_GROUP, &id)).await;
         let found = found.or_else(|_| store.local_control().get(&id))?;
@@ -94,7 +101,8 @@ pub(crate) fn too_many(what: &str, limit: usize) -> Refusal {
 
 async fn check_room(service: &Service, is_report: bool) -> Result<(), Refusal> {
     let active = model::active(&service.context.store).await?;
-    let is_alike = |it: &&IncidentRecord| (it.state() == IncidentState::Reported) == is_report;
+    let is_alike =
+        |other: &&IncidentRecord| (other.state() == IncidentState::Reported) == is_report;
     match active.iter().filter(is_alike).count() < ACTIVE_MAX {
         true => Ok(()),
         false if is_report => Err(too_many("unconfirmed reports", ACTIVE_MAX)),
@@ -272,7 +280,8 @@ async fn approve(
     request: &v1::ApproveScriptRequest,
     call: &ForwardCall,
 ) -> Result<v1::ApproveScriptResponse, Refusal> {
-    let (store, version) = (&service.context.store, request.version);
+    let store = &service.context.store;
+    let version = request.version;
     let rule = || async {
         let mut edit = service.manage(&request.incident_id, call).await?;
         edit.require_active()?;
@@ -320,8 +329,8 @@ async fn get(
     .await?;
     Ok(v1::GetIncidentResponse {
         incident: Some(record.into_api()),
-        timeline: entries.into_iter().filter_map(|it| it.entry).collect(),
-        scripts: scripts.into_iter().filter_map(|it| it.script).collect(),
+        timeline: entries.into_iter().filter_map(|record| record.entry).collect(),
+        scripts: scripts.into_iter().filter_map(|record| record.script).collect(),
     })
 }
 
@@ -352,12 +361,14 @@ fn list_for_desk(
     caller: &Principal,
 ) -> Result<v1::ListDeskIncidentsResponse, Refusal> {
     let config = service.context.cluster.routing_config();
-    let agent = (config.as_deref()).and_then(|it| Some((it, agent_profile(it, &caller.agent)?)));
+    let agent = (config.as_deref())
+        .and_then(|config| Some((config, agent_profile(config, &caller.agent)?)));
     let supervises = caller.role() != Role::Agent;
     let is_shown = |record: &IncidentRecord| {
-        let team = record.details.as_ref().map_or(&[][..], |it| &it.responders);
+        let team = record.details.as_ref().map_or(&[][..], |details| &details.responders);
         let responds = contains(team, &caller.name) || (team.is_empty() && supervises);
-        let is_in_scope = || agent.is_some_and(|(config, it)| includes_agent(record, config, it));
+        let is_in_scope =
+            || agent.is_some_and(|(config, profile)| includes_agent(record, config, profile));
         match record.state() {
             IncidentState::Reported => supervises,
             IncidentState::Open => responds || is_in_scope(),

@@ -87,7 +87,8 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     timers.push(Arc::new(follow_up::MailingTimer(service.clone())));
     timers.push(Arc::new(follow_up::SendTimer(service.clone())));
 
-    let (watcher, stop) = (service.clone(), context.stop.clone());
+    let watcher = service.clone();
+    let stop = context.stop.clone();
     let task = async move {
         let both = futures::future::join(
             notices::publish_changes(&watcher),

@@ -207,12 +207,14 @@ impl IncidentRecord {
         };
         contains(&scope.accounts, account)
             || contains(&scope.queues, queue)
-            || configured.is_some_and(|it| contains(&scope.sites, it.site.as_str()))
+            || configured.is_some_and(|account| contains(&scope.sites, account.site.as_str()))
     }
 
     /// Returns true if overrides, a sweep or the follow-up are unfinished.
     pub(crate) fn has_work(&self) -> bool {
-        self.sweep.is_some() || self.is_follow_up_pending || self.steps.iter().any(|it| !it.is_done)
+        self.sweep.is_some()
+            || self.is_follow_up_pending
+            || self.steps.iter().any(|step| !step.is_done)
     }
 
     /// Returns when the incident opens, resolves or is deleted by itself.

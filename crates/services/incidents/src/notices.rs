@@ -68,7 +68,7 @@ impl View {
     /// Returns true if a notice depends on a conversation's queue.
     fn has_queue_notice(&self) -> bool {
         self.incidents.iter().any(|shown| {
-            let has_queues = shown.record.scope().is_some_and(|it| !it.queues.is_empty());
+            let has_queues = shown.record.scope().is_some_and(|scope| !scope.queues.is_empty());
             has_queues && shown.record.is_open() && !shown.notices.is_empty()
         })
     }
@@ -79,7 +79,8 @@ impl View {
         request: &v1::WatchNoticesRequest,
         queue: &str,
     ) -> v1::WatchNoticesResponse {
-        let (account, language) = (&request.account, texts::language_index(&request.language));
+        let account = &request.account;
+        let language = texts::language_index(&request.language);
         let shown = self.incidents.iter().filter(|shown| {
             let covers = |queue| shown.record.covers(self.config.as_deref(), account, queue);
             shown.record.is_open()
@@ -150,7 +151,7 @@ fn build_view(service: &Service) -> Result<View, Refusal> {
     records.extend(resolved.into_iter().map(|found| found.value));
     records.retain(|record| record.has_opened);
     Ok(View {
-        incidents: records.into_iter().map(|it| show(service, it)).collect(),
+        incidents: records.into_iter().map(|record| show(service, record)).collect(),
         config: service.context.cluster.routing_config(),
     })
 }
@@ -182,8 +183,8 @@ pub(crate) fn show(service: &Service, record: IncidentRecord) -> Shown {
         _ => IncidentKind::Unspecified,
     };
     let playbook = record.playbook.as_ref();
-    let offer_callback = playbook.is_some_and(|it| it.offer_callbacks);
-    let ask_to_return_later = playbook.is_some_and(|it| it.ask_to_return_later);
+    let offer_callback = playbook.is_some_and(|playbook| playbook.offer_callbacks);
+    let ask_to_return_later = playbook.is_some_and(|playbook| playbook.ask_to_return_later);
     // A playbook that addresses customers implies the standard notice.
     let standard = (offer_callback || ask_to_return_later).then(v1::Notice::default);
     let render = |notice: &v1::Notice, language| CustomerNotice {
@@ -210,9 +211,12 @@ pub(crate) fn show(service: &Service, record: IncidentRecord) -> Shown {
 }
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::WatchNoticesRequest>(|it, request, call| Box::pin(wait(it, request, call)));
+    handlers.add::<v1::WatchNoticesRequest>(|service, request, call| {
+        Box::pin(wait(service, request, call))
+    });
     handlers.add::<v1::GetStatusPageRequest>(|service, request, _| {
-        let (view, language) = (service.board.view(), texts::language_index(&request.language));
+        let view = service.board.view();
+        let language = texts::language_index(&request.language);
         let notices = view.incidents.iter();
         let notices = notices.filter_map(|shown| shown.notices.get(language).cloned());
         let notices = notices.collect();
@@ -228,7 +232,8 @@ async fn own_queue(
     call: &ForwardCall,
 ) -> Option<String> {
     let caller = call.principal.as_deref()?;
-    let (access, id) = (CustomerAccess::Only(caller), &request.conversation_id);
+    let access = CustomerAccess::Only(caller);
+    let id = &request.conversation_id;
     if caller.role() != Role::Customer || id.is_empty() || !access.reaches(id) {
         return None;
     }
@@ -251,7 +256,8 @@ async fn wait(
         deadline_ms => WAIT_MS.min(deadline_ms * 9 / 10),
     };
     let until = Instant::now() + Duration::from_millis(wait_ms);
-    let (mut views, mut queue) = (service.board.view.subscribe(), None);
+    let mut views = service.board.view.subscribe();
+    let mut queue = None;
     loop {
         let view = views.borrow_and_update().clone();
         if queue.is_none() && view.has_queue_notice() {
@@ -275,13 +281,14 @@ async fn wait(
 impl Incidents for Service {
     fn offers_callback(&self, account: &str, queue: &str) -> bool {
         let view = self.board.view();
-        let mut playbooks = (view.covering(account, queue)).flat_map(|it| &it.record.playbook);
+        let mut playbooks =
+            (view.covering(account, queue)).flat_map(|shown| &shown.record.playbook);
         playbooks.any(|playbook| playbook.offer_callbacks)
     }
 
     fn announcement_uri(&self, account: &str) -> Option<String> {
         let view = self.board.view();
-        let mut notices = (view.covering(account, "")).filter_map(|it| it.record.notice());
+        let mut notices = (view.covering(account, "")).filter_map(|shown| shown.record.notice());
         let notice = notices.find(|notice| !notice.announcement_uri.is_empty())?;
         Some(notice.announcement_uri.clone())
     }

@@ -77,7 +77,8 @@ async fn reinforce(service: &Service, incident: u64, steps: Vec<Step>) -> Vec<(S
         return Vec::new();
     }
     let describe = |step: Step| {
-        let (queue, pool) = (&step.queue, &step.pool);
+        let queue = &step.queue;
+        let pool = &step.pool;
         let line = match step.is_wanted {
             true => format!("Queue {queue} was reinforced with the pool {pool}."),
             false => format!("The reinforcement of queue {queue} with the pool {pool} has ended."),
@@ -115,11 +116,13 @@ async fn resume(service: &Service, incident: u64, step: &Step) -> Result<&'stati
     if steps.any(|other| other.is_wanted && other.is_same_override(step)) {
         return Ok("stays paused for another incident");
     }
-    let (api, queue) = (&service.context.api, step.queue.clone());
+    let api = &service.context.api;
+    let queue = step.queue.clone();
     let request = GetQueueRequest { queue };
     let found = (api.call_as_system_with_deadline(&request, DEADLINE_MS)).await?;
-    let is_foreign = |it: QueueOverride| {
-        it.paused && !(it.supervisor == SYSTEM && it.reason.starts_with(PAUSE_REASON))
+    let is_foreign = |current: QueueOverride| {
+        current.paused
+            && !(current.supervisor == SYSTEM && current.reason.starts_with(PAUSE_REASON))
     };
     let current = found.queue.and_then(|view| view.supervisor_override);
     if current.is_some_and(is_foreign) {

@@ -28,7 +28,7 @@ impl Entity for PlaybookRecord {
     const KIND: &'static str = "playbook";
 
     fn id(&self) -> String {
-        let name = self.playbook.as_ref().map(|it| it.name.clone());
+        let name = self.playbook.as_ref().map(|playbook| playbook.name.clone());
         name.unwrap_or_default()
     }
 }
@@ -36,7 +36,7 @@ impl Entity for PlaybookRecord {
 impl Playbook {
     /// Returns the distinct overrides that the playbook sets.
     pub(crate) fn steps(&self) -> Vec<Step> {
-        let mut all: BTreeSet<_> = self.pause_queues.iter().map(|it| (&**it, "")).collect();
+        let mut all: BTreeSet<_> = self.pause_queues.iter().map(|queue| (&**queue, "")).collect();
         for reinforcement in &self.reinforcements {
             for queue in &reinforcement.queues {
                 all.extend(reinforcement.pools.iter().map(|pool| (&**queue, &**pool)));
@@ -53,17 +53,21 @@ impl Playbook {
 }
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::ListPlaybooksRequest>(|it, _, _| Box::pin(list(it)));
-    handlers.add::<v1::SetPlaybookRequest>(|it, request, call| Box::pin(set(it, request, call)));
-    handlers
-        .add::<v1::DeletePlaybookRequest>(|it, request, call| Box::pin(delete(it, request, call)));
-    handlers
-        .add::<v1::ApplyPlaybookRequest>(|it, request, call| Box::pin(apply(it, request, call)));
+    handlers.add::<v1::ListPlaybooksRequest>(|service, _, _| Box::pin(list(service)));
+    handlers.add::<v1::SetPlaybookRequest>(|service, request, call| {
+        Box::pin(set(service, request, call))
+    });
+    handlers.add::<v1::DeletePlaybookRequest>(|service, request, call| {
+        Box::pin(delete(service, request, call))
+    });
+    handlers.add::<v1::ApplyPlaybookRequest>(|service, request, call| {
+        Box::pin(apply(service, request, call))
+    });
 }
 
 fn require_control(caller: &Principal, playbook: Option<&Playbook>) -> Result<(), Refusal> {
     let steps = playbook.map(Playbook::steps).unwrap_or_default();
-    match steps.iter().all(|it| controls_queue(caller, &it.queue)) {
+    match steps.iter().all(|step| controls_queue(caller, &step.queue)) {
         true => Ok(()),
         false => Err(permission_denied(
             "the playbook affects a queue that you do not supervise at every site",
@@ -79,7 +83,7 @@ async fn read(
     validate::name("name", name)?;
     let store = &service.context.store;
     let found = store.get::<PlaybookRecord>(CONTROL_GROUP, name).await?;
-    let playbook = found.as_ref().and_then(|it| it.value.playbook.as_ref());
+    let playbook = found.as_ref().and_then(|stored| stored.value.playbook.as_ref());
     require_control(caller, playbook)?;
     Ok(found)
 }
@@ -115,7 +119,8 @@ fn all() -> Scan {
 }
 
 async fn list(service: &Service) -> Result<v1::ListPlaybooksResponse, Refusal> {
-    let (mut scan, mut playbooks) = (all(), Vec::new());
+    let mut scan = all();
+    let mut playbooks = Vec::new();
     loop {
         let page = service.scan_control::<PlaybookRecord>(scan.clone()).await?;
         playbooks.extend(page.items.into_iter().map(|found| Playbook {
@@ -137,7 +142,7 @@ fn check(playbook: &Playbook, config: &RoutingConfig) -> Result<(), Refusal> {
     }
     validate::max_bytes("playbook.description", &playbook.description, 1_024)?;
     let is_queue = |queue: &str| queue_config(config, queue).is_some();
-    let is_pool = |pool: &str| Pool::from_name(pool).is_some_and(|it| it != Pool::Frontline);
+    let is_pool = |pool: &str| Pool::from_name(pool).is_some_and(|pool| pool != Pool::Frontline);
     let pauses = ("playbook.pause_queues", &*playbook.pause_queues);
     check_names(pauses, PAUSES_MAX, is_queue)?;
     let invalid = |problem: String| Err(field_invalid("playbook.reinforcements", problem));
@@ -168,7 +173,8 @@ async fn set(
     request: &v1::SetPlaybookRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetPlaybookResponse, Refusal> {
-    let (store, caller) = (&service.context.store, principal(call)?);
+    let store = &service.context.store;
+    let caller = principal(call)?;
     let playbook = request.playbook.as_ref();
     let playbook = playbook.ok_or_else(|| field_invalid("playbook", "is required"))?;
     let rule = || async {
@@ -196,7 +202,8 @@ async fn delete(
     request: &v1::DeletePlaybookRequest,
     call: &ForwardCall,
 ) -> Result<v1::DeletePlaybookResponse, Refusal> {
-    let (store, name) = (&service.context.store, &request.name);
+    let store = &service.context.store;
+    let name = &request.name;
     let rule = || async {
         let found = read(service, principal(call)?, name).await?;
         let found = found.ok_or_else(|| not_found(PlaybookRecord::KIND, name))?;

@@ -36,7 +36,7 @@ impl Timer for IncidentTimer {
             let found = Stored::<IncidentRecord>::decode(record);
             found.is_ok_and(|found| found.value.steps.iter().any(is_pending))
         };
-        !changes_pauses(due) || running.filter(|it| changes_pauses(it)).count() == 0
+        !changes_pauses(due) || running.filter(|record| changes_pauses(record)).count() == 0
     }
 
     async fn fire(&self, _group: u32, due: &Record) -> Result<(), Refusal> {
@@ -66,7 +66,8 @@ async fn meet_deadline(
         IncidentState::Scheduled => edit.open(&service.context.store, "As scheduled.").await?,
         IncidentState::Open => edit.resolve("The scheduled end was reached."),
         _ => {
-            let (record, mut writes) = (edit.record, edit.writes);
+            let record = edit.record;
+            let mut writes = edit.writes;
             for position in 1..=record.entries {
                 writes.delete::<EntryRecord>(&part_id(record.number, position));
             }
@@ -106,7 +107,7 @@ async fn work(service: &Service, before: &IncidentRecord) -> Result<Transaction,
     if let Ok(next) = sweep
         && edit.record.sweep == before.sweep
     {
-        can_continue |= next.as_ref().is_some_and(|it| !it.page_token.is_empty());
+        can_continue |= next.as_ref().is_some_and(|sweep| !sweep.page_token.is_empty());
         edit.record.sweep = next;
     }
     edit.record.is_follow_up_pending &= !is_mailed;

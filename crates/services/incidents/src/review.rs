@@ -19,11 +19,15 @@ use crate::{Service, promptly};
 const PAGE_ITEMS: u32 = 200;
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::ListAffectedCustomersRequest>(|it, request, call| {
-        Box::pin(list(it, request, call))
+    handlers.add::<v1::ListAffectedCustomersRequest>(|service, request, call| {
+        Box::pin(list(service, request, call))
     });
-    handlers.add::<v1::SendFollowUpRequest>(|it, request, call| Box::pin(send(it, request, call)));
-    handlers.add::<v1::GetIncidentReviewRequest>(|it, request, _| Box::pin(review(it, request)));
+    handlers.add::<v1::SendFollowUpRequest>(|service, request, call| {
+        Box::pin(send(service, request, call))
+    });
+    handlers.add::<v1::GetIncidentReviewRequest>(|service, request, _| {
+        Box::pin(review(service, request))
+    });
 }
 
 /// Splits a page token into a cell and that cell's cursor.
@@ -60,7 +64,7 @@ async fn list(
             listed.missing_cells.push(group_name(cell));
             continue;
         };
-        let customers = page.items.into_iter().map(|it| to_api(it.value, &incident));
+        let customers = page.items.into_iter().map(|stored| to_api(stored.value, &incident));
         listed.customers.extend(customers);
         if !page.next_cursor.is_empty() {
             listed.next_page_token = format!("{cell}:{}", page.next_cursor);
@@ -114,7 +118,8 @@ async fn send(
 
 /// Counts an incident's customers in one cell.
 async fn count(service: &Service, cell: u32, incident: u64) -> Result<Impact, Refusal> {
-    let (mut scan, mut impact) = (parts_of::<Affected>(incident), Impact::default());
+    let mut scan = parts_of::<Affected>(incident);
+    let mut impact = Impact::default();
     loop {
         let page = promptly(service.context.store.scan::<Affected>(cell, scan.clone())).await?;
         for found in page.items.iter().map(|found| &found.value) {
@@ -143,7 +148,8 @@ async fn review(
     };
     let mut impact =
         Impact { duration_ms: end_ms.saturating_sub(incident.opened_wall_ms), ..Impact::default() };
-    let (cells, mut missing_cells) = (service.cells(), Vec::new());
+    let cells = service.cells();
+    let mut missing_cells = Vec::new();
     let counts = (cells.iter()).map(|cell| count(service, *cell, incident.number));
     for (cell, counted) in cells.iter().zip(join_all(counts).await) {
         let Ok(counted) = counted else {
@@ -211,9 +217,11 @@ fn markdown(
         let lines = items.map(|(name, value)| format!("- {name}: {}\n", escape(value)));
         lines.collect::<Vec<_>>().concat()
     };
-    let rows = entries.into_iter().filter_map(|it| it.entry).map(|entry| {
-        let (time, by) = (format_time(entry.wall_ms), escape(&entry.by));
-        let (kind, text) = (words(&entry.kind), escape(&entry.text));
+    let rows = entries.into_iter().filter_map(|record| record.entry).map(|entry| {
+        let time = format_time(entry.wall_ms);
+        let by = escape(&entry.by);
+        let kind = words(&entry.kind);
+        let text = escape(&entry.text);
         format!("| {time} | {by} | {kind} | {text} |\n")
     });
     format!(

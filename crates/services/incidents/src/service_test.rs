@@ -126,7 +126,8 @@ fn declare_conversations(handlers: &mut Handlers<Arc<Fake>>) {
     handlers.add::<engine::GetConversationRequest>(|fake, request, _| {
         let mut all = fake.0.lock().conversations.clone().into_iter();
         Box::pin(std::future::ready(Ok(engine::GetConversationResponse {
-            conversation: all.find(|it| it.conversation_id == request.conversation_id),
+            conversation: all
+                .find(|conversation| conversation.conversation_id == request.conversation_id),
             ..Default::default()
         })))
     });
@@ -183,11 +184,13 @@ struct Fixture {
 
 impl Fixture {
     fn start() -> Self {
-        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        let mut env = platform::memory::env(1);
+        let clock = ManualClock::default();
         env.clock = Arc::new(clock.clone());
         let (mut context, memory) = context(env, Config::default());
         let mut routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
-        let (_, rules) = (routing.queues.iter_mut().find(|it| it.0.as_str() == QUEUE)).unwrap();
+        let (_, rules) =
+            (routing.queues.iter_mut().find(|queue| queue.0.as_str() == QUEUE)).unwrap();
         rules.overflow[1].requires =
             vec![Requirement::Pools([Pool::Frontline, Pool::Reserve].into())];
         let fake = Arc::new(Fake(Mutex::default(), Arc::new(routing)));
@@ -293,7 +296,8 @@ impl Fixture {
         let request =
             ListAffectedCustomersRequest { incident_id: "INC-1".to_owned(), ..Default::default() };
         let customers = self.ok(request).await.customers;
-        (customers.iter().map(|it| (it.customer.clone(), it.follow_up()))).collect()
+        (customers.iter().map(|affected| (affected.customer.clone(), affected.follow_up())))
+            .collect()
     }
 
     async fn event(&self, group: usize, kind: &str, subject: &str) {
@@ -386,32 +390,33 @@ fn watch(account: &str) -> WatchNoticesRequest {
 
 #[tokio::test(start_paused = true)]
 async fn notice_reaches_a_thousand_waiting_widgets_in_scope_and_no_others() {
-    let it = Fixture::start();
-    let version = it.ok(watch("web-de")).await.version;
+    let fixture = Fixture::start();
+    let version = fixture.ok(watch("web-de")).await.version;
     let start = Instant::now();
     let wait = async |account: &str| {
         let request = WatchNoticesRequest { version: version.clone(), ..watch(account) };
-        (it.ok(request).await.notices, start.elapsed().as_secs())
+        (fixture.ok(request).await.notices, start.elapsed().as_secs())
     };
     let widgets = futures::future::join_all((0..1_000).map(|_| wait("web-de")));
-    let (shown, other, _) = tokio::join!(widgets, wait("web-us"), it.open(details("account-de")));
+    let (shown, other, _) =
+        tokio::join!(widgets, wait("web-us"), fixture.open(details("account-de")));
     for (notices, seconds) in shown {
         assert_eq!((&*notices[0].text, seconds), ("Verzögerungen", 0));
         assert_eq!(notices[0].kind(), IncidentKind::Unspecified);
     }
     assert_eq!(other, (vec![], 8));
-    it.resolve("INC-1").await;
-    it.memory.groups[0].set_quorum(false);
-    assert_eq!(it.notices("web-de").await, []);
-    assert_eq!(it.ok(GetStatusPageRequest::default()).await.notices.len(), 1);
-    assert_eq!(it.states().await, [IncidentState::Resolved]);
+    fixture.resolve("INC-1").await;
+    fixture.memory.groups[0].set_quorum(false);
+    assert_eq!(fixture.notices("web-de").await, []);
+    assert_eq!(fixture.ok(GetStatusPageRequest::default()).await.notices.len(), 1);
+    assert_eq!(fixture.states().await, [IncidentState::Resolved]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn only_its_customer_sees_the_notice_of_a_conversation() {
-    let it = Fixture::start();
-    it.wait("c1-1", "web-us", "zoe");
-    it.open(details(QUEUE)).await;
+    let fixture = Fixture::start();
+    fixture.wait("c1-1", "web-us", "zoe");
+    fixture.open(details(QUEUE)).await;
     for (name, only, expected) in [("zoe", "", 1), ("eve", "", 0), ("zoe", "c1-2", 0)] {
         let customer = Principal {
             conversation_id: only.to_owned(),
@@ -421,93 +426,96 @@ async fn only_its_customer_sees_the_notice_of_a_conversation() {
             ..Default::default()
         };
         let request = WatchNoticesRequest { conversation_id: "c1-1".to_owned(), ..watch("web-us") };
-        let response = it.call_as(customer, request).await.unwrap();
+        let response = fixture.call_as(customer, request).await.unwrap();
         assert_eq!(response.notices.len(), expected);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn report_and_script_take_effect_only_once_a_supervisor_agrees() {
-    let it = Fixture::start();
-    let (grace, report) = (STAFF.principal("grace-miller"), details("account-en"));
-    it.call_as(grace.clone(), open_request(report)).await.unwrap();
-    it.run_for(1).await;
-    assert_eq!(it.desk("sue").await.len(), 1);
-    assert!(it.desk("grace-miller").await.is_empty() && it.notices("web-us").await.is_empty());
-    it.update(|_| ()).await;
-    assert_eq!(it.notices("web-us").await.len(), 1);
+    let fixture = Fixture::start();
+    let grace = STAFF.principal("grace-miller");
+    let report = details("account-en");
+    fixture.call_as(grace.clone(), open_request(report)).await.unwrap();
+    fixture.run_for(1).await;
+    assert_eq!(fixture.desk("sue").await.len(), 1);
+    assert!(
+        fixture.desk("grace-miller").await.is_empty() && fixture.notices("web-us").await.is_empty()
+    );
+    fixture.update(|_| ()).await;
+    assert_eq!(fixture.notices("web-us").await.len(), 1);
     let propose = ProposeScriptRequest {
         incident_id: "INC-1".to_owned(),
         texts: texts(&[("en", "Apologize.")]),
         ..Default::default()
     };
-    let version = it.call_as(grace, propose).await.unwrap().version;
-    assert_eq!(it.desk("grace-miller").await[0].script, None);
+    let version = fixture.call_as(grace, propose).await.unwrap().version;
+    assert_eq!(fixture.desk("grace-miller").await[0].script, None);
     let approve = ApproveScriptRequest {
         request_id: String::new(),
         incident_id: "INC-1".to_owned(),
         version,
     };
-    it.ok(approve).await;
-    let script = it.desk("grace-miller").await.remove(0).script.unwrap();
+    fixture.ok(approve).await;
+    let script = fixture.desk("grace-miller").await.remove(0).script.unwrap();
     assert_eq!((&*script.author, &*script.approved_by), ("grace-miller", "sue"));
-    assert_eq!(it.desk("li-wei").await, []);
+    assert_eq!(fixture.desk("li-wei").await, []);
 }
 
 #[tokio::test(start_paused = true)]
 async fn invalid_input_and_exceeded_limits_change_nothing() {
-    let it = Fixture::start();
+    let fixture = Fixture::start();
     let changes: [fn(&mut IncidentDetails); 5] = [
-        |it| it.title.clear(),
-        |it| it.scope = details("nowhere").scope,
-        |it| it.responders = vec!["unknown".to_owned()],
-        |it| it.notice.as_mut().unwrap().texts = texts(&[("fr", "Retards")]),
-        |it| it.notice.as_mut().unwrap().announcement_uri = "sip:a\r\nVia: b".to_owned(),
+        |invalid| invalid.title.clear(),
+        |invalid| invalid.scope = details("nowhere").scope,
+        |invalid| invalid.responders = vec!["unknown".to_owned()],
+        |invalid| invalid.notice.as_mut().unwrap().texts = texts(&[("fr", "Retards")]),
+        |invalid| invalid.notice.as_mut().unwrap().announcement_uri = "sip:a\r\nVia: b".to_owned(),
     ];
     for change in changes {
         let mut invalid = details(QUEUE);
         change(&mut invalid);
-        assert_eq!(it.refused(open_request(invalid)).await, ErrorReason::FieldInvalid);
+        assert_eq!(fixture.refused(open_request(invalid)).await, ErrorReason::FieldInvalid);
     }
-    let not_admitted = it.refused(playbook_request("outsourcer")).await;
+    let not_admitted = fixture.refused(playbook_request("outsourcer")).await;
     assert_eq!(not_admitted, ErrorReason::FieldInvalid);
-    it.add_playbook().await;
+    fixture.add_playbook().await;
     let limited = Principal { queues: vec![QUEUE.to_owned()], ..STAFF.principal("sue") };
     for excessive in [details("city-zh"), with_playbook()] {
-        let refused = it.call_as(limited.clone(), open_request(excessive)).await;
+        let refused = fixture.call_as(limited.clone(), open_request(excessive)).await;
         assert_eq!(refused.unwrap_err().reason(), ErrorReason::PermissionDenied);
     }
-    assert_eq!(it.states().await, []);
-    it.call_as(limited, open_request(details(QUEUE))).await.unwrap();
+    assert_eq!(fixture.states().await, []);
+    fixture.call_as(limited, open_request(details(QUEUE))).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn flapping_channel_has_one_incident_that_keeps_its_edits() {
-    let it = Fixture::start();
-    it.add_playbook().await;
-    it.fake.0.lock().down = ["mail-us", "mail-de"].into();
-    it.event(0, "channel.down", "mail-us").await;
-    let notice = it.notices("web-de").await.remove(0);
+    let fixture = Fixture::start();
+    fixture.add_playbook().await;
+    fixture.fake.0.lock().down = ["mail-us", "mail-de"].into();
+    fixture.event(0, "channel.down", "mail-us").await;
+    let notice = fixture.notices("web-de").await.remove(0);
     assert_eq!((&*notice.down_channel, &*notice.hotline), ("MAIL-US", "555"));
     assert_eq!(notice.alternatives, [AlternativeChannel::default()]);
-    assert_eq!(it.notices("web-cn").await, []);
-    it.update(|details| details.playbook = "peak".to_owned()).await;
+    assert_eq!(fixture.notices("web-cn").await, []);
+    fixture.update(|details| details.playbook = "peak".to_owned()).await;
     for (kind, state, pauses) in [
         ("channel.up", IncidentState::Resolved, 0),
         ("channel.down", IncidentState::Open, 2),
         ("channel.up", IncidentState::Resolved, 0),
     ] {
-        it.event(0, kind, "mail-us").await;
-        assert_eq!((it.states().await, it.paused().len()), (vec![state], pauses));
+        fixture.event(0, kind, "mail-us").await;
+        assert_eq!((fixture.states().await, fixture.paused().len()), (vec![state], pauses));
     }
-    it.clock.advance_ms(DAY_MS);
-    it.event(0, "channel.down", "mail-us").await;
-    assert_eq!(it.states().await, [IncidentState::Open, IncidentState::Resolved]);
+    fixture.clock.advance_ms(DAY_MS);
+    fixture.event(0, "channel.down", "mail-us").await;
+    assert_eq!(fixture.states().await, [IncidentState::Open, IncidentState::Resolved]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn unreachable_site_has_an_incident_unless_it_is_drained() {
-    let it = Fixture::start();
+    let fixture = Fixture::start();
     let node = |site: &str, is_reachable, is_drained| ClusterNode {
         site: site.to_owned(),
         is_reachable,
@@ -516,76 +524,77 @@ async fn unreachable_site_has_an_incident_unless_it_is_drained() {
         ..Default::default()
     };
     let healthy = [node("fra", true, false), node("fra", false, false), node("iad", false, true)];
-    it.fake.0.lock().nodes = healthy.into();
-    it.run_for(20).await;
-    assert_eq!(it.memory.groups[0].records().revision(), 0);
-    it.fake.0.lock().nodes[0].is_reachable = false;
-    it.run_for(9).await;
-    assert_eq!(it.states().await, []);
-    it.run_for(4).await;
-    assert_eq!(it.incidents().await[0].down_site, "fra");
-    it.fake.0.lock().nodes[1].is_reachable = true;
-    it.run_for(13).await;
-    assert_eq!(it.states().await, [IncidentState::Resolved]);
+    fixture.fake.0.lock().nodes = healthy.into();
+    fixture.run_for(20).await;
+    assert_eq!(fixture.memory.groups[0].records().revision(), 0);
+    fixture.fake.0.lock().nodes[0].is_reachable = false;
+    fixture.run_for(9).await;
+    assert_eq!(fixture.states().await, []);
+    fixture.run_for(4).await;
+    assert_eq!(fixture.incidents().await[0].down_site, "fra");
+    fixture.fake.0.lock().nodes[1].is_reachable = true;
+    fixture.run_for(13).await;
+    assert_eq!(fixture.states().await, [IncidentState::Resolved]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn undo_spares_the_overrides_of_supervisors_and_other_incidents() {
-    let it = Fixture::start();
-    it.add_playbook().await;
-    (it.fake.0.lock().pauses).insert("city-zh".to_owned(), paused_by("sue", "drill"));
-    let (first, second) = (it.open(with_playbook()).await, it.open(with_playbook()).await);
-    let link = it.context.links.incidents.get().unwrap();
+    let fixture = Fixture::start();
+    fixture.add_playbook().await;
+    (fixture.fake.0.lock().pauses).insert("city-zh".to_owned(), paused_by("sue", "drill"));
+    let first = fixture.open(with_playbook()).await;
+    let second = fixture.open(with_playbook()).await;
+    let link = fixture.context.links.incidents.get().unwrap();
     assert!(link.offers_callback("web-us", QUEUE) && !link.offers_callback("web-us", ""));
-    it.resolve(&first).await;
-    assert_eq!((it.paused().len(), it.reinforcements()), (2, [1, 1]));
-    it.memory.groups[2].set_quorum(false);
-    it.resolve(&second).await;
-    assert_eq!((it.paused(), it.reinforcements()), (vec!["city-zh".to_owned()], [0, 1]));
-    it.memory.groups[2].set_quorum(true);
-    it.run_for(6).await;
-    assert_eq!(it.reinforcements(), [0, 0]);
+    fixture.resolve(&first).await;
+    assert_eq!((fixture.paused().len(), fixture.reinforcements()), (2, [1, 1]));
+    fixture.memory.groups[2].set_quorum(false);
+    fixture.resolve(&second).await;
+    assert_eq!((fixture.paused(), fixture.reinforcements()), (vec!["city-zh".to_owned()], [0, 1]));
+    fixture.memory.groups[2].set_quorum(true);
+    fixture.run_for(6).await;
+    assert_eq!(fixture.reinforcements(), [0, 0]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn scheduled_incident_opens_resolves_and_expires_by_itself() {
-    let it = Fixture::start();
-    it.add_playbook().await;
+    let fixture = Fixture::start();
+    fixture.add_playbook().await;
     let scheduled = IncidentDetails {
-        starts_wall_ms: it.now_ms() + DAY_MS,
-        ends_wall_ms: it.now_ms() + 2 * DAY_MS,
+        starts_wall_ms: fixture.now_ms() + DAY_MS,
+        ends_wall_ms: fixture.now_ms() + 2 * DAY_MS,
         ..with_playbook()
     };
-    it.open(scheduled).await;
+    fixture.open(scheduled).await;
     for (state, pauses) in
         [(IncidentState::Scheduled, 0), (IncidentState::Open, 2), (IncidentState::Resolved, 0)]
     {
-        assert_eq!((it.states().await, it.paused().len()), (vec![state], pauses));
-        it.clock.advance_ms(DAY_MS);
-        it.run_for(1).await;
+        assert_eq!((fixture.states().await, fixture.paused().len()), (vec![state], pauses));
+        fixture.clock.advance_ms(DAY_MS);
+        fixture.run_for(1).await;
     }
-    it.clock.advance_ms(365 * DAY_MS);
-    it.run_for(1).await;
-    let entries = it.context.store.local_control().all::<EntryRecord>();
-    assert_eq!((it.states().await, entries.unwrap()), (vec![], vec![]));
+    fixture.clock.advance_ms(365 * DAY_MS);
+    fixture.run_for(1).await;
+    let entries = fixture.context.store.local_control().all::<EntryRecord>();
+    assert_eq!((fixture.states().await, entries.unwrap()), (vec![], vec![]));
 }
 
 #[tokio::test(start_paused = true)]
 async fn each_affected_customer_has_one_notice_and_one_follow_up() {
-    let it = Fixture::start();
-    it.fake.0.lock().down.insert("mail-de");
-    it.wait("c1-1", "mail-us", "zoe@");
-    it.wait("c1-2", "web-us", "zoe");
-    it.wait("c1-3", "mail-us", "probe");
-    it.wait("c2-1", "mail-de", "max@");
-    it.open(details(QUEUE)).await;
-    it.run_for(6).await;
-    it.wait("c2-2", "web-us", "ann");
-    it.event(2, "conversation.abandoned", "c2-2").await;
-    it.wait("c1-4", "mail-us", "zoe@");
-    it.event(1, "conversation.opened", "c1-4").await;
-    assert_eq!(it.affected().await.len(), 4);
-    assert_eq!(it.fake.0.lock().notices, [("c1-1".to_owned(), "Delays".to_owned())]);
+    let fixture = Fixture::start();
+    fixture.fake.0.lock().down.insert("mail-de");
+    fixture.wait("c1-1", "mail-us", "zoe@");
+    fixture.wait("c1-2", "web-us", "zoe");
+    fixture.wait("c1-3", "mail-us", "probe");
+    fixture.wait("c2-1", "mail-de", "max@");
+    fixture.open(details(QUEUE)).await;
+    fixture.run_for(6).await;
+    fixture.wait("c2-2", "web-us", "ann");
+    fixture.event(2, "conversation.abandoned", "c2-2").await;
+    fixture.wait("c1-4", "mail-us", "zoe@");
+    fixture.event(1, "conversation.opened", "c1-4").await;
+    assert_eq!(fixture.affected().await.len(), 4);
+    assert_eq!(fixture.fake.0.lock().notices, [("c1-1".to_owned(), "Delays".to_owned())]);
 
     let follow_up = SendFollowUpRequest {
         request_id: String::new(),
@@ -595,19 +604,19 @@ async fn each_affected_customer_has_one_notice_and_one_follow_up() {
             compensation: "voucher".to_owned(),
         }),
     };
-    assert_eq!(it.refused(follow_up.clone()).await, ErrorReason::WrongState);
-    it.resolve("INC-1").await;
-    it.ok(follow_up.clone()).await;
-    assert_eq!(it.refused(follow_up).await, ErrorReason::AlreadyExists);
-    it.run_for(4).await;
-    it.fake.0.lock().down.clear();
-    it.run_for(31).await;
+    assert_eq!(fixture.refused(follow_up.clone()).await, ErrorReason::WrongState);
+    fixture.resolve("INC-1").await;
+    fixture.ok(follow_up.clone()).await;
+    assert_eq!(fixture.refused(follow_up).await, ErrorReason::AlreadyExists);
+    fixture.run_for(4).await;
+    fixture.fake.0.lock().down.clear();
+    fixture.run_for(31).await;
     let sent = ["zoe@", "max@"].map(|to| (to.to_owned(), "Sorry".to_owned()));
-    assert_eq!(it.fake.0.lock().sent, sent);
+    assert_eq!(fixture.fake.0.lock().sent, sent);
     let ann = ("ann".to_owned(), FollowUpState::Unreachable);
-    assert!(it.affected().await.contains(&ann));
+    assert!(fixture.affected().await.contains(&ann));
     let incident_id = "INC-1".to_owned();
-    let review = it.ok(GetIncidentReviewRequest { incident_id }).await;
+    let review = fixture.ok(GetIncidentReviewRequest { incident_id }).await;
     let impact = review.impact.unwrap();
     assert_eq!((impact.customers, impact.abandoned, impact.follow_ups_sent), (3, 1, 2));
     assert!(review.markdown.starts_with("# INC-1: Secret \\| title\n"));
@@ -615,31 +624,31 @@ async fn each_affected_customer_has_one_notice_and_one_follow_up() {
 
 #[tokio::test(start_paused = true)]
 async fn affected_customer_is_exported_and_erased() {
-    let it = Fixture::start();
-    it.wait("c2-1", "web-us", "ann");
-    it.open(details(QUEUE)).await;
-    let data = it.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let fixture = Fixture::start();
+    fixture.wait("c2-1", "web-us", "ann");
+    fixture.open(details(QUEUE)).await;
+    let data = fixture.context.links.personal_data.lock()[0].upgrade().unwrap();
     let subject = DataSubject { identity: address("web-us", "ann"), conversation_ids: Vec::new() };
     assert_eq!(data.export(&subject).await.unwrap()[0].1["incidentId"], "INC-1");
     data.erase(&subject).await.unwrap();
-    assert_eq!(it.affected().await, []);
+    assert_eq!(fixture.affected().await, []);
 }
 
 #[tokio::test(start_paused = true)]
 async fn records_in_two_cells_send_one_follow_up_to_an_address() {
-    let it = Fixture::start();
-    it.wait("c1-1", "web-us", "zoe");
-    it.wait("c2-1", "mail-us", "zoe@");
-    let incident_id = it.open(details(QUEUE)).await;
-    it.resolve(&incident_id).await;
+    let fixture = Fixture::start();
+    fixture.wait("c1-1", "web-us", "zoe");
+    fixture.wait("c2-1", "mail-us", "zoe@");
+    let incident_id = fixture.open(details(QUEUE)).await;
+    fixture.resolve(&incident_id).await;
     let follow_up = SendFollowUpRequest {
         request_id: String::new(),
         incident_id,
         follow_up: Some(FollowUp { texts: texts(&[("en", "Sorry")]), compensation: String::new() }),
     };
-    it.ok(follow_up).await;
-    it.run_for(15).await;
-    let affected = it.affected().await;
-    assert!(affected.iter().map(|it| it.1).eq([FollowUpState::Sent; 2]));
-    assert_eq!(it.fake.0.lock().sent.len(), 1);
+    fixture.ok(follow_up).await;
+    fixture.run_for(15).await;
+    let affected = fixture.affected().await;
+    assert!(affected.iter().map(|customer| customer.1).eq([FollowUpState::Sent; 2]));
+    assert_eq!(fixture.fake.0.lock().sent.len(), 1);
 }

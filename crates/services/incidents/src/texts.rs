@@ -24,7 +24,7 @@ const HOTLINE: [&str; 4] = ["Hotline: ", "Hotline: ", "客服热线：", "客服
 
 /// Returns the position in [`LANGUAGES`] that serves a language tag.
 pub(crate) fn language_index(tag: &str) -> usize {
-    let has = |subtag: &str| (tag.split(['-', '_'])).any(|it| it.eq_ignore_ascii_case(subtag));
+    let has = |subtag: &str| (tag.split(['-', '_'])).any(|part| part.eq_ignore_ascii_case(subtag));
     let primary = tag.split(['-', '_']).next().unwrap_or_default();
     if primary.eq_ignore_ascii_case("zh") {
         let is_traditional = !has("hans") && ["hant", "tw", "hk", "mo"].into_iter().any(has);
@@ -42,7 +42,7 @@ pub(crate) fn pick(texts: &Texts, language: usize) -> String {
 
 /// Checks that every language is supported, and that no text is blank or too long.
 pub(crate) fn check(field: &'static str, texts: &Texts, bytes_max: usize) -> Result<(), Refusal> {
-    let known: Vec<_> = LANGUAGES.iter().filter_map(|it| texts.get(*it)).collect();
+    let known: Vec<_> = LANGUAGES.iter().filter_map(|language| texts.get(*language)).collect();
     if known.len() < texts.len() {
         let problem = format!("may only have the languages {}", LANGUAGES.join(", "));
         return Err(field_invalid(field, problem));

@@ -74,7 +74,8 @@ impl Budget {
 
     /// Takes a token, and returns false if there is none.
     pub(crate) fn take(&self) -> bool {
-        let (mut full_at, now) = (self.full_at.lock(), Instant::now());
+        let mut full_at = self.full_at.lock();
+        let now = Instant::now();
         let next = now.max(*full_at) + self.interval;
         let is_allowed = next <= now + self.interval * BURST;
         if is_allowed {

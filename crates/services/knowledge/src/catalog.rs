@@ -135,8 +135,9 @@ impl Catalog {
         previous: Option<&Self>,
         sources: impl Iterator<Item = Source>,
     ) -> Result<Self, Error> {
-        let index = previous.map_or_else(Index::in_memory, |it| Ok(it.index.clone()))?;
-        let (mut sources, mut entries) = (sources.peekable(), Vec::new());
+        let index = previous.map_or_else(Index::in_memory, |catalog| Ok(catalog.index.clone()))?;
+        let mut sources = sources.peekable();
+        let mut entries = Vec::new();
         // A writer has threads, which a cluster without articles does not need.
         if sources.peek().is_some() {
             let mut writer = index.writer()?;
@@ -152,8 +153,8 @@ impl Catalog {
                 });
             }
             entries.sort_by(|a, b| a.id.cmp(&b.id));
-            let earlier = previous.iter().flat_map(|it| &it.entries);
-            for gone in earlier.filter(|it| position(&entries, &it.id).is_none()) {
+            let earlier = previous.iter().flat_map(|catalog| &catalog.entries);
+            for gone in earlier.filter(|entry| position(&entries, &entry.id).is_none()) {
                 writer.delete(&gone.id);
             }
             writer.commit("")?;
@@ -168,7 +169,7 @@ impl Catalog {
             entries,
             lengths,
             weights,
-            updates: previous.map_or(0, |it| it.updates + 1),
+            updates: previous.map_or(0, |catalog| catalog.updates + 1),
         })
     }
 
@@ -204,7 +205,8 @@ impl Catalog {
             |hit: &fulltext::Hit| Some((position(&self.entries, &hit.id)?, hit.score / best));
         let mut bm25 = BTreeMap::from_iter(hits.iter().filter_map(located));
         bm25.retain(|at, _| is_visible(&self.entries[*at]));
-        let lifts = embedding.map(|it| semantic::lifts(it, &self.entries, is_visible));
+        let lifts =
+            embedding.map(|embedding| semantic::lifts(embedding, &self.entries, is_visible));
         let lifts = lifts.unwrap_or_default();
         for (at, _) in lifts.iter().take(SEMANTIC_CANDIDATES) {
             bm25.entry(*at).or_insert(0.0);
@@ -217,19 +219,20 @@ impl Catalog {
         let mut by_slug: BTreeMap<&str, Vec<Topic<'_>>> = BTreeMap::new();
         for (at, evidence) in bm25.keys().zip(self.weights.compare(&question, &candidates)) {
             let entry = &self.entries[*at];
-            let lift = lifts.iter().find(|it| it.0 == *at).map_or(0.0, |it| it.1);
+            let lift = lifts.iter().find(|lifted| lifted.0 == *at).map_or(0.0, |lifted| lifted.1);
             let translations = by_slug.entry(split_id(&entry.id).0).or_default();
             translations.push(Topic { entry, evidence, lift });
         }
         let tag = language::normalize(&search.language).unwrap_or_default();
-        let mut topics = Vec::from_iter(by_slug.values().filter_map(|it| merge(it, &tag)));
+        let mut topics =
+            Vec::from_iter(by_slug.values().filter_map(|translations| merge(translations, &tag)));
         topics.sort_by(|a, b| b.score().total_cmp(&a.score()));
         Ok(results(&topics, search.limit))
     }
 }
 
 fn position(entries: &[Arc<Entry>], id: &str) -> Option<usize> {
-    entries.binary_search_by(|it| it.id.as_str().cmp(id)).ok()
+    entries.binary_search_by(|entry| entry.id.as_str().cmp(id)).ok()
 }
 
 /// Adds an article to the full-text index, and returns its entry.
@@ -262,39 +265,40 @@ fn add(
 
 /// Combines translations, and picks the reader's language unless the question is in another one.
 fn merge<'a>(translations: &[Topic<'a>], tag: &str) -> Option<Topic<'a>> {
-    let similarity = |it: &Topic<'_>| it.evidence.similarity;
+    let similarity = |topic: &Topic<'_>| topic.evidence.similarity;
     let best = (translations.iter()).max_by(|a, b| similarity(a).total_cmp(&similarity(b)))?;
     // If only the embeddings match, the question does not reveal a language.
     let shares_words = best.evidence.coverage >= COVERAGE_MIN;
     let least = TRANSLATION_SHARE_MIN * similarity(best);
-    let is_close = |it: &&Topic<'_>| !shares_words || similarity(it) >= least;
-    let preference = |it: &&Topic<'_>| {
-        let fit = |tag| language::fit(split_id(&it.entry.id).1, tag);
-        (fit(tag), shares_words && it.entry.id == best.entry.id, fit("en"))
+    let is_close = |topic: &&Topic<'_>| !shares_words || similarity(topic) >= least;
+    let preference = |topic: &&Topic<'_>| {
+        let fit = |tag| language::fit(split_id(&topic.entry.id).1, tag);
+        (fit(tag), shares_words && topic.entry.id == best.entry.id, fit("en"))
     };
     let chosen = translations.iter().filter(is_close).max_by_key(preference);
     Some(Topic {
         entry: chosen.unwrap_or(best).entry,
         evidence: Evidence {
-            regression: translations.iter().map(|it| it.evidence.regression).sum(),
+            regression: translations.iter().map(|topic| topic.evidence.regression).sum(),
             ..best.evidence
         },
-        lift: translations.iter().map(|it| it.lift).fold(0.0, f32::max),
+        lift: translations.iter().map(|topic| topic.lift).fold(0.0, f32::max),
     })
 }
 
 /// Turns sorted topics into results, without those that share only incidental words.
 fn results(topics: &[Topic<'_>], limit: usize) -> Vec<Found> {
-    let is_related =
-        |it: &Topic<'_>| it.evidence.coverage >= COVERAGE_MIN || it.lift >= semantic::LIFT_MIN;
+    let is_related = |topic: &Topic<'_>| {
+        topic.evidence.coverage >= COVERAGE_MIN || topic.lift >= semantic::LIFT_MIN
+    };
     if !topics.iter().take(LEADING).any(is_related) {
         return Vec::new();
     }
     let least = SCORE_SHARE_MIN * topics.first().map_or(0.0, Topic::score);
     let found = |topic: &Topic<'_>| {
-        let rivals = || topics.iter().filter(|it| it.entry.id != topic.entry.id);
-        let score = rivals().map(|it| it.evidence.score()).fold(0.0, f32::max);
-        let lift = rivals().map(|it| it.lift).fold(0.0, f32::max);
+        let rivals = || topics.iter().filter(|rival| rival.entry.id != topic.entry.id);
+        let score = rivals().map(|rival| rival.evidence.score()).fold(0.0, f32::max);
+        let lift = rivals().map(|rival| rival.lift).fold(0.0, f32::max);
         let confidence = topic.evidence.confidence(score);
         let confidence = confidence.max(semantic::confidence(topic.lift, lift));
         Found {
@@ -303,6 +307,6 @@ fn results(topics: &[Topic<'_>], limit: usize) -> Vec<Found> {
             is_good: confidence >= 0.5 || topic.evidence.coverage > 0.6,
         }
     };
-    let kept = topics.iter().take_while(|it| it.score() >= least);
+    let kept = topics.iter().take_while(|topic| topic.score() >= least);
     kept.take(limit).map(found).collect()
 }

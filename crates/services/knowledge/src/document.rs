@@ -39,7 +39,7 @@ impl Document {
             _ => (name, language),
         };
         let mut document = Self {
-            slug: Some(name).filter(|it| model::is_slug(it)).unwrap_or("").into(),
+            slug: Some(name).filter(|name| model::is_slug(name)).unwrap_or("").into(),
             language: language.to_owned(),
             ..Self::default()
         };
@@ -52,7 +52,7 @@ impl Document {
             body = rest;
         }
         body = body.trim_matches('\n');
-        let heading = body.strip_prefix("# ").and_then(|it| it.split_once('\n'));
+        let heading = body.strip_prefix("# ").and_then(|rest| rest.split_once('\n'));
         if let Some((title, rest)) = heading.filter(|_| document.content.title.is_empty()) {
             (document.content.title, body) = (title.to_owned(), rest.trim_matches('\n'));
         }

@@ -24,11 +24,15 @@ pub(crate) const ARTICLES_MAX: u64 = 20_000;
 const CATCH_UP_WAIT: Duration = Duration::from_secs(1);
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::SaveArticleRequest>(|it, request, call| Box::pin(it.save(request, call)));
-    handlers
-        .add::<v1::ChangeArticleRequest>(|it, request, call| Box::pin(it.change(request, call)));
-    handlers
-        .add::<v1::DeleteArticleRequest>(|it, request, call| Box::pin(it.delete(request, call)));
+    handlers.add::<v1::SaveArticleRequest>(|service, request, call| {
+        Box::pin(service.save(request, call))
+    });
+    handlers.add::<v1::ChangeArticleRequest>(|service, request, call| {
+        Box::pin(service.change(request, call))
+    });
+    handlers.add::<v1::DeleteArticleRequest>(|service, request, call| {
+        Box::pin(service.delete(request, call))
+    });
 }
 
 impl Service {
@@ -37,7 +41,8 @@ impl Service {
         request: &v1::SaveArticleRequest,
         call: &ForwardCall,
     ) -> Result<v1::SaveArticleResponse, Refusal> {
-        let (caller, store) = (principal(call)?, &self.context.store);
+        let caller = principal(call)?;
+        let store = &self.context.store;
         let action = match Action::try_from(request.action) {
             Ok(action @ (Action::Unspecified | Action::Submit | Action::Publish)) => action,
             _ => return Err(field_invalid("action", "must be SUBMIT, PUBLISH or unset")),
@@ -116,12 +121,13 @@ impl Service {
         request: &v1::DeleteArticleRequest,
         call: &ForwardCall,
     ) -> Result<v1::DeleteArticleResponse, Refusal> {
-        let (id, caller) = (&request.article_id, principal(call)?.label());
+        let id = &request.article_id;
+        let caller = principal(call)?.label();
         let rule = || async {
             let mut writes = Transaction::default();
             let article = (self.begin(id, request.revision, &mut writes).await?).article;
             writes.delete::<Article>(id).delete::<Votes>(id);
-            for version in article.versions.iter().map(|it| it.number).chain([DRAFT]) {
+            for version in article.versions.iter().map(|version| version.number).chain([DRAFT]) {
                 writes.delete::<Text>(&text_id(id, version));
             }
             if article.published_version > 0 {
@@ -154,7 +160,7 @@ impl Service {
         writes.require_unchanged(&found);
         let text = async |version| {
             let found = store.get::<Text>(CONTROL_GROUP, &text_id(id, version)).await;
-            found.map(|found: Option<Stored<Text>>| found.map(|it| it.value))
+            found.map(|found: Option<Stored<Text>>| found.map(|stored| stored.value))
         };
         Ok(Edit {
             draft: text(DRAFT).await?,
@@ -167,7 +173,8 @@ impl Service {
     }
 
     async fn begin_new(&self, new: &Edit, writes: &mut Transaction) -> Result<Edit, Refusal> {
-        let (id, store) = (&new.article.id, &self.context.store);
+        let id = &new.article.id;
+        let store = &self.context.store;
         writes.require_absent::<Article>(id);
         match store.get::<Article>(CONTROL_GROUP, id).await? {
             Some(_) => Err(already_exists(Article::KIND, id)),
@@ -203,13 +210,13 @@ impl Service {
             let mut revisions = store.replica(CONTROL_GROUP)?.revisions();
             let any = Query::Get(Key::new(Publication::KIND, &Publication {}.id()));
             let current = store.query(CONTROL_GROUP, any, None).await.ok()?.revision;
-            revisions.wait_for(|it| *it >= current).await.ok().map(drop)
+            revisions.wait_for(|revision| *revision >= current).await.ok().map(drop)
         };
         tokio::time::timeout(CATCH_UP_WAIT, wait).await.ok();
     }
 
     fn summary_of(&self, edit: &Edit) -> Result<v1::Article, Refusal> {
-        let is_public = edit.published.as_ref().is_some_and(|it| !it.is_internal);
+        let is_public = edit.published.as_ref().is_some_and(|text| !text.is_internal);
         let records = self.context.store.local_control();
         self.summary(&records, &edit.article, is_public.then(|| self.origin()))
     }
@@ -232,7 +239,7 @@ fn writes_between(before: &Edit, after: &Edit, writes: &mut Transaction) {
         }
     }
     let versions = before.article.versions.iter();
-    for dropped in versions.filter(|it| !after.article.versions.contains(it)) {
+    for dropped in versions.filter(|version| !after.article.versions.contains(version)) {
         writes.delete::<Text>(&text_id(id, dropped.number));
     }
 }

@@ -54,8 +54,8 @@ pub fn evaluate(
         let found =
             catalog.search(&Search { text: question.clone(), limit: 3, ..Search::default() })?;
         let expected = articles.get(category).map(|(id, _)| id);
-        let rank = found.iter().position(|it| Some(&it.entry.id) == expected);
-        let confidence = found.first().map_or(0, |it| it.confidence_percent);
+        let rank = found.iter().position(|hit| Some(&hit.entry.id) == expected);
+        let confidence = found.first().map_or(0, |hit| hit.confidence_percent);
         let is_answered = confidence >= ArticleMatch::DEFAULT_THRESHOLD_PERCENT;
         evaluation.top1 += usize::from(rank == Some(0));
         evaluation.top3 += usize::from(rank.is_some());

@@ -44,7 +44,9 @@ impl Entity for FailedSearch {
 }
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::ListFailedSearchesRequest>(|it, _, call| Box::pin(it.list_failed(call)));
+    handlers.add::<v1::ListFailedSearchesRequest>(|service, _, call| {
+        Box::pin(service.list_failed(call))
+    });
 }
 
 /// Returns a query in lowercase, without the words that contain `@` or a digit.
@@ -54,7 +56,7 @@ fn masked(query: &str) -> String {
     let characters = Vec::from_iter(line.chars());
     let mut masked = String::new();
     for run in characters.chunk_by(|a, b| a.is_ascii_graphic() && b.is_ascii_graphic()) {
-        match run.iter().any(|it| *it == '@' || it.is_numeric()) {
+        match run.iter().any(|character| *character == '@' || character.is_numeric()) {
             true => masked.push('…'),
             false => masked.extend(run),
         }
@@ -91,7 +93,8 @@ impl Service {
     }
 
     async fn store_failure(&self, mut failed: FailedSearch) -> Result<(), Refusal> {
-        let (store, cluster) = (&self.context.store, &self.context.cluster);
+        let store = &self.context.store;
+        let cluster = &self.context.cluster;
         let is_local = |cell: &u32| *cell != CONTROL_GROUP && store.replica(*cell).is_some();
         let cell = match failed.account.is_empty() {
             true => (store.groups().into_iter().find(is_local))
@@ -101,8 +104,10 @@ impl Service {
             false => cluster.cell_for_customer(&failed.account, &failed.id())?,
         };
         let earlier = store.get::<FailedSearch>(cell, &failed.id()).await?;
-        let is_same = |it: &FailedSearch| it.query == failed.query && it.account == failed.account;
-        if let Some(earlier) = earlier.map(|it| it.value).filter(is_same) {
+        let is_same = |search: &FailedSearch| {
+            search.query == failed.query && search.account == failed.account
+        };
+        if let Some(earlier) = earlier.map(|stored| stored.value).filter(is_same) {
             failed.count = earlier.count.saturating_add(1);
         }
         // The count is approximate, so concurrent writes need no precondition.
@@ -137,7 +142,7 @@ impl Service {
             }
         }
         response.searches = merged.into_values().collect();
-        (response.searches).sort_by_key(|it| Reverse((it.count, it.last_wall_ms)));
+        (response.searches).sort_by_key(|search| Reverse((search.count, search.last_wall_ms)));
         response.searches.truncate(LISTED_MAX);
         Ok(response)
     }
@@ -151,18 +156,18 @@ impl Service {
         let is_visible = |failed: &FailedSearch| {
             let id = AccountId::new(&failed.account).ok();
             let account =
-                (config.as_ref().zip(id)).and_then(|(it, id)| it.channel_accounts.get(&id));
+                (config.as_ref().zip(id)).and_then(|(config, id)| config.channel_accounts.get(&id));
             let allows = |limit: &[String], name: Option<&str>| {
-                limit.is_empty() || limit.iter().any(|it| Some(it.as_str()) == name)
+                limit.is_empty() || limit.iter().any(|allowed| Some(allowed.as_str()) == name)
             };
-            allows(&caller.sites, account.map(|it| it.site.as_str()))
-                && allows(&caller.queues, account.map(|it| it.queue.as_str()))
+            allows(&caller.sites, account.map(|account| account.site.as_str()))
+                && allows(&caller.queues, account.map(|account| account.queue.as_str()))
         };
         let mut scan = Scan::prefix(FailedSearch::KIND, Order::Id, "");
         let mut found = Vec::new();
         loop {
             let page = self.context.store.scan(cell, scan.clone()).await?;
-            found.extend(page.items.into_iter().map(|it| it.value).filter(is_visible));
+            found.extend(page.items.into_iter().map(|stored| stored.value).filter(is_visible));
             if page.next_cursor.is_empty() {
                 return Ok(found);
             }

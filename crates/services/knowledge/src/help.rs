@@ -85,19 +85,19 @@ fn failure(request: &Parts, refused: &Refusal) -> Response {
 /// Returns the segments of the path after `/help`.
 fn segments(request: &Parts) -> Vec<&str> {
     let segments = request.uri.path().split('/');
-    segments.filter(|it| !it.is_empty()).skip(1).collect()
+    segments.filter(|segment| !segment.is_empty()).skip(1).collect()
 }
 
 fn parameter(request: &Parts, name: &str) -> Option<String> {
     let mut pairs = url::form_urlencoded::parse(request.uri.query()?.as_bytes());
-    pairs.find(|it| it.0 == name).map(|it| it.1.into_owned())
+    pairs.find(|pair| pair.0 == name).map(|pair| pair.1.into_owned())
 }
 
 /// Returns the language in the path, followed by those of the browser.
 fn preferences(request: &Parts) -> Vec<String> {
     let accepted = request.headers.get(header::ACCEPT_LANGUAGE);
-    let accepted = accepted.and_then(|it| it.to_str().ok()).unwrap_or_default();
-    let accepted = accepted.split(',').filter_map(|it| it.split(';').next());
+    let accepted = accepted.and_then(|header| header.to_str().ok()).unwrap_or_default();
+    let accepted = accepted.split(',').filter_map(|range| range.split(';').next());
     let tags = segments(request).into_iter().take(1).chain(accepted);
     let tags = tags.filter_map(|tag| language::normalize(tag.trim()));
     tags.take(PREFERENCES_MAX).collect()
@@ -131,7 +131,8 @@ impl Service {
                     Some("no") => false,
                     _ => return Err(missing()),
                 };
-                let (id, voter) = (format!("{slug}.{tag}"), self.client_address(request));
+                let id = format!("{slug}.{tag}");
+                let voter = self.client_address(request);
                 let voter = voter.map(votes::network).unwrap_or_default();
                 self.vote(&id, &voter, is_helpful).await?;
                 Ok(Redirect::to(&format!("{}?voted#vote", model::path(&id))).into_response())
@@ -149,13 +150,15 @@ impl Service {
 
     async fn overview(&self, request: &Parts, turn: &Turn) -> Result<Response, Refusal> {
         let all = self.public_entries().await?;
-        let available = BTreeSet::from_iter(all.iter().map(|it| split_id(&it.id).1));
-        let (available, wanted) = (Vec::from_iter(available), preferences(request));
+        let available = BTreeSet::from_iter(all.iter().map(|entry| split_id(&entry.id).1));
+        let available = Vec::from_iter(available);
+        let wanted = preferences(request);
         let fallback = wanted.first().map_or("en", String::as_str);
         let tag = language::choose(&wanted, &available).unwrap_or(fallback);
-        let versions = (available.iter()).map(|it| (it.to_string(), format!("/help/{it}")));
+        let versions =
+            (available.iter()).map(|language| (language.to_string(), format!("/help/{language}")));
         let page = Page::new(tag, versions.collect());
-        if let Some(query) = parameter(request, "q").filter(|it| !text::is_blank(it)) {
+        if let Some(query) = parameter(request, "q").filter(|query| !text::is_blank(query)) {
             let search = v1::SearchHelpRequest {
                 query,
                 language: tag.to_owned(),
@@ -167,15 +170,15 @@ impl Service {
             return Ok(Html(page.results(&search.query, &found)).into_response());
         }
         let mut entries = all.clone();
-        entries.retain(|it| split_id(&it.id).1 == tag);
+        entries.retain(|entry| split_id(&entry.id).1 == tag);
         let category = parameter(request, "category");
-        let number = parameter(request, "page").and_then(|it| it.parse().ok());
+        let number = parameter(request, "page").and_then(|page| page.parse().ok());
         let render = move || {
             entries.sort_by(|a, b| a.title.cmp(&b.title));
             let Some(category) = category else {
                 return Ok(page.home(&entries));
             };
-            entries.retain(|it| it.category == category);
+            entries.retain(|entry| entry.category == category);
             let listed = page.category(&category, &entries, number.unwrap_or(1));
             listed.ok_or_else(|| not_found("category", ""))
         };

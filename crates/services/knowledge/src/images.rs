@@ -41,7 +41,9 @@ impl Entity for Image {
 }
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::UploadArticleImageRequest>(|it, request, _| Box::pin(it.upload(request)));
+    handlers.add::<v1::UploadArticleImageRequest>(|service, request, _| {
+        Box::pin(service.upload(request))
+    });
     handlers.add::<v1::GetArticleImageRequest>(|service, request, _| {
         Box::pin(async {
             let (content_type, data) = service.image(&request.image_id).await?;
@@ -72,7 +74,7 @@ pub(crate) async fn claim(
     let reads = (ids.iter()).map(|id| context.store.get::<Image>(CONTROL_GROUP, id));
     for (id, found) in ids.iter().zip(try_join_all(reads).await?) {
         let missing = || field_invalid("content.body", format!("shows {id}, which is no image"));
-        let found = found.filter(|it| !it.value.is_deleting);
+        let found = found.filter(|image| !image.value.is_deleting);
         writes.update(&found.ok_or_else(missing)?, &renewed(context, id));
     }
     Ok(())
@@ -83,7 +85,8 @@ impl Service {
         &self,
         request: &v1::UploadArticleImageRequest,
     ) -> Result<v1::UploadArticleImageResponse, Refusal> {
-        let (context, store) = (&self.context, &self.context.store);
+        let context = &self.context;
+        let store = &self.context.store;
         match request.data.len() {
             0 => return Err(field_invalid("data", "is required")),
             bytes if bytes > IMAGE_BYTES_MAX => {
@@ -100,7 +103,7 @@ impl Service {
         // The record comes first, so that no file is left without the timer that deletes it.
         let mut writes = Transaction::default();
         writes.create_or_update(found.as_ref(), &renewed(context, &id));
-        let is_deleting = found.is_some_and(|it| it.value.is_deleting);
+        let is_deleting = found.is_some_and(|image| image.value.is_deleting);
         if is_deleting || store.commit(CONTROL_GROUP, writes).await?.is_none() {
             let message = "the same image is being changed; retry after a short delay";
             return Err(refusal(ErrorReason::Conflict, message).retry(limits::RETRY_BUSY_MS));
@@ -135,18 +138,22 @@ impl Service {
     pub(crate) fn check_image_access(&self, id: &str, signature: &str) -> Result<(), Refusal> {
         let byte = |pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok();
         let tag: Option<Vec<u8>> = signature.as_bytes().chunks(2).map(byte).collect();
-        let (key, tag) = (self.key(SIGNATURE_PURPOSE), tag.unwrap_or_default());
+        let key = self.key(SIGNATURE_PURPOSE);
+        let tag = tag.unwrap_or_default();
         let now = self.now_ms() / SIGNATURE_PERIOD_MS;
         // The node that signed may have a clock that is ahead.
         let mut periods = now.saturating_sub(1)..=now + 1;
-        if periods.any(|it| hmac::verify(&key, format!("{id}/{it}").as_bytes(), &tag).is_ok()) {
+        if periods
+            .any(|period| hmac::verify(&key, format!("{id}/{period}").as_bytes(), &tag).is_ok())
+        {
             return Ok(());
         }
         let records = self.context.store.local_control();
         for record in records.0.find(Text::KIND, id) {
             let text = Stored::<Text>::decode(record)?.value;
             let article = records.get::<Article>(&text.article_id)?;
-            let is_current = article.is_some_and(|it| it.value.published_version == text.version);
+            let is_current =
+                article.is_some_and(|article| article.value.published_version == text.version);
             if is_current && text.version != model::DRAFT && !text.is_internal {
                 return Ok(());
             }
@@ -169,8 +176,10 @@ impl Timer for Sweeper {
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let (context, due) = (&self.0, Stored::<Image>::decode(due)?);
-        let (id, mut writes) = (&due.value.id, Transaction::default());
+        let context = &self.0;
+        let due = Stored::<Image>::decode(due)?;
+        let id = &due.value.id;
+        let mut writes = Transaction::default();
         if due.value.is_deleting {
             context.links.kept_files.get()?.delete_image(id).await?;
             writes.require_unchanged(&due).delete::<Image>(id);

@@ -42,8 +42,8 @@ pub(crate) fn fit(one: &str, other: &str) -> u8 {
 /// Without any agreement, that is English, or else the first one.
 pub(crate) fn choose<'a>(wanted: &[String], available: &[&'a str]) -> Option<&'a str> {
     let best = |tag: &str| {
-        let fitting = available.iter().rev().filter(|it| fit(it, tag) > 0);
-        fitting.max_by_key(|it| fit(it, tag))
+        let fitting = available.iter().rev().filter(|language| fit(language, tag) > 0);
+        fitting.max_by_key(|language| fit(language, tag))
     };
     let mut wanted = wanted.iter().map(String::as_str).chain(["en"]);
     wanted.find_map(best).or(available.first()).copied()

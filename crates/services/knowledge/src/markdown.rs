@@ -45,7 +45,8 @@ pub(crate) fn image_id(source: &str) -> Option<&str> {
 /// Parses a body. A link to a slug leads to that article in `language`.
 pub(crate) fn parse(body: &str, language: &str) -> Vec<Markup> {
     let mut open = vec![Markup::default()];
-    let (mut too_deep, mut is_table_head) = (0_usize, false);
+    let mut too_deep = 0_usize;
+    let mut is_table_head = false;
     for event in events(body).take(EVENTS_MAX) {
         match event {
             Event::Start(_) if open.len() > DEPTH_MAX => too_deep += 1,
@@ -121,7 +122,8 @@ fn element(tag: &Tag<'_>, language: &str, is_table_head: bool) -> Markup {
 /// Returns a link's URL, or `None` if it is not allowed.
 fn link(url: &str, language: &str) -> Option<String> {
     // Browsers skip these characters or read them as a slash, which could hide a scheme or a host.
-    let is_deceptive = |it: char| it.is_control() || it.is_whitespace() || it == '\\';
+    let is_deceptive =
+        |character: char| character.is_control() || character.is_whitespace() || character == '\\';
     if url.is_empty() || url.contains(is_deceptive) || url.starts_with("//") {
         return None;
     }
@@ -129,7 +131,7 @@ fn link(url: &str, language: &str) -> Option<String> {
         return Some(format!("/help/{language}/{url}"));
     }
     let start = url.split(['/', '?', '#']).next().unwrap_or_default();
-    let scheme = start.split_once(':').map(|it| it.0.to_ascii_lowercase());
+    let scheme = start.split_once(':').map(|parts| parts.0.to_ascii_lowercase());
     matches!(scheme.as_deref(), None | Some("http" | "https" | "mailto")).then(|| url.to_owned())
 }
 
@@ -166,7 +168,7 @@ pub(crate) fn plain_text(nodes: &[Markup], origin: Option<&str>) -> String {
     for node in nodes {
         write_text(&mut out, node, origin);
     }
-    let lines = out.lines().map(str::trim_end).filter(|it| !it.is_empty());
+    let lines = out.lines().map(str::trim_end).filter(|line| !line.is_empty());
     Vec::from_iter(lines).join("\n")
 }
 

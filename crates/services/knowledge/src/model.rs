@@ -93,10 +93,12 @@ pub(crate) fn new_id(slug: &str, tag: &str, title: &str) -> Result<String, Refus
         return Err(field_invalid("slug", problem));
     }
     let spelling = [("ä", "ae"), ("ö", "oe"), ("ü", "ue"), ("ß", "ss")];
-    let lower = (spelling.iter()).fold(title.to_lowercase(), |it, (from, to)| it.replace(from, to));
-    let words = lower.split(|it: char| !it.is_ascii_alphanumeric());
+    let lower =
+        (spelling.iter()).fold(title.to_lowercase(), |title, (from, to)| title.replace(from, to));
+    let words = lower.split(|character: char| !character.is_ascii_alphanumeric());
     let mut slug = Vec::from_iter(words.filter(|word| !word.is_empty())).join("-");
-    let is_lossy = lower.contains(|it: char| it.is_alphanumeric() && !it.is_ascii());
+    let is_lossy =
+        lower.contains(|character: char| character.is_alphanumeric() && !character.is_ascii());
     if is_lossy || !is_slug(&slug) {
         // The hash keeps titles apart that differ only in what the slug omits.
         slug.truncate(SLUG_BYTES_MAX - 9);
@@ -137,14 +139,14 @@ pub(crate) fn draft(content: &ArticleContent) -> Result<Text, Refusal> {
         return Err(field_invalid("content.questions", problem));
     }
     let mut questions = Vec::new();
-    for question in content.questions.iter().map(|it| normalize::metadata(it)) {
+    for question in content.questions.iter().map(|question| normalize::metadata(question)) {
         validate::max_bytes("content.questions", &question, QUESTION_BYTES_MAX)?;
         if !question.is_empty() && !questions.contains(&question) {
             questions.push(question);
         }
     }
     let sources = markdown::image_sources(&content.body);
-    let image_ids = sources.iter().filter_map(|it| markdown::image_id(it));
+    let image_ids = sources.iter().filter_map(|source| markdown::image_id(source));
     let image_ids = Vec::from_iter(image_ids.map(str::to_owned));
     if image_ids.len() > IMAGES_MAX {
         let problem = format!("has more than {IMAGES_MAX} images");
@@ -300,7 +302,7 @@ impl Edit {
             Action::Discard => {
                 self.draft = None;
                 let published = article.versions.first();
-                article.author = published.map(|it| it.author.clone()).unwrap_or_default();
+                article.author = published.map(|text| text.author.clone()).unwrap_or_default();
                 Ok(None)
             }
         }

@@ -56,7 +56,7 @@ fn is_unspaced(term: &str) -> bool {
 }
 
 fn is_stop_word(term: &str) -> bool {
-    let is_listed = |it: char| STOP_WORDS.contains(&*it.encode_utf8(&mut [0; 4]));
+    let is_listed = |character: char| STOP_WORDS.contains(&*character.encode_utf8(&mut [0; 4]));
     STOP_WORDS.contains(term) || (is_unspaced(term) && term.chars().all(is_listed))
 }
 
@@ -69,7 +69,8 @@ pub(crate) fn keywords(question: &str) -> String {
 
 /// Returns the distinct features of a phrase.
 fn features(words: &[Word]) -> Box<[u32]> {
-    let (mut features, mut previous) = (Vec::new(), None);
+    let mut features = Vec::new();
+    let mut previous = None;
     for Word { term, .. } in words {
         let is_stop = is_stop_word(term);
         let kind = if is_stop { Kind::StopWord } else { Kind::Word };
@@ -86,7 +87,9 @@ fn features(words: &[Word]) -> Box<[u32]> {
         }
         if !is_stop {
             let padded = format!("<{term}>");
-            let starts = Vec::from_iter(padded.char_indices().map(|it| it.0).chain([padded.len()]));
+            let starts = Vec::from_iter(
+                padded.char_indices().map(|indexed| indexed.0).chain([padded.len()]),
+            );
             let ngrams = starts.windows(NGRAM_CHARS + 1);
             features.extend(ngrams.map(|at| feature(Kind::Ngram, &padded[at[0]..at[NGRAM_CHARS]])));
         }
@@ -171,7 +174,8 @@ impl Evidence {
     /// A near miss replaces words of a sample question with words that the article lacks, as "change
     /// my name" does in "change my flight". A paraphrase that only adds or only omits words does not.
     pub(crate) fn confidence(&self, rival_score: f32) -> f32 {
-        let (score, margin) = (self.score(), self.score() - rival_score);
+        let score = self.score();
+        let margin = self.score() - rival_score;
         let replaced = (1.0 - self.coverage) * self.omitted;
         let wording = 1.4 * self.coverage - 3.2 * self.nearest - 5.0 * replaced;
         logistic(-4.9 + 5.0 * margin + 5.6 * score + wording)
@@ -196,10 +200,11 @@ pub(crate) struct Weights(Vec<f32>);
 impl Weights {
     /// Weighs the features by their rarity, and measures each article with these weights.
     pub(crate) fn fit(profiles: &[&Profile]) -> (Self, Vec<Lengths>) {
-        let (mut table, mut total) = (vec![0.0_f32; FEATURES], 1.0_f32);
+        let mut table = vec![0.0_f32; FEATURES];
+        let mut total = 1.0_f32;
         for phrase in profiles.iter().flat_map(|profile| &profile.phrases) {
             total += 1.0;
-            phrase.iter().for_each(|it| table[*it as usize] += 1.0);
+            phrase.iter().for_each(|feature| table[*feature as usize] += 1.0);
         }
         // The weight is the square root of the usual IDF, which is too steep for short phrases.
         for (counts, weight) in table.chunks_mut(BUCKETS as usize).zip(KIND_WEIGHTS) {
@@ -207,7 +212,8 @@ impl Weights {
                 *count = weight * weight * (1.0 + (total / (1.0 + *count)).ln());
             }
         }
-        let (weights, mut sums) = (Self(table), vec![0.0; FEATURES]);
+        let weights = Self(table);
+        let mut sums = vec![0.0; FEATURES];
         let lengths = (profiles.iter()).map(|profile| weights.measure(profile, &mut sums));
         let lengths = lengths.collect();
         (weights, lengths)
@@ -219,9 +225,9 @@ impl Weights {
 
     /// `sums` has only zeros before and after the call.
     fn measure(&self, profile: &Profile, sums: &mut [f32]) -> Lengths {
-        let phrases = Vec::from_iter(profile.phrases.iter().map(|it| self.length(it)));
+        let phrases = Vec::from_iter(profile.phrases.iter().map(|phrase| self.length(phrase)));
         for (phrase, length) in profile.phrases.iter().zip(&phrases) {
-            (phrase.iter()).for_each(|it| sums[*it as usize] += 1.0 / length);
+            (phrase.iter()).for_each(|feature| sums[*feature as usize] += 1.0 / length);
         }
         let mut squared = f32::EPSILON;
         for feature in profile.phrases.iter().flatten() {
@@ -236,14 +242,16 @@ impl Weights {
     /// vector.
     fn with_phrase(&self, table: &mut [f32], features: &[u32], read: impl FnOnce(&[f32])) {
         let length = self.length(features);
-        (features.iter()).for_each(|it| table[*it as usize] = self.0[*it as usize] / length);
+        (features.iter())
+            .for_each(|feature| table[*feature as usize] = self.0[*feature as usize] / length);
         read(table);
-        features.iter().for_each(|it| table[*it as usize] = 0.0);
+        features.iter().for_each(|feature| table[*feature as usize] = 0.0);
     }
 
     /// Returns the evidence for each candidate.
     pub(crate) fn compare(&self, question: &str, candidates: &[Candidate<'_>]) -> Vec<Evidence> {
-        let (words, mut table) = (words(question), vec![0.0; FEATURES]);
+        let words = words(question);
+        let mut table = vec![0.0; FEATURES];
         let significant = words.iter().filter(|word| !is_stop_word(&word.term));
         let weigh = |word: &Word| self.0[feature(Kind::Word, &word.term) as usize];
         let significant = significant.map(|word| (Vec::from_iter(hashes(word)), weigh(word)));
@@ -251,9 +259,11 @@ impl Weights {
         let mut evidence = vec![Evidence::default(); candidates.len()];
         let mut neighbors = Vec::new();
         self.with_phrase(&mut table, &features(&words), |table| {
-            for (candidate, (it, found)) in candidates.iter().zip(&mut evidence).enumerate() {
+            for (candidate, (article, found)) in candidates.iter().zip(&mut evidence).enumerate() {
                 let (mut cosines, mut nearest): (f32, &[u32]) = (0.0, &[]);
-                for (features, &length) in it.profile.phrases.iter().zip(&it.lengths.phrases) {
+                for (features, &length) in
+                    article.profile.phrases.iter().zip(&article.lengths.phrases)
+                {
                     let cosine = sum_at(table, features) / length;
                     cosines += cosine;
                     if cosine > found.nearest {
@@ -266,9 +276,9 @@ impl Weights {
                         cosine,
                     }));
                 }
-                found.similarity =
-                    CENTROID_WEIGHT * cosines / it.lengths.centroid + BM25_WEIGHT * it.bm25;
-                found.coverage = coverage(&significant, &it.profile.terms);
+                found.similarity = CENTROID_WEIGHT * cosines / article.lengths.centroid
+                    + BM25_WEIGHT * article.bm25;
+                found.coverage = coverage(&significant, &article.profile.terms);
                 found.omitted = self.omitted(nearest, table);
             }
         });
@@ -285,8 +295,9 @@ impl Weights {
     /// Returns the weighted share of a phrase's significant words that are zero in `question`, which
     /// is a table of [`Self::with_phrase`].
     fn omitted(&self, phrase: &[u32], question: &[f32]) -> f32 {
-        let (mut omitted, mut total) = (0.0, f32::EPSILON);
-        for &word in phrase.iter().filter(|it| **it / BUCKETS == Kind::Word as u32) {
+        let mut omitted = 0.0;
+        let mut total = f32::EPSILON;
+        for &word in phrase.iter().filter(|feature| **feature / BUCKETS == Kind::Word as u32) {
             let weight = self.0[word as usize];
             total += weight;
             if question[word as usize] <= 0.0 {
@@ -303,19 +314,20 @@ impl Weights {
         for (at, neighbor) in neighbors.iter().enumerate() {
             self.with_phrase(table, neighbor.features, |table| {
                 let earlier = neighbors[..at].iter();
-                let row = earlier.map(|it| kernel(sum_at(table, it.features) / it.length));
+                let row = earlier.map(|other| kernel(sum_at(table, other.features) / other.length));
                 matrix.push(row.chain([1.0 + RIDGE]).collect());
             });
         }
-        solve(matrix, neighbors.iter().map(|it| kernel(it.cosine)).collect())
+        solve(matrix, neighbors.iter().map(|neighbor| kernel(neighbor.cosine)).collect())
     }
 }
 
 fn coverage(words: &[(Vec<u32>, f32)], terms: &[u32]) -> f32 {
-    let (mut covered, mut total) = (0.0, f32::EPSILON);
+    let mut covered = 0.0;
+    let mut total = f32::EPSILON;
     for (hashes, weight) in words {
         total += weight;
-        if hashes.iter().any(|it| terms.binary_search(it).is_ok()) {
+        if hashes.iter().any(|hash| terms.binary_search(hash).is_ok()) {
             covered += weight;
         }
     }
@@ -340,7 +352,8 @@ fn solve(lower: Vec<Vec<f32>>, mut values: Vec<f32>) -> Vec<f32> {
     for (at, row) in factor.iter().enumerate().rev() {
         let solved = values[at] / row[at];
         values[at] = solved;
-        (values[..at].iter_mut().zip(row)).for_each(|(value, it)| *value -= it * solved);
+        (values[..at].iter_mut().zip(row))
+            .for_each(|(value, coefficient)| *value -= coefficient * solved);
     }
     values
 }

@@ -20,12 +20,16 @@ const CATEGORIES_MAX: usize = 500;
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
     handlers.add::<v1::ListArticlesRequest>(|service, request, _| {
-        let (owned, request) = (service.clone(), request.clone());
+        let owned = service.clone();
+        let request = request.clone();
         Box::pin((service.context.env.compute).run(move || owned.list(&request)))
     });
-    handlers.add::<v1::GetArticleRequest>(|it, request, _| Box::pin(it.get(request)));
-    handlers.add::<v1::GetHelpArticleRequest>(|it, request, _| Box::pin(it.get_help(request)));
-    handlers.add::<v1::PreviewArticleRequest>(|it, request, _| Box::pin(it.preview(request)));
+    handlers.add::<v1::GetArticleRequest>(|service, request, _| Box::pin(service.get(request)));
+    handlers.add::<v1::GetHelpArticleRequest>(|service, request, _| {
+        Box::pin(service.get_help(request))
+    });
+    handlers
+        .add::<v1::PreviewArticleRequest>(|service, request, _| Box::pin(service.preview(request)));
 }
 
 /// Returns the text that readers see, if the article is published.
@@ -49,7 +53,7 @@ pub(crate) fn public(records: &Snapshot, id: &str) -> Result<Text, Refusal> {
 pub(crate) fn translations(records: &Snapshot, id: &str) -> Result<Vec<String>, Refusal> {
     let scan = Scan::prefix(Article::KIND, Order::Id, &format!("{}.", split_id(id).0));
     let all = records.scan::<Article>(scan)?.items.into_iter();
-    Ok(all.map(|it| it.value.id).filter(|it| it != id).collect())
+    Ok(all.map(|stored| stored.value.id).filter(|other| other != id).collect())
 }
 
 impl Service {
@@ -61,7 +65,7 @@ impl Service {
         origin: Option<String>,
     ) -> Result<v1::Article, Refusal> {
         let votes = records.get::<Votes>(&article.id)?;
-        let votes = votes.map(|it| it.value).unwrap_or_default();
+        let votes = votes.map(|stored| stored.value).unwrap_or_default();
         let (slug, language) = split_id(&article.id);
         Ok(v1::Article {
             article_id: article.id.clone(),
@@ -78,7 +82,7 @@ impl Service {
             updated_wall_ms: article.updated_wall_ms,
             helpful_votes: votes.helpful,
             unhelpful_votes: votes.unhelpful,
-            url: origin.map_or_else(String::new, |it| it + &model::path(&article.id)),
+            url: origin.map_or_else(String::new, |origin| origin + &model::path(&article.id)),
             review_note: article.review_note.clone(),
             conversation_id: article.conversation_id.clone(),
         })
@@ -102,7 +106,8 @@ impl Service {
     }
 
     pub(crate) async fn render(&self, text: &Text, turn: &Turn) -> Vec<Markup> {
-        let (body, id) = (text.body.clone(), text.article_id.clone());
+        let body = text.body.clone();
+        let id = text.article_id.clone();
         let parse = move || markdown::parse(&body, split_id(&id).1);
         self.context.env.compute.run(turn.hold(parse)).await
     }
@@ -110,7 +115,8 @@ impl Service {
     fn list(&self, request: &v1::ListArticlesRequest) -> Result<v1::ListArticlesResponse, Refusal> {
         let records = self.context.store.local_control();
         let wanted = language::normalize(&request.language).unwrap_or(request.language.clone());
-        let (mut languages, mut categories) = (BTreeSet::new(), BTreeSet::new());
+        let mut languages = BTreeSet::new();
+        let mut categories = BTreeSet::new();
         let mut response = v1::ListArticlesResponse::default();
         for record in records.0.of_kind(Article::KIND) {
             let article = Stored::<Article>::decode(record)?.value;
@@ -139,7 +145,8 @@ impl Service {
         &self,
         request: &v1::GetArticleRequest,
     ) -> Result<v1::GetArticleResponse, Refusal> {
-        let (id, records) = (&request.article_id, self.context.store.local_control());
+        let id = &request.article_id;
+        let records = self.context.store.local_control();
         model::check_id(id)?;
         let found = records.get::<Article>(id)?;
         let article = found.ok_or_else(|| not_found(Article::KIND, id))?.value;

@@ -62,9 +62,9 @@ pub(crate) enum Scope<'a> {
 }
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::SearchHelpRequest>(|it, request, _| Box::pin(it.help(request)));
-    handlers.add::<v1::SearchArticlesRequest>(|it, request, call| {
-        Box::pin(it.search_for_staff(request, call))
+    handlers.add::<v1::SearchHelpRequest>(|service, request, _| Box::pin(service.help(request)));
+    handlers.add::<v1::SearchArticlesRequest>(|service, request, call| {
+        Box::pin(service.search_for_staff(request, call))
     });
 }
 
@@ -75,19 +75,19 @@ fn publication_revision(records: &Snapshot) -> u64 {
 
 /// Returns true if an entry still describes the published version.
 fn is_current(records: &Snapshot, entry: &Entry) -> bool {
-    matches!(read::published(records, &entry.id), Ok(Some(it)) if it.revision == entry.revision)
+    matches!(read::published(records, &entry.id), Ok(Some(stored)) if stored.revision == entry.revision)
 }
 
 fn index(records: &Snapshot, previous: Option<&Catalog>) -> Result<Indexed, Refusal> {
-    let base = previous.filter(|it| it.is_updatable());
+    let base = previous.filter(|catalog| catalog.is_updatable());
     let mut sources = Vec::new();
     for Stored { value: article, .. } in records.all::<Article>()? {
         let key = Key::new(Text::KIND, &text_id(&article.id, article.published_version));
         let Some(record) = (records.0.get(&key)).filter(|_| article.published_version > 0) else {
             continue;
         };
-        let known = base.and_then(|it| it.get(&article.id));
-        sources.push(match known.filter(|it| it.revision == record.revision) {
+        let known = base.and_then(|catalog| catalog.get(&article.id));
+        sources.push(match known.filter(|entry| entry.revision == record.revision) {
             Some(entry) => Source::Unchanged(entry.clone()),
             None => {
                 let content = Stored::<Text>::decode(record)?.value.into();
@@ -98,8 +98,8 @@ fn index(records: &Snapshot, previous: Option<&Catalog>) -> Result<Indexed, Refu
     let catalog = Catalog::build(base, sources.into_iter()).map_err(failed)?;
     // Embeddings are costly, so they also survive a complete rebuild.
     for entry in &catalog.entries {
-        let known = previous.and_then(|it| it.get(&entry.id));
-        if let Some(known) = known.filter(|it| it.revision == entry.revision) {
+        let known = previous.and_then(|catalog| catalog.get(&entry.id));
+        if let Some(known) = known.filter(|known| known.revision == entry.revision) {
             let embedding = known.embedding.lock().clone();
             *entry.embedding.lock() = embedding;
         }
@@ -114,10 +114,11 @@ fn failed(error: fulltext::Error) -> Refusal {
 impl Service {
     /// Returns the catalog, which is current unless its build takes long.
     async fn indexed(&self) -> Result<Arc<Indexed>, Refusal> {
-        let (store, latest) = (&self.context.store, &self.cache.latest);
+        let store = &self.context.store;
+        let latest = &self.cache.latest;
         let wanted = publication_revision(&store.local_control());
         let known = latest.lock().clone();
-        let current = || latest.lock().clone().filter(|it| it.revision >= wanted);
+        let current = || latest.lock().clone().filter(|indexed| indexed.revision >= wanted);
         let build = async {
             if let Some(current) = current() {
                 return Ok(current);
@@ -126,11 +127,13 @@ impl Service {
             if let Some(current) = current() {
                 return Ok(current);
             }
-            let (records, latest) = (store.local_control(), latest.clone());
+            let records = store.local_control();
+            let latest = latest.clone();
             // The job stores its result itself, because it outlives a search that stops waiting.
             let job = move || {
                 let previous = latest.lock().clone();
-                let built = index(&records, previous.as_ref().map(|it| &it.catalog)).map(Arc::new);
+                let built = index(&records, previous.as_ref().map(|indexed| &indexed.catalog))
+                    .map(Arc::new);
                 // After a failure, the next build starts from nothing.
                 *latest.lock() = built.clone().ok();
                 drop(guard);
@@ -148,9 +151,11 @@ impl Service {
 
     /// Returns the public articles, ordered by ID.
     pub(crate) async fn public_entries(&self) -> Result<Vec<Arc<Entry>>, Refusal> {
-        let (indexed, records) = (self.indexed().await?, self.context.store.local_control());
+        let indexed = self.indexed().await?;
+        let records = self.context.store.local_control();
         let is_fresh = indexed.revision == publication_revision(&records);
-        let is_shown = |it: &&Arc<Entry>| !it.is_internal && (is_fresh || is_current(&records, it));
+        let is_shown =
+            |entry: &&Arc<Entry>| !entry.is_internal && (is_fresh || is_current(&records, entry));
         let entries = indexed.catalog.entries.iter();
         Ok(entries.filter(is_shown).cloned().collect())
     }
@@ -172,7 +177,7 @@ impl Service {
         let job = turn.hold(job);
         let mut found = self.context.env.compute.run(job).await.map_err(failed)?;
         let records = self.context.store.local_control();
-        found.retain(|it| is_current(&records, &it.entry));
+        found.retain(|hit| is_current(&records, &hit.entry));
         Ok((found, is_semantic))
     }
 
@@ -194,10 +199,10 @@ impl Service {
             false => Scope::Unknown,
         };
         let (found, _) = self.find(search, semantic_scope, turn).await?;
-        if request.submitted && !found.iter().any(|it| it.is_good) {
+        if request.submitted && !found.iter().any(|hit| hit.is_good) {
             (self.record_failure(scope, &request.query, &request.language)).await;
         }
-        Ok(found.into_iter().map(|it| it.entry).collect())
+        Ok(found.into_iter().map(|hit| hit.entry).collect())
     }
 
     /// Returns the public articles with the best votes, in the language that suits the reader.
@@ -207,16 +212,17 @@ impl Service {
         limit: usize,
         turn: &Turn,
     ) -> Result<Vec<Arc<Entry>>, Refusal> {
-        let (entries, records) = (self.public_entries().await?, self.context.store.local_control());
+        let entries = self.public_entries().await?;
+        let records = self.context.store.local_control();
         let wanted = Vec::from_iter(language::normalize(tag));
         let job = move || {
-            let available = BTreeSet::from_iter(entries.iter().map(|it| split_id(&it.id).1));
+            let available = BTreeSet::from_iter(entries.iter().map(|entry| split_id(&entry.id).1));
             let chosen = language::choose(&wanted, &Vec::from_iter(available));
             let mut entries = entries.clone();
-            entries.retain(|it| Some(split_id(&it.id).1) == chosen);
+            entries.retain(|entry| Some(split_id(&entry.id).1) == chosen);
             entries.sort_by_cached_key(|entry| {
                 let votes = records.get::<Votes>(&entry.id).ok().flatten();
-                let votes = votes.map(|it| it.value).unwrap_or_default();
+                let votes = votes.map(|stored| stored.value).unwrap_or_default();
                 Reverse(i64::from(votes.helpful) - i64::from(votes.unhelpful))
             });
             entries.truncate(limit);
@@ -274,7 +280,8 @@ impl Service {
         };
         let scope = account.as_deref().map_or(Scope::Unrestricted, Scope::Account);
         let (found, semantic) = self.find(search, scope, &Turn::default()).await?;
-        let (records, mut hits) = (self.context.store.local_control(), Vec::new());
+        let records = self.context.store.local_control();
+        let mut hits = Vec::new();
         for found in found {
             let Some(article) = records.get::<Article>(&found.entry.id)? else {
                 continue;
@@ -306,11 +313,12 @@ impl Knowledge for Service {
         let scope = Scope::Account(&query.account);
         let (found, _) = self.find(search, scope, &Turn::default()).await?;
         let is_confident =
-            |it: &Found| it.confidence_percent >= ArticleMatch::DEFAULT_THRESHOLD_PERCENT;
+            |hit: &Found| hit.confidence_percent >= ArticleMatch::DEFAULT_THRESHOLD_PERCENT;
         if query.record_miss && !found.iter().any(is_confident) {
             (self.record_failure(scope, &query.text, &query.language)).await;
         }
-        let (records, origin) = (self.context.store.local_control(), self.origin());
+        let records = self.context.store.local_control();
+        let origin = self.origin();
         let mut matches = Vec::new();
         for found in found {
             let Ok(text) = read::public(&records, &found.entry.id) else {

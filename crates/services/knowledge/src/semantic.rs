@@ -52,11 +52,11 @@ pub(crate) fn lifts(
         (is_comparable && is_visible(entry)).then(|| (at, dot(&own.vector, &question.vector)))
     };
     let mut found = Vec::from_iter(entries.iter().enumerate().filter_map(cosine));
-    let mean = found.iter().map(|it| it.1).sum::<f32>() / found.len().max(1) as f32;
+    let mean = found.iter().map(|scored| scored.1).sum::<f32>() / found.len().max(1) as f32;
     for (_, value) in &mut found {
         *value = (*value - mean) / (1.0 - mean).max(0.01);
     }
-    found.retain(|it| it.1 > 0.0);
+    found.retain(|scored| scored.1 > 0.0);
     found.sort_by(|a, b| b.1.total_cmp(&a.1));
     found
 }
@@ -85,7 +85,7 @@ impl Service {
         if indexed.embedded_by.lock().as_ref() != Some(&model) {
             self.start_embedding(indexed.clone(), model.clone());
             // After a change that added no text, the embeddings are still complete.
-            if indexed.catalog.entries.iter().any(|it| lacks(it, &model)) {
+            if indexed.catalog.entries.iter().any(|entry| lacks(entry, &model)) {
                 return None;
             }
         }
@@ -105,8 +105,8 @@ impl Service {
         let context = self.context.clone();
         let task = async move {
             let embed = async {
-                let (models, records) =
-                    (context.links.models.get()?, context.store.local_control());
+                let models = context.links.models.get()?;
+                let records = context.store.local_control();
                 let mut missing = indexed.catalog.entries.clone();
                 missing.retain(|entry| lacks(entry, &model));
                 for entries in missing.chunks(ARTICLES_PER_CALL) {
@@ -133,7 +133,7 @@ impl Service {
 }
 
 fn lacks(entry: &Entry, model: &str) -> bool {
-    (entry.embedding.lock().as_ref()).is_none_or(|it| *it.model != *model)
+    (entry.embedding.lock().as_ref()).is_none_or(|embedding| *embedding.model != *model)
 }
 
 /// Embeds articles together, or else one by one. An article that fails while the endpoint accepts
@@ -171,9 +171,9 @@ async fn embed_articles(
 ) -> Result<(), Refusal> {
     let mut groups = Vec::new();
     for entry in entries {
-        let questions = read::published(records, &entry.id)?.map(|it| it.value.questions);
+        let questions = read::published(records, &entry.id)?.map(|stored| stored.value.questions);
         let own = [&entry.title, &entry.excerpt].into_iter().cloned();
-        let texts = (own.chain(questions.unwrap_or_default())).filter(|it| !it.is_empty());
+        let texts = (own.chain(questions.unwrap_or_default())).filter(|text| !text.is_empty());
         groups.push(Vec::from_iter(texts.take(TEXTS_PER_ARTICLE)));
     }
     let texts = groups.concat();
@@ -189,7 +189,7 @@ async fn embed_articles(
         let length = dot(&sum, &sum).sqrt().max(f32::EPSILON);
         *entry.embedding.lock() = Some(Embedding {
             model: model.into(),
-            vector: sum.iter().map(|it| it / length).collect(),
+            vector: sum.iter().map(|component| component / length).collect(),
         });
     }
     Ok(())

@@ -47,7 +47,7 @@ impl KeptFiles for World {
 
     async fn put_image(&self, _: &str, bytes: Bytes) -> Result<Attachment, Refusal> {
         let hash = ring::digest::digest(&ring::digest::SHA256, &bytes);
-        let id = hash.as_ref().iter().map(|it| format!("{it:02x}")).collect();
+        let id = hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
         self.images.lock().insert(id, bytes);
         Ok(Attachment::default())
     }
@@ -82,7 +82,7 @@ impl Models for World {
         texts: &[String],
         _: Duration,
     ) -> Result<Embeddings, Refusal> {
-        if self.is_model_down.load(Relaxed) || texts.iter().any(|it| it == "Rejected") {
+        if self.is_model_down.load(Relaxed) || texts.iter().any(|text| text == "Rejected") {
             return Err(internal("down"));
         }
         self.embedded.lock().extend_from_slice(texts);
@@ -178,7 +178,7 @@ impl Fixture {
             record_miss: true,
         };
         let found = self.service.search_public(&query).await.unwrap();
-        found.into_iter().map(|it| it.title).collect()
+        found.into_iter().map(|article| article.title).collect()
     }
 
     async fn find(&self, text: &str) -> Vec<String> {
@@ -220,46 +220,46 @@ fn reason<T: std::fmt::Debug>(result: Result<T, Refusal>) -> ErrorReason {
 
 #[tokio::test(start_paused = true)]
 async fn agent_contributes_and_readers_see_only_what_a_supervisor_has_published() {
-    let it = fixture();
+    let fixture = fixture();
     let first = content("Lost bags", "Go to the desk.");
-    let direct = (it.save(("mia", Action::Publish), &new(".en"), first.clone())).await;
+    let direct = (fixture.save(("mia", Action::Publish), &new(".en"), first.clone())).await;
     assert_eq!(reason(direct), ErrorReason::PermissionDenied);
-    let draft = (it.save(("mia", Action::Submit), &new(".en"), first).await).unwrap();
+    let draft = (fixture.save(("mia", Action::Submit), &new(".en"), first).await).unwrap();
     assert_eq!((&*draft.article_id, draft.state()), ("lost-bags.en", ArticleState::InReview));
-    assert_eq!(it.find("lost bag").await, [""; 0]);
-    let returned = it.change("sam", &draft, Action::Return).await.unwrap();
+    assert_eq!(fixture.find("lost bag").await, [""; 0]);
+    let returned = fixture.change("sam", &draft, Action::Return).await.unwrap();
     assert_eq!((&*returned.review_note, returned.state()), ("shorter", ArticleState::Draft));
-    let live = it.change("sam", &returned, Action::Publish).await.unwrap();
+    let live = fixture.change("sam", &returned, Action::Publish).await.unwrap();
     assert_eq!(live.url, "https://fra.example.com/help/en/lost-bags");
 
     let second = content("Missing bags", "Call us.");
-    let edited = (it.save(("mia", Action::Unspecified), &live, second).await).unwrap();
-    assert_eq!(it.find("bag").await, ["Lost bags"]);
-    let foreign = it.change("noah", &edited, Action::Discard).await;
+    let edited = (fixture.save(("mia", Action::Unspecified), &live, second).await).unwrap();
+    assert_eq!(fixture.find("bag").await, ["Lost bags"]);
+    let foreign = fixture.change("noah", &edited, Action::Discard).await;
     assert_eq!(reason(foreign), ErrorReason::PermissionDenied);
-    let live = it.change("mia", &edited, Action::Discard).await.unwrap();
+    let live = fixture.change("mia", &edited, Action::Discard).await.unwrap();
     assert_eq!((&*live.title, live.state()), ("Lost bags", ArticleState::Published));
-    let withdrawn = it.change("sam", &live, Action::Unpublish).await.unwrap();
-    assert_eq!(it.find("bag").await, [""; 0]);
-    assert_eq!(it.get("lost-bags.en", 0).await.unwrap().text, "Go to the desk.");
-    let again = it.change("sam", &withdrawn, Action::Publish).await.unwrap();
-    assert_eq!((again.published_version, it.find("bag").await.len()), (2, 1));
+    let withdrawn = fixture.change("sam", &live, Action::Unpublish).await.unwrap();
+    assert_eq!(fixture.find("bag").await, [""; 0]);
+    assert_eq!(fixture.get("lost-bags.en", 0).await.unwrap().text, "Go to the desk.");
+    let again = fixture.change("sam", &withdrawn, Action::Publish).await.unwrap();
+    assert_eq!((again.published_version, fixture.find("bag").await.len()), (2, 1));
 
-    let records = it.service.context.store.local_control().0;
-    let kinds = Vec::from_iter(records.events_after(0).map(|it| &it.event.kind[8..]));
+    let records = fixture.service.context.store.local_control().0;
+    let kinds = Vec::from_iter(records.events_after(0).map(|entry| &entry.event.kind[8..]));
     assert_eq!(kinds, ["submitted", "published", "unpublished", "published"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn stale_and_invalid_edits_change_nothing() {
-    let it = fixture();
-    let read = it.publish("a.en", content("A", "one")).await;
+    let fixture = fixture();
+    let read = fixture.publish("a.en", content("A", "one")).await;
     let step = ("mia", Action::Unspecified);
-    it.save(step, &read, content("A", "two")).await.unwrap();
-    let stale = it.save(step, &read, content("A", "three")).await;
+    fixture.save(step, &read, content("A", "two")).await.unwrap();
+    let stale = fixture.save(step, &read, content("A", "three")).await;
     assert_eq!(reason(stale), ErrorReason::Conflict);
-    assert_eq!(reason(it.change("sam", &read, Action::Publish).await), ErrorReason::Conflict);
-    let twice = it.save(step, &new("a.EN"), content("A", "four")).await;
+    assert_eq!(reason(fixture.change("sam", &read, Action::Publish).await), ErrorReason::Conflict);
+    let twice = fixture.save(step, &new("a.EN"), content("A", "four")).await;
     assert_eq!(reason(twice), ErrorReason::AlreadyExists);
     let unknown_image = format!("![](/help/images/{})", "a".repeat(64));
     for (id, title, body) in [
@@ -270,67 +270,67 @@ async fn stale_and_invalid_edits_change_nothing() {
         ("B/.en", "B", "text"),
         ("b.english!", "B", "text"),
     ] {
-        let refused = it.save(step, &new(id), content(title, body)).await;
+        let refused = fixture.save(step, &new(id), content(title, body)).await;
         assert_eq!(reason(refused), ErrorReason::FieldInvalid, "{id}");
     }
-    assert_eq!(it.get("a.en", 0).await.unwrap().text, "two");
-    assert_eq!(it.count(Text::KIND), 2);
+    assert_eq!(fixture.get("a.en", 0).await.unwrap().text, "two");
+    assert_eq!(fixture.count(Text::KIND), 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn history_is_bounded_and_deleted_with_its_article() {
-    let it = fixture();
+    let fixture = fixture();
     let mut article = new("a.en");
     for version in 1..=12 {
         let text = content("A", &format!("text {version}"));
-        article = (it.save(("sam", Action::Publish), &article, text).await).unwrap();
+        article = (fixture.save(("sam", Action::Publish), &article, text).await).unwrap();
     }
-    assert_eq!(it.get("a.en", 3).await.unwrap().text, "text 3");
-    assert_eq!(reason(it.get("a.en", 2).await), ErrorReason::NotFound);
-    assert_eq!(it.find("text").await, ["A"]);
+    assert_eq!(fixture.get("a.en", 3).await.unwrap().text, "text 3");
+    assert_eq!(reason(fixture.get("a.en", 2).await), ErrorReason::NotFound);
+    assert_eq!(fixture.find("text").await, ["A"]);
     let delete = v1::DeleteArticleRequest {
         request_id: "d".into(),
         article_id: article.article_id,
         revision: article.revision,
     };
-    it.call("sam", delete).await.unwrap();
-    assert_eq!((it.count(Text::KIND), it.find("text").await.len()), (0, 0));
+    fixture.call("sam", delete).await.unwrap();
+    assert_eq!((fixture.count(Text::KIND), fixture.find("text").await.len()), (0, 0));
 }
 
 #[tokio::test(start_paused = true)]
 async fn customers_never_see_internal_articles_and_search_needs_no_quorum() {
-    let it = fixture();
+    let fixture = fixture();
     let mut secret = content("Voucher limits", "Secret voucher rules.");
-    it.publish("terms.en", content("Voucher terms", "A year.")).await;
-    let leaked = it.publish("limits.en", secret.clone()).await;
-    assert_eq!(it.find("voucher").await.len(), 2);
+    fixture.publish("terms.en", content("Voucher terms", "A year.")).await;
+    let leaked = fixture.publish("limits.en", secret.clone()).await;
+    assert_eq!(fixture.find("voucher").await.len(), 2);
     secret.internal = true;
-    (it.save(("sam", Action::Publish), &leaked, secret).await).unwrap();
-    (it.stores.groups.iter()).for_each(|group| group.set_quorum(false));
+    (fixture.save(("sam", Action::Publish), &leaked, secret).await).unwrap();
+    (fixture.stores.groups.iter()).for_each(|group| group.set_quorum(false));
 
-    assert_eq!(it.find("secret voucher limits").await, ["Voucher terms"]);
-    assert_eq!(it.page("/help/en/limits").await.0, 404);
+    assert_eq!(fixture.find("secret voucher limits").await, ["Voucher terms"]);
+    assert_eq!(fixture.page("/help/en/limits").await.0, 404);
     for path in ["/help", "/help/en?q=voucher", "/help/en?category="] {
-        let (status, page) = it.page(path).await;
+        let (status, page) = fixture.page(path).await;
         assert!(status == 200 && page.contains("Voucher terms") && !page.contains("limits"));
     }
     let search = v1::SearchArticlesRequest { query: "voucher limits".into(), ..Default::default() };
-    let first = it.call("mia", search).await.unwrap().hits.remove(0).article;
-    assert_eq!(first.map(|it| (it.internal, it.url)), Some((true, String::new())));
+    let first = fixture.call("mia", search).await.unwrap().hits.remove(0).article;
+    assert_eq!(first.map(|article| (article.internal, article.url)), Some((true, String::new())));
 }
 
 #[tokio::test(start_paused = true)]
 async fn translations_are_one_result_in_the_language_of_the_question_or_the_reader() {
-    let it = fixture();
-    it.publish("bags.en", content("Lost bags", "Report them.")).await;
-    it.publish("bags.zh-Hans", content("行李遗失", "请登记。")).await;
-    it.publish("bags.zh-Hant", content("行李遺失", "請登記。")).await;
-    assert_eq!(it.ask(("web", "zh-TW"), "行李遗失").await, ["行李遺失"]);
-    assert_eq!(it.ask(("web", "zh-CN"), "行李遺失").await, ["行李遗失"]);
-    assert_eq!(it.ask(("web", "zh-CN"), "lost bag").await, ["Lost bags"]);
+    let fixture = fixture();
+    fixture.publish("bags.en", content("Lost bags", "Report them.")).await;
+    fixture.publish("bags.zh-Hans", content("行李遗失", "请登记。")).await;
+    fixture.publish("bags.zh-Hant", content("行李遺失", "請登記。")).await;
+    assert_eq!(fixture.ask(("web", "zh-TW"), "行李遗失").await, ["行李遺失"]);
+    assert_eq!(fixture.ask(("web", "zh-CN"), "行李遺失").await, ["行李遗失"]);
+    assert_eq!(fixture.ask(("web", "zh-CN"), "lost bag").await, ["Lost bags"]);
     let list = async |page_token| {
         let request = v1::ListArticlesRequest { page_size: 2, page_token, ..Default::default() };
-        it.call("mia", request).await.unwrap()
+        fixture.call("mia", request).await.unwrap()
     };
     let last = list(list(String::new()).await.next_page_token).await;
     assert_eq!((last.articles.len(), &*last.next_page_token), (1, ""));
@@ -338,27 +338,27 @@ async fn translations_are_one_result_in_the_language_of_the_question_or_the_read
 
 #[tokio::test(start_paused = true)]
 async fn help_center_escapes_what_authors_and_readers_write() {
-    let it = fixture();
+    let fixture = fixture();
     let attack = "\"><script>x</script>";
     let mut hostile = content(attack, &format!("{attack} [a](https://a.test/\"><script>)"));
     hostile.category = attack.into();
-    it.publish("a.de", hostile).await;
+    fixture.publish("a.de", hostile).await;
     let encoded = "%22%3E%3Cscript%3Ex%3C/script%3E";
     for path in ["", "/de/a", &format!("/de?q={encoded}"), &format!("/de?category={encoded}")] {
-        let (status, page) = it.page(&format!("/help{path}")).await;
+        let (status, page) = fixture.page(&format!("/help{path}")).await;
         assert!(status == 200 && page.contains("&lt;script") && !page.contains("<script"));
         assert!(page.contains("Hilfe-Center"));
     }
-    assert_eq!(it.page(&format!("/help/{encoded}")).await.0, 404);
+    assert_eq!(fixture.page(&format!("/help/{encoded}")).await.0, 404);
 }
 
 #[tokio::test(start_paused = true)]
 async fn votes_count_once_for_each_address_and_cannot_flood_the_store() {
-    let it = fixture();
-    let article = it.publish("a.en", content("A", "text")).await;
+    let fixture = fixture();
+    let article = fixture.publish("a.en", content("A", "text")).await;
     let vote = async |answer, host| {
         let path = format!("/help/en/a?helpful={answer}");
-        it.fetch("POST", &path, host).await.0
+        fixture.fetch("POST", &path, host).await.0
     };
     for answer in ["no", "yes", "yes"] {
         assert_eq!(vote(answer, 0).await, 303);
@@ -367,105 +367,106 @@ async fn votes_count_once_for_each_address_and_cannot_flood_the_store() {
         assert_eq!(vote("no", host).await, 303);
     }
     assert_eq!(vote("no", 200).await, 429);
-    let now = it.get("a.en", 0).await.unwrap().article.unwrap();
+    let now = fixture.get("a.en", 0).await.unwrap().article.unwrap();
     assert_eq!((now.helpful_votes, now.unhelpful_votes), (1, budget::BURST - 2));
     assert_eq!(now.revision, article.revision);
 }
 
 #[tokio::test(start_paused = true)]
 async fn failed_searches_are_masked_counted_and_limited_to_the_supervisor() {
-    let it = fixture();
-    it.publish("a.en", content("Lost bags", "Report them.")).await;
+    let fixture = fixture();
+    fixture.publish("a.en", content("Lost bags", "Report them.")).await;
     for text in ["Visa for ann@a.test?", "visa  for AB1234", "lost bags", "12345"] {
-        it.find(text).await;
+        fixture.find(text).await;
     }
     let list = v1::ListFailedSearchesRequest {};
-    let searches = it.call("sam", list).await.unwrap().searches;
+    let searches = fixture.call("sam", list).await.unwrap().searches;
     assert_eq!(
-        Vec::from_iter(searches.iter().map(|it| (&*it.query, it.count))),
+        Vec::from_iter(searches.iter().map(|search| (&*search.query, search.count))),
         [("visa for …", 2)]
     );
     let limited = Principal { sites: vec!["sha".into()], ..STAFF.principal("sam") };
-    assert_eq!(it.call_as(limited, list).await.unwrap().searches, []);
+    assert_eq!(fixture.call_as(limited, list).await.unwrap().searches, []);
 }
 
 #[tokio::test(start_paused = true)]
 async fn images_are_public_only_with_their_article_and_unused_ones_are_deleted() {
-    let it = fixture();
+    let fixture = fixture();
     let upload = async |data: &'static str| {
         let request = v1::UploadArticleImageRequest { data: data.into() };
-        it.call("mia", request).await.unwrap().path
+        fixture.call("mia", request).await.unwrap().path
     };
-    let (used, _) = (upload("used").await, upload("unused").await);
+    let used = upload("used").await;
+    let _ = upload("unused").await;
     let text = content("A", &format!("![map]({used})"));
-    let draft = (it.save(("mia", Action::Submit), &new("a.en"), text).await).unwrap();
-    let signed = &it.get("a.en", 0).await.unwrap().markup[0].children[0].url;
-    assert_eq!(it.page(signed).await, (200, "used".into()));
-    assert_eq!(it.page(&format!("{used}?signature=00")).await.0, 404);
-    it.change("sam", &draft, Action::Publish).await.unwrap();
-    assert_eq!(it.page(&used).await.0, 200);
+    let draft = (fixture.save(("mia", Action::Submit), &new("a.en"), text).await).unwrap();
+    let signed = &fixture.get("a.en", 0).await.unwrap().markup[0].children[0].url;
+    assert_eq!(fixture.page(signed).await, (200, "used".into()));
+    assert_eq!(fixture.page(&format!("{used}?signature=00")).await.0, 404);
+    fixture.change("sam", &draft, Action::Publish).await.unwrap();
+    assert_eq!(fixture.page(&used).await.0, 200);
 
-    let context = &it.service.context;
+    let context = &fixture.service.context;
     for _ in ["mark", "delete"] {
         let records = context.store.local_control().0;
         for due in Vec::from_iter(records.timers(Image::KIND)) {
             images::Sweeper(context.clone()).fire(0, due).await.unwrap();
         }
     }
-    assert_eq!(Vec::from_iter(it.world.images.lock().values()), ["used"]);
-    assert_eq!(it.count(Image::KIND), 1);
+    assert_eq!(Vec::from_iter(fixture.world.images.lock().values()), ["used"]);
+    assert_eq!(fixture.count(Image::KIND), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn embeddings_find_synonyms_within_residency_and_keywords_remain_when_they_fail() {
-    let it = fixture();
-    it.publish("pets.en", content("Pets", "Pets fly too.")).await;
-    it.publish("bags.en", content("Bags", "Two are free.")).await;
-    it.publish("pets.zh-Hans", content("宠物 (pets)", "Pets")).await;
-    it.world.has_model.store(true, Relaxed);
-    assert_eq!(it.find("puppy").await, [""; 0]);
-    drop(it.service.cache.embedding.lock().await);
-    assert_eq!(it.ask(("web", "de"), "puppy").await, ["Pets"]);
-    assert_eq!(it.ask(("web", "zh"), "puppy").await, ["宠物 (pets)"]);
+    let fixture = fixture();
+    fixture.publish("pets.en", content("Pets", "Pets fly too.")).await;
+    fixture.publish("bags.en", content("Bags", "Two are free.")).await;
+    fixture.publish("pets.zh-Hans", content("宠物 (pets)", "Pets")).await;
+    fixture.world.has_model.store(true, Relaxed);
+    assert_eq!(fixture.find("puppy").await, [""; 0]);
+    drop(fixture.service.cache.embedding.lock().await);
+    assert_eq!(fixture.ask(("web", "de"), "puppy").await, ["Pets"]);
+    assert_eq!(fixture.ask(("web", "zh"), "puppy").await, ["宠物 (pets)"]);
 
-    it.world.embedded.lock().clear();
-    assert_eq!(it.ask(("restricted", "en"), "puppy").await, [""; 0]);
-    it.publish("seats.en", content("Seats", "Pick one.")).await;
-    assert_eq!(it.find("seat").await, ["Seats"]);
-    drop(it.service.cache.embedding.lock().await);
-    assert_eq!(*it.world.embedded.lock(), ["Seats", "Pick one."]);
-    it.world.is_model_down.store(true, Relaxed);
-    assert_eq!(it.find("bag").await, ["Bags"]);
+    fixture.world.embedded.lock().clear();
+    assert_eq!(fixture.ask(("restricted", "en"), "puppy").await, [""; 0]);
+    fixture.publish("seats.en", content("Seats", "Pick one.")).await;
+    assert_eq!(fixture.find("seat").await, ["Seats"]);
+    drop(fixture.service.cache.embedding.lock().await);
+    assert_eq!(*fixture.world.embedded.lock(), ["Seats", "Pick one."]);
+    fixture.world.is_model_down.store(true, Relaxed);
+    assert_eq!(fixture.find("bag").await, ["Bags"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_rejected_article_does_not_disable_semantic_search_and_an_outage_skips_none() {
-    let it = fixture();
+    let fixture = fixture();
     for title in ["Bags", "Rejected", "Pets"] {
         let id = format!("{}.en", title.to_lowercase());
-        it.publish(&id, content(title, title)).await;
+        fixture.publish(&id, content(title, title)).await;
     }
-    it.world.has_model.store(true, Relaxed);
+    fixture.world.has_model.store(true, Relaxed);
     for is_down in [true, false] {
-        it.world.is_model_down.store(is_down, Relaxed);
-        assert_eq!(it.find("puppy").await, [""; 0]);
-        drop(it.service.cache.embedding.lock().await);
+        fixture.world.is_model_down.store(is_down, Relaxed);
+        assert_eq!(fixture.find("puppy").await, [""; 0]);
+        drop(fixture.service.cache.embedding.lock().await);
     }
-    assert_eq!(it.find("puppy").await, ["Pets"]);
-    assert!(it.find("rejected").await.iter().any(|it| it == "Rejected"));
+    assert_eq!(fixture.find("puppy").await, ["Pets"]);
+    assert!(fixture.find("rejected").await.iter().any(|title| title == "Rejected"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn slow_images_do_not_delay_pages() {
-    let it = fixture();
+    let fixture = fixture();
     let upload = v1::UploadArticleImageRequest { data: "map".into() };
-    let path = it.call("mia", upload).await.unwrap().path;
-    it.publish("a.en", content("A", &format!("![map]({path})"))).await;
-    it.world.are_images_stuck.store(true, Relaxed);
-    let images = futures::future::join_all((0..budget::READS_MAX).map(|_| it.page(&path)));
+    let path = fixture.call("mia", upload).await.unwrap().path;
+    fixture.publish("a.en", content("A", &format!("![map]({path})"))).await;
+    fixture.world.are_images_stuck.store(true, Relaxed);
+    let images = futures::future::join_all((0..budget::READS_MAX).map(|_| fixture.page(&path)));
     let page = async {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        tokio::time::timeout(Duration::from_secs(1), it.page("/help/en/a")).await
+        tokio::time::timeout(Duration::from_secs(1), fixture.page("/help/en/a")).await
     };
     let (images, page) = futures::future::join(images, page).await;
     assert_eq!((images[0].0, page.unwrap().0), (429, 200));
@@ -474,7 +475,7 @@ async fn slow_images_do_not_delay_pages() {
 #[test]
 fn evaluation_counts_ranks_and_confident_answers() {
     let pairs =
-        |rows: &[(&str, &str)]| Vec::from_iter(rows.iter().map(|it| (it.0.into(), it.1.into())));
+        |rows: &[(&str, &str)]| Vec::from_iter(rows.iter().map(|row| (row.0.into(), row.1.into())));
     let train = pairs(&[
         ("lost", "my card is lost"),
         ("lost", "I lost my card yesterday"),

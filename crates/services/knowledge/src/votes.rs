@@ -31,7 +31,7 @@ impl Entity for Votes {
 impl Votes {
     /// Counts a vote in place of the voter's earlier one. Its lowest bit is set if it is positive.
     fn count(&mut self, vote: u32) {
-        if let Some(at) = self.recent.iter().position(|it| it >> 1 == vote >> 1) {
+        if let Some(at) = self.recent.iter().position(|earlier| earlier >> 1 == vote >> 1) {
             let earlier = self.recent.remove(at);
             *self.total(earlier) = self.total(earlier).saturating_sub(1);
         }
@@ -90,14 +90,14 @@ impl Service {
         let tag = hmac::sign(&self.key("article vote"), format!("{id}\0{voter}").as_bytes());
         let hash = u32::from_be_bytes(tag.as_ref().first_chunk().copied().unwrap_or_default());
         let vote = (hash & !1) | u32::from(is_helpful);
-        if (records.get::<Votes>(id)?).is_some_and(|it| it.value.recent.contains(&vote)) {
+        if (records.get::<Votes>(id)?).is_some_and(|stored| stored.value.recent.contains(&vote)) {
             return Ok(());
         }
         for _ in (0..ATTEMPTS_MAX).take_while(|_| self.budgets.votes.take()) {
             let article = store.get::<Article>(CONTROL_GROUP, id).await?;
             let article = article.ok_or_else(|| not_found(Article::KIND, id))?;
             let found = store.get::<Votes>(CONTROL_GROUP, id).await?;
-            let mut votes = found.clone().map(|it| it.value).unwrap_or_default();
+            let mut votes = found.clone().map(|stored| stored.value).unwrap_or_default();
             votes.article_id = id.to_owned();
             votes.count(vote);
             let mut writes = Transaction::default();

@@ -36,7 +36,9 @@ pub(crate) fn check_count<T>(
     items: &[T],
     range: RangeInclusive<usize>,
 ) -> Result<(), Refusal> {
-    let (count, min, max) = (items.len(), range.start(), range.end());
+    let count = items.len();
+    let min = range.start();
+    let max = range.end();
     let problem = || format!("must have from {min} to {max} entries, but has {count}");
     (range.contains(&count).then_some(())).ok_or_else(|| field_invalid(field, problem()))
 }
@@ -60,7 +62,9 @@ impl ReviewForm {
     /// # Errors
     /// Returns `FIELD_INVALID` if a question is unanswered or no weighted question applies.
     pub(crate) fn score(&self, answers: &[ReviewAnswer]) -> Result<(f64, bool), Refusal> {
-        let (mut earned, mut possible, mut has_failed) = (0.0, 0.0, false);
+        let mut earned = 0.0;
+        let mut possible = 0.0;
+        let mut has_failed = false;
         for (index, question) in self.questions.iter().enumerate() {
             let answer = answers.get(index).copied().unwrap_or_default();
             if answer == ReviewAnswer::Unspecified {
@@ -130,7 +134,7 @@ impl QualitySettings {
 
     /// Returns a copy of the form that a queue uses, without its list of queues.
     pub(crate) fn form_for(&self, queue: &str) -> Option<ReviewForm> {
-        let own = (self.forms.iter()).find(|form| form.queues.iter().any(|it| it == queue));
+        let own = (self.forms.iter()).find(|form| form.queues.iter().any(|name| name == queue));
         let form = own.or_else(|| self.forms.iter().find(|form| form.queues.is_empty()))?;
         Some(ReviewForm { queues: Vec::new(), ..form.clone() })
     }
@@ -151,7 +155,8 @@ impl QualitySettings {
             }
         }
         check_count("forms", &self.forms, 1..=10)?;
-        let (mut names, mut queues) = (BTreeSet::new(), BTreeSet::new());
+        let mut names = BTreeSet::new();
+        let mut queues = BTreeSet::new();
         for form in &self.forms {
             form.check()?;
             if !names.insert(&form.name) {
@@ -163,7 +168,7 @@ impl QualitySettings {
                 return Err(field_invalid("forms", problem));
             }
         }
-        match self.forms.iter().filter(|it| it.queues.is_empty()).count() {
+        match self.forms.iter().filter(|form| form.queues.is_empty()).count() {
             1 => Ok(()),
             _ => Err(field_invalid(
                 "forms",

@@ -50,16 +50,16 @@ pub(crate) fn declare(handlers: &mut Handlers<Arc<Reviews>>) {
 impl Reviews {
     pub(crate) fn may_see(&self, caller: &Principal, review: &QualityReview) -> bool {
         let config = self.context.cluster.routing_config();
-        let profile = (config.as_deref()).and_then(|it| agent_profile(it, &review.agent));
-        review.is_visible(caller, profile.map_or("", |it| it.site.as_str()))
+        let profile = (config.as_deref()).and_then(|config| agent_profile(config, &review.agent));
+        review.is_visible(caller, profile.map_or("", |profile| profile.site.as_str()))
     }
 
     /// Fills in the names for display.
     pub(crate) fn add_names(&self, review: &mut QualityReview) -> Result<(), Refusal> {
         let config = self.context.cluster.routing_config();
-        let profile = (config.as_deref()).and_then(|it| agent_profile(it, &review.agent));
-        let name = profile.map(|it| &it.display_name);
-        review.agent_name = (name.filter(|it| !it.is_empty()).unwrap_or(&review.agent)).clone();
+        let profile = (config.as_deref()).and_then(|config| agent_profile(config, &review.agent));
+        let name = profile.map(|profile| &profile.display_name);
+        review.agent_name = (name.filter(|name| !name.is_empty()).unwrap_or(&review.agent)).clone();
         for evaluation in &mut review.evaluations {
             evaluation.reviewer_name = self.staff.display_name(&evaluation.reviewer)?;
         }
@@ -87,7 +87,8 @@ impl Reviews {
         (id, request_id): (&str, &str),
         rule: impl Fn(&mut QualityReview, &mut String) -> Result<(Option<&'static str>, R), Refusal>,
     ) -> Result<R, Refusal> {
-        let (caller, cell) = (principal(call)?, model::locate(id)?.0);
+        let caller = principal(call)?;
+        let cell = model::locate(id)?.0;
         let retention_ms = u64::from(self.settings()?.retention_days) * DAY_MS;
         let attempt = || async {
             let (mut review, read) = self.read(caller, id).await?;
@@ -136,12 +137,14 @@ impl Reviews {
         caller: &Principal,
         review: &QualityReview,
     ) -> Result<(String, BTreeSet<u64>), Refusal> {
-        let is_caller = |it: &api::Author| match it.kind() {
-            author::Kind::Agent => it.name == caller.agent,
-            author::Kind::Supervisor => it.name == caller.name,
+        let is_caller = |author: &api::Author| match author.kind() {
+            author::Kind::Agent => author.name == caller.agent,
+            author::Kind::Supervisor => author.name == caller.name,
             _ => false,
         };
-        let (mut key, mut messages, mut cursor) = (String::new(), BTreeSet::new(), (0, 0));
+        let mut key = String::new();
+        let mut messages = BTreeSet::new();
+        let mut cursor = (0, 0);
         for _ in 0..TRANSCRIPT_PAGES_MAX {
             let page = self.transcript_page(review, cursor).await?;
             key = customer_key(&page.conversation.unwrap_or_default());
@@ -176,13 +179,15 @@ async fn create(
     request: &v1::CreateReviewRequest,
     call: &ForwardCall,
 ) -> Result<v1::CreateReviewResponse, Refusal> {
-    let (caller, context) = (principal(call)?, &service.context);
+    let caller = principal(call)?;
+    let context = &service.context;
     let id = validate::conversation(&request.conversation_id)?;
     let get = api::GetConversationRequest { conversation_id: id.to_string() };
     let found = context.api.call_as_caller(&get, call).await?;
-    let it = found.conversation.unwrap_or_default();
-    let has_ended = [ConversationState::Closed, ConversationState::WrapUp].contains(&it.state());
-    if !has_ended || it.agent.is_empty() {
+    let conversation = found.conversation.unwrap_or_default();
+    let has_ended =
+        [ConversationState::Closed, ConversationState::WrapUp].contains(&conversation.state());
+    if !has_ended || conversation.agent.is_empty() {
         let problem = "only an ended conversation that an agent has handled can be reviewed";
         return Err(not_allowed(problem));
     }
@@ -190,14 +195,16 @@ async fn create(
         true => ReviewReason::Calibration,
         false => ReviewReason::Manual,
     };
-    let (settings, now_ms) = (service.settings()?, service.now_ms());
-    let facts = [it.agent.as_str(), &it.queue, &it.site];
+    let settings = service.settings()?;
+    let now_ms = service.now_ms();
+    let facts = [conversation.agent.as_str(), &conversation.queue, &conversation.site];
     let new = QualityReview::new(&get.conversation_id, facts, reason, (&settings, now_ms));
     if new.is_about(caller) {
         return Err(permission_denied("you cannot review your own conversation"));
     }
     let rule = || async {
-        let (mut review, mut writes) = (new.clone(), Transaction::default());
+        let mut review = new.clone();
+        let mut writes = Transaction::default();
         let review_id = review.review_id.clone();
         let read = (context.store.get::<StoredReview>(id.cell.0, &review_id)).await?;
         let old = read.as_ref().and_then(|read| read.value.review.as_ref());
@@ -206,7 +213,7 @@ async fn create(
             review.revision += old.map_or(0, |old| old.revision);
             let record = StoredReview {
                 review: Some(review),
-                customer_key: customer_key(&it),
+                customer_key: customer_key(&conversation),
                 expires_wall_ms: now_ms + UNTOUCHED_MS,
             };
             writes.create_or_update(read.as_ref(), &record);
@@ -222,7 +229,8 @@ async fn get(
     request: &v1::GetReviewRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetReviewResponse, Refusal> {
-    let (caller, now_ms) = (principal(call)?, service.now_ms());
+    let caller = principal(call)?;
+    let now_ms = service.now_ms();
     let (mut review, _) = service.read(caller, &request.review_id).await?;
     review.redact(caller);
     service.add_names(&mut review)?;
@@ -254,7 +262,8 @@ async fn score(
     request: &v1::ScoreReviewRequest,
     call: &ForwardCall,
 ) -> Result<v1::ScoreReviewResponse, Refusal> {
-    let (caller, settings) = (principal(call)?, service.settings()?);
+    let caller = principal(call)?;
+    let settings = service.settings()?;
     let (review, _) = service.read(caller, &request.review_id).await?;
     let (key, messages) = service.inspect(caller, &review).await?;
     let mut commented = request.comments.iter().map(|comment| comment.sequence);
@@ -309,8 +318,9 @@ async fn assign_training(
     }
     // A review is also visible at its conversation's site, where the agent may not work.
     let config = service.context.cluster.routing_config();
-    let profile = (config.as_deref()).and_then(|it| agent_profile(it, &review.agent));
-    let is_agents_site = |site: &String| profile.is_some_and(|it| it.site.as_str() == site);
+    let profile = (config.as_deref()).and_then(|config| agent_profile(config, &review.agent));
+    let is_agents_site =
+        |site: &String| profile.is_some_and(|profile| profile.site.as_str() == site);
     if !caller.sites.is_empty() && !caller.sites.iter().any(is_agents_site) {
         return Err(permission_denied(format!("{} is outside your sites", review.agent)));
     }

@@ -51,7 +51,8 @@ struct Reviews {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
-    let (links, context) = (&context.links, context.clone());
+    let links = &context.links;
+    let context = context.clone();
     let service = Arc::new(Reviews { context, staff });
     links.quality.set(&(service.clone() as Arc<dyn Quality>));
     let personal_data: Arc<dyn PersonalData> = service.clone();

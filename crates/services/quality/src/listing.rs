@@ -38,8 +38,10 @@ impl Reviews {
         read: impl Fn(u32) -> F,
     ) -> (Vec<T>, Vec<String>) {
         let cells = self.cells();
-        let reads = Vec::from_iter(cells.iter().map(|it| timeout(limits::CELLS_WAIT, read(*it))));
-        let (mut found, mut missing) = (Vec::new(), Vec::new());
+        let reads =
+            Vec::from_iter(cells.iter().map(|cell| timeout(limits::CELLS_WAIT, read(*cell))));
+        let mut found = Vec::new();
+        let mut missing = Vec::new();
         for (cell, result) in cells.into_iter().zip(join_all(reads).await) {
             match result {
                 Ok(Ok(result)) => found.push(result),
@@ -58,8 +60,8 @@ impl Reviews {
         let layout = api.call_as_system_with_deadline(&GetLayoutRequest {}, LAYOUT_WAIT_MS);
         let layout = layout.await.unwrap_or_default().cells;
         let home = |cell: String| {
-            let found = layout.iter().find(|it| it.cell == cell);
-            found.map_or(cell, |it| it.home.clone())
+            let found = layout.iter().find(|placement| placement.cell == cell);
+            found.map_or(cell, |placement| placement.home.clone())
         };
         Vec::from_iter(BTreeSet::from_iter(cells.into_iter().map(home)))
     }
@@ -71,10 +73,11 @@ impl Reviews {
         mut scan: Scan,
         convert: fn(QualityReview) -> T,
     ) -> Result<Vec<T>, Refusal> {
-        let (store, mut all) = (&self.context.store, Vec::new());
+        let store = &self.context.store;
+        let mut all = Vec::new();
         loop {
             let page = store.scan::<StoredReview>(cell, scan.clone()).await?;
-            let reviews = page.items.into_iter().filter_map(|it| it.value.review);
+            let reviews = page.items.into_iter().filter_map(|stored| stored.value.review);
             all.extend(reviews.map(convert));
             if page.next_cursor.is_empty() {
                 return Ok(all);
@@ -89,7 +92,9 @@ async fn list(
     request: &v1::ListReviewsRequest,
     call: &ForwardCall,
 ) -> Result<v1::ListReviewsResponse, Refusal> {
-    let (caller, state, store) = (principal(call)?, request.state(), &service.context.store);
+    let caller = principal(call)?;
+    let state = request.state();
+    let store = &service.context.store;
     validate::name_or_empty("agent", &request.agent)?;
     validate::name_or_empty("page_token", &request.page_token)?;
     let is_own = caller.role() == Role::Agent;
@@ -110,14 +115,14 @@ async fn list(
     let ends = unfinished.filter_map(|page| page.items.last()?.value.review.as_ref());
     let mut next = ends.map(QualityReview::position).max().unwrap_or_default();
     let records = pages.into_iter().flat_map(|page| page.items);
-    let mut reviews = Vec::from_iter(records.filter_map(|it| it.value.review));
-    reviews.retain(|it| {
-        (state == ReviewState::Unspecified || it.state() == state)
-            && (agent.is_empty() || it.agent == *agent)
-            && it.position() >= next
-            && service.may_see(caller, it)
+    let mut reviews = Vec::from_iter(records.filter_map(|stored| stored.value.review));
+    reviews.retain(|review| {
+        (state == ReviewState::Unspecified || review.state() == state)
+            && (agent.is_empty() || review.agent == *agent)
+            && review.position() >= next
+            && service.may_see(caller, review)
     });
-    reviews.sort_by_cached_key(|it| std::cmp::Reverse(it.position()));
+    reviews.sort_by_cached_key(|review| std::cmp::Reverse(review.position()));
     if reviews.len() > PAGE_SIZE {
         reviews.truncate(PAGE_SIZE);
         next = reviews[PAGE_SIZE - 1].position();
@@ -145,7 +150,7 @@ impl Quality for Reviews {
             end: key(wall_ms.end.max(wall_ms.start)),
             ..Scan::prefix(StoredReview::KIND, Order::IndexKey, SUBMITTED)
         };
-        let read = |cell| self.scan_all(cell, scan.clone(), |it| (it.agent, it.score));
+        let read = |cell| self.scan_all(cell, scan.clone(), |review| (review.agent, review.score));
         let (cells, missing_sites) = self.read_cells(read).await;
         let mut totals = BTreeMap::<String, (f64, f64)>::new();
         for (agent, score) in cells.into_iter().flatten() {

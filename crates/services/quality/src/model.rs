@@ -59,22 +59,25 @@ impl Entity for StoredReview {
     const KIND: &'static str = "quality_review";
 
     fn id(&self) -> String {
-        (self.review.as_ref()).map_or_else(String::new, |it| it.review_id.clone())
+        (self.review.as_ref()).map_or_else(String::new, |review| review.review_id.clone())
     }
 
     fn index_keys(&self) -> Vec<String> {
         let Some(review) = &self.review else {
             return Vec::new();
         };
-        let (state, calibration) = (review.state(), review.is_calibration());
+        let state = review.state();
+        let calibration = review.is_calibration();
         let key = |agent, state| list_prefix(calibration, agent, state) + &review.position();
         let mut keys = vec![key("", ReviewState::Unspecified)];
         keys.extend(Some(self.customer_key.clone()).filter(|key| !key.is_empty()));
         if !calibration {
             keys.extend([key("", state), key(&review.agent, state)]);
             keys.extend((state == ReviewState::Pending).then(|| BACKLOG.to_owned()));
-            let first = review.evaluations.first().filter(|it| it.is_submitted());
-            keys.extend(first.map(|it| format!("{SUBMITTED}{:013}", it.submitted_wall_ms)));
+            let first = review.evaluations.first().filter(|evaluation| evaluation.is_submitted());
+            keys.extend(
+                first.map(|evaluation| format!("{SUBMITTED}{:013}", evaluation.submitted_wall_ms)),
+            );
         }
         keys
     }
@@ -139,7 +142,8 @@ impl QualityReview {
 
     /// Returns true if the caller may read the review. `agent_site` is its agent's site, if known.
     pub(crate) fn is_visible(&self, caller: &Principal, agent_site: &str) -> bool {
-        let allows = |limit: &[String], it: &str| limit.is_empty() || limit.iter().any(|l| l == it);
+        let allows =
+            |limit: &[String], name: &str| limit.is_empty() || limit.iter().any(|l| l == name);
         if self.is_about(caller) {
             return self.score.is_some();
         }
@@ -154,25 +158,29 @@ impl QualityReview {
             self.evaluations.retain(ReviewEvaluation::is_submitted);
         } else if self.is_calibration() {
             let is_revealed = self.state() == ReviewState::Closed || self.has_submitted(caller);
-            for it in &mut self.evaluations {
-                if it.reviewer != caller.name && !(is_revealed && it.is_submitted()) {
-                    *it = it.without_answers();
+            for evaluation in &mut self.evaluations {
+                if evaluation.reviewer != caller.name && !(is_revealed && evaluation.is_submitted())
+                {
+                    *evaluation = evaluation.without_answers();
                 }
             }
         }
     }
 
     fn has_submitted(&self, caller: &Principal) -> bool {
-        (self.evaluations.iter()).any(|it| it.reviewer == caller.name && it.is_submitted())
+        (self.evaluations.iter())
+            .any(|evaluation| evaluation.reviewer == caller.name && evaluation.is_submitted())
     }
 
     /// Returns, for each question, the range of the credits in the submitted evaluations.
     pub(crate) fn spreads(&self) -> Vec<f64> {
         let spread = |index: usize| {
-            let submitted = self.evaluations.iter().filter(|it| it.is_submitted());
-            let answers = submitted.filter_map(|it| it.answers.get(index).copied());
-            let credits = answers.filter_map(|it| ReviewAnswer::try_from(it).ok()?.credit());
-            let (low, high) = credits.fold((1.0, 0.0), |(l, h), it| (it.min(l), it.max(h)));
+            let submitted = self.evaluations.iter().filter(|evaluation| evaluation.is_submitted());
+            let answers = submitted.filter_map(|evaluation| evaluation.answers.get(index).copied());
+            let credits =
+                answers.filter_map(|answer| ReviewAnswer::try_from(answer).ok()?.credit());
+            let (low, high) =
+                credits.fold((1.0, 0.0), |(l, h), credit| (credit.min(l), credit.max(h)));
             f64::max(high - low, 0.0)
         };
         let count = self.form.as_ref().map_or(0, |form| form.questions.len());
@@ -189,7 +197,8 @@ impl QualityReview {
         }
         match (self.state(), self.has_submitted(caller)) {
             (ReviewState::Pending, false) if self.is_calibration() => {
-                let own = (self.evaluations.iter()).position(|it| it.reviewer == caller.name);
+                let own = (self.evaluations.iter())
+                    .position(|evaluation| evaluation.reviewer == caller.name);
                 let slot = Some(own.unwrap_or(self.evaluations.len()));
                 let full = || not_allowed(&format!("{REVIEWERS_MAX} reviewers already take part"));
                 slot.filter(|slot| *slot < REVIEWERS_MAX).ok_or_else(full)
@@ -246,7 +255,8 @@ impl QualityReview {
         now_ms: u64,
     ) -> Result<ReviewEvaluation, Refusal> {
         let form = self.form.clone().unwrap_or_default();
-        let (answers, count) = (Vec::from_iter(request.answers()), form.questions.len());
+        let answers = Vec::from_iter(request.answers());
+        let count = form.questions.len();
         if answers.len() != count || request.answers.len() != count {
             let problem = format!("must have one valid answer for each of the {count} questions");
             return Err(field_invalid("answers", problem));

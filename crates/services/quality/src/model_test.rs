@@ -36,14 +36,14 @@ fn queue_uses_its_own_form_or_the_general_one() {
 #[test]
 fn invalid_settings_are_refused() {
     let changes: [fn(&mut QualitySettings); 8] = [
-        |it| it.random_percent = 101,
-        |it| it.appeal_days = 0,
-        |it| it.forms[1].name = "Standard".to_owned(),
-        |it| it.forms[1].queues.clear(),
-        |it| it.forms[0].queues.push("other".to_owned()),
-        |it| it.forms[0].questions[0].weight = 0,
-        |it| it.forms[0].questions[0].text = " ".to_owned(),
-        |it| it.forms[0].questions.retain(|question| question.critical),
+        |settings| settings.random_percent = 101,
+        |settings| settings.appeal_days = 0,
+        |settings| settings.forms[1].name = "Standard".to_owned(),
+        |settings| settings.forms[1].queues.clear(),
+        |settings| settings.forms[0].queues.push("other".to_owned()),
+        |settings| settings.forms[0].questions[0].weight = 0,
+        |settings| settings.forms[0].questions[0].text = " ".to_owned(),
+        |settings| settings.forms[0].questions.retain(|question| question.critical),
     ];
     for (index, change) in changes.into_iter().enumerate() {
         let mut settings = with_sales_form();

@@ -17,10 +17,11 @@ fn of_customer(subject: &DataSubject) -> Scan {
 
 /// Returns a review's texts. The scores and the reviewers' names are about staff, and are left out.
 fn exported(review: QualityReview) -> (&'static str, Value) {
-    let feedback = |it: &ReviewEvaluation| {
-        let comments = it.comments.iter();
-        let comments = comments.map(|it| json!({ "sequence": it.sequence, "text": it.text }));
-        json!({ "summary": it.summary, "comments": Vec::from_iter(comments) })
+    let feedback = |evaluation: &ReviewEvaluation| {
+        let comments = evaluation.comments.iter();
+        let comments =
+            comments.map(|comment| json!({ "sequence": comment.sequence, "text": comment.text }));
+        json!({ "summary": evaluation.summary, "comments": Vec::from_iter(comments) })
     };
     let value = json!({
         "conversationId": review.conversation_id, "createdWallMs": review.created_wall_ms,
@@ -41,11 +42,11 @@ impl PersonalData for Reviews {
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
         for cell in self.cells() {
-            let keyed = self.scan_all(cell, of_customer(subject), |it| it.review_id);
+            let keyed = self.scan_all(cell, of_customer(subject), |review| review.review_id);
             let mut ids = BTreeSet::from_iter(keyed.await?);
             // A sampled review has no customer key until it has an evaluation.
             let located = subject.conversation_ids.iter().flat_map(|id| locate(id));
-            ids.extend(located.filter(|it| it.0 == cell).map(|it| it.1));
+            ids.extend(located.filter(|location| location.0 == cell).map(|location| location.1));
             for batch in Vec::from_iter(ids).chunks(500) {
                 let mut writes = Transaction::default();
                 for id in batch {

@@ -45,7 +45,8 @@ fn select(
     (draw, is_new_agent): (u32, bool),
 ) -> Option<(ReviewReason, u32)> {
     let number = |name| fact(event, name).parse::<u64>().unwrap_or_default();
-    let (all, half) = (settings.backlog_max, settings.backlog_max.div_ceil(2));
+    let all = settings.backlog_max;
+    let half = settings.backlog_max.div_ceil(2);
     let long_ms = u64::from(settings.long_wait_seconds) * 1_000;
     if event.kind == SCORED {
         let is_low = (1..=u64::from(settings.low_csat_max)).contains(&number("score"));
@@ -71,7 +72,8 @@ impl Worker for Reviews {
         entry: &FeedEvent,
         writes: &mut Transaction,
     ) -> Result<(), Refusal> {
-        let (event, id) = (&entry.event, &entry.event.subject);
+        let event = &entry.event;
+        let id = &entry.event.subject;
         let facts @ [agent, ..] = ["agent", "queue", "site"].map(|name| fact(event, name));
         if ![COMPLETED, SCORED].contains(&event.kind.as_str())
             || agent.is_empty()
@@ -80,7 +82,8 @@ impl Worker for Reviews {
         {
             return Ok(());
         }
-        let (settings, context) = (self.settings()?, &self.context);
+        let settings = self.settings()?;
+        let context = &self.context;
         let is_new_agent = context.links.coaching.get()?.is_new_agent(agent);
         let draw = draw(&context.cluster_id, id);
         let Some((reason, backlog_max)) = select(&settings, event, (draw, is_new_agent)) else {

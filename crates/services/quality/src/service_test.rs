@@ -113,8 +113,8 @@ struct Fixture {
 /// limited to the queue `q`.
 fn user(name: &str) -> Principal {
     let mut principal = STAFF.principal(&name[..name.find(['+', '@', '/']).unwrap_or(name.len())]);
-    principal.queues = Vec::from_iter(name.split_once('@').map(|it| it.1.to_owned()));
-    principal.sites = Vec::from_iter(name.split_once('/').map(|it| it.1.to_owned()));
+    principal.queues = Vec::from_iter(name.split_once('@').map(|parts| parts.1.to_owned()));
+    principal.sites = Vec::from_iter(name.split_once('/').map(|parts| parts.1.to_owned()));
     if name.ends_with('+') {
         principal.set_role(Role::Supervisor);
     }
@@ -142,11 +142,13 @@ fn response(appeal: Option<&str>) -> v1::RespondToReviewRequest {
 
 impl Fixture {
     fn start() -> Self {
-        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        let mut env = platform::memory::env(1);
+        let clock = ManualClock::default();
         clock.advance_ms(DAY_MS);
         env.clock = Arc::new(clock.clone());
         let (context, memory) = testing::context(env, config::Config::default());
-        let (coaching, mut registry) = (Arc::new(FakeCoaching) as _, Registry::default());
+        let coaching = Arc::new(FakeCoaching) as _;
+        let mut registry = Registry::default();
         context.links.coaching.set(&coaching);
         crate::register(&context, &mut registry, Arc::new(STAFF));
         let engine = testing::serve_api(&context, Handlers::new(&[engine]), ());
@@ -200,7 +202,8 @@ impl Fixture {
     }
 
     async fn list(&self, name: &str) -> Vec<QualityReview> {
-        let (mut request, mut all) = (v1::ListReviewsRequest::default(), Vec::new());
+        let mut request = v1::ListReviewsRequest::default();
+        let mut all = Vec::new();
         loop {
             let page = self.call(name, request.clone()).await.unwrap();
             all.extend(page.reviews);
@@ -251,46 +254,46 @@ impl Fixture {
 
 #[tokio::test(start_paused = true)]
 async fn appeal_is_decided_by_another_reviewer_and_replaces_the_score() {
-    let it = Fixture::start();
-    it.submit(ID, No).await;
-    it.submit("c2-1", Partly).await;
-    assert_eq!(it.scores().await, [("ada".to_owned(), 0.25)]);
-    let stranger = it.refusal("tom", response(None)).await;
+    let fixture = Fixture::start();
+    fixture.submit(ID, No).await;
+    fixture.submit("c2-1", Partly).await;
+    assert_eq!(fixture.scores().await, [("ada".to_owned(), 0.25)]);
+    let stranger = fixture.refusal("tom", response(None)).await;
     assert_eq!(stranger, ErrorReason::PermissionDenied);
-    it.call("ada", response(Some("Unfair"))).await.unwrap();
-    let same = it.refusal("sue", scoring(ID, 3, Yes)).await;
+    fixture.call("ada", response(Some("Unfair"))).await.unwrap();
+    let same = fixture.refusal("sue", scoring(ID, 3, Yes)).await;
     assert_eq!(same, ErrorReason::PermissionDenied);
 
     let mut decision = scoring(ID, 3, Yes);
     decision.draft = true;
-    it.call("tom", decision).await.unwrap();
-    assert_eq!(it.review("ada", ID).await.evaluations.len(), 1);
-    it.call("tom", scoring(ID, 4, Yes)).await.unwrap();
-    let decided = it.review("ada", ID).await;
+    fixture.call("tom", decision).await.unwrap();
+    assert_eq!(fixture.review("ada", ID).await.evaluations.len(), 1);
+    fixture.call("tom", scoring(ID, 4, Yes)).await.unwrap();
+    let decided = fixture.review("ada", ID).await;
     assert_eq!(decided.state(), ReviewState::Decided);
     assert_eq!(decided.evaluations[1].reviewer_name, "TOM");
-    assert_eq!(it.scores().await, [("ada".to_owned(), 0.75)]);
-    let again = it.refusal("ada", response(Some("More"))).await;
+    assert_eq!(fixture.scores().await, [("ada".to_owned(), 0.75)]);
+    let again = fixture.refusal("ada", response(Some("More"))).await;
     assert_eq!(again, ErrorReason::NotAllowed);
-    let records = it.memory.groups[1].records();
-    let kinds = Vec::from_iter(records.events_after(0).map(|it| it.event.kind.clone()));
+    let records = fixture.memory.groups[1].records();
+    let kinds = Vec::from_iter(records.events_after(0).map(|stored| stored.event.kind.clone()));
     assert_eq!(kinds, ["review.submitted", "review.appealed", "review.decided"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn after_the_deadline_an_agent_can_only_acknowledge() {
-    let it = Fixture::start();
-    it.submit(ID, No).await;
-    it.pass(7 * DAY_MS).await;
-    let late = it.refusal("ada", response(Some("Unfair"))).await;
+    let fixture = Fixture::start();
+    fixture.submit(ID, No).await;
+    fixture.pass(7 * DAY_MS).await;
+    let late = fixture.refusal("ada", response(Some("Unfair"))).await;
     assert_eq!(late, ErrorReason::NotAllowed);
-    it.call("ada", response(None)).await.unwrap();
+    fixture.call("ada", response(None)).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn review_and_transcript_reach_only_its_agent_and_supervisors_within_their_limits() {
-    let it = Fixture::start();
-    it.create(ID, false).await.unwrap();
+    let fixture = Fixture::start();
+    fixture.create(ID, false).await.unwrap();
     let transcript =
         v1::GetReviewTranscriptRequest { review_id: ID.to_owned(), ..Default::default() };
     for is_submitted in [false, true] {
@@ -302,114 +305,117 @@ async fn review_and_transcript_reach_only_its_agent_and_supervisors_within_their
             ("sue@support", true),
         ] {
             let seen = [
-                it.get(name, ID).await.is_ok(),
-                it.call(name, transcript.clone()).await.is_ok(),
-                !it.list(name).await.is_empty(),
+                fixture.get(name, ID).await.is_ok(),
+                fixture.call(name, transcript.clone()).await.is_ok(),
+                !fixture.list(name).await.is_empty(),
             ];
             assert_eq!(seen, [expected; 3], "{name}");
         }
-        it.call("sue", scoring(ID, 1, No)).await.ok();
+        fixture.call("sue", scoring(ID, 1, No)).await.ok();
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn participants_cannot_review_and_live_conversations_are_refused() {
-    let it = Fixture::start();
-    it.create(ID, false).await.unwrap();
-    let earlier_agent = it.refusal("ben+", scoring(ID, 1, Yes)).await;
+    let fixture = Fixture::start();
+    fixture.create(ID, false).await.unwrap();
+    let earlier_agent = fixture.refusal("ben+", scoring(ID, 1, Yes)).await;
     assert_eq!(earlier_agent, ErrorReason::PermissionDenied);
-    let last_agent = it.refusal("ada+", scoring(ID, 1, Yes)).await;
+    let last_agent = fixture.refusal("ada+", scoring(ID, 1, Yes)).await;
     assert_eq!(last_agent, ErrorReason::NotFound);
-    let live = it.create("c1-999", false).await;
+    let live = fixture.create("c1-999", false).await;
     assert_eq!(live, Err(ErrorReason::NotAllowed));
 }
 
 #[tokio::test(start_paused = true)]
 async fn second_editor_gets_a_conflict_and_comments_need_a_message() {
-    let it = Fixture::start();
-    it.create(ID, false).await.unwrap();
+    let fixture = Fixture::start();
+    fixture.create(ID, false).await.unwrap();
     let mut draft = scoring(ID, 1, ReviewAnswer::Unspecified);
     draft.draft = true;
     let text = "Too short".to_owned();
     draft.comments = vec![v1::ReviewComment { sequence: 3, text }];
-    let misplaced = it.refusal("sue", draft.clone()).await;
+    let misplaced = fixture.refusal("sue", draft.clone()).await;
     assert_eq!(misplaced, ErrorReason::FieldInvalid);
     draft.comments[0].sequence = 2;
-    assert_eq!(it.call("sue", draft).await.unwrap().revision, 2);
-    let stale = it.refusal("tom", scoring(ID, 1, Yes)).await;
+    assert_eq!(fixture.call("sue", draft).await.unwrap().revision, 2);
+    let stale = fixture.refusal("tom", scoring(ID, 1, Yes)).await;
     assert_eq!(stale, ErrorReason::Conflict);
 }
 
 #[tokio::test(start_paused = true)]
 async fn calibration_is_blind_and_does_not_count() {
-    let it = Fixture::start();
-    let id = &it.create(ID, true).await.unwrap();
-    it.call("sue", scoring(id, 0, Yes)).await.unwrap();
-    let blind = it.review("tom", id).await.evaluations.remove(0);
+    let fixture = Fixture::start();
+    let id = &fixture.create(ID, true).await.unwrap();
+    fixture.call("sue", scoring(id, 0, Yes)).await.unwrap();
+    let blind = fixture.review("tom", id).await.evaluations.remove(0);
     assert_eq!((blind.answers.len(), blind.score), (0, None));
-    it.call("tom", scoring(id, 0, Partly)).await.unwrap();
-    let spreads = async |name| it.get(name, id).await.unwrap().spreads;
+    fixture.call("tom", scoring(id, 0, Partly)).await.unwrap();
+    let spreads = async |name| fixture.get(name, id).await.unwrap().spreads;
     assert_eq!(spreads("tom").await, [0.5, 0.5, 0.5, 0.5, 0.5, 0.0, 0.0]);
     assert_eq!(spreads("root").await, [0.0; 7]);
-    let revised = it.refusal("tom", scoring(id, 0, Yes)).await;
+    let revised = fixture.refusal("tom", scoring(id, 0, Yes)).await;
     assert_eq!(revised, ErrorReason::NotAllowed);
 
     let close =
         v1::CloseReviewRequest { request_id: String::new(), review_id: id.clone(), revision: 3 };
-    it.call("root", close).await.unwrap();
+    fixture.call("root", close).await.unwrap();
     assert_eq!(spreads("root").await[0], 0.5);
-    assert_eq!(it.get("ada", id).await, Err(ErrorReason::NotFound));
-    assert_eq!(it.scores().await, []);
+    assert_eq!(fixture.get("ada", id).await, Err(ErrorReason::NotFound));
+    assert_eq!(fixture.scores().await, []);
 }
 
 #[tokio::test(start_paused = true)]
 async fn review_keeps_its_version_of_the_form() {
-    let it = Fixture::start();
-    it.create(ID, false).await.unwrap();
-    it.configure(|it| it.forms[0].questions.truncate(2)).await;
-    it.configure(|it| it.appeal_days = 3).await;
-    it.create("c1-8", false).await.unwrap();
+    let fixture = Fixture::start();
+    fixture.create(ID, false).await.unwrap();
+    fixture.configure(|settings| settings.forms[0].questions.truncate(2)).await;
+    fixture.configure(|settings| settings.appeal_days = 3).await;
+    fixture.create("c1-8", false).await.unwrap();
     for (id, expected) in [(ID, (1, 7)), ("c1-8", (2, 2))] {
-        let form = it.review("sue", id).await.form.unwrap();
+        let form = fixture.review("sue", id).await.form.unwrap();
         assert_eq!((form.version, form.questions.len()), expected);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn rules_sample_each_conversation_once_and_untouched_samples_expire() {
-    let it = Fixture::start();
-    it.configure(|it| (it.random_percent, it.new_agent_percent) = (0, 100)).await;
-    let (done, long) = ("conversation.completed", ("waitMs", "600000"));
-    it.emit(done, (1, 1), &[long]);
-    it.emit(done, (1, 1), &[long]);
-    it.emit(done, (1, 2), &[("agent", "ben")]);
-    it.emit("survey.scored", (1, 3), &[("score", "2")]);
-    it.emit("survey.scored", (1, 4), &[("score", "3")]);
-    it.emit(done, (1, 5), &[long, ("asynchronous", "true")]);
-    it.emit(done, (1, 6), &[long, ("synthetic", "true")]);
-    it.emit(done, (1, 7), &[long, ("agent", "")]);
-    it.pass(0).await;
-    let reasons = Vec::from_iter(it.list("sue").await.iter().map(QualityReview::reason));
+    let fixture = Fixture::start();
+    fixture
+        .configure(|settings| (settings.random_percent, settings.new_agent_percent) = (0, 100))
+        .await;
+    let done = "conversation.completed";
+    let long = ("waitMs", "600000");
+    fixture.emit(done, (1, 1), &[long]);
+    fixture.emit(done, (1, 1), &[long]);
+    fixture.emit(done, (1, 2), &[("agent", "ben")]);
+    fixture.emit("survey.scored", (1, 3), &[("score", "2")]);
+    fixture.emit("survey.scored", (1, 4), &[("score", "3")]);
+    fixture.emit(done, (1, 5), &[long, ("asynchronous", "true")]);
+    fixture.emit(done, (1, 6), &[long, ("synthetic", "true")]);
+    fixture.emit(done, (1, 7), &[long, ("agent", "")]);
+    fixture.pass(0).await;
+    let reasons = Vec::from_iter(fixture.list("sue").await.iter().map(QualityReview::reason));
     use ReviewReason::{LongWait, LowCsat, NewAgent};
     assert_eq!(reasons, [LowCsat, NewAgent, LongWait]);
-    it.call("sue", scoring("c1-1", 1, Yes)).await.unwrap();
-    it.pass(14 * DAY_MS).await;
-    assert_eq!(it.list("sue").await.len(), 1);
-    it.pass(400 * DAY_MS).await;
-    assert_eq!(it.list("sue").await, []);
+    fixture.call("sue", scoring("c1-1", 1, Yes)).await.unwrap();
+    fixture.pass(14 * DAY_MS).await;
+    assert_eq!(fixture.list("sue").await.len(), 1);
+    fixture.pass(400 * DAY_MS).await;
+    assert_eq!(fixture.list("sue").await, []);
 }
 
 #[tokio::test(start_paused = true)]
 async fn random_sample_takes_its_share_and_leaves_half_of_the_backlog() {
-    let it = Fixture::start();
-    it.configure(|it| (it.random_percent, it.backlog_max) = (20, 240)).await;
+    let fixture = Fixture::start();
+    fixture.configure(|settings| (settings.random_percent, settings.backlog_max) = (20, 240)).await;
     for (cell, count) in [(1, 1_500), (2, 300)] {
-        (1..=count).for_each(|number| it.emit("conversation.completed", (cell, number), &[]));
+        (1..=count).for_each(|number| fixture.emit("conversation.completed", (cell, number), &[]));
     }
-    it.emit("survey.scored", (1, 2_000), &[("score", "1")]);
-    it.pass(0).await;
-    let all = it.list("sue").await;
-    let count = |cell| all.iter().filter(|it| it.review_id.starts_with(cell)).count();
+    fixture.emit("survey.scored", (1, 2_000), &[("score", "1")]);
+    fixture.pass(0).await;
+    let all = fixture.list("sue").await;
+    let count = |cell| all.iter().filter(|review| review.review_id.starts_with(cell)).count();
     assert_eq!(count("c1"), 121);
     assert!((40..80).contains(&count("c2")), "{}", count("c2"));
     assert!(all.is_sorted_by(|a, b| a.position() > b.position()));
@@ -417,10 +423,10 @@ async fn random_sample_takes_its_share_and_leaves_half_of_the_backlog() {
 
 #[tokio::test(start_paused = true)]
 async fn list_names_a_site_that_does_not_respond() {
-    let it = Fixture::start();
-    it.submit(ID, Yes).await;
-    it.memory.groups[2].set_quorum(false);
-    let listed = it.call("sue", v1::ListReviewsRequest::default());
+    let fixture = Fixture::start();
+    fixture.submit(ID, Yes).await;
+    fixture.memory.groups[2].set_quorum(false);
+    let listed = fixture.call("sue", v1::ListReviewsRequest::default());
     let listed = listed.await.unwrap();
     assert_eq!(listed.reviews.len(), 1);
     assert_eq!(listed.missing_sites, ["sha"]);
@@ -428,36 +434,37 @@ async fn list_names_a_site_that_does_not_respond() {
 
 #[tokio::test(start_paused = true)]
 async fn submitted_review_leads_to_training() {
-    let it = Fixture::start();
-    it.create(ID, false).await.unwrap();
+    let fixture = Fixture::start();
+    fixture.create(ID, false).await.unwrap();
     let request =
         v1::AssignReviewTrainingRequest { review_id: ID.to_owned(), ..Default::default() };
-    let early = it.refusal("sue", request.clone()).await;
+    let early = fixture.refusal("sue", request.clone()).await;
     assert_eq!(early, ErrorReason::NotAllowed);
-    it.submit(ID, No).await;
-    let foreign = it.refusal("sue/fra", request.clone()).await;
+    fixture.submit(ID, No).await;
+    let foreign = fixture.refusal("sue/fra", request.clone()).await;
     assert_eq!(foreign, ErrorReason::PermissionDenied);
-    it.call("sue", request).await.unwrap();
-    let training_id = it.review("ada", ID).await.training_id;
+    fixture.call("sue", request).await.unwrap();
+    let training_id = fixture.review("ada", ID).await.training_id;
     assert_eq!(training_id, "review-c1-7 for ada");
 }
 
 #[tokio::test(start_paused = true)]
 async fn reviews_are_exported_and_erased_with_their_customer() {
-    let it = Fixture::start();
-    it.submit(ID, Yes).await;
-    it.create(ID, true).await.unwrap();
-    it.emit("survey.scored", (2, 1), &[("score", "1")]);
-    it.pass(0).await;
-    let (account, customer) = ("web".to_owned(), "ann".to_owned());
+    let fixture = Fixture::start();
+    fixture.submit(ID, Yes).await;
+    fixture.create(ID, true).await.unwrap();
+    fixture.emit("survey.scored", (2, 1), &[("score", "1")]);
+    fixture.pass(0).await;
+    let account = "web".to_owned();
+    let customer = "ann".to_owned();
     let subject = DataSubject {
         identity: Address { account, customer },
         conversation_ids: vec!["c2-1".to_owned()],
     };
-    let link = it.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let link = fixture.context.links.personal_data.lock()[0].upgrade().unwrap();
     let exported = link.export(&subject).await.unwrap();
     assert_eq!(exported[0].1["feedback"][0]["summary"], "Ann was waiting");
     link.erase(&subject).await.unwrap();
     assert_eq!(link.export(&subject).await.unwrap(), []);
-    assert_eq!(it.list("sue").await, []);
+    assert_eq!(fixture.list("sue").await, []);
 }

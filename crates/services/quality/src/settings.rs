@@ -53,7 +53,8 @@ async fn set(
     request: &v1::SetQualitySettingsRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetQualitySettingsResponse, Refusal> {
-    let (caller, store) = (principal(call)?, &service.context.store);
+    let caller = principal(call)?;
+    let store = &service.context.store;
     if !caller.sites.is_empty() || !caller.queues.is_empty() {
         let problem = "the quality settings apply to all sites and queues, but you are limited";
         return Err(permission_denied(problem));
@@ -68,7 +69,8 @@ async fn set(
             let message = "the quality settings have changed; read them and try again";
             return Err(refusal(ErrorReason::Conflict, message));
         }
-        let (mut settings, mut writes) = (given.clone(), Transaction::default());
+        let mut settings = given.clone();
+        let mut writes = Transaction::default();
         settings.set_versions(&previous);
         let settings = Some(settings);
         writes.create_or_update(read.as_ref(), &StoredQualitySettings { settings });

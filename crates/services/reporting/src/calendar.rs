@@ -54,13 +54,15 @@ impl Calendar {
 
     fn instant(&self, date: Date, time: Time) -> u64 {
         let found = self.0.to_timestamp(date.to_datetime(time));
-        found.map_or(WALL_MS_MAX, |it| (it.as_millisecond().max(0) as u64).min(WALL_MS_MAX))
+        found.map_or(WALL_MS_MAX, |timestamp| {
+            (timestamp.as_millisecond().max(0) as u64).min(WALL_MS_MAX)
+        })
     }
 
     /// Returns the period of a query.
     pub(crate) fn period(&self, query: &ReportQuery, now_ms: u64) -> Result<Range<u64>, Refusal> {
         let parse = |field: &str, text: &str| {
-            let date = text.parse::<Date>().ok().filter(|it| it.year() >= 1970);
+            let date = text.parse::<Date>().ok().filter(|date| date.year() >= 1970);
             date.ok_or_else(|| field_invalid(field, "must be a date, such as 2026-12-01"))
         };
         let last = match (query.to_wall_ms, query.to_date.as_str()) {
@@ -131,7 +133,9 @@ impl Calendar {
         period: &Range<u64>,
         interval: ReportInterval,
     ) -> Result<Intervals, Refusal> {
-        let (mut edges, mut slots, mut at_ms) = (vec![period.start], Vec::new(), period.start);
+        let mut edges = vec![period.start];
+        let mut slots = Vec::new();
+        let mut at_ms = period.start;
         while at_ms < period.end {
             if slots.len() == ROWS_MAX {
                 return Err(too_many_rows());
@@ -167,7 +171,7 @@ impl Calendar {
     /// Names a period by its first and last day, and its time zone.
     pub(crate) fn describe(&self, period: &Range<u64>) -> String {
         let [first, last] =
-            [period.start, period.end.saturating_sub(1)].map(|it| self.at(it).date());
+            [period.start, period.end.saturating_sub(1)].map(|wall_ms| self.at(wall_ms).date());
         format!("{first} to {last} ({})", self.0.iana_name().unwrap_or("UTC"))
     }
 }

@@ -71,7 +71,8 @@ impl Gathered {
 impl Reporting {
     /// Scans all cells. Fails only if the result has too many rows.
     pub(crate) async fn gather(&self, scan: &CellScan) -> Result<Gathered, Refusal> {
-        let (cells, mut all) = (self.cells(), Gathered::default());
+        let cells = self.cells();
+        let mut all = Gathered::default();
         let ask = |cell: &u32| timeout(limits::CELLS_WAIT, self.scan_cell(*cell, scan.clone()));
         for (cell, result) in cells.iter().zip(join_all(cells.iter().map(ask)).await) {
             let site = self.placement.home_site(*cell);
@@ -104,10 +105,11 @@ impl Reporting {
         if let Ok(found) = self.scan_here(scan.clone()).await {
             return Some(found);
         }
-        let (hosts, mut nodes) = (self.placement.hosts(cell), context.cluster.nodes());
-        nodes.retain(|it| it.is_reachable && it.name != context.node_name);
-        nodes.retain(|it| hosts.contains(&it.name));
-        nodes.sort_by_key(|it| it.site != context.site);
+        let hosts = self.placement.hosts(cell);
+        let mut nodes = context.cluster.nodes();
+        nodes.retain(|node| node.is_reachable && node.name != context.node_name);
+        nodes.retain(|node| hosts.contains(&node.name));
+        nodes.sort_by_key(|node| node.site != context.site);
         for node in nodes {
             if let Some(found) = self.scan_at(&node.name, scan.clone()).await {
                 return Some(found);
@@ -146,7 +148,8 @@ impl Reporting {
         caught_up.ok_or_else(|| not_leader(None))?;
         // The job keeps the permit, because it runs to its end even if the caller has left.
         let permit = self.scans.clone().acquire_owned().await;
-        let (records, now_ms) = (replica.records(), self.now_ms());
+        let records = replica.records();
+        let now_ms = self.now_ms();
         let gaps = self.gaps(scan.cell, &Snapshot(records.clone()))?;
         let job = move || {
             let _permit = permit;

@@ -30,7 +30,9 @@ pub fn warnings(missing_sites: &[String], gaps: &[ReportGap]) -> Vec<String> {
         instant.strftime("%Y-%m-%d %H:%M UTC").to_string()
     };
     let describe = |gap: &ReportGap| {
-        let (site, from, to) = (&gap.site, time(gap.from_wall_ms), time(gap.to_wall_ms));
+        let site = &gap.site;
+        let from = time(gap.from_wall_ms);
+        let to = time(gap.to_wall_ms);
         match gap.cause() {
             ReportGapCause::Delayed => format!(
                 "The figures are incomplete: data from {site} since {from} has not been recorded yet."
@@ -98,11 +100,12 @@ pub(crate) fn csv(plan: &Plan, report: &RunReportResponse) -> String {
 /// proportional fonts.
 pub(crate) fn text(name: &str, plan: &Plan, report: &RunReportResponse, url: &str) -> String {
     let figures = |row: &ReportLine| {
-        let figure = |it: &Measure| {
-            let format = |value: &f64| format_value(it.unit, *value);
-            let previous = row.previous.get(it.id).map(format);
-            let previous = previous.map_or_else(String::new, |it| format!(" (previously {it})"));
-            Some(format!("{} {}{previous}", it.name, format(row.values.get(it.id)?)))
+        let figure = |measure: &Measure| {
+            let format = |value: &f64| format_value(measure.unit, *value);
+            let previous = row.previous.get(measure.id).map(format);
+            let previous =
+                previous.map_or_else(String::new, |figure| format!(" (previously {figure})"));
+            Some(format!("{} {}{previous}", measure.name, format(row.values.get(measure.id)?)))
         };
         Vec::from_iter(MEASURES.iter().filter_map(figure))
     };
@@ -111,7 +114,7 @@ pub(crate) fn text(name: &str, plan: &Plan, report: &RunReportResponse, url: &st
     if report.has_sample {
         parts.push("The figures include sample data.".to_owned());
     }
-    parts.extend(report.total.as_ref().map(|it| figures(it).join("\n")));
+    parts.extend(report.total.as_ref().map(|total| figures(total).join("\n")));
     let is_grouped = plan.group_by != ReportGrouping::Unspecified;
     let is_divided = is_grouped || plan.interval != ReportInterval::Unspecified;
     for row in report.rows.iter().take(TEXT_ROWS_MAX).filter(|_| is_divided) {

@@ -7,8 +7,8 @@ use crate::v1::ReportUnit;
 #[test]
 fn documentation_has_every_definition() {
     let page = include_str!("../../../../docs/how-to/reports.md");
-    for it in &MEASURES {
-        let row = format!("| {} | `{}` | {} |", it.name, it.id, it.definition);
+    for measure in &MEASURES {
+        let row = format!("| {} | `{}` | {} |", measure.name, measure.id, measure.definition);
         assert!(page.contains(&row), "docs/how-to/reports.md lacks\n{row}");
     }
 }

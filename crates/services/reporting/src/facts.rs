@@ -100,7 +100,7 @@ impl Series {
     pub(crate) fn of_block(id: &str) -> Self {
         let prefix = id.split('/').next();
         let others = [Self::Tickets, Self::SampleConversations, Self::SampleTickets];
-        let found = others.into_iter().find(|it| Some(it.prefix()) == prefix);
+        let found = others.into_iter().find(|series| Some(series.prefix()) == prefix);
         found.unwrap_or(Self::Conversations)
     }
 }
@@ -130,7 +130,7 @@ impl FactBlock {
     /// block in which nothing has ended yet.
     pub(crate) fn pack(id: String, entries: &[Entry<'_>], now_ms: u64) -> Self {
         let mut names = Vec::<String>::new();
-        let mut position = |name: &str| match names.iter().position(|it| it == name) {
+        let mut position = |name: &str| match names.iter().position(|known| known == name) {
             _ if name.is_empty() => 0,
             Some(index) => index as u8 + 1,
             None => {
@@ -142,7 +142,7 @@ impl FactBlock {
             names: u64::from_le_bytes(entry.names.0.map(&mut position)),
             ..entry.fact
         }));
-        let times = facts.iter().map(|it| it.opened_wall_ms);
+        let times = facts.iter().map(|fact| fact.opened_wall_ms);
         let times = times.filter(|time| *time != 0);
         Self {
             id,
@@ -183,7 +183,7 @@ pub(crate) fn update(
         let id = series.block_id(number >> bits << bits, level);
         let block = writes.latest::<FactBlock>(records, &id)?;
         let table = block.unwrap_or_default().unpack()?;
-        let index = table.facts.iter().position(|it| it.number == number);
+        let index = table.facts.iter().position(|fact| fact.number == number);
         if index.is_some() || (chosen.is_none() && table.facts.len() < BLOCK_FACTS_MAX) {
             chosen = Some((id, table, index));
         }
@@ -193,7 +193,7 @@ pub(crate) fn update(
     }
     let (id, table, index) = chosen.ok_or_else(|| internal("no report_facts has room"))?;
     let mut entries = Vec::from_iter(table.entries());
-    let mut entry = index.map(|it| entries.remove(it)).unwrap_or_default();
+    let mut entry = index.map(|index| entries.remove(index)).unwrap_or_default();
     if !change(&mut entry.fact) {
         return Ok(());
     }
@@ -217,7 +217,7 @@ impl StatusDay {
         }
         self.changes.truncate(DAY_CHANGES_MAX - 1);
         // A new leader's clock can be behind.
-        let offset_ms = ((wall_ms % DAY_MS) as u32).max(last.map_or(0, |it| it.offset_ms));
+        let offset_ms = ((wall_ms % DAY_MS) as u32).max(last.map_or(0, |change| change.offset_ms));
         self.changes.push(StatusChange { offset_ms, presence: presence.into() });
         true
     }

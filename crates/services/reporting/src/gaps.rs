@@ -37,7 +37,8 @@ impl Reporting {
             from_wall_ms,
             to_wall_ms,
         };
-        let (backlog, now_ms) = (WorkerBacklog::of(self, cell, records)?, self.now_ms());
+        let backlog = WorkerBacklog::of(self, cell, records)?;
+        let now_ms = self.now_ms();
         let mut gaps = Vec::new();
         if let Some(trimmed) = records.get::<Trimmed>(HISTORY_ID)? {
             let through_ms = trimmed.value.through_wall_ms;

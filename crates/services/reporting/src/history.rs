@@ -55,7 +55,7 @@ impl Gathered {
 
     /// Converts the rows of sums in which `counted` is not 0.
     fn convert<T>(&self, counted: Sum, row: impl Fn(u64, &str, &Sums) -> T) -> HistoryRows<T> {
-        let rows = self.sums().into_iter().filter(|it| it.1[counted] != 0);
+        let rows = self.sums().into_iter().filter(|summed| summed.1[counted] != 0);
         self.with(rows.map(|((slot, key), sums)| row(slot, key, &sums)))
     }
 }
@@ -72,7 +72,8 @@ impl History for Reporting {
             return Err(field_invalid("period", problem));
         }
         let first = wall_ms.start / HALF_HOUR_MS;
-        let starts = (first..wall_ms.end.div_ceil(HALF_HOUR_MS)).map(|it| it * HALF_HOUR_MS);
+        let starts =
+            (first..wall_ms.end.div_ceil(HALF_HOUR_MS)).map(|half_hour| half_hour * HALF_HOUR_MS);
         let mut edges = Vec::from_iter(starts.map(|start| start.max(wall_ms.start)));
         let slots = (0..edges.len() as u32).collect();
         edges.push(wall_ms.end.max(wall_ms.start));
@@ -143,7 +144,7 @@ impl History for Reporting {
                 csat: value("csat"),
             }
         });
-        totals.rows.retain(|it| !it.agent.is_empty());
+        totals.rows.retain(|row| !row.agent.is_empty());
         Ok(totals)
     }
 
@@ -166,8 +167,8 @@ impl History for Reporting {
                 continue;
             };
             // Periods overlap if an agent has signed in at another cell before the first noticed.
-            let last = periods.last().filter(|it| it.agent == row.key);
-            let start_ms = row.position.max(last.map_or(0, |it| it.wall_ms.end));
+            let last = periods.last().filter(|period| period.agent == row.key);
+            let start_ms = row.position.max(last.map_or(0, |period| period.wall_ms.end));
             periods.extend((start_ms < end_ms).then(|| StatusPeriod {
                 agent: row.key.clone(),
                 wall_ms: start_ms..end_ms,

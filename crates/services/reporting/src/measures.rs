@@ -65,7 +65,8 @@ impl IndexMut<Sum> for Sums {
 impl Sums {
     /// Returns what one fact contributes.
     pub(crate) fn of(fact: &Fact) -> Self {
-        let (mut sums, wait_ms) = (Self::default(), u64::from(fact.wait_ms));
+        let mut sums = Self::default();
+        let wait_ms = u64::from(fact.wait_ms);
         sums[Sum::Offered] = fact.is_offered.into();
         sums[Sum::Abandoned] = fact.is_abandoned.into();
         sums[Sum::WaitMs] = wait_ms;
@@ -109,7 +110,7 @@ impl Sums {
     /// Returns the measures that have a value, by ID. `is_agent` is true for the row of an agent or
     /// a team.
     pub(crate) fn values(&self, is_agent: bool) -> HashMap<String, f64> {
-        let measures = MEASURES.iter().filter(|it| it.per_agent || !is_agent);
+        let measures = MEASURES.iter().filter(|measure| measure.per_agent || !is_agent);
         let value = |measure: &Measure| Some((measure.id.to_owned(), measure.value(self)?));
         measures.filter_map(value).collect()
     }
@@ -131,7 +132,7 @@ pub(crate) struct Measure {
 
 impl Measure {
     pub(crate) fn find(id: &str) -> Option<&'static Self> {
-        MEASURES.iter().find(|it| it.id == id)
+        MEASURES.iter().find(|measure| measure.id == id)
     }
 
     pub(crate) fn value(&self, sums: &Sums) -> Option<f64> {

@@ -99,9 +99,10 @@ fn completed(data: Data<'_>, ended_wall_ms: u64) -> Fact {
         ..Fact::default()
     };
     let mut definitions = ServiceLevelDefinition::ALL.into_iter();
-    let definition = definitions.find(|it| Some(it.number().into()) == data.number("definition"));
+    let definition = definitions
+        .find(|definition| Some(definition.number().into()) == data.number("definition"));
     let level = data.number("thresholdMs").zip(definition);
-    fact.met_service_level = level.and_then(|it| fact.meets(it, data.flag("shortAbandon")));
+    fact.met_service_level = level.and_then(|level| fact.meets(level, data.flag("shortAbandon")));
     fact
 }
 
@@ -112,12 +113,14 @@ impl Reporting {
         (cell, number): (u32, u64),
         entry: &FeedEvent,
     ) -> Result<(), Refusal> {
-        let (data, config) = (Data(&entry.event), self.context.cluster.routing_config());
+        let data = Data(&entry.event);
+        let config = self.context.cluster.routing_config();
         let mut new = completed(data, entry.wall_ms);
         // A conversation that was transferred and then abandoned belongs to no agent.
         let of_agent = |name| if new.is_answered { data.text(name) } else { "" };
         let [agent, team, site] = ["agent", "team", "agentSite"].map(of_agent);
-        let (region, channel) = (data.text("region"), data.text("channel"));
+        let region = data.text("region");
+        let channel = data.text("channel");
         let names = [
             (Queue, data.text("queue")),
             (Site, if site.is_empty() { region } else { site }),
@@ -140,7 +143,7 @@ impl Reporting {
         };
         let target = (Series::Conversations, number);
         facts::update((records, writes), target, (&names, entry.wall_ms), replace)?;
-        let previous = Series::locate(data.text("previous")).filter(|it| it.1 == cell);
+        let previous = Series::locate(data.text("previous")).filter(|location| location.1 == cell);
         let Some((series, _, number)) = previous else {
             return Ok(());
         };
@@ -158,25 +161,28 @@ impl Reporting {
         number: u64,
         entry: &FeedEvent,
     ) -> Result<(), Refusal> {
-        let (data, config) = (Data(&entry.event), self.context.cluster.routing_config());
+        let data = Data(&entry.event);
+        let config = self.context.cluster.routing_config();
         let account = AccountId::new(data.text("account")).ok();
         let account = account.and_then(|id| config.as_deref()?.channel_accounts.get(&id));
-        let user = self.staff.get(data.text("assignee"))?.map(|it| it.agent);
-        let agent = user.as_deref().filter(|it| !it.is_empty());
+        let user = self.staff.get(data.text("assignee"))?.map(|user| user.agent);
+        let agent = user.as_deref().filter(|agent| !agent.is_empty());
         let agent = agent.unwrap_or(data.text("assignee"));
-        let profile = config.as_deref().and_then(|it| agent_profile(it, agent));
-        let region = account.map_or("", |it| it.site.as_str());
+        let profile = config.as_deref().and_then(|config| agent_profile(config, agent));
+        let region = account.map_or("", |account| account.site.as_str());
         let names = [
-            (Queue, account.map_or("", |it| it.queue.as_str())),
-            (Site, profile.map_or(region, |it| it.site.as_str())),
+            (Queue, account.map_or("", |account| account.queue.as_str())),
+            (Site, profile.map_or(region, |profile| profile.site.as_str())),
             (Agent, agent),
-            (Team, profile.map_or("", |it| it.team.as_str())),
-            (Channel, account.map_or("", |it| it.channel.as_str())),
+            (Team, profile.map_or("", |profile| profile.team.as_str())),
+            (Channel, account.map_or("", |account| account.channel.as_str())),
             (Region, region),
         ];
         facts::update(target, (Series::Tickets, number), (&names, entry.wall_ms), |fact| {
             fact.opened_wall_ms = data.number("createdWallMs").unwrap_or(entry.wall_ms);
-            fact.met_sla = Some(data.text("sla")).filter(|it| !it.is_empty()).map(|it| it == "met");
+            fact.met_sla = Some(data.text("sla"))
+                .filter(|outcome| !outcome.is_empty())
+                .map(|outcome| outcome == "met");
             true
         })
     }
@@ -186,7 +192,8 @@ impl Reporting {
         (records, writes): (&Snapshot, &mut Transaction),
         entry: &FeedEvent,
     ) -> Result<(), Refusal> {
-        let (data, config) = (Data(&entry.event), self.context.cluster.routing_config());
+        let data = Data(&entry.event);
+        let config = self.context.cluster.routing_config();
         let presence = match data.text("status") {
             // A synthetic session ends a real one.
             _ if data.flag("synthetic") => Presence::Unspecified,
@@ -195,12 +202,12 @@ impl Reporting {
             _ => Presence::Unspecified,
         };
         let agent = &entry.event.subject;
-        let profile = config.as_deref().and_then(|it| agent_profile(it, agent));
+        let profile = config.as_deref().and_then(|config| agent_profile(config, agent));
         let empty = StatusDay {
             agent: agent.clone(),
             day: (entry.wall_ms / DAY_MS) as u32,
-            site: profile.map(|it| it.site.to_string()).unwrap_or_default(),
-            team: profile.map(|it| it.team.clone()).unwrap_or_default(),
+            site: profile.map(|profile| profile.site.to_string()).unwrap_or_default(),
+            team: profile.map(|profile| profile.team.clone()).unwrap_or_default(),
             ..StatusDay::default()
         };
         let mut day = writes.latest(records, &empty.id())?.unwrap_or(empty);
@@ -223,9 +230,10 @@ impl Worker for Reporting {
         entry: &FeedEvent,
         writes: &mut Transaction,
     ) -> Result<(), Refusal> {
-        let (data, target) = (Data(&entry.event), (records, &mut *writes));
+        let data = Data(&entry.event);
+        let target = (records, &mut *writes);
         let subject = Series::locate(&entry.event.subject);
-        let subject = subject.filter(|it| it.1 == cell && !data.flag("synthetic"));
+        let subject = subject.filter(|location| location.1 == cell && !data.flag("synthetic"));
         match (entry.event.kind.as_str(), subject) {
             ("agent.status_changed", _) => self.record_status(target, entry)?,
             ("conversation.completed", Some((_, _, number))) => {
@@ -313,8 +321,9 @@ impl Timer for Trimmer {
     }
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let (store, mut writes) = (&self.0, Transaction::default());
-        let records = store.replica(cell).map(|it| it.records());
+        let store = &self.0;
+        let mut writes = Transaction::default();
+        let records = store.replica(cell).map(|replica| replica.records());
         let records = records.unwrap_or_default();
         // Freeing a little more than necessary makes this rare.
         let mut bytes = match excess_bytes(store, cell, &records) {
@@ -325,7 +334,7 @@ impl Timer for Trimmer {
         let oldest = records.expired(u64::MAX).map(AsRef::<Record>::as_ref);
         let before = Snapshot(records.clone()).get::<Trimmed>(HISTORY_ID)?;
         let mut trimmed = before.map(|stored| stored.value).unwrap_or_default();
-        for record in oldest.filter(|it| is_history(it.key.kind())).take(DELETES_MAX) {
+        for record in oldest.filter(|record| is_history(record.key.kind())).take(DELETES_MAX) {
             match record.key.kind() {
                 _ if bytes == 0 => break,
                 FactBlock::KIND => writes.delete::<FactBlock>(record.key.id()),

@@ -58,12 +58,12 @@ pub(crate) fn declare(handlers: &mut Handlers<Arc<Reporting>>) {
 }
 
 fn measures() -> v1::ListReportMeasuresResponse {
-    let measures = MEASURES.iter().map(|it| v1::ReportMeasure {
-        id: it.id.to_owned(),
-        name: it.name.to_owned(),
-        unit: it.unit.into(),
-        definition: it.definition.to_owned(),
-        direction: it.direction,
+    let measures = MEASURES.iter().map(|measure| v1::ReportMeasure {
+        id: measure.id.to_owned(),
+        name: measure.name.to_owned(),
+        unit: measure.unit.into(),
+        definition: measure.definition.to_owned(),
+        direction: measure.direction,
     });
     let measures = measures.collect();
     v1::ListReportMeasuresResponse { measures }
@@ -135,7 +135,7 @@ impl Plan {
     fn scan(&self, period: &Range<u64>) -> Result<CellScan, Refusal> {
         let Intervals { edges, slots } = self.calendar.divide(period, self.interval)?;
         let is_grouped = self.group_by != ReportGrouping::Unspecified;
-        let has_all_work = (self.filters.iter()).all(|it| describes_agents(it.property));
+        let has_all_work = (self.filters.iter()).all(|filter| describes_agents(filter.property));
         Ok(CellScan {
             edges,
             slots,
@@ -189,10 +189,13 @@ impl Reporting {
             }
         };
         let (found, earlier) = try_join(self.gather(&scan), earlier).await?;
-        let (mut sums, previous) = (found.sums(), earlier.sums());
+        let mut sums = found.sums();
+        let previous = earlier.sums();
         // Without grouping, a chart needs every interval. With it, a group may have vanished.
         let intervals = scan.edges.iter().zip(&scan.slots);
-        for (_, slot) in intervals.filter(|it| *it.0 <= plan.now_ms && scan.group_by.is_empty()) {
+        for (_, slot) in
+            intervals.filter(|interval| *interval.0 <= plan.now_ms && scan.group_by.is_empty())
+        {
             sums.entry(((*slot).into(), "")).or_default();
         }
         if plan.interval == ReportInterval::Unspecified {
@@ -247,7 +250,8 @@ async fn rising_topics(
     let report = service.report(&plan, true).await?;
     let rows = report.rows.into_iter().filter(|row| !row.key.is_empty());
     let rising = rows.filter_map(|row| {
-        let (now, before) = (*row.values.get("offered")?, *row.previous.get("offered")?);
+        let now = *row.values.get("offered")?;
+        let before = *row.previous.get("offered")?;
         // The z-score of the difference between two Poisson counts (Przyborowski and Wilenski, 1940).
         let z = (now - before) / (now + before).max(1.0).sqrt();
         let topic = v1::RisingTopic {
@@ -261,7 +265,7 @@ async fn rising_topics(
     rising.sort_by(|a, b| b.0.total_cmp(&a.0));
     rising.truncate(RISING_TOPICS_MAX);
     Ok(v1::ListRisingTopicsResponse {
-        topics: rising.into_iter().map(|it| it.1).collect(),
+        topics: rising.into_iter().map(|scored| scored.1).collect(),
         missing_sites: report.missing_sites,
         has_sample: report.has_sample,
         gaps: report.gaps,
@@ -300,7 +304,8 @@ async fn drill_down(
     Ok(v1::DrillDownReportResponse {
         conversations: page.iter().map(describe).collect(),
         total: found.total,
-        next_page_token: last.map_or_else(String::new, |it| format!("{}/{}", it.position, it.key)),
+        next_page_token: last
+            .map_or_else(String::new, |row| format!("{}/{}", row.position, row.key)),
         missing_sites: Vec::from_iter(found.missing_sites),
         gaps: found.gaps,
     })
@@ -319,7 +324,8 @@ fn parse_token(token: &str) -> Result<Option<Row>, Refusal> {
 
 fn describe(row: &Row) -> v1::ReportedConversation {
     let fact = row.fact.unwrap_or_default();
-    let (sums, sample_id) = (Sums::of(&fact), row.key.strip_prefix("sample-"));
+    let sums = Sums::of(&fact);
+    let sample_id = row.key.strip_prefix("sample-");
     v1::ReportedConversation {
         id: row.key.clone(),
         is_ticket: sample_id.unwrap_or(&row.key).starts_with('T'),

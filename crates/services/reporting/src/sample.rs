@@ -105,13 +105,15 @@ async fn create(
         days @ ..=DAYS_MAX => days,
         _ => return Err(field_invalid("days", format!("must be at most {DAYS_MAX}"))),
     };
-    let (context, now_ms) = (&service.context, service.now_ms());
+    let context = &service.context;
+    let now_ms = service.now_ms();
     let config = (context.cluster.routing_config()).ok_or_else(no_routing_config)?;
     let period = now_ms.saturating_sub(u64::from(days) * DAY_MS)..now_ms;
     // The rule does not run for a repeated request.
     let cell = context.cluster.first_cell().ok_or_else(no_routing_config)?;
     let rule = || async {
-        let (config, period) = (config.clone(), period.clone());
+        let config = config.clone();
+        let period = period.clone();
         let generating = context.env.compute.run(move || generate(&config, &period));
         let (batches, conversations) = generating.await?;
         clear(service, &request.request_id).await?;
@@ -157,12 +159,12 @@ struct Agent<'a> {
 
 impl Agent<'_> {
     fn is_ready(&self, wall_ms: u64) -> bool {
-        let next = self.changes.partition_point(|it| it.0 <= wall_ms);
+        let next = self.changes.partition_point(|change| change.0 <= wall_ms);
         next > 0 && self.changes[next - 1].1 == Presence::Ready
     }
 
     fn serves(&self, queue: &QueueConfig) -> bool {
-        queue.requires.iter().all(|it| it.is_met_by(self.profile))
+        queue.requires.iter().all(|requirement| requirement.is_met_by(self.profile))
     }
 }
 
@@ -179,7 +181,7 @@ struct Stream<'a> {
 
 /// Returns the local dates that overlap a period.
 fn dates(calendar: &Calendar, period: &Range<u64>) -> impl Iterator<Item = Date> + use<> {
-    let [first, last] = [period.start, period.end].map(|it| calendar.at(it).date());
+    let [first, last] = [period.start, period.end].map(|wall_ms| calendar.at(wall_ms).date());
     first.series(1.day()).take_while(move |date| *date <= last)
 }
 
@@ -189,7 +191,7 @@ fn dice(date: Date, stream: usize) -> Dice {
 }
 
 fn calendar(config: &RoutingConfig, site: &SiteId) -> Result<Calendar, Refusal> {
-    Calendar::named(config.sites.get(site).map_or("", |it| &it.time_zone))
+    Calendar::named(config.sites.get(site).map_or("", |site| &site.time_zone))
 }
 
 /// Returns an agent's changes of status. The last one signs the agent out.
@@ -204,7 +206,7 @@ fn shifts(calendar: &Calendar, period: &Range<u64>, number: usize) -> Vec<(u64, 
             changes.push((start_ms + minutes * MINUTE_MS + late_ms, presence));
         }
     }
-    changes.retain(|it| period.contains(&it.0));
+    changes.retain(|change| period.contains(&change.0));
     changes.push((period.end, Presence::Unspecified));
     changes
 }
@@ -212,10 +214,11 @@ fn shifts(calendar: &Calendar, period: &Range<u64>, number: usize) -> Vec<(u64, 
 impl<'a> Stream<'a> {
     /// Generates a conversation. `load` is the volume at that time relative to the mean.
     fn conversation(&self, dice: &Dice, wall_ms: u64, load: f64, age_days: f64) -> Entry<'a> {
-        let channel = dice.pick(&self.accounts).map_or("web", |it| it.channel.as_str());
+        let channel = dice.pick(&self.accounts).map_or("web", |account| account.channel.as_str());
         let is_rising = dice.chance(0.01 + 0.16 * (1.0 - age_days / RISING_DAYS).max(0.0));
         let topic = dice.pick(&TOPICS).filter(|_| !is_rising);
-        let (topic, (queue, rules)) = (topic.unwrap_or(RISING_TOPIC), self.queue);
+        let topic = topic.unwrap_or(RISING_TOPIC);
+        let (queue, rules) = self.queue;
         let mut names = [queue, self.region, "", "", channel, topic, "", self.region];
         let is_asynchronous = channel.starts_with("email");
         let mut fact = Fact {
@@ -229,7 +232,7 @@ impl<'a> Stream<'a> {
         let wait_ms = dice.exponential(if is_delayed { 55_000.0 } else { 4_000.0 });
         let patience_ms = dice.exponential(self.patience_ms);
         fact.is_abandoned = fact.is_offered && !is_asynchronous && patience_ms < wait_ms;
-        let ready = self.agents.iter().filter(|it| it.is_ready(wall_ms));
+        let ready = self.agents.iter().filter(|agent| agent.is_ready(wall_ms));
         let ready = Vec::from_iter(ready.copied());
         let agent = dice.pick(&ready).or_else(|| dice.pick(self.agents));
         if fact.is_abandoned {
@@ -274,20 +277,22 @@ fn traffic<'a>(
 ) -> Result<[Vec<Entry<'a>>; 2], Refusal> {
     let days = (period.end - period.start) as f64 / DAY_MS as f64;
     let agent_daily = AGENT_DAILY.min(CONVERSATIONS_MAX / days / config.agents.len() as f64);
-    let (mut conversations, mut tickets) = (Vec::new(), Vec::new());
+    let mut conversations = Vec::new();
+    let mut tickets = Vec::new();
     for (number, ((queue, rules), agents)) in config.queues.iter().zip(teams).enumerate() {
         for (site_number, site) in config.sites.keys().enumerate() {
             // Reserve agents have a third of the work, and each agent's queues share it evenly.
             let share = |agent: &&Agent<'_>| {
-                let queues = config.queues.values().filter(|it| agent.serves(it)).count();
+                let queues = config.queues.values().filter(|queue| agent.serves(queue)).count();
                 let is_reserve = agent.profile.pool == Pool::Reserve;
                 agent_daily / (queues * if is_reserve { 3 } else { 1 }) as f64
             };
-            let daily: f64 = agents.iter().filter(|it| it.profile.site == *site).map(share).sum();
+            let daily: f64 =
+                agents.iter().filter(|agent| agent.profile.site == *site).map(share).sum();
             let is_related = |account: &&ChannelAccountConfig| {
                 let default = config.queues.get(&account.queue);
                 account.site == *site
-                    && default.is_some_and(|q| agents.iter().any(|it| it.serves(q)))
+                    && default.is_some_and(|q| agents.iter().any(|agent| agent.serves(q)))
             };
             let stream = Stream {
                 config,
@@ -308,9 +313,10 @@ fn traffic<'a>(
                     // The arrivals within an hour are a Poisson process.
                     let gap_ms = || dice.exponential(DAY_MS as f64 / (daily * load)) as u64;
                     let start_ms = calendar.start(date, hour);
-                    let times =
-                        std::iter::successors(Some(start_ms + gap_ms()), |it| Some(it + gap_ms()));
-                    for wall_ms in times.take_while(|it| *it < start_ms + HOUR_MS) {
+                    let times = std::iter::successors(Some(start_ms + gap_ms()), |wall_ms| {
+                        Some(wall_ms + gap_ms())
+                    });
+                    for wall_ms in times.take_while(|wall_ms| *wall_ms < start_ms + HOUR_MS) {
                         let age_days = period.end.saturating_sub(wall_ms) as f64 / DAY_MS as f64;
                         let entry = stream.conversation(&dice, wall_ms, load, age_days);
                         tickets.extend(ticket(&dice, &entry));
@@ -337,7 +343,7 @@ fn ticket<'a>(dice: &Dice, conversation: &Entry<'a>) -> Option<Entry<'a>> {
 /// Adds a record to the last transaction, or to a new one if that is half full.
 fn put(batches: &mut Vec<(Transaction, usize)>, entity: &impl Entity) {
     let bytes = entity.encoded_len() + 2 * limits::OVERHEAD_BYTES as usize;
-    if batches.last().is_none_or(|it| it.1 > limits::TXN_BYTES_MAX as usize / 2) {
+    if batches.last().is_none_or(|batch| batch.1 > limits::TXN_BYTES_MAX as usize / 2) {
         batches.push(Default::default());
     }
     if let Some((writes, used)) = batches.last_mut() {
@@ -351,7 +357,8 @@ fn generate(
     config: &RoutingConfig,
     period: &Range<u64>,
 ) -> Result<(Vec<Transaction>, u32), Refusal> {
-    let (mut agents, mut batches) = (Vec::new(), Vec::new());
+    let mut agents = Vec::new();
+    let mut batches = Vec::new();
     for (number, (id, profile)) in config.agents.iter().enumerate() {
         let changes = shifts(&calendar(config, &profile.site)?, period, number);
         let mut days = BTreeMap::new();
@@ -375,20 +382,20 @@ fn generate(
             changes,
         });
     }
-    let team = |queue| Vec::from_iter(agents.iter().filter(|it| it.serves(queue)));
+    let team = |queue| Vec::from_iter(agents.iter().filter(|agent| agent.serves(queue)));
     let teams = Vec::from_iter(config.queues.values().map(team));
     let mut all = traffic(config, period, &teams)?;
     for (series, entries) in
         [Series::SampleConversations, Series::SampleTickets].iter().zip(&mut all)
     {
-        entries.retain(|it| period.contains(&it.fact.opened_wall_ms));
-        entries.sort_by_key(|it| it.fact.opened_wall_ms);
-        (1..).zip(entries.iter_mut()).for_each(|(number, it)| it.fact.number = number);
+        entries.retain(|entry| period.contains(&entry.fact.opened_wall_ms));
+        entries.sort_by_key(|entry| entry.fact.opened_wall_ms);
+        (1..).zip(entries.iter_mut()).for_each(|(number, entry)| entry.fact.number = number);
         for block in entries.chunks(BLOCK_FACTS_MAX) {
             let id = series.block_id(block[0].fact.number, 0);
             put(&mut batches, &FactBlock::pack(id, block, period.end));
         }
     }
-    let batches = batches.into_iter().map(|it| it.0).collect();
+    let batches = batches.into_iter().map(|batch| batch.0).collect();
     Ok((batches, all[0].len() as u32))
 }

@@ -63,7 +63,7 @@ impl CellScan {
     }
 
     fn is_wanted(&self, order: (u64, &str)) -> bool {
-        self.after.as_ref().is_none_or(|it| it.order() < order)
+        self.after.as_ref().is_none_or(|row| row.order() < order)
     }
 
     pub(crate) fn period(&self) -> Range<u64> {
@@ -78,10 +78,11 @@ impl CellScan {
     }
 
     fn selects(&self, names: &Names<'_>) -> bool {
-        let has = |allowed: &[String], name: &str| allowed.iter().any(|it| it == name);
+        let has = |allowed: &[String], name: &str| allowed.iter().any(|entry| entry == name);
         let sites = [ReportGrouping::Region, ReportGrouping::Site];
         (self.filters.iter()).all(|filter| has(&filter.names, names.get(filter.property)))
-            && (self.sites.is_empty() || sites.iter().any(|it| has(&self.sites, names.get(*it))))
+            && (self.sites.is_empty()
+                || sites.iter().any(|grouping| has(&self.sites, names.get(*grouping))))
     }
 
     fn write_key(&self, names: &Names<'_>, key: &mut String) {
@@ -98,7 +99,8 @@ impl CellScan {
         records: &Records,
         mut visit: impl FnMut(Series, u32, &Entry<'_>),
     ) -> Result<(), Refusal> {
-        let (period, blocks) = (self.period(), records.of_kind(FactBlock::KIND));
+        let period = self.period();
+        let blocks = records.of_kind(FactBlock::KIND);
         for record in Vec::from_iter(blocks).into_iter().rev() {
             let series = Series::of_block(record.key.id());
             let block = Stored::<FactBlock>::decode(record)?.value;
@@ -129,7 +131,7 @@ impl CellScan {
     ) -> Result<(), Refusal> {
         let period = self.period();
         let days = records.of_kind(StatusDay::KIND);
-        let mut days = days.map(|it| Stored::<StatusDay>::decode(it)).peekable();
+        let mut days = days.map(|record| Stored::<StatusDay>::decode(record)).peekable();
         let times = |day: &StatusDay, index: usize| {
             let change = day.changes.get(index)?;
             Some(u64::from(day.day) * DAY_MS + u64::from(change.offset_ms))
@@ -139,9 +141,10 @@ impl CellScan {
             if (self.omit_sample && day.is_sample) || !self.selects(&Names::of_agent(&day)) {
                 continue;
             }
-            let next = days.peek().and_then(|it| it.as_ref().ok());
-            let next = next.map(|it| &it.value);
-            let next = next.filter(|it| it.agent == day.agent && it.is_sample == day.is_sample);
+            let next = days.peek().and_then(|decoded| decoded.as_ref().ok());
+            let next = next.map(|stored| &stored.value);
+            let next =
+                next.filter(|next| next.agent == day.agent && next.is_sample == day.is_sample);
             for (index, change) in day.changes.iter().enumerate() {
                 let start_ms = times(&day, index).unwrap_or_default().max(period.start);
                 let end_ms = times(&day, index + 1).or_else(|| times(next?, 0));
@@ -155,13 +158,16 @@ impl CellScan {
     }
 
     fn sums(&self, records: &Records, now_ms: u64) -> Result<CellRows, Refusal> {
-        let (mut groups, mut key, mut has_sample) = (Groups::default(), String::new(), false);
+        let mut groups = Groups::default();
+        let mut key = String::new();
+        let mut has_sample = false;
         self.each_fact(records, |series, slot, entry| {
             has_sample |= series.is_sample();
             self.write_key(&entry.names, &mut key);
-            let (mut sums, site) = (Sums::of(&entry.fact), entry.names.get(ReportGrouping::Site));
+            let mut sums = Sums::of(&entry.fact);
+            let site = entry.names.get(ReportGrouping::Site);
             // The ready time of agents outside the limit is not counted, so their busy time is not.
-            if !self.sites.is_empty() && !self.sites.iter().any(|it| it == site) {
+            if !self.sites.is_empty() && !self.sites.iter().any(|allowed| allowed == site) {
                 sums[Sum::BusyMs] = 0;
             }
             groups.add(&key, slot, &sums);
@@ -199,10 +205,11 @@ impl CellScan {
 
     fn facts(&self, records: &Records) -> Result<CellRows, Refusal> {
         let (mut found, mut newest) = (CellRows::default(), BTreeMap::<(u64, String), Row>::new());
-        let (measure, limit) = (Measure::find(&self.measure), self.limit as usize);
-        let first = self.after.as_ref().map_or(0, |it| it.position);
+        let measure = Measure::find(&self.measure);
+        let limit = self.limit as usize;
+        let first = self.after.as_ref().map_or(0, |row| row.position);
         self.each_fact(records, |series, _, Entry { fact, names }| {
-            if !measure.is_some_and(|it| it.counts(fact)) {
+            if !measure.is_some_and(|measure| measure.counts(fact)) {
                 return;
             }
             found.total += 1;

@@ -81,7 +81,8 @@ fn query(group_by: By, interval: ReportInterval) -> ReportQuery {
 
 impl Fixture {
     fn start(cell_quota_mib: u32) -> Self {
-        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        let mut env = platform::memory::env(1);
+        let clock = ManualClock::default();
         clock.advance_ms(NOW_MS - clock.now_ms());
         env.clock = Arc::new(clock.clone());
         let mut config = config::Config::default();
@@ -89,7 +90,8 @@ impl Fixture {
         let (mut context, memory) = testing::context(env, config);
         let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
         context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
-        let (world, mut registry) = (Arc::<World>::default(), Registry::default());
+        let world = Arc::<World>::default();
+        let mut registry = Registry::default();
         context.links.channels.set(&(world.clone() as _));
         crate::register(
             &context,
@@ -110,25 +112,25 @@ impl Fixture {
 
     /// Returns a fixture with five conversations and a ticket from an hour ago, in two cells.
     async fn with_history() -> Self {
-        let it = Self::start(64);
+        let fixture = Self::start(64);
         let first = "waitMs=10000 firstReplyMs=5000 firstResponseMs=15000 handleMs=100000 topic==x";
-        it.complete("c1-10", HOUR_MS, &format!("{ANSWERED} {first}"));
-        it.emit(1, "conversation.disposition_set", "c1-10", "disposition=resolved");
-        it.emit(1, "survey.scored", "c1-10", "score=5");
+        fixture.complete("c1-10", HOUR_MS, &format!("{ANSWERED} {first}"));
+        fixture.emit(1, "conversation.disposition_set", "c1-10", "disposition=resolved");
+        fixture.emit(1, "survey.scored", "c1-10", "score=5");
         let second = format!("wrapUpMs=20000 handleMs=120000 {ANSWERED} {first}");
-        it.complete("c1-10", HOUR_MS, &second);
+        fixture.complete("c1-10", HOUR_MS, &second);
         let slow = format!("{ANSWERED} waitMs=30000 handleMs=240000 transfers=1 bot=true");
-        it.complete("c1-20", HOUR_MS, &slow);
-        it.complete("c2-10", HOUR_MS, &format!("{ABANDONED} waitMs=60000"));
-        it.complete("c2-11", HOUR_MS, &format!("{ABANDONED} waitMs=4000"));
-        it.complete("c2-12", HOUR_MS, "queue=city-zh region=sha outcome=bot bot=true");
-        it.complete("c2-13", HOUR_MS, &format!("{ABANDONED} synthetic=true"));
+        fixture.complete("c1-20", HOUR_MS, &slow);
+        fixture.complete("c2-10", HOUR_MS, &format!("{ABANDONED} waitMs=60000"));
+        fixture.complete("c2-11", HOUR_MS, &format!("{ABANDONED} waitMs=4000"));
+        fixture.complete("c2-12", HOUR_MS, "queue=city-zh region=sha outcome=bot bot=true");
+        fixture.complete("c2-13", HOUR_MS, &format!("{ABANDONED} synthetic=true"));
         let ticket = format!("account=web-de sla=met createdWallMs={}", NOW_MS - HOUR_MS);
-        it.emit(1, "ticket.resolved", "T1-7", &ticket);
-        it.emit(1, "survey.scored", "T1-7", "score=2");
-        it.emit(2, "agent.status_changed", "grace-miller", "status=ready");
-        it.pass(15 * MINUTE_MS).await;
-        it
+        fixture.emit(1, "ticket.resolved", "T1-7", &ticket);
+        fixture.emit(1, "survey.scored", "T1-7", "score=2");
+        fixture.emit(2, "agent.status_changed", "grace-miller", "status=ready");
+        fixture.pass(15 * MINUTE_MS).await;
+        fixture
     }
 
     async fn call<R: Rpc>(&self, mut request: R) -> Result<R::Response, ErrorReason> {
@@ -144,7 +146,8 @@ impl Fixture {
     }
 
     async fn report(&self, query: ReportQuery) -> RunReportResponse {
-        let (query, compare) = (Some(query), true);
+        let query = Some(query);
+        let compare = true;
         self.call(v1::RunReportRequest { query, compare }).await.unwrap()
     }
 
@@ -160,11 +163,11 @@ impl Fixture {
     }
 
     fn emit(&self, cell: usize, kind: &str, subject: &str, facts: &str) {
-        let facts = facts.split_whitespace().map(|it| it.split_once('=').unwrap());
+        let facts = facts.split_whitespace().map(|fact| fact.split_once('=').unwrap());
         let event = Event {
             kind: kind.to_owned(),
             subject: subject.to_owned(),
-            data: facts.map(|it| (it.0.to_owned(), it.1.to_owned())).collect(),
+            data: facts.map(|pair| (pair.0.to_owned(), pair.1.to_owned())).collect(),
             ..Event::default()
         };
         self.memory.groups[cell].append_event(event, self.clock.now_ms());
@@ -178,7 +181,7 @@ impl Fixture {
 
 #[tokio::test(start_paused = true)]
 async fn every_measure_matches_a_calculation_by_hand() {
-    let it = Fixture::with_history().await;
+    let fixture = Fixture::with_history().await;
     let expected = [
         ("offered", 4.0),
         ("answered", 2.0),
@@ -198,17 +201,17 @@ async fn every_measure_matches_a_calculation_by_hand() {
         ("bot_containment", 0.5),
         ("ticket_sla", 1.0),
     ];
-    let total = it.report(ReportQuery::default()).await.total.unwrap();
-    assert_eq!(total.values, expected.map(|it| (it.0.to_owned(), it.1)).into());
+    let total = fixture.report(ReportQuery::default()).await.total.unwrap();
+    assert_eq!(total.values, expected.map(|pair| (pair.0.to_owned(), pair.1)).into());
 }
 
 #[tokio::test(start_paused = true)]
 async fn totals_agree_across_groupings_intervals_and_drill_downs() {
-    let it = Fixture::with_history().await;
-    let expected = it.report(ReportQuery::default()).await.total;
+    let fixture = Fixture::with_history().await;
+    let expected = fixture.report(ReportQuery::default()).await.total;
     for (by, interval) in (0..=8).zip((0..=6).cycle()) {
         let asked = query(by.try_into().unwrap(), interval.try_into().unwrap());
-        let report = it.report(asked.clone()).await;
+        let report = fixture.report(asked.clone()).await;
         assert_eq!(report.total, expected);
         for (measure, count) in [("offered", 4), ("abandoned", 2)] {
             let mut sum = 0;
@@ -226,7 +229,7 @@ async fn totals_agree_across_groupings_intervals_and_drill_downs() {
                     hour_of_week: row.hour_of_week,
                     ..Default::default()
                 };
-                let found = it.call(request).await.unwrap();
+                let found = fixture.call(request).await.unwrap();
                 assert_eq!(found.conversations.len() as f64, row.values[measure]);
                 sum += found.total;
             }
@@ -237,8 +240,8 @@ async fn totals_agree_across_groupings_intervals_and_drill_downs() {
 
 #[tokio::test(start_paused = true)]
 async fn measures_that_do_not_apply_are_absent() {
-    let it = Fixture::with_history().await;
-    let rows = async |by| it.report(query(by, ReportInterval::Unspecified)).await.rows;
+    let fixture = Fixture::with_history().await;
+    let rows = async |by| fixture.report(query(by, ReportInterval::Unspecified)).await.rows;
     let agent = rows(By::Agent).await.pop().unwrap();
     assert_eq!((&*agent.key, agent.values["occupancy"]), ("grace-miller", 0.1));
     assert!(!agent.values.contains_key("abandoned"));
@@ -249,46 +252,51 @@ async fn measures_that_do_not_apply_are_absent() {
 
 #[tokio::test(start_paused = true)]
 async fn only_a_prompt_return_undoes_a_resolution() {
-    let it = Fixture::start(64);
-    it.complete("c1-1", 0, ANSWERED);
-    it.complete("c1-2", 0, ANSWERED);
-    it.pass(23 * HOUR_MS).await;
-    it.complete("c1-3", 0, &format!("{ABANDONED} previous=c1-1"));
-    it.pass(2 * HOUR_MS).await;
-    it.complete("c1-4", 0, &format!("{ABANDONED} previous=c1-2"));
-    it.pass(1).await;
-    assert_eq!(it.total("fcr").await, Some(0.5));
+    let fixture = Fixture::start(64);
+    fixture.complete("c1-1", 0, ANSWERED);
+    fixture.complete("c1-2", 0, ANSWERED);
+    fixture.pass(23 * HOUR_MS).await;
+    fixture.complete("c1-3", 0, &format!("{ABANDONED} previous=c1-1"));
+    fixture.pass(2 * HOUR_MS).await;
+    fixture.complete("c1-4", 0, &format!("{ABANDONED} previous=c1-2"));
+    fixture.pass(1).await;
+    assert_eq!(fixture.total("fcr").await, Some(0.5));
 }
 
 #[tokio::test(start_paused = true)]
 async fn missing_site_is_named_and_limits_apply() {
-    let mut it = Fixture::with_history().await;
-    it.caller.sites = vec!["sha".to_owned()];
-    assert_eq!(it.total("answered").await, Some(0.0));
-    (it.caller.sites, it.caller.queues) = (Vec::new(), vec!["travel-en".to_owned()]);
-    assert_eq!(it.total("offered").await, Some(2.0));
-    assert_eq!(it.total("occupancy").await, None);
-    it.memory.groups[2].set_quorum(false);
-    assert_eq!(it.report(ReportQuery::default()).await.missing_sites, ["sha"]);
+    let mut fixture = Fixture::with_history().await;
+    fixture.caller.sites = vec!["sha".to_owned()];
+    assert_eq!(fixture.total("answered").await, Some(0.0));
+    (fixture.caller.sites, fixture.caller.queues) = (Vec::new(), vec!["travel-en".to_owned()]);
+    assert_eq!(fixture.total("offered").await, Some(2.0));
+    assert_eq!(fixture.total("occupancy").await, None);
+    fixture.memory.groups[2].set_quorum(false);
+    assert_eq!(fixture.report(ReportQuery::default()).await.missing_sites, ["sha"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn drill_down_pages_through_dense_blocks_without_repeats() {
-    let it = Fixture::start(64);
+    let fixture = Fixture::start(64);
     for round in 0..2 {
         for number in 1..=130 {
             let facts = format!("{ANSWERED} topic=t{number}-{round}");
-            it.complete(&format!("c{}-{number}", number % 2 + 1), number / 7, &facts);
+            fixture.complete(&format!("c{}-{number}", number % 2 + 1), number / 7, &facts);
         }
-        it.pass(0).await;
+        fixture.pass(0).await;
     }
-    let (mut ids, mut request) = (Vec::new(), v1::DrillDownReportRequest::default());
+    let mut ids = Vec::new();
+    let mut request = v1::DrillDownReportRequest::default();
     request.measure = "aht".to_owned();
     for _ in 0..3 {
-        let page = it.call(request.clone()).await.unwrap();
+        let page = fixture.call(request.clone()).await.unwrap();
         assert_eq!(page.total, 130);
-        assert!(page.conversations.iter().all(|it| it.topic.ends_with("-1")));
-        ids.extend(page.conversations.into_iter().map(|it| (NOW_MS - it.opened_wall_ms, it.id)));
+        assert!(page.conversations.iter().all(|conversation| conversation.topic.ends_with("-1")));
+        ids.extend(
+            page.conversations
+                .into_iter()
+                .map(|conversation| (NOW_MS - conversation.opened_wall_ms, conversation.id)),
+        );
         request.page_token = page.next_page_token;
     }
     assert!(ids.is_sorted_by(|a, b| a < b) && request.page_token.is_empty());
@@ -297,27 +305,27 @@ async fn drill_down_pages_through_dense_blocks_without_repeats() {
 
 #[tokio::test(start_paused = true)]
 async fn oldest_history_is_deleted_at_a_quarter_of_the_quota() {
-    let it = Fixture::start(1);
+    let fixture = Fixture::start(1);
     for number in 1..=1_000 {
-        it.complete(&format!("c1-{}", number << 13), 1_000 - number, ANSWERED);
+        fixture.complete(&format!("c1-{}", number << 13), 1_000 - number, ANSWERED);
     }
-    it.pass(0).await;
-    let bytes = it.memory.groups[1].records().usage_of(FactBlock::KIND).bytes;
+    fixture.pass(0).await;
+    let bytes = fixture.memory.groups[1].records().usage_of(FactBlock::KIND).bytes;
     assert!((240 << 10..=256 << 10).contains(&bytes), "{bytes}");
-    let history = it.context.links.history.get().unwrap();
+    let history = fixture.context.links.history.get().unwrap();
     let kept = history.handled(0..NOW_MS + 1).await.unwrap().rows;
     assert_eq!(kept.last().unwrap().opened_wall_ms, NOW_MS + 1 - kept.len() as u64);
-    let gaps = it.report(ReportQuery::default()).await.gaps;
+    let gaps = fixture.report(ReportQuery::default()).await.gaps;
     assert_eq!(gaps[0].cause(), v1::ReportGapCause::Deleted);
-    it.pass(401 * DAY_MS).await;
-    assert_eq!(it.memory.groups[1].records().usage_of(FactBlock::KIND).bytes, 0);
+    fixture.pass(401 * DAY_MS).await;
+    assert_eq!(fixture.memory.groups[1].records().usage_of(FactBlock::KIND).bytes, 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn csv_has_a_byte_order_mark_and_no_formula() {
-    let it = Fixture::with_history().await;
+    let fixture = Fixture::with_history().await;
     let query = Some(query(By::Topic, ReportInterval::Day));
-    let csv = it.call(v1::ExportReportRequest { query }).await.unwrap().csv;
+    let csv = fixture.call(v1::ExportReportRequest { query }).await.unwrap().csv;
     assert!(csv.starts_with("\u{feff}interval,topic,offered,"), "{csv}");
     let row = "\r\n2026-12-21,'=x,1,1,0,0.0000,1.0000,10.0,15.0,120.0,20.0,0,1.0000,,1.0000,,\r\n";
     assert!(csv.ends_with(row), "{csv}");
@@ -325,40 +333,46 @@ async fn csv_has_a_byte_order_mark_and_no_formula() {
 
 #[tokio::test(start_paused = true)]
 async fn link_returns_demand_waits_totals_and_statuses() {
-    let it = Fixture::with_history().await;
-    it.pass(3 * DAY_MS).await;
-    it.emit(2, "agent.status_changed", "grace-miller", "status=not_ready");
-    it.pass(MINUTE_MS).await;
-    let (history, now_ms) = (it.context.links.history.get().unwrap(), it.clock.now_ms());
+    let fixture = Fixture::with_history().await;
+    fixture.pass(3 * DAY_MS).await;
+    fixture.emit(2, "agent.status_changed", "grace-miller", "status=not_ready");
+    fixture.pass(MINUTE_MS).await;
+    let history = fixture.context.links.history.get().unwrap();
+    let now_ms = fixture.clock.now_ms();
     let all = || now_ms - 400 * DAY_MS..now_ms;
     let demand = history.demand("travel-en", all()).await.unwrap().rows;
-    let demand =
-        Vec::from_iter(demand.iter().map(|it| (it.start_wall_ms, it.offered, it.handle_ms)));
+    let demand = Vec::from_iter(
+        demand
+            .iter()
+            .map(|interval| (interval.start_wall_ms, interval.offered, interval.handle_ms)),
+    );
     assert_eq!(demand, [(NOW_MS - HOUR_MS, 2, 360_000)]);
     let waits = history.waits(all()).await.unwrap().rows.remove(1);
     assert_eq!((&*waits.region, waits.abandoned, waits.wait_ms), ("sha", 2, 64_000));
     let totals = history.agent_totals(all()).await.unwrap().rows;
     assert_eq!((totals.len(), totals[0].first_reply_s, totals[0].csat), (1, Some(5.0), Some(1.0)));
-    let (from_ms, change_ms) = (NOW_MS + DAY_MS, now_ms - MINUTE_MS);
+    let from_ms = NOW_MS + DAY_MS;
+    let change_ms = now_ms - MINUTE_MS;
     let periods = history.statuses(None, from_ms..u64::MAX).await.unwrap().rows;
-    let periods = Vec::from_iter(periods.into_iter().map(|it| (it.wall_ms, it.is_ready)));
+    let periods =
+        Vec::from_iter(periods.into_iter().map(|period| (period.wall_ms, period.is_ready)));
     assert_eq!(periods, [(from_ms..change_ms, true), (change_ms..now_ms, false)]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn sample_history_is_flagged_plausible_and_removable() {
-    let it = Fixture::with_history().await;
+    let fixture = Fixture::with_history().await;
     let create = v1::CreateSampleHistoryRequest { days: 15, ..Default::default() };
-    let created = it.call(create.clone()).await.unwrap();
-    let report = it.report(ReportQuery::default()).await;
-    assert_eq!(it.call(create).await.unwrap(), created);
-    assert_eq!(it.report(ReportQuery::default()).await, report);
+    let created = fixture.call(create.clone()).await.unwrap();
+    let report = fixture.report(ReportQuery::default()).await;
+    assert_eq!(fixture.call(create).await.unwrap(), created);
+    assert_eq!(fixture.report(ReportQuery::default()).await, report);
     let values = report.total.unwrap().values;
     assert!(report.has_sample && values.len() == 15, "{values:?}");
     assert!((0.7..0.9).contains(&values["service_level"]), "{values:?}");
-    let rising = it.call(v1::ListRisingTopicsRequest::default()).await.unwrap();
+    let rising = fixture.call(v1::ListRisingTopicsRequest::default()).await.unwrap();
     assert_eq!(rising.topics[0].topic, "payment-failed");
-    let history = it.context.links.history.get().unwrap();
+    let history = fixture.context.links.history.get().unwrap();
     assert_eq!(history.handled(0..u64::MAX).await.unwrap().rows.len(), 2);
 
     // One row for each conversation is too much for one response to another node.
@@ -371,14 +385,15 @@ async fn sample_history_is_flagged_plausible_and_removable() {
         limit: u32::MAX,
         ..CellScan::default()
     };
-    let (peers, request) = (&it.context.peers, scan.encode_to_vec().into());
+    let peers = &fixture.context.peers;
+    let request = scan.encode_to_vec().into();
     let page = peers.call("", crate::cells::METHOD, request, Duration::MAX).await.unwrap();
     assert!(page.len() <= service_kit::PEER_PAYLOAD_BYTES_MAX);
     assert!(CellRows::decode(page).unwrap().has_more);
 
-    it.call(v1::DeleteSampleHistoryRequest::default()).await.unwrap();
-    assert!(!it.report(ReportQuery::default()).await.has_sample);
-    assert_eq!(it.total("offered").await, Some(4.0));
+    fixture.call(v1::DeleteSampleHistoryRequest::default()).await.unwrap();
+    assert!(!fixture.report(ReportQuery::default()).await.has_sample);
+    assert_eq!(fixture.total("offered").await, Some(4.0));
 }
 
 fn subscribe(change: impl FnOnce(&mut v1::ReportSubscription)) -> v1::SetReportSubscriptionRequest {
@@ -400,58 +415,61 @@ fn subscribe(change: impl FnOnce(&mut v1::ReportSubscription)) -> v1::SetReportS
 
 #[tokio::test(start_paused = true)]
 async fn subscription_sends_each_period_under_one_key_within_its_owners_limits() {
-    let mut it = Fixture::with_history().await;
-    it.caller.queues = vec!["travel-en".to_owned()];
-    let stored = it.call(subscribe(|_| ())).await.unwrap().subscription.unwrap();
+    let mut fixture = Fixture::with_history().await;
+    fixture.caller.queues = vec!["travel-en".to_owned()];
+    let stored = fixture.call(subscribe(|_| ())).await.unwrap().subscription.unwrap();
     assert_eq!(stored.next_wall_ms, NOW_MS + 18 * HOUR_MS);
-    it.world.is_down.store(true, Ordering::Relaxed);
-    it.pass(18 * HOUR_MS).await;
-    let list = async |it: &Fixture| {
-        let listed = it.call(v1::ListReportSubscriptionsRequest {}).await;
+    fixture.world.is_down.store(true, Ordering::Relaxed);
+    fixture.pass(18 * HOUR_MS).await;
+    let list = async |fixture: &Fixture| {
+        let listed = fixture.call(v1::ListReportSubscriptionsRequest {}).await;
         listed.unwrap().subscriptions.pop()
     };
-    assert_ne!(list(&it).await.unwrap().last_error, "");
-    it.world.is_down.store(false, Ordering::Relaxed);
-    it.pass(10 * MINUTE_MS).await;
-    let sent = Vec::from_iter(it.world.sent.lock().values().cloned());
+    assert_ne!(list(&fixture).await.unwrap().last_error, "");
+    fixture.world.is_down.store(false, Ordering::Relaxed);
+    fixture.pass(10 * MINUTE_MS).await;
+    let sent = Vec::from_iter(fixture.world.sent.lock().values().cloned());
     assert_eq!(sent.len(), 2);
     let start = "Daily\n2026-12-21 to 2026-12-21 (Europe/Berlin)\n\nOffered 2 (previously 0)\n";
     assert!(sent[0].starts_with(start) && !sent[0].contains("city-zh"), "{}", sent[0]);
-    let after = list(&it).await.unwrap();
+    let after = list(&fixture).await.unwrap();
     assert_eq!((after.next_wall_ms, &*after.last_error), (stored.next_wall_ms + DAY_MS, ""));
 
-    it.caller.queues = vec!["city-zh".to_owned()];
-    assert_eq!(list(&it).await, None);
-    assert_eq!(it.call(subscribe(|_| ())).await, Err(ErrorReason::PermissionDenied));
-    it.caller.queues.clear();
+    fixture.caller.queues = vec!["city-zh".to_owned()];
+    assert_eq!(list(&fixture).await, None);
+    assert_eq!(fixture.call(subscribe(|_| ())).await, Err(ErrorReason::PermissionDenied));
+    fixture.caller.queues.clear();
     let delete =
         v1::DeleteReportSubscriptionRequest { name: "Daily".to_owned(), ..Default::default() };
-    it.call(delete).await.unwrap();
-    assert_eq!(list(&it).await, None);
+    fixture.call(delete).await.unwrap();
+    assert_eq!(list(&fixture).await, None);
 }
 
 #[tokio::test(start_paused = true)]
 async fn invalid_subscriptions_are_refused() {
-    let it = Fixture::start(64);
+    let fixture = Fixture::start(64);
     for request in [
-        subscribe(|it| it.account = "web-de".to_owned()),
-        subscribe(|it| it.recipients = vec!["a@example.com\r\nBcc: b".to_owned()]),
-        subscribe(|it| it.send_hour = 24),
-        subscribe(|it| it.period = ReportInterval::Hour.into()),
-        subscribe(|it| it.name.clear()),
+        subscribe(|subscription| subscription.account = "web-de".to_owned()),
+        subscribe(|subscription| {
+            subscription.recipients = vec!["a@example.com\r\nBcc: b".to_owned()]
+        }),
+        subscribe(|subscription| subscription.send_hour = 24),
+        subscribe(|subscription| subscription.period = ReportInterval::Hour.into()),
+        subscribe(|subscription| subscription.name.clear()),
     ] {
-        assert_eq!(it.call(request).await, Err(ErrorReason::FieldInvalid));
+        assert_eq!(fixture.call(request).await, Err(ErrorReason::FieldInvalid));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn subscription_keeps_its_limits_and_stops_without_its_owner() {
-    let mut it = Fixture::with_history().await;
-    it.caller.sites = vec!["sha".to_owned()];
-    it.call(subscribe(|_| ())).await.unwrap();
-    it.caller = FixedStaff(&[("root", Role::Admin)]).principal("root");
-    it.call(subscribe(|_| ())).await.unwrap();
-    let (store, group) = (&it.context.store, service_kit::CONTROL_GROUP);
+    let mut fixture = Fixture::with_history().await;
+    fixture.caller.sites = vec!["sha".to_owned()];
+    fixture.call(subscribe(|_| ())).await.unwrap();
+    fixture.caller = FixedStaff(&[("root", Role::Admin)]).principal("root");
+    fixture.call(subscribe(|_| ())).await.unwrap();
+    let store = &fixture.context.store;
+    let group = service_kit::CONTROL_GROUP;
     let read = async || store.get::<Subscription>(group, "Daily").await.unwrap().unwrap().value;
     let mut stored = read().await;
     assert!(stored.owner == "sue" && stored.sites == ["sha"]);
@@ -459,21 +477,21 @@ async fn subscription_keeps_its_limits_and_stops_without_its_owner() {
     let mut writes = service_kit::Transaction::default();
     writes.put(&stored);
     store.commit(group, writes).await.unwrap();
-    it.pass(18 * HOUR_MS).await;
+    fixture.pass(18 * HOUR_MS).await;
     assert!(read().await.last_error.contains("tom is disabled"));
-    assert!(it.world.sent.lock().is_empty());
+    assert!(fixture.world.sent.lock().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
 async fn occupancy_omits_the_work_of_agents_outside_the_limit() {
-    let mut it = Fixture::with_history().await;
-    it.caller.sites = vec!["iad".to_owned()];
-    assert_eq!(it.total("occupancy").await, Some(0.1));
+    let mut fixture = Fixture::with_history().await;
+    fixture.caller.sites = vec!["iad".to_owned()];
+    assert_eq!(fixture.total("occupancy").await, Some(0.1));
     let abroad = "queue=travel-en region=iad channel=web queued=true definition=4 \
         outcome=answered agent=anna-becker agentSite=fra handleMs=400000";
-    it.complete("c1-90", HOUR_MS, abroad);
-    it.pass(0).await;
-    assert_eq!(it.total("occupancy").await, Some(0.1));
+    fixture.complete("c1-90", HOUR_MS, abroad);
+    fixture.pass(0).await;
+    assert_eq!(fixture.total("occupancy").await, Some(0.1));
 }
 
 #[tokio::test(start_paused = true)]

@@ -86,7 +86,7 @@ impl Subscription {
 
 impl ReportSubscription {
     fn calendar(&self) -> Result<Calendar, Refusal> {
-        Calendar::named(self.query.as_ref().map_or("", |it| &it.time_zone))
+        Calendar::named(self.query.as_ref().map_or("", |query| &query.time_zone))
     }
 
     /// Plans the report about the period that contains an instant.
@@ -108,22 +108,24 @@ impl Reporting {
     }
 
     fn email_accounts(&self) -> Result<Vec<String>, Refusal> {
-        let (channels, config) = (self.context.links.channels.get()?, &self.context.cluster);
+        let channels = self.context.links.channels.get()?;
+        let config = &self.context.cluster;
         let config = config.routing_config();
-        let accounts = config.iter().flat_map(|it| it.channel_accounts.keys());
-        let is_email = |account: &String| channels.info(account).is_some_and(|it| it.is_email);
-        Ok(accounts.map(|it| it.to_string()).filter(is_email).collect())
+        let accounts = config.iter().flat_map(|config| config.channel_accounts.keys());
+        let is_email = |account: &String| channels.info(account).is_some_and(|info| info.is_email);
+        Ok(accounts.map(|account| account.to_string()).filter(is_email).collect())
     }
 
     fn check(&self, settings: &ReportSubscription, caller: &Principal) -> Result<(), Refusal> {
         use ReportInterval::{Day, Month, Week};
         validate::name("subscription.name", &settings.name)?;
-        let is_address = |it: &String| {
-            let parts = it.split_once('@');
+        let is_address = |address: &String| {
+            let parts = address.split_once('@');
             let is_plain = |c: char| c.is_ascii_graphic() && !"<>,;\"".contains(c);
-            parts.is_some_and(|it| !it.0.is_empty() && !it.1.is_empty() && !it.1.contains('@'))
-                && it.chars().all(is_plain)
-                && validate::customer_id(it).is_ok()
+            parts.is_some_and(|parts| {
+                !parts.0.is_empty() && !parts.1.is_empty() && !parts.1.contains('@')
+            }) && address.chars().all(is_plain)
+                && validate::customer_id(address).is_ok()
         };
         let recipients = &settings.recipients;
         let (field, problem) = if !matches!(settings.period(), Day | Week | Month) {
@@ -146,7 +148,8 @@ impl Reporting {
 
     /// Sends the report that is due to every recipient, and returns the failure to act on.
     async fn send(&self, due: &Subscription) -> Result<(), Refusal> {
-        let (settings, context) = (due.view()?, &self.context);
+        let settings = due.view()?;
+        let context = &self.context;
         if !due.owner.is_empty() && self.staff.get(&due.owner)?.is_none() {
             let message = format!(
                 "its owner {} is disabled or deleted; delete the subscription and create it again",
@@ -163,11 +166,12 @@ impl Reporting {
         let plan = settings.plan(last_ms, &owner, self.now_ms())?;
         let report = self.report(&plan, true).await?;
         let mut nodes = context.cluster.nodes().into_iter();
-        let here = nodes.find(|it| it.name == context.node_name);
+        let here = nodes.find(|node| node.name == context.node_name);
         let url = format!("{}/reports", here.unwrap_or_default().public_url);
         let text = export::text(&due.name, &plan, &report, &url);
         let key = format!("report/{}/{}", due.name, due.period_end_wall_ms);
-        let (channels, mut failures) = (context.links.channels.get()?, Vec::new());
+        let channels = context.links.channels.get()?;
+        let mut failures = Vec::new();
         for recipient in &settings.recipients {
             let to =
                 Address { account: settings.account.clone(), customer: recipient.to_lowercase() };
@@ -185,10 +189,11 @@ async fn list(
     service: &Reporting,
     call: &ForwardCall,
 ) -> Result<v1::ListReportSubscriptionsResponse, Refusal> {
-    let (caller, all) = (principal(call)?, service.subscriptions().await?);
-    let visible = all.iter().filter(|it| it.value.is_visible_to(caller));
+    let caller = principal(call)?;
+    let all = service.subscriptions().await?;
+    let visible = all.iter().filter(|stored| stored.value.is_visible_to(caller));
     Ok(v1::ListReportSubscriptionsResponse {
-        subscriptions: visible.map(|it| it.value.view()).collect::<Result<_, _>>()?,
+        subscriptions: visible.map(|stored| stored.value.view()).collect::<Result<_, _>>()?,
         email_accounts: service.email_accounts()?,
     })
 }
@@ -198,7 +203,8 @@ async fn set(
     request: &v1::SetReportSubscriptionRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetReportSubscriptionResponse, Refusal> {
-    let (caller, given) = (principal(call)?, request.subscription.as_ref());
+    let caller = principal(call)?;
+    let given = request.subscription.as_ref();
     let settings = given.ok_or_else(|| field_invalid("subscription", "is required"))?;
     service.check(settings, caller)?;
     let user = match caller.role() {
@@ -206,15 +212,15 @@ async fn set(
         _ => service.staff.get(&caller.name)?,
     };
     let new = Subscription {
-        owner: user.map(|it| it.name).unwrap_or_default(),
+        owner: user.map(|user| user.name).unwrap_or_default(),
         sites: caller.sites.clone(),
         queues: caller.queues.clone(),
         ..Subscription::default()
     };
     let rule = || async {
         let all = service.subscriptions().await?;
-        let read = all.iter().find(|it| it.value.name == settings.name);
-        if read.is_some_and(|it| !it.value.is_visible_to(caller)) {
+        let read = all.iter().find(|stored| stored.value.name == settings.name);
+        if read.is_some_and(|stored| !stored.value.is_visible_to(caller)) {
             let message =
                 "a user with other limits has a subscription with this name; choose another";
             return Err(permission_denied(message));
@@ -224,7 +230,7 @@ async fn set(
             return Err(field_invalid("subscription", problem));
         }
         // An edit changes neither the owner nor the limits.
-        let kept = read.map_or(&new, |it| &it.value);
+        let kept = read.map_or(&new, |stored| &stored.value);
         let mut record = Subscription {
             name: settings.name.clone(),
             settings: settings.encode_to_vec().into(),
@@ -253,11 +259,13 @@ async fn delete(
     request: &v1::DeleteReportSubscriptionRequest,
     call: &ForwardCall,
 ) -> Result<v1::DeleteReportSubscriptionResponse, Refusal> {
-    let (caller, store, name) = (principal(call)?, &service.context.store, &request.name);
+    let caller = principal(call)?;
+    let store = &service.context.store;
+    let name = &request.name;
     validate::name("name", name)?;
     let rule = || async {
         let read = store.get::<Subscription>(CONTROL_GROUP, name).await?;
-        let read = read.filter(|it| it.value.is_visible_to(caller));
+        let read = read.filter(|stored| stored.value.is_visible_to(caller));
         let read = read.ok_or_else(|| not_found(Subscription::KIND, name))?;
         let mut writes = Transaction::default();
         writes.require_unchanged(&read).delete::<Subscription>(name);
@@ -292,7 +300,8 @@ impl Timer for Sender {
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let due = Stored::<Subscription>::decode(due)?;
         if due.value.due_wall_ms > self.0.now_ms() {
-            let (mut next, now_ms) = (due.value.clone(), self.0.now_ms());
+            let mut next = due.value.clone();
+            let now_ms = self.0.now_ms();
             if next.period_end_wall_ms > now_ms {
                 next.schedule(now_ms)?;
             }
@@ -302,9 +311,10 @@ impl Timer for Sender {
             return self.0.context.store.commit(group, writes).await.map(drop);
         }
         let failure = self.0.send(&due.value).await.err();
-        let (mut next, now_ms) = (due.value.clone(), self.0.now_ms());
+        let mut next = due.value.clone();
+        let now_ms = self.0.now_ms();
         let is_recent = now_ms < next.period_end_wall_ms + RETRY_WINDOW_MS;
-        match failure.as_ref().is_some_and(|it| !is_final(it)) && is_recent {
+        match failure.as_ref().is_some_and(|refusal| !is_final(refusal)) && is_recent {
             true => next.due_wall_ms = now_ms + RETRY_MS,
             // After a long outage, the periods that ended during it are skipped.
             false => {
@@ -312,7 +322,7 @@ impl Timer for Sender {
                 next.schedule(next.period_end_wall_ms.max(oldest_ms))?;
             }
         }
-        next.last_error = failure.map(|it| it.message).unwrap_or_default();
+        next.last_error = failure.map(|refusal| refusal.message).unwrap_or_default();
         let mut writes = Transaction::default();
         writes.update(&due, &next).use_reserve();
         self.0.context.store.commit(group, writes).await.map(drop)

@@ -27,8 +27,8 @@ const HITS_PER_RESULT: u32 = 2;
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::SearchTranscriptsRequest>(|it, request, call| {
-        Box::pin(search(it, request, call))
+    handlers.add::<v1::SearchTranscriptsRequest>(|service, request, call| {
+        Box::pin(search(service, request, call))
     });
 }
 
@@ -37,7 +37,8 @@ async fn search(
     request: &v1::SearchTranscriptsRequest,
     call: &ForwardCall,
 ) -> Result<v1::SearchTranscriptsResponse, Refusal> {
-    let (caller, text) = (principal(call)?, request.query.as_str());
+    let caller = principal(call)?;
+    let text = request.query.as_str();
     validate::max_bytes("query", text, QUERY_BYTES_MAX)?;
     if text.trim().is_empty() {
         return Err(field_invalid("query", "is required"));
@@ -60,7 +61,8 @@ async fn search(
             agent: caller.agent.clone(),
         })
     });
-    let (mut hits, mut missing) = (Vec::new(), BTreeSet::new());
+    let mut hits = Vec::new();
+    let mut missing = BTreeSet::new();
     for (cell, found) in cells.iter().zip(join_all(lookups).await) {
         match found {
             Ok(found) => hits.extend(found.into_iter().map(|hit| (*cell, hit))),
@@ -70,7 +72,8 @@ async fn search(
     hits.sort_by(|(_, a), (_, b)| (a.archived.cmp(&b.archived)).then(b.score.total_cmp(&a.score)));
 
     // Every read is audited, so no more hits are read than can be returned.
-    let (mut matches, deadline) = (Vec::new(), Instant::now() + READ_TIMEOUT);
+    let mut matches = Vec::new();
+    let deadline = Instant::now() + READ_TIMEOUT;
     while !hits.is_empty() && matches.len() < limit as usize {
         let batch = Vec::from_iter(hits.drain(..hits.len().min(limit as usize - matches.len())));
         let reads = batch.iter().map(|(_, hit)| read(service, &hit.id, text, call));
@@ -107,7 +110,8 @@ async fn read(
         Content::Message(message) => Some(message.text),
         Content::Change(_) => None,
     }));
-    let (messages, query) = (texts.len(), query.to_owned());
+    let messages = texts.len();
+    let query = query.to_owned();
     texts.extend(found.notes.into_iter().map(|note| note.text));
     let snippet = match service.indexes.readers() {
         Ok(pool) => pool.run(move || model::snippet(&query, &texts)).await,

@@ -179,7 +179,7 @@ impl Indexes {
         create: impl FnOnce() -> I,
     ) -> Arc<Running> {
         let mut all = self.running.lock();
-        if let Some(running) = all.get(&key).filter(|it| it.view.has_changed().is_ok()) {
+        if let Some(running) = all.get(&key).filter(|running| running.view.has_changed().is_ok()) {
             return running.clone();
         }
         let (views, view) = watch::channel((0, None));
@@ -198,12 +198,13 @@ impl Indexes {
     }
 
     async fn discover(self: Arc<Self>) {
-        let (store, mut swept) = (&self.context.store, Instant::now());
+        let store = &self.context.store;
+        let mut swept = Instant::now();
         let directory = transcript_index::directory(&self.context);
         loop {
             sleep(DISCOVERY_INTERVAL).await;
             let mut local = Vec::new();
-            for cell in store.groups().into_iter().filter(|it| *it != CONTROL_GROUP) {
+            for cell in store.groups().into_iter().filter(|group| *group != CONTROL_GROUP) {
                 let Some(replica) = store.replica(cell) else {
                     continue;
                 };
@@ -246,8 +247,9 @@ async fn run<I: Indexer>(
     pool.lower_priority().await;
     let mut searches = running.searches.subscribe();
     loop {
-        let (number, started) = (*searches.borrow_and_update(), Instant::now());
-        let Some(records) = context.store.replica(cell).map(|it| it.records()) else {
+        let number = *searches.borrow_and_update();
+        let started = Instant::now();
+        let Some(records) = context.store.replica(cell).map(|replica| replica.records()) else {
             break;
         };
         let is_searched = number > views.borrow().0;

@@ -39,11 +39,12 @@ impl Service {
         if let Ok(hits) = self.indexes.search(query.clone()).await {
             return Some(hits);
         }
-        let (context, hosts) = (&self.context, self.cells.hosts(query.cell));
+        let context = &self.context;
+        let hosts = self.cells.hosts(query.cell);
         let mut nodes = context.cluster.nodes();
-        nodes.retain(|it| it.is_reachable && it.name != context.node_name);
-        nodes.retain(|it| hosts.contains(&it.name));
-        nodes.sort_by_key(|it| it.site != context.site);
+        nodes.retain(|node| node.is_reachable && node.name != context.node_name);
+        nodes.retain(|node| hosts.contains(&node.name));
+        nodes.sort_by_key(|node| node.site != context.site);
         let request = Bytes::from(query.encode_to_vec());
         for node in nodes {
             let call = (context.peers).call(&node.name, METHOD, request.clone(), PEER_TIMEOUT);

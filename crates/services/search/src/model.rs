@@ -42,7 +42,8 @@ pub(crate) fn is_erased(heading: &Heading, records: &Records) -> bool {
     }
     let found = records.get(&Key::new(TOMBSTONE, &identity_of(heading)));
     found.is_some_and(|record| {
-        let erased_ms = Tombstone::decode(&*record.value).map_or(u64::MAX, |it| it.erased_wall_ms);
+        let erased_ms = Tombstone::decode(&*record.value)
+            .map_or(u64::MAX, |tombstone| tombstone.erased_wall_ms);
         heading.opened_wall_ms <= erased_ms
     })
 }
@@ -58,7 +59,7 @@ pub(crate) fn add(
         format!("queue:{}", heading.queue),
         format!("site:{}", heading.site),
     ];
-    filters.extend(heading.agents.iter().map(|it| format!("agent:{it}")));
+    filters.extend(heading.agents.iter().map(|agent| format!("agent:{agent}")));
     filters.extend(day.map(day_term));
     let text = texts().join("\n");
     writer.add(&Document {
@@ -78,14 +79,14 @@ pub(crate) fn filters(caller: &Principal, config: Option<&RoutingConfig>) -> Vec
         Role::Supervisor => {}
         Role::Agent | Role::Customer | Role::Unspecified => return vec![Filter::default()],
     }
-    let queues = Vec::from_iter(caller.queues.iter().map(|it| format!("queue:{it}")));
-    let mut sites = Vec::from_iter(caller.sites.iter().map(|it| format!("site:{it}")));
+    let queues = Vec::from_iter(caller.queues.iter().map(|queue| format!("queue:{queue}")));
+    let mut sites = Vec::from_iter(caller.sites.iter().map(|site| format!("site:{site}")));
     for (agent, profile) in config.iter().flat_map(|config| config.agents.iter()) {
-        if caller.sites.iter().any(|it| it == profile.site.as_str()) {
+        if caller.sites.iter().any(|site| site == profile.site.as_str()) {
             sites.push(format!("agent:{agent}"));
         }
     }
-    let limits = [queues, sites].into_iter().filter(|it| !it.is_empty());
+    let limits = [queues, sites].into_iter().filter(|terms| !terms.is_empty());
     limits.map(|terms| Filter { terms }).collect()
 }
 
@@ -109,7 +110,7 @@ impl View {
 
     pub(crate) fn with_customers<'a>(self, recent: impl Iterator<Item = &'a Heading>) -> Self {
         let mut customers: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for heading in recent.filter(|it| !it.is_over) {
+        for heading in recent.filter(|heading| !heading.is_over) {
             for agent in &heading.agents {
                 let term = identity_term(&identity_of(heading));
                 customers.entry(agent.clone()).or_default().push(term);
@@ -124,9 +125,10 @@ impl View {
         let mut own = self.customers.get(&query.agent).cloned().unwrap_or_default();
         own.extend((!query.agent.is_empty()).then(|| format!("agent:{}", query.agent)));
         let filters = query.filters.iter();
-        let filters = Vec::from_iter(filters.map(|it| [&it.terms[..], &own[..]].concat()));
+        let filters = Vec::from_iter(filters.map(|filter| [&filter.terms[..], &own[..]].concat()));
         let wanted = (query.limit as usize).min(HITS_MAX);
-        let (mut hits, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut hits = Vec::new();
+        let mut seen = BTreeSet::new();
         let parts = std::iter::once(&self.current).chain(&self.archive);
         for (index, archived) in parts.zip([false, true]) {
             let mut limit = wanted;
@@ -163,7 +165,8 @@ fn matches(wanted: &[Word], text: &str) -> usize {
 
 /// Returns the position of the first text that has the most words of `query`, and an excerpt.
 pub(crate) fn snippet(query: &str, texts: &[String]) -> Option<(usize, String)> {
-    let (wanted, mut bytes) = (words(query), 0);
+    let wanted = words(query);
+    let mut bytes = 0;
     let searched = texts.iter().enumerate().take_while(|(_, text)| {
         let is_searched = bytes < TEXT_BYTES_MAX;
         bytes += text.len();
@@ -174,7 +177,9 @@ pub(crate) fn snippet(query: &str, texts: &[String]) -> Option<(usize, String)> 
     let text = Vec::from_iter(texts[at].split_whitespace()).join(" ");
     let mut start = 0;
     // Splitting after every character that is not a Latin letter or a digit also divides Chinese.
-    for piece in text.split_inclusive(|it: char| !it.is_alphanumeric() || it >= '\u{3040}') {
+    for piece in text
+        .split_inclusive(|character: char| !character.is_alphanumeric() || character >= '\u{3040}')
+    {
         if matches(&wanted, piece) > 0 {
             return Some((at, excerpt(&text, start)));
         }
@@ -190,7 +195,8 @@ fn excerpt(text: &str, position: usize) -> String {
     let start = start.min(length.saturating_sub(SNIPPET_CHARS));
     let part = String::from_iter(text.chars().skip(start).take(SNIPPET_CHARS));
     let mark = |is_cut| if is_cut { "…" } else { "" };
-    let (before, after) = (mark(start > 0), mark(start + SNIPPET_CHARS < length));
+    let before = mark(start > 0);
+    let after = mark(start + SNIPPET_CHARS < length);
     format!("{before}{}{after}", part.trim())
 }
 

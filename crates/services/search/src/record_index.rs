@@ -57,13 +57,15 @@ impl State {
             Some(open) => open,
             closed => closed.insert(in_memory()?),
         };
-        let (source, mut is_changed) = (&self.source, false);
+        let source = &self.source;
+        let mut is_changed = false;
         for key in changed_keys(&self.indexed.0, &records.0, source.kind()) {
             if self.stop.is_cancelled() {
                 return Err(Failure::Unavailable);
             }
             let document = |records: &Snapshot| source.document(records, records.0.get(&key)?);
-            let (old, new) = (document(&self.indexed), document(&records));
+            let old = document(&self.indexed);
+            let new = document(&records);
             if old == new {
                 continue;
             }
@@ -104,11 +106,11 @@ fn changed_keys(old: &Records, new: &Records, kind: &str) -> BTreeSet<Key> {
     let mut before = old.of_kind(kind).peekable();
     let mut keys = Vec::new();
     for record in new.of_kind(kind) {
-        while let Some(deleted) = before.next_if(|it| it.key < record.key) {
+        while let Some(deleted) = before.next_if(|earlier| earlier.key < record.key) {
             keys.push(deleted.key.clone());
         }
         let is_same = |earlier: &Arc<Record>| earlier.revision == record.revision;
-        let earlier = before.next_if(|it| it.key == record.key);
+        let earlier = before.next_if(|earlier| earlier.key == record.key);
         if !earlier.is_some_and(is_same) {
             keys.push(record.key.clone());
         }

@@ -133,12 +133,14 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
-        let (mut env, pools) = (platform::memory::env(1), Arc::<DiskIndexes>::default());
+        let mut env = platform::memory::env(1);
+        let pools = Arc::<DiskIndexes>::default();
         env.indexes = pools.clone();
         let (mut context, memory) = testing::context(env, config::Config::default());
         let directory = tempfile::tempdir().unwrap();
         context.data_dir = directory.path().to_owned();
-        let (cells, notes) = (Arc::<FakeCells>::default(), Arc::<Notes>::default());
+        let cells = Arc::<FakeCells>::default();
+        let notes = Arc::<Notes>::default();
         let source: Arc<dyn SearchSource> = notes.clone();
         (context.links.search_sources.lock()).push(Arc::downgrade(&source));
         Self {
@@ -197,7 +199,8 @@ impl Fixture {
     }
 
     async fn search(&self, query: &str) -> Result<v1::SearchTranscriptsResponse, Refusal> {
-        let (query, limit) = (query.to_owned(), 1);
+        let query = query.to_owned();
+        let limit = 1;
         let call = testing::admin_call(&v1::SearchTranscriptsRequest { query, limit });
         let handlers = Handlers::new(&[handlers::declare]);
         decode_response(handlers.call(&self.service, &call).await)
@@ -229,48 +232,49 @@ fn staff(role: Role, agent: &str) -> Principal {
 
 #[tokio::test(start_paused = true)]
 async fn record_index_starts_on_demand_and_follows_changes() {
-    let it = Fixture::new();
-    assert_eq!(it.notes("refund", 9).await.unwrap(), "");
+    let fixture = Fixture::new();
+    assert_eq!(fixture.notes("refund", 9).await.unwrap(), "");
     let puts = [("a", &b"refund"[..]), ("b", b"refunds are slow"), ("c", b"bag")];
-    it.write("note", &puts, &[]).await;
+    fixture.write("note", &puts, &[]).await;
     tokio::time::sleep(Duration::from_secs(60)).await;
-    assert_eq!(it.pools.0.load(Relaxed), 0);
-    assert_eq!(it.notes("refund", 2).await.unwrap(), "ab");
-    assert_eq!(it.notes("refund", 1).await.unwrap(), "a");
+    assert_eq!(fixture.pools.0.load(Relaxed), 0);
+    assert_eq!(fixture.notes("refund", 2).await.unwrap(), "ab");
+    assert_eq!(fixture.notes("refund", 1).await.unwrap(), "a");
 
-    it.write("note", &[("c", b"refund"), ("d", b"refund")], &["b"]).await;
-    assert_eq!(it.notes("refund", 9).await.unwrap(), "acd");
-    assert_eq!(it.notes("bag", 9).await.unwrap(), "");
+    fixture.write("note", &[("c", b"refund"), ("d", b"refund")], &["b"]).await;
+    assert_eq!(fixture.notes("refund", 9).await.unwrap(), "acd");
+    assert_eq!(fixture.notes("bag", 9).await.unwrap(), "");
 
     // The store forgets these changes before the index sees them.
-    it.write("note", &[("a", b"bag"), ("b", b"bag")], &["c"]).await;
+    fixture.write("note", &[("a", b"bag"), ("b", b"bag")], &["c"]).await;
     let ids = Vec::from_iter((0..1_400).map(|n| n.to_string()));
     let others = Vec::from_iter(ids.iter().map(|id| (id.as_str(), &b""[..])));
     for _ in 0..3 {
-        it.write("other", &others, &[]).await;
+        fixture.write("other", &others, &[]).await;
     }
-    assert_eq!(it.notes("refund", 9).await.unwrap(), "d");
-    assert_eq!(it.notes("bag", 9).await.unwrap(), "ab");
+    assert_eq!(fixture.notes("refund", 9).await.unwrap(), "d");
+    assert_eq!(fixture.notes("bag", 9).await.unwrap(), "ab");
 }
 
 #[tokio::test(start_paused = true)]
 async fn record_index_is_built_again_after_a_panic() {
-    let it = Fixture::new();
-    it.write("note", &[("a", b"bag")], &[]).await;
-    it.notes.panics.store(true, Relaxed);
-    assert!(it.notes("bag", 9).await.unwrap_err().retry_after_ms > 0);
-    assert_eq!(it.notes("bag", 9).await.unwrap(), "a");
+    let fixture = Fixture::new();
+    fixture.write("note", &[("a", b"bag")], &[]).await;
+    fixture.notes.panics.store(true, Relaxed);
+    assert!(fixture.notes("bag", 9).await.unwrap_err().retry_after_ms > 0);
+    assert_eq!(fixture.notes("bag", 9).await.unwrap(), "a");
 }
 
 #[tokio::test(start_paused = true)]
 async fn archive_index_resumes_from_its_checkpoint_and_is_rebuilt_when_damaged() {
-    let (mut it, admin) = (Fixture::new(), staff(Role::Admin, ""));
-    it.cells.archive.lock().push(ended("a", "ann", 1));
+    let mut fixture = Fixture::new();
+    let admin = staff(Role::Admin, "");
+    fixture.cells.archive.lock().push(ended("a", "ann", 1));
     tokio::time::sleep(Duration::from_secs(6)).await;
-    assert_eq!(it.cells.pages_read.load(Relaxed), 1);
-    it.restart(|_| {}).await;
-    assert_eq!(it.hits(&admin).await, "a");
-    assert_eq!(it.cells.pages_read.load(Relaxed), 1);
+    assert_eq!(fixture.cells.pages_read.load(Relaxed), 1);
+    fixture.restart(|_| {}).await;
+    assert_eq!(fixture.hits(&admin).await, "a");
+    assert_eq!(fixture.cells.pages_read.load(Relaxed), 1);
 
     let damages: [fn(&Path); 3] = [
         |directory| std::fs::write(directory.join("meta.json"), "{").unwrap(),
@@ -278,7 +282,7 @@ async fn archive_index_resumes_from_its_checkpoint_and_is_rebuilt_when_damaged()
         |directory| {
             let paths = std::fs::read_dir(directory).unwrap();
             for path in paths.map(|entry| entry.unwrap().path()) {
-                if path.extension().is_some_and(|it| it == "term") {
+                if path.extension().is_some_and(|extension| extension == "term") {
                     let mut bytes = std::fs::read(&path).unwrap();
                     bytes[0] ^= 1;
                     std::fs::write(path, bytes).unwrap();
@@ -287,55 +291,58 @@ async fn archive_index_resumes_from_its_checkpoint_and_is_rebuilt_when_damaged()
         },
     ];
     for (number, damage) in damages.into_iter().enumerate() {
-        it.restart(damage).await;
-        assert_eq!(it.hits(&admin).await, "a");
-        assert_eq!(it.cells.pages_read.load(Relaxed), number + 2);
+        fixture.restart(damage).await;
+        assert_eq!(fixture.hits(&admin).await, "a");
+        assert_eq!(fixture.cells.pages_read.load(Relaxed), number + 2);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn retention_and_erasure_remove_entries_but_not_later_conversations() {
-    let (mut it, admin) = (Fixture::new(), staff(Role::Admin, ""));
-    *it.cells.archive.lock() = vec![ended("a", "ann", 1), ended("b", "bob", 1)];
-    *it.cells.recent.lock() = vec![ended("c", "bob", 2)];
-    assert_eq!(it.hits(&admin).await, "abc");
+    let mut fixture = Fixture::new();
+    let admin = staff(Role::Admin, "");
+    *fixture.cells.archive.lock() = vec![ended("a", "ann", 1), ended("b", "bob", 1)];
+    *fixture.cells.recent.lock() = vec![ended("c", "bob", 2)];
+    assert_eq!(fixture.hits(&admin).await, "abc");
     let tombstone = Tombstone { erased_wall_ms: 2 }.encode_to_vec();
     let id = identity_id("web", "bob");
-    it.write(TOMBSTONE, &[(&id, &tombstone)], &[]).await;
-    assert_eq!(it.hits(&admin).await, "a");
+    fixture.write(TOMBSTONE, &[(&id, &tombstone)], &[]).await;
+    assert_eq!(fixture.hits(&admin).await, "a");
 
-    it.cells.recent.lock().clear();
+    fixture.cells.recent.lock().clear();
     let later = [ended("c", "bob", 2), ended("d", "bob", 3)];
-    it.cells.archive.lock().extend(later);
-    assert_eq!(it.hits(&admin).await, "ad");
-    it.restart(|_| {}).await;
-    it.cells.expired.store(1, Relaxed);
-    assert_eq!(it.hits(&admin).await, "d");
+    fixture.cells.archive.lock().extend(later);
+    assert_eq!(fixture.hits(&admin).await, "ad");
+    fixture.restart(|_| {}).await;
+    fixture.cells.expired.store(1, Relaxed);
+    assert_eq!(fixture.hits(&admin).await, "d");
 }
 
 #[tokio::test(start_paused = true)]
 async fn hits_are_limited_to_the_callers_conversations() {
-    let it = Fixture::new();
-    *it.cells.archive.lock() = vec![ended("a", "ann", 1), ended("b", "bob", 1)];
+    let fixture = Fixture::new();
+    *fixture.cells.archive.lock() = vec![ended("a", "ann", 1), ended("b", "bob", 1)];
     let (mut open, text) = ended("c", "bob", 2);
     (open.is_over, open.agents) = (false, vec!["mia".to_owned()]);
-    *it.cells.recent.lock() = vec![(open, text)];
-    let (mia, noah) = (staff(Role::Agent, "mia"), staff(Role::Agent, "noah"));
-    assert_eq!(it.hits(&mia).await, "bc");
-    assert_eq!(it.hits(&noah).await, "");
-    assert_eq!(it.hits(&staff(Role::Agent, "")).await, "");
+    *fixture.cells.recent.lock() = vec![(open, text)];
+    let mia = staff(Role::Agent, "mia");
+    let noah = staff(Role::Agent, "noah");
+    assert_eq!(fixture.hits(&mia).await, "bc");
+    assert_eq!(fixture.hits(&noah).await, "");
+    assert_eq!(fixture.hits(&staff(Role::Agent, "")).await, "");
     let mut supervisor = staff(Role::Supervisor, "");
     supervisor.queues.push("queue-a".to_owned());
-    assert_eq!(it.hits(&supervisor).await, "a");
+    assert_eq!(fixture.hits(&supervisor).await, "a");
 
-    it.cells.recent.lock()[0].0.agents = vec!["noah".to_owned()];
-    assert_eq!(it.hits(&mia).await, "");
-    assert_eq!(it.hits(&noah).await, "bc");
+    fixture.cells.recent.lock()[0].0.agents = vec!["noah".to_owned()];
+    assert_eq!(fixture.hits(&mia).await, "");
+    assert_eq!(fixture.hits(&noah).await, "bc");
 }
 
 #[tokio::test(start_paused = true)]
 async fn node_that_cannot_answer_asks_another() {
-    let (mut asking, host) = (Fixture::new(), Fixture::new());
+    let mut asking = Fixture::new();
+    let host = Fixture::new();
     *host.cells.archive.lock() = vec![ended("a", "ann", 1)];
     *asking.cells.archive.lock() = vec![ended("a", "ann", 1)];
     asking.cells.is_incomplete.store(true, Relaxed);
@@ -369,25 +376,25 @@ async fn transcript(
 
 #[tokio::test(start_paused = true)]
 async fn search_skips_what_the_caller_cannot_read_and_names_incomplete_cells() {
-    let it = Fixture::new();
+    let fixture = Fixture::new();
     let api = Handlers::<()>::new(&[|api| {
         api.add::<SupervisorServiceGetTranscriptRequest>(|(), request, call| {
             Box::pin(transcript(request, call))
         });
     }]);
-    let _api = testing::serve_api(&it.context, api, ());
-    *it.cells.recent.lock() = vec![ended("hidden", "bob", 1)];
-    *it.cells.archive.lock() = vec![ended("a", "ann", 1)];
-    it.cells.is_incomplete.store(true, Relaxed);
-    assert_eq!(it.search("bag").await.unwrap().missing_cells, ["c1"]);
+    let _api = testing::serve_api(&fixture.context, api, ());
+    *fixture.cells.recent.lock() = vec![ended("hidden", "bob", 1)];
+    *fixture.cells.archive.lock() = vec![ended("a", "ann", 1)];
+    fixture.cells.is_incomplete.store(true, Relaxed);
+    assert_eq!(fixture.search("bag").await.unwrap().missing_cells, ["c1"]);
 
-    it.cells.is_incomplete.store(false, Relaxed);
-    let found = it.search("bag").await.unwrap();
+    fixture.cells.is_incomplete.store(false, Relaxed);
+    let found = fixture.search("bag").await.unwrap();
     assert_eq!((found.matches.len(), found.missing_cells.len()), (1, 0));
     let first = &found.matches[0];
     assert_eq!((&*first.snippet, first.from_note), ("bags of a", true));
     for query in [" ".to_owned(), "x".repeat(513)] {
-        let refused = it.search(&query).await.unwrap_err();
+        let refused = fixture.search(&query).await.unwrap_err();
         assert_eq!(refused.reason(), ErrorReason::FieldInvalid);
     }
 }

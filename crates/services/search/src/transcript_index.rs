@@ -104,7 +104,8 @@ impl Archived {
             let index = Index::open(directory).ok()?;
             let found = match index.checkpoint().ok()? {
                 text if text.is_empty() && index.documents() == 0 => empty.clone(),
-                text => Checkpoint::decode(&text).filter(|it| it.origin == empty.origin)?,
+                text => Checkpoint::decode(&text)
+                    .filter(|checkpoint| checkpoint.origin == empty.origin)?,
             };
             let writer = index.writer().ok()?;
             Some(Self::new((index, writer), found))
@@ -137,7 +138,7 @@ impl Archived {
         }
         if records.revision() > self.scanned {
             let new = records.of_kind(TOMBSTONE);
-            for tombstone in new.filter(|it| it.revision > self.scanned) {
+            for tombstone in new.filter(|tombstone| tombstone.revision > self.scanned) {
                 let term = model::identity_term(tombstone.key.id());
                 self.writer.delete_matching(&term);
                 checkpoint.erased_upto = checkpoint.erased_upto.max(tombstone.revision);
@@ -151,7 +152,9 @@ impl Archived {
         if !self.checkpoint.days.contains(&day) {
             self.checkpoint.days.push(day);
         }
-        for conversation in page.filter(|it| !model::is_erased(&it.heading, records)) {
+        for conversation in
+            page.filter(|conversation| !model::is_erased(&conversation.heading, records))
+        {
             model::add(&mut self.writer, conversation, Some(day))?;
         }
         Ok(())
@@ -179,8 +182,11 @@ impl Recent {
     }
 
     fn update(&mut self, all: Conversations, records: &Records) -> Result<View, Failure> {
-        let (mut before, mut is_changed) = (std::mem::take(&mut self.indexed), false);
-        for conversation in all.filter(|it| !model::is_erased(&it.heading, records)) {
+        let mut before = std::mem::take(&mut self.indexed);
+        let mut is_changed = false;
+        for conversation in
+            all.filter(|conversation| !model::is_erased(&conversation.heading, records))
+        {
             let heading = conversation.heading.clone();
             let earlier = before.remove(&heading.id);
             if earlier.as_ref() != Some(&heading) {
@@ -218,16 +224,17 @@ impl TranscriptIndex {
             cells,
             cell,
             origin: format!("{FORMAT}/{}", context.cluster_id),
-            directory: directory(context).map(|it| it.join(group_name(cell))),
+            directory: directory(context).map(|root| root.join(group_name(cell))),
             archived: None,
             recent: None,
         }
     }
 
     async fn update_recent(&mut self, pool: &Compute, records: Records) -> Result<View, Failure> {
-        let (recent, all) = (self.recent.take(), self.cells.recent(self.cell));
+        let recent = self.recent.take();
+        let all = self.cells.recent(self.cell);
         let update = move || {
-            let mut recent = recent.map_or_else(Recent::new, |it| Ok(it.0))?;
+            let mut recent = recent.map_or_else(Recent::new, |kept| Ok(kept.0))?;
             Ok((recent.update(all, &records)?, recent))
         };
         let (view, recent) = blocking(pool, update).await?;
@@ -239,7 +246,8 @@ impl TranscriptIndex {
         if let Some(archived) = &self.archived {
             return Ok(archived.clone());
         }
-        let (directory, origin) = (self.directory.clone(), self.origin.clone());
+        let directory = self.directory.clone();
+        let origin = self.origin.clone();
         let opened = blocking(pool, move || Archived::open(directory.as_deref(), origin)).await?;
         Ok(self.archived.insert(Arc::new(Mutex::new(opened))).clone())
     }
@@ -265,10 +273,12 @@ impl TranscriptIndex {
             return Ok(None);
         }
         let archived = self.open(pool).await?;
-        let (part, snapshot) = (archived.clone(), records.clone());
+        let part = archived.clone();
+        let snapshot = records.clone();
         let prune = move || part.lock().prune(&snapshot, retained.expired_upto);
         blocking(pool, prune).await?;
-        let (mut position, mut pages) = (archived.lock().checkpoint.position, 0);
+        let mut position = archived.lock().checkpoint.position;
+        let mut pages = 0;
         for day in retained.days {
             let end = (day.end.saturating_sub(1), u64::MAX);
             position = position.max((day.start.saturating_sub(1), u64::MAX));
@@ -277,7 +287,8 @@ impl TranscriptIndex {
                 let page = self.cells.archived(self.cell, position, end.0).await;
                 let page = page.map_err(|_| Failure::Unavailable)?;
                 (position, pages) = (page.next.unwrap_or(end), pages + 1);
-                let (part, records) = (archived.clone(), records.clone());
+                let part = archived.clone();
+                let records = records.clone();
                 let add = move || {
                     let mut part = part.lock();
                     part.add(day.start, page.conversations, &records)?;
@@ -309,7 +320,7 @@ impl Indexer for TranscriptIndex {
             true => Some(self.update_recent(pool, records.clone()).await?),
             false => None,
         };
-        self.recent.take_if(|it| it.1.elapsed() >= RECENT_IDLE);
+        self.recent.take_if(|kept| kept.1.elapsed() >= RECENT_IDLE);
         let archived = self.update_archived(pool, records).await?;
         Ok(recent.map(|view| view.with_archive(archived)))
     }

@@ -173,7 +173,8 @@ impl Runner {
             stalls: Mutex::default(),
         });
         context.problems.add_source(&runner);
-        let (running, stop) = (runner.clone(), context.stop.clone());
+        let running = runner.clone();
+        let stop = context.stop.clone();
         let task = async move { stop.run_until_cancelled(running.run()).await };
         context.env.edge.spawn("service runner", task).detach();
         runner
@@ -214,7 +215,8 @@ impl Runner {
     }
 
     async fn run_worker(&self, group: u32, replica: &dyn RecordReplica, worker: &dyn Worker) {
-        let (mut position, log) = (0, platform::Throttle::default());
+        let mut position = 0;
+        let log = platform::Throttle::default();
         loop {
             let records = Snapshot(replica.records());
             let handled = self.handle_batch(group, &records, worker, position).await;
@@ -253,7 +255,8 @@ impl Runner {
     ) -> Result<u64, Refusal> {
         let stored = records.get::<Cursor>(worker.name())?;
         let mut cursor = stored.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
-        let (committed, position) = (cursor.sequence, position.max(cursor.sequence));
+        let committed = cursor.sequence;
+        let position = position.max(cursor.sequence);
         // A worker without a cursor is new, and starts at the oldest retained event.
         let dropped = match records.0.feed_range().start() - 1 {
             // The feed was still empty when the cluster was restored.
@@ -457,7 +460,8 @@ impl Runner {
         let now_ms = self.context.env.clock.now_ms();
         let mut samples: Vec<(MetricDesc, Vec<String>, f64)> = Vec::new();
         for (group, replica) in self.replicas() {
-            let (records, name) = (Snapshot(replica.records()), crate::group_name(group));
+            let records = Snapshot(replica.records());
+            let name = crate::group_name(group);
             let mut sample = |desc, label: Option<&str>, value: f64| {
                 samples.push((
                     desc,
@@ -513,7 +517,8 @@ impl ProblemSource for Runner {
                 workers_by_reason.entry(reason).or_default().push(worker);
             }
             problems.extend(workers_by_reason.iter().map(|(reason, workers)| {
-                let (name, workers) = (crate::group_name(group), workers.join(", "));
+                let name = crate::group_name(group);
+                let workers = workers.join(", ");
                 format!("the events of {name} are waiting to be handled ({workers}): {reason}")
             }));
         }

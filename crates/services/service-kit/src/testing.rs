@@ -90,7 +90,8 @@ impl RecordStore for MemoryStore {
     }
 
     async fn commit(&self, group: u32, txn: Txn) -> Result<TxnResult, Refusal> {
-        let (group, now_ms) = (self.leader(group)?, self.clock.now_ms());
+        let group = self.leader(group)?;
+        let now_ms = self.clock.now_ms();
         let mut records = group.records.lock();
         let result = records.apply(&txn, Time { at_ms: now_ms, wall_ms: now_ms });
         group.revision.send_replace(records.revision());
@@ -199,7 +200,8 @@ pub fn context(env: Env, config: Config) -> (ServiceContext, Arc<MemoryStore>) {
     };
     let memory =
         Arc::new(MemoryStore { groups: std::array::from_fn(group), clock: env.clock.clone() });
-    let (keyring, config) = (Keyring::generate(&env.random), watch::channel(config).1);
+    let keyring = Keyring::generate(&env.random);
+    let config = watch::channel(config).1;
     let store = Store::new(memory.clone(), keyring.clone(), config.clone());
     let context = ServiceContext {
         vault: Vault::new(env.clone(), store.clone(), keyring.clone()),

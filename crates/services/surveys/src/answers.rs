@@ -108,7 +108,8 @@ impl Surveys {
             Err(refused) if refused.reason() == ErrorReason::ConversationNotFound => None,
             Err(refused) => return Err(refused),
         };
-        let found = found.filter(|it| matches!(it.state(), WrapUp | Closed | Abandoned));
+        let found = found
+            .filter(|conversation| matches!(conversation.state(), WrapUp | Closed | Abandoned));
         let Some(found) = found.filter(|found| !found.synthetic) else {
             return Ok(known);
         };
@@ -140,7 +141,8 @@ impl Surveys {
 
     /// Returns the writes that store the answers that the record lacks, and their consequences.
     pub(crate) fn save(&self, current: &mut Current) -> Result<Transaction, Refusal> {
-        let (Current { stored, survey }, mut writes) = (current, Transaction::default());
+        let Current { stored, survey } = current;
+        let mut writes = Transaction::default();
         let before = stored.as_ref().map(|stored| stored.value.clone());
         let before = before.unwrap_or_default();
         if survey.answers() != before.answers() {

@@ -40,7 +40,8 @@ pub(crate) fn url(service: &Surveys, survey: &Survey) -> Option<String> {
     let node = public.min_by_key(|node| node.site != context.site)?;
     let key_id = context.keyring.active();
     let key = key(service, key_id)?;
-    let (expiry_s, customer) = (survey.closes_wall_ms / 1_000, customer_hash(&key, survey));
+    let expiry_s = survey.closes_wall_ms / 1_000;
+    let customer = customer_hash(&key, survey);
     let signed = format!("{}.{expiry_s}.{key_id}.{customer}", survey.id);
     let tag = URL_SAFE_NO_PAD.encode(hmac::sign(&key, signed.as_bytes()));
     let origin = node.public_url.trim_end_matches('/');

@@ -54,7 +54,7 @@ pub(crate) fn checked(given: Option<&SurveyAnswers>) -> Result<SurveyAnswers, Re
     validate::max_bytes("answers.comment", &given.comment, limits::COMMENT_BYTES_MAX)?;
     given.comment = trimmed(&given.comment);
     let scores = [given.score, given.speed, given.resolution, given.attitude];
-    if let Some((name, score)) = QUESTIONS.into_iter().zip(scores).find(|it| it.1 > 5) {
+    if let Some((name, score)) = QUESTIONS.into_iter().zip(scores).find(|answer| answer.1 > 5) {
         let message = format!("answers.{name} must be between 1 and 5, but is {score}");
         return Err(refusal(ErrorReason::ScoreOutOfRange, message).with("score", score));
     }

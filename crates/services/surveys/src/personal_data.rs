@@ -10,10 +10,11 @@ use crate::stored::{QuietPeriod, Survey};
 
 impl Surveys {
     async fn of_customer(&self, cell: u32, key: &str) -> Result<Vec<Survey>, Refusal> {
-        let (mut scan, mut all) = (Scan::index_key(Survey::KIND, key), Vec::new());
+        let mut scan = Scan::index_key(Survey::KIND, key);
+        let mut all = Vec::new();
         loop {
             let page = self.context.store.scan(cell, scan.clone()).await?;
-            all.extend(page.items.into_iter().map(|it| it.value));
+            all.extend(page.items.into_iter().map(|stored| stored.value));
             if page.next_cursor.is_empty() {
                 return Ok(all);
             }
@@ -25,13 +26,14 @@ impl Surveys {
 #[async_trait::async_trait]
 impl PersonalData for Surveys {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
-        let (key, mut exported) = (customer_key(&subject.identity), Vec::new());
+        let key = customer_key(&subject.identity);
+        let mut exported = Vec::new();
         for cell in self.cells() {
-            for it in self.of_customer(cell, &key).await? {
+            for survey in self.of_customer(cell, &key).await? {
                 let value = json!({
-                    "surveyId": it.id, "answeredWallMs": it.answered_wall_ms, "score": it.score,
-                    "speed": it.speed, "resolution": it.resolution, "attitude": it.attitude,
-                    "comment": it.comment,
+                    "surveyId": survey.id, "answeredWallMs": survey.answered_wall_ms, "score": survey.score,
+                    "speed": survey.speed, "resolution": survey.resolution, "attitude": survey.attitude,
+                    "comment": survey.comment,
                 });
                 exported.push((Survey::KIND, value));
             }
@@ -40,7 +42,8 @@ impl PersonalData for Surveys {
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
-        let (key, store) = (customer_key(&subject.identity), &self.context.store);
+        let key = customer_key(&subject.identity);
+        let store = &self.context.store;
         for cell in self.cells() {
             for batch in self.of_customer(cell, &key).await?.chunks(500) {
                 let mut writes = Transaction::default();

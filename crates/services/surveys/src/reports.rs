@@ -54,7 +54,7 @@ impl<'a> Selection<'a> {
         validate::name_or_empty("filter.account", &filter.account)?;
         validate::name_or_empty("filter.queue", &filter.queue)?;
         validate::name_or_empty("filter.agent", &filter.agent)?;
-        if filter.scores.len() > 5 || filter.scores.iter().any(|it| !(1..=5).contains(it)) {
+        if filter.scores.len() > 5 || filter.scores.iter().any(|score| !(1..=5).contains(score)) {
             let problem = "must have at most five scores from 1 to 5";
             return Err(field_invalid("filter.scores", problem));
         }
@@ -83,9 +83,12 @@ impl<'a> Selection<'a> {
     }
 
     fn contains(&self, survey: &Survey) -> bool {
-        let (filter, caller, at_ms) = (&self.filter, self.caller, survey.answered_wall_ms);
+        let filter = &self.filter;
+        let caller = self.caller;
+        let at_ms = survey.answered_wall_ms;
         let is = |wanted: &str, value: &str| wanted.is_empty() || wanted == value;
-        let allows = |limit: &[String], it: &str| limit.is_empty() || limit.iter().any(|l| l == it);
+        let allows =
+            |limit: &[String], name: &str| limit.is_empty() || limit.iter().any(|l| l == name);
         let agent = || agent_profile(self.config.as_deref()?, &survey.agent);
         at_ms >= filter.from_wall_ms.max(1)
             && (filter.to_wall_ms == 0 || at_ms < filter.to_wall_ms)
@@ -107,13 +110,16 @@ impl<'a> Selection<'a> {
         wanted: usize,
         convert: fn(Survey) -> T,
     ) -> Result<(Vec<T>, Option<String>), Refusal> {
-        let (store, deadline) = (&self.service.context.store, Instant::now() + READ_TIME);
-        let (mut scan, mut found, mut last) = (self.scan.clone(), Vec::new(), None);
+        let store = &self.service.context.store;
+        let deadline = Instant::now() + READ_TIME;
+        let mut scan = self.scan.clone();
+        let mut found = Vec::new();
+        let mut last = None;
         for _ in 0..PAGES_MAX {
             let page = store.scan::<Survey>(cell, scan.clone()).await?;
-            last = page.items.last().map(|it| it.value.position());
-            let surveys = page.items.into_iter().map(|it| it.value);
-            found.extend(surveys.filter(|it| self.contains(it)).map(convert));
+            last = page.items.last().map(|stored| stored.value.position());
+            let surveys = page.items.into_iter().map(|stored| stored.value);
+            found.extend(surveys.filter(|survey| self.contains(survey)).map(convert));
             if page.next_cursor.is_empty() {
                 return Ok((found, None));
             }
@@ -134,7 +140,9 @@ impl<'a> Selection<'a> {
     ) -> (Vec<T>, Option<String>, Vec<String>) {
         let read = |cell: &u32| timeout(limits::CELLS_WAIT, self.read(*cell, wanted, convert));
         let results = join_all(self.cells.iter().map(read)).await;
-        let (mut all, mut frontier, mut missing) = (Vec::new(), None, Vec::new());
+        let mut all = Vec::new();
+        let mut frontier = None;
+        let mut missing = Vec::new();
         for (cell, result) in self.cells.iter().zip(results) {
             match result {
                 Ok(Ok((found, last))) => {
@@ -148,7 +156,8 @@ impl<'a> Selection<'a> {
     }
 
     fn for_staff(&self, survey: Survey) -> Result<v1::Survey, Refusal> {
-        let profile = (self.config.as_deref()).and_then(|it| agent_profile(it, &survey.agent));
+        let profile =
+            (self.config.as_deref()).and_then(|config| agent_profile(config, &survey.agent));
         let agent_name = match profile.map(|profile| &profile.display_name) {
             Some(name) if !name.is_empty() => name.clone(),
             _ => self.service.staff.display_name(&survey.agent)?,
@@ -175,7 +184,8 @@ async fn list(
     call: &ForwardCall,
 ) -> Result<v1::ListSurveysResponse, Refusal> {
     let mut selection = Selection::new(service, request.filter.as_ref(), call)?;
-    let (scan, token) = (&mut selection.scan, &request.page_token);
+    let scan = &mut selection.scan;
+    let token = &request.page_token;
     validate::name_or_empty("page_token", token)?;
     if token.starts_with(ANSWERED) && scan.order == Order::IndexKey {
         scan.end = token.min(&scan.end).clone();
@@ -187,7 +197,7 @@ async fn list(
         size => size.min(PAGE_SIZE_MAX),
     };
     let size = scan.limit as usize;
-    let (mut found, mut next, missing_cells) = selection.read_all(size, |it| it).await;
+    let (mut found, mut next, missing_cells) = selection.read_all(size, |survey| survey).await;
     // Below the frontier, one of the cells may have newer surveys than those that were read.
     found.retain(|survey| Some(survey.position()) >= next);
     found.sort_by_cached_key(|survey| std::cmp::Reverse(survey.position()));
@@ -212,16 +222,17 @@ async fn summarize(
     let figures = |survey: Survey| (survey.scores(), survey.needs_follow_up);
     let (found, frontier, missing_cells) = selection.read_all(usize::MAX, figures).await;
     let summary = |question: usize| {
-        let count = |score| found.iter().filter(|it| it.0[question] == score).count() as u32;
+        let count =
+            |score| found.iter().filter(|answer| answer.0[question] == score).count() as u32;
         let counts = Vec::from_iter((1..=5).map(count));
         let total: u64 = counts.iter().copied().map(u64::from).sum();
-        let sum: u64 = found.iter().map(|it| u64::from(it.0[question])).sum();
+        let sum: u64 = found.iter().map(|answer| u64::from(answer.0[question])).sum();
         let average = (100 * sum + total / 2).checked_div(total);
         Some(v1::ScoreSummary { counts, average_hundredths: average.unwrap_or(0) as u32 })
     };
     Ok(v1::SummarizeSurveysResponse {
         answered: found.len() as u32,
-        follow_ups: found.iter().filter(|it| it.1).count() as u32,
+        follow_ups: found.iter().filter(|answer| answer.1).count() as u32,
         score: summary(0),
         speed: summary(1),
         resolution: summary(2),

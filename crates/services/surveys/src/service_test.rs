@@ -84,7 +84,8 @@ impl Tickets for World {
     }
 
     async fn get(&self, _: &str) -> Result<Option<TicketSummary>, Refusal> {
-        let (account, customer) = (ACCOUNT.to_owned(), "ann".to_owned());
+        let account = ACCOUNT.to_owned();
+        let customer = "ann".to_owned();
         Ok(Some(TicketSummary {
             customer: Address { account, customer },
             ..TicketSummary::default()
@@ -141,13 +142,15 @@ fn answers([score, speed]: [u32; 2], comment: &str) -> SurveyAnswers {
 
 impl Fixture {
     fn start() -> Self {
-        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        let mut env = platform::memory::env(1);
+        let clock = ManualClock::default();
         clock.advance_ms(DAY_MS);
         env.clock = Arc::new(clock.clone());
         let (mut context, memory) = testing::context(env, config::Config::default());
         let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
         context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
-        let (world, mut registry) = (Arc::<World>::default(), Registry::default());
+        let world = Arc::<World>::default();
+        let mut registry = Registry::default();
         context.links.tickets.set(&(world.clone() as _));
         context.links.channels.set(&(world.clone() as _));
         crate::register(&context, &mut registry, Arc::new(STAFF));
@@ -242,7 +245,8 @@ impl Fixture {
         let records = self.memory.groups[1].records();
         let events = records.events_after(0).map(|entry| &entry.event);
         let line = |event: &Event| {
-            let data = Vec::from_iter(event.data.iter().map(|it| format!("{}={}", it.0, it.1)));
+            let data =
+                Vec::from_iter(event.data.iter().map(|field| format!("{}={}", field.0, field.1)));
             format!("{} {}", event.subject, data.join(" "))
         };
         let scored = events.filter(|event| event.kind == "survey.scored");
@@ -251,64 +255,64 @@ impl Fixture {
 
     async fn list(&self, caller: Principal, request: v1::ListSurveysRequest) -> (String, String) {
         let page = self.call(Some(caller), request).await.unwrap();
-        let ids = Vec::from_iter(page.surveys.into_iter().map(|it| it.survey_id));
+        let ids = Vec::from_iter(page.surveys.into_iter().map(|survey| survey.survey_id));
         (ids.join(" "), page.next_page_token)
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn survey_is_completed_in_steps_for_fourteen_days_and_its_score_reaches_the_engine() {
-    let it = Fixture::start();
-    it.close("c1-1").await;
-    assert_eq!(it.memory.groups[1].records().usage().records, 0);
-    it.answer("c1-1", answers([4, 0], "")).await.unwrap();
-    assert_eq!(it.world.0.lock().conversations["c1-1"].score, 4);
+    let fixture = Fixture::start();
+    fixture.close("c1-1").await;
+    assert_eq!(fixture.memory.groups[1].records().usage().records, 0);
+    fixture.answer("c1-1", answers([4, 0], "")).await.unwrap();
+    assert_eq!(fixture.world.0.lock().conversations["c1-1"].score, 4);
 
-    it.world.0.lock().is_archived = true;
-    it.close("c1-2").await;
-    it.pass(OPEN_MS - 1).await;
-    let survey = it.answer("c1-1", answers([4, 0], " Danke ")).await.unwrap();
+    fixture.world.0.lock().is_archived = true;
+    fixture.close("c1-2").await;
+    fixture.pass(OPEN_MS - 1).await;
+    let survey = fixture.answer("c1-1", answers([4, 0], " Danke ")).await.unwrap();
     assert_eq!(survey.answers, Some(answers([4, 0], "Danke")));
-    assert!(it.answer("c1-2", answers([5, 3], "")).await.unwrap().open);
-    it.pass(1).await;
-    let late = it.answer("c1-1", answers([0, 5], "")).await;
+    assert!(fixture.answer("c1-2", answers([5, 3], "")).await.unwrap().open);
+    fixture.pass(1).await;
+    let late = fixture.answer("c1-1", answers([0, 5], "")).await;
     assert_eq!(late, Err(ErrorReason::NotAllowed));
-    let state = it.world.0.lock();
+    let state = fixture.world.0.lock();
     assert!(state.tickets.is_empty() && state.sent.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
 async fn overall_score_has_one_event_however_and_whenever_it_is_given() {
-    let it = Fixture::start();
+    let fixture = Fixture::start();
     for id in ["c1-1", "c1-2"] {
-        it.close(id).await;
+        fixture.close(id).await;
     }
-    it.emit("ticket.resolved", TICKET, "").await;
-    it.answer("c1-1", answers([0, 3], "")).await.unwrap();
-    assert_eq!(it.scored(), [""; 0]);
+    fixture.emit("ticket.resolved", TICKET, "").await;
+    fixture.answer("c1-1", answers([0, 3], "")).await.unwrap();
+    assert_eq!(fixture.scored(), [""; 0]);
     for comment in ["", "", "Danke"] {
-        it.answer("c1-1", answers([4, 0], comment)).await.unwrap();
+        fixture.answer("c1-1", answers([4, 0], comment)).await.unwrap();
     }
-    it.world.0.lock().is_archived = true;
-    it.answer("c1-2", answers([3, 0], "Spät")).await.unwrap();
-    it.answer(TICKET, answers([5, 0], "")).await.unwrap();
+    fixture.world.0.lock().is_archived = true;
+    fixture.answer("c1-2", answers([3, 0], "Spät")).await.unwrap();
+    fixture.answer(TICKET, answers([5, 0], "")).await.unwrap();
     let facts = "about=conversation queue=help account=web-de site=fra agent=mia";
     let expected = [
         format!("c1-1 {facts} score=4 speed=3"),
         format!("c1-2 {facts} commented=true score=3"),
         format!("{TICKET} about=ticket queue=account-de account=web-de site=fra score=5"),
     ];
-    assert_eq!(it.scored(), expected);
-    it.emit("conversation.rated", "c1-1", "score").await;
-    assert_eq!(it.scored(), expected);
+    assert_eq!(fixture.scored(), expected);
+    fixture.emit("conversation.rated", "c1-1", "score").await;
+    assert_eq!(fixture.scored(), expected);
 }
 
 #[tokio::test(start_paused = true)]
 async fn bad_answers_and_strangers_are_refused() {
     use ErrorReason::{FieldInvalid, NotAllowed, NotFound, ScoreOutOfRange};
-    let it = Fixture::start();
-    it.close("c1-1").await;
-    it.answer("c1-1", answers([3, 0], "Okay")).await.unwrap();
+    let fixture = Fixture::start();
+    fixture.close("c1-1").await;
+    fixture.answer("c1-1", answers([3, 0], "Okay")).await.unwrap();
     for (id, given, reason) in [
         ("c1-1", answers([0, 6], ""), ScoreOutOfRange),
         ("c1-1", answers([0, 0], " \u{200b}"), FieldInvalid),
@@ -319,55 +323,55 @@ async fn bad_answers_and_strangers_are_refused() {
         ("c1-2", answers([1, 0], ""), NotFound),
         (TICKET, answers([1, 0], ""), NotFound),
     ] {
-        assert_eq!(it.answer(id, given).await, Err(reason), "{id}");
+        assert_eq!(fixture.answer(id, given).await, Err(reason), "{id}");
     }
     let get = v1::GetSurveyRequest { survey_id: "c1-1".to_owned() };
     let mut resumed = visitor("ann").unwrap();
     resumed.conversation_id = "c1-2".to_owned();
     for stranger in [visitor("eve"), Some(resumed)] {
-        assert_eq!(it.call(stranger, get.clone()).await, Err(NotFound));
+        assert_eq!(fixture.call(stranger, get.clone()).await, Err(NotFound));
     }
-    let survey = it.call(visitor("ann"), get).await.unwrap().survey.unwrap();
+    let survey = fixture.call(visitor("ann"), get).await.unwrap().survey.unwrap();
     assert_eq!(survey.answers, Some(answers([3, 0], "Okay")));
 }
 
 #[tokio::test(start_paused = true)]
 async fn bad_rating_in_the_engine_creates_one_follow_up_that_receives_a_late_comment() {
-    let it = Fixture::start();
-    it.close("c1-1").await;
+    let fixture = Fixture::start();
+    fixture.close("c1-1").await;
     let rate =
         api::RateRequest { conversation_id: "c1-1".to_owned(), score: 2, ..Default::default() };
-    it.world.0.lock().rate(&rate).unwrap();
-    it.world.0.lock().is_down = true;
-    it.emit("conversation.rated", "c1-1", "score").await;
-    it.world.0.lock().is_down = false;
-    it.pass(1_000).await;
-    assert_eq!(it.world.0.lock().tickets[0].conversation_id, "c1-1");
+    fixture.world.0.lock().rate(&rate).unwrap();
+    fixture.world.0.lock().is_down = true;
+    fixture.emit("conversation.rated", "c1-1", "score").await;
+    fixture.world.0.lock().is_down = false;
+    fixture.pass(1_000).await;
+    assert_eq!(fixture.world.0.lock().tickets[0].conversation_id, "c1-1");
 
     for given in [answers([2, 1], ""), answers([0, 0], "Ask @mia")] {
-        assert!(it.answer("c1-1", given).await.unwrap().follow_up);
-        it.emit("conversation.rated", "c1-1", "score").await;
+        assert!(fixture.answer("c1-1", given).await.unwrap().follow_up);
+        fixture.emit("conversation.rated", "c1-1", "score").await;
     }
-    let state = it.world.0.lock();
+    let state = fixture.world.0.lock();
     assert_eq!((state.tickets.len(), state.comments.len()), (1, 1));
     assert!(state.comments[0].ends_with("Ask ＠mia"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn customer_on_a_channel_receives_one_link_a_day_and_thanks_in_their_language() {
-    let it = Fixture::start();
-    let refused = it.enable_invitations("web-us").await;
+    let fixture = Fixture::start();
+    let refused = fixture.enable_invitations("web-us").await;
     assert_eq!(refused, Err(ErrorReason::FieldInvalid));
-    it.enable_invitations(ACCOUNT).await.unwrap();
-    let stale = it.enable_invitations(ACCOUNT).await;
+    fixture.enable_invitations(ACCOUNT).await.unwrap();
+    let stale = fixture.enable_invitations(ACCOUNT).await;
     assert_eq!(stale, Err(ErrorReason::Conflict));
-    it.close("c1-1").await;
-    it.close("c1-2").await;
+    fixture.close("c1-1").await;
+    fixture.close("c1-2").await;
     for is_down in [true, false] {
-        it.world.0.lock().is_down = is_down;
-        it.pass(INVITATION_DELAY_MS).await;
+        fixture.world.0.lock().is_down = is_down;
+        fixture.pass(INVITATION_DELAY_MS).await;
     }
-    let [invitation] = <[String; 1]>::try_from(it.world.0.lock().sent.clone()).unwrap();
+    let [invitation] = <[String; 1]>::try_from(fixture.world.0.lock().sent.clone()).unwrap();
     let (text, token) = invitation.split_once("/survey#").unwrap();
     assert!(text.starts_with("Wie zufrieden") && text.ends_with("https://fra.example.com"));
 
@@ -377,43 +381,43 @@ async fn customer_on_a_channel_receives_one_link_a_day_and_thanks_in_their_langu
         ..Default::default()
     };
     for forged in ["", "c1-1....", &token.replacen("c1-1", "c1-2", 1)] {
-        let refused = it.call(None, answer(forged)).await;
+        let refused = fixture.call(None, answer(forged)).await;
         assert_eq!(refused, Err(ErrorReason::Unauthenticated));
     }
     for _ in 0..2 {
-        it.call(None, answer(token)).await.unwrap();
+        fixture.call(None, answer(token)).await.unwrap();
     }
-    it.pass(0).await;
-    it.pass(DAY_MS).await;
-    it.emit("conversation.abandoned", "c1-2", "").await;
-    it.emit("conversation.closed", "c1-2", "synthetic").await;
-    it.pass(INVITATION_DELAY_MS).await;
-    let sent = it.world.0.lock().sent.clone();
+    fixture.pass(0).await;
+    fixture.pass(DAY_MS).await;
+    fixture.emit("conversation.abandoned", "c1-2", "").await;
+    fixture.emit("conversation.closed", "c1-2", "synthetic").await;
+    fixture.pass(INVITATION_DELAY_MS).await;
+    let sent = fixture.world.0.lock().sent.clone();
     assert!(sent.len() == 2 && sent[1].starts_with("Vielen Dank"));
 
-    it.close("c1-3").await;
-    it.pass(INVITATION_DELAY_MS).await;
-    assert!(it.world.0.lock().sent[2].contains("#c1-3."));
-    it.pass(OPEN_MS).await;
-    let expired = it.call(None, answer(token)).await;
+    fixture.close("c1-3").await;
+    fixture.pass(INVITATION_DELAY_MS).await;
+    assert!(fixture.world.0.lock().sent[2].contains("#c1-3."));
+    fixture.pass(OPEN_MS).await;
+    let expired = fixture.call(None, answer(token)).await;
     assert_eq!(expired, Err(ErrorReason::TokenExpired));
 }
 
 #[tokio::test(start_paused = true)]
 async fn resolved_ticket_has_a_survey_that_is_exported_and_erased_with_its_customer() {
-    let it = Fixture::start();
-    it.emit("ticket.resolved", TICKET, "internal").await;
-    it.emit("ticket.resolved", TICKET, "answered").await;
+    let fixture = Fixture::start();
+    fixture.emit("ticket.resolved", TICKET, "internal").await;
+    fixture.emit("ticket.resolved", TICKET, "answered").await;
     let given = answers([1, 0], "Too slow");
-    let refused = it.answer(TICKET, given.clone()).await;
+    let refused = fixture.answer(TICKET, given.clone()).await;
     assert_eq!(refused, Err(ErrorReason::NotFound));
-    it.emit("ticket.resolved", TICKET, "").await;
-    it.answer(TICKET, given).await.unwrap();
-    it.emit("ticket.resolved", TICKET, "").await;
-    let [ticket] = <[NewTicket; 1]>::try_from(it.world.0.lock().tickets.clone()).unwrap();
+    fixture.emit("ticket.resolved", TICKET, "").await;
+    fixture.answer(TICKET, given).await.unwrap();
+    fixture.emit("ticket.resolved", TICKET, "").await;
+    let [ticket] = <[NewTicket; 1]>::try_from(fixture.world.0.lock().tickets.clone()).unwrap();
     assert!(ticket.description.ends_with("Too slow") && ticket.conversation_id.is_empty());
 
-    let data = it.context.links.personal_data.lock()[0].upgrade().unwrap();
+    let data = fixture.context.links.personal_data.lock()[0].upgrade().unwrap();
     let subject = DataSubject { identity: ticket.customer, ..DataSubject::default() };
     let exported = data.export(&subject).await.unwrap();
     assert_eq!(exported[0].1["comment"], "Too slow");
@@ -423,7 +427,7 @@ async fn resolved_ticket_has_a_survey_that_is_exported_and_erased_with_its_custo
 
 #[tokio::test(start_paused = true)]
 async fn supervisors_page_through_all_cells_and_see_only_their_queues() {
-    let it = Fixture::start();
+    let fixture = Fixture::start();
     for (at, cell) in (1..).zip([1, 2, 2, 2, 1]) {
         let mut writes = Transaction::default();
         writes.put(&Survey {
@@ -433,12 +437,12 @@ async fn supervisors_page_through_all_cells_and_see_only_their_queues() {
             answered_wall_ms: at.into(),
             ..Survey::default()
         });
-        it.context.store.commit(cell, writes).await.unwrap();
+        fixture.context.store.commit(cell, writes).await.unwrap();
     }
     let mut sue = STAFF.principal("sue");
     let mut request = v1::ListSurveysRequest { page_size: 2, ..Default::default() };
     for expected in ["c1-5 c2-4", "c2-3 c2-2", "c1-1"] {
-        let (ids, token) = it.list(sue.clone(), request.clone()).await;
+        let (ids, token) = fixture.list(sue.clone(), request.clone()).await;
         assert_eq!(ids, expected);
         request.page_token = token;
     }
@@ -447,15 +451,15 @@ async fn supervisors_page_through_all_cells_and_see_only_their_queues() {
     sue.queues = vec!["help".to_owned()];
     for (id, expected) in [("c2-3", "c2-3"), ("c2-4", "")] {
         request.filter.get_or_insert_default().survey_id = id.to_owned();
-        assert_eq!(it.list(sue.clone(), request.clone()).await.0, expected);
+        assert_eq!(fixture.list(sue.clone(), request.clone()).await.0, expected);
     }
     let summarize = v1::SummarizeSurveysRequest::default;
-    let summary = it.call(Some(sue.clone()), summarize()).await.unwrap();
+    let summary = fixture.call(Some(sue.clone()), summarize()).await.unwrap();
     let score = summary.score.unwrap();
     assert_eq!(score.counts, [1, 1, 1, 0, 1]);
     assert_eq!(score.average_hundredths, 275);
-    it.memory.groups[2].set_quorum(false);
-    let summary = it.call(Some(sue), summarize()).await.unwrap();
+    fixture.memory.groups[2].set_quorum(false);
+    let summary = fixture.call(Some(sue), summarize()).await.unwrap();
     assert_eq!(summary.answered, 2);
     assert_eq!(summary.missing_cells, ["c2"]);
 }

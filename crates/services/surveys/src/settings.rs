@@ -69,7 +69,8 @@ async fn get(
     service.require_account(&request.account)?;
     let store = &service.context.store;
     let stored = store.get(CONTROL_GROUP, &request.account).await?;
-    let (settings, revision) = stored.map_or((DEFAULTS, 0), |it| (it.value, it.revision));
+    let (settings, revision) =
+        stored.map_or((DEFAULTS, 0), |stored| (stored.value, stored.revision));
     let settings = Some(v1::SurveySettings {
         invitations: settings.invitations,
         invitation_interval_hours: settings.invitation_interval_hours,
@@ -83,7 +84,8 @@ async fn set(
     request: &v1::SetSurveySettingsRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetSurveySettingsResponse, Refusal> {
-    let (account, context) = (&request.account, &service.context);
+    let account = &request.account;
+    let context = &service.context;
     service.require_account(account)?;
     let given = (request.settings).ok_or_else(|| field_invalid("settings", "is required"))?;
     if given.invitation_interval_hours > INTERVAL_HOURS_MAX {

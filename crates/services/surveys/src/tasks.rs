@@ -72,7 +72,8 @@ impl Timer for Tasks {
     }
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let (service, due) = (&self.0, Stored::<Task>::decode(due)?);
+        let service = &self.0;
+        let due = Stored::<Task>::decode(due)?;
         let task = &due.value;
         let result = match task.step() {
             Step::Open => service.open(cell, task).await,
@@ -101,7 +102,8 @@ impl Timer for Deliveries {
     }
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let (service, due) = (&self.0, Stored::<Delivery>::decode(due)?);
+        let service = &self.0;
+        let due = Stored::<Delivery>::decode(due)?;
         let task = due.value.task.clone().unwrap_or_default();
         let result = service.deliver(cell, &task).await;
         let retry = task.postponed(service.now_ms()).into();
@@ -145,7 +147,8 @@ impl Surveys {
     /// Opens the survey of a ticket, or of a conversation whose customer is invited. A ticket that is
     /// resolved again before its survey has an answer starts the 14 days again.
     async fn open(&self, cell: u32, task: &Task) -> Result<Transaction, Refusal> {
-        let (id, mut writes) = (&task.survey_id, Transaction::default());
+        let id = &task.survey_id;
+        let mut writes = Transaction::default();
         let (stored, mut survey) = match self.current(cell, id).await? {
             Some(Current { stored, survey }) => (stored, Some(survey)),
             None => (None, None),
@@ -184,7 +187,7 @@ impl Surveys {
             language: ticket.language,
             queue: account.queue.to_string(),
             site: account.site.to_string(),
-            agent: agent.filter(|it| !it.is_empty()).unwrap_or(ticket.assignee),
+            agent: agent.filter(|agent| !agent.is_empty()).unwrap_or(ticket.assignee),
             closes_wall_ms,
             expires_wall_ms: closes_wall_ms,
             ..Survey::default()
@@ -199,13 +202,15 @@ impl Surveys {
         survey: &Survey,
         writes: &mut Transaction,
     ) -> Result<bool, Refusal> {
-        let (settings, now_ms) = (self.settings(&survey.account)?, self.now_ms());
+        let settings = self.settings(&survey.account)?;
+        let now_ms = self.now_ms();
         if !settings.invitations {
             return Ok(false);
         }
         let interval_ms = u64::from(settings.invitation_interval_hours) * HOUR_MS;
         if interval_ms > 0 {
-            let (store, key) = (&self.context.store, model::customer_key(&survey.address()));
+            let store = &self.context.store;
+            let key = model::customer_key(&survey.address());
             let read = store.get::<QuietPeriod>(cell, &key).await?;
             if (read.as_ref()).is_some_and(|read| now_ms < read.value.until_wall_ms) {
                 return Ok(false);
@@ -220,7 +225,8 @@ impl Surveys {
 
     /// Creates the follow-up ticket, and adds a comment that came after the score.
     async fn follow_up(&self, cell: u32, id: &str) -> Result<Transaction, Refusal> {
-        let (context, mut writes) = (&self.context, Transaction::default());
+        let context = &self.context;
+        let mut writes = Transaction::default();
         let Some(read) = context.store.get::<Survey>(cell, id).await? else {
             return Ok(writes);
         };
@@ -242,10 +248,12 @@ impl Surveys {
         }
         if survey.is_comment_late {
             let text = texts::quoted_comment(&survey);
-            let (tickets, ticket_id) = (context.links.tickets.get()?, &survey.follow_up_ticket_id);
+            let tickets = context.links.tickets.get()?;
+            let ticket_id = &survey.follow_up_ticket_id;
             let request_id = format!("survey/{ticket_id}");
             // A ticket that is closed or deleted takes no comment. The list of surveys still has it.
-            let is_final = |it| matches!(it, ErrorReason::NotAllowed | ErrorReason::NotFound);
+            let is_final =
+                |reason| matches!(reason, ErrorReason::NotAllowed | ErrorReason::NotFound);
             match tickets.comment(&request_id, ticket_id, &text).await {
                 Err(refused) if !is_final(refused.reason()) => return Err(refused),
                 _ => {}

@@ -39,7 +39,8 @@ pub(crate) fn follow_up_subject(survey: &Survey) -> String {
 }
 
 pub(crate) fn follow_up_description(survey: &Survey) -> String {
-    let (id, score) = (&survey.id, survey.score);
+    let id = &survey.id;
+    let score = survey.score;
     let summary = format!("The customer gave {id} an overall score of {score} of 5.");
     match survey.comment.is_empty() || survey.is_comment_late {
         true => summary,

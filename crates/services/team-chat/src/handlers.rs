@@ -57,7 +57,9 @@ impl TeamChat {
 
     /// Lists the rooms with two index scans and one lookup, which run concurrently.
     async fn list_rooms(&self, call: &ForwardCall) -> Result<v1::ListRoomsResponse, Refusal> {
-        let (caller, cell, store) = (principal(call)?, self.cell()?, &self.context.store);
+        let caller = principal(call)?;
+        let cell = self.cell()?;
+        let store = &self.context.store;
         let direct = Scan {
             reverse: true,
             limit: DIRECT_ROOMS_MAX,
@@ -69,7 +71,8 @@ impl TeamChat {
             store.get::<ReadPositions>(cell, &caller.name),
         )
         .await?;
-        let (positions, now_ms) = (positions_of(caller, positions.as_ref()), self.now_ms());
+        let positions = positions_of(caller, positions.as_ref());
+        let now_ms = self.now_ms();
         let mut members = vec![Room::All];
         members.extend(self.teams_of(caller)?.into_iter().map(Room::Team));
         let others = direct.items.iter().flat_map(|head| &head.value.users);
@@ -143,7 +146,8 @@ impl TeamChat {
             return Err(message_too_large(request.text.len(), TEXT_BYTES_MAX));
         }
         validate::text(&request.text)?;
-        let (caller, cell) = (principal(call)?, self.cell()?);
+        let caller = principal(call)?;
+        let cell = self.cell()?;
         let write = || {
             let rule = move || self.append(cell, caller, request);
             self.context.store.write(call, (cell, request.request_id.as_str()), rule)
@@ -168,7 +172,8 @@ impl TeamChat {
     ) -> Result<(Transaction, v1::PostTeamMessageResponse), Refusal> {
         let room = self.room(caller, &request.room)?;
         self.check_can_post(caller, &room)?;
-        let (key, store) = (room.key(caller), &self.context.store);
+        let key = room.key(caller);
+        let store = &self.context.store;
         let (found_head, found_positions) = try_join(
             store.get::<RoomHead>(cell, &key),
             store.get::<ReadPositions>(cell, &caller.name),
@@ -203,7 +208,9 @@ impl TeamChat {
         request: &v1::MarkRoomReadRequest,
         call: &ForwardCall,
     ) -> Result<v1::MarkRoomReadResponse, Refusal> {
-        let (caller, cell, store) = (principal(call)?, self.cell()?, &self.context.store);
+        let caller = principal(call)?;
+        let cell = self.cell()?;
+        let store = &self.context.store;
         let key = self.room(caller, &request.room)?.key(caller);
         let rule = || async {
             let (head, found) = try_join(

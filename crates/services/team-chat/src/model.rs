@@ -144,7 +144,8 @@ impl ReadPositions {
     /// Returns the number of the last message that was read in a room, or 0.
     pub(crate) fn get(&self, room: &str, now_ms: u64) -> u64 {
         let mut positions = self.positions.iter();
-        let found = positions.find(|it| it.room == room && now_ms < it.expires_wall_ms);
+        let found =
+            positions.find(|position| position.room == room && now_ms < position.expires_wall_ms);
         found.map_or(0, |position| position.number)
     }
 
@@ -156,7 +157,8 @@ impl ReadPositions {
         if number <= self.get(&head.room, now_ms) || expires_wall_ms <= now_ms {
             return false;
         }
-        self.positions.retain(|it| it.room != head.room && now_ms < it.expires_wall_ms);
+        self.positions
+            .retain(|position| position.room != head.room && now_ms < position.expires_wall_ms);
         if self.positions.len() >= POSITIONS_MAX {
             self.positions.remove(0);
         }

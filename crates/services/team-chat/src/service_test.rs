@@ -31,7 +31,8 @@ struct Fixture {
 
 impl Fixture {
     fn start() -> Self {
-        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        let mut env = platform::memory::env(1);
+        let clock = ManualClock::default();
         env.clock = Arc::new(clock.clone());
         let (mut context, _) = context(env, Config::default());
         let routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
@@ -60,7 +61,7 @@ impl Fixture {
             text: text.to_owned(),
         };
         let posted = self.call(user, request).await;
-        posted.map(|it| it.number).map_err(|it| it.reason())
+        posted.map(|message| message.number).map_err(|refusal| refusal.reason())
     }
 
     /// Returns the numbers of a page's messages, and whether there are more.
@@ -72,8 +73,8 @@ impl Fixture {
     ) -> Result<(Vec<u64>, bool), ErrorReason> {
         let request =
             ListTeamMessagesRequest { room: room.to_owned(), after_number, before_number };
-        let page = self.call(user, request).await.map_err(|it| it.reason())?;
-        Ok((page.messages.iter().map(|it| it.number).collect(), page.has_more))
+        let page = self.call(user, request).await.map_err(|refusal| refusal.reason())?;
+        Ok((page.messages.iter().map(|message| message.number).collect(), page.has_more))
     }
 
     async fn mark_read(&self, user: &str, room: &str, number: u64) {
@@ -88,7 +89,7 @@ impl Fixture {
     /// Returns the user's rooms as `ROOM=UNREAD`.
     async fn unread(&self, user: &str) -> String {
         let rooms = self.call(user, ListRoomsRequest {}).await.unwrap().rooms;
-        let rooms = rooms.iter().map(|it| format!("{}={}", it.room, it.unread));
+        let rooms = rooms.iter().map(|room| format!("{}={}", room.room, room.unread));
         Vec::from_iter(rooms).join(" ")
     }
 }
@@ -157,7 +158,8 @@ async fn expired_messages_disappear_and_numbering_continues() {
     assert_eq!(chat.unread(LI).await, "all=1 team:asia=0");
     chat.clock.advance_ms(20 * DAY_MS);
     assert_eq!(chat.unread(LI).await, "all=0 team:asia=0");
-    let (store, query) = (&chat.context.store, Query::Get(Key::new(RoomHead::KIND, "all")));
+    let store = &chat.context.store;
+    let query = Query::Get(Key::new(RoomHead::KIND, "all"));
     let due = store.query(1, query, None).await.unwrap().records.remove(0);
     chat.registry.timers[0].fire(1, &due).await.unwrap();
     let head = store.get::<RoomHead>(1, "all").await.unwrap().unwrap().value;

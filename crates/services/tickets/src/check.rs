@@ -94,12 +94,12 @@ fn one_of(field: &str, key: &String, known: Vec<&String>) -> Result<(), Refusal>
 }
 
 pub(crate) fn type_key(policy: &Policy, key: &String) -> Result<(), Refusal> {
-    let known = policy.settings.types.iter().map(|it| &it.key);
+    let known = policy.settings.types.iter().map(|ticket_type| &ticket_type.key);
     one_of("type", key, known.collect())
 }
 
 pub(crate) fn department_key(policy: &Policy, key: &String) -> Result<(), Refusal> {
-    let known = policy.settings.departments.iter().map(|it| &it.key);
+    let known = policy.settings.departments.iter().map(|department| &department.key);
     one_of("department", key, known.collect())
 }
 
@@ -138,9 +138,9 @@ pub(crate) fn changes(policy: &Policy, changes: &mut TicketChanges) -> Result<()
     tags("remove_tags", &mut changes.remove_tags)?;
     count("fields", changes.fields.len(), LIST_MAX)?;
     // An empty value is accepted for any key, so that the value of a deleted field can be removed.
-    for (key, value) in changes.fields.iter().filter(|it| !it.1.is_empty()) {
+    for (key, value) in changes.fields.iter().filter(|(_, value)| !value.is_empty()) {
         validate::name("fields", key)?;
-        let field = policy.settings.fields.iter().find(|it| it.key == *key);
+        let field = policy.settings.fields.iter().find(|field| field.key == *key);
         let unknown = || field_invalid("fields", format!("has the unknown key {key}"));
         field_value(field.ok_or_else(unknown)?, value)?;
     }
@@ -149,18 +149,18 @@ pub(crate) fn changes(policy: &Policy, changes: &mut TicketChanges) -> Result<()
 
 /// Checks the form of conditions. They may name a department or a type that no longer exists.
 pub(crate) fn conditions(conditions: &mut Option<TicketConditions>) -> Result<(), Refusal> {
-    let Some(it) = conditions else { return Ok(()) };
-    values::<TicketStatus>("statuses", &it.statuses)?;
-    values::<TicketPriority>("priorities", &it.priorities)?;
-    values::<TicketSource>("sources", &it.sources)?;
+    let Some(conditions) = conditions else { return Ok(()) };
+    values::<TicketStatus>("statuses", &conditions.statuses)?;
+    values::<TicketPriority>("priorities", &conditions.priorities)?;
+    values::<TicketSource>("sources", &conditions.sources)?;
     for (field, names) in [
-        ("types", &it.types),
-        ("departments", &it.departments),
-        ("customer_levels", &it.customer_levels),
-        ("accounts", &it.accounts),
+        ("types", &conditions.types),
+        ("departments", &conditions.departments),
+        ("customer_levels", &conditions.customer_levels),
+        ("accounts", &conditions.accounts),
     ] {
         count(field, names.len(), LIST_MAX)?;
         (names.iter()).try_for_each(|name| validate::name(field, name))?;
     }
-    tags("tags", &mut it.tags)
+    tags("tags", &mut conditions.tags)
 }

@@ -108,13 +108,14 @@ fn log_state(edit: &mut Edit, kind: EntryKind, number: u32, state: &str, text: &
     });
 }
 
-fn announce(edit: &mut Edit, event: &str, it: &v1::Compensation) {
-    let (number, amount) = (it.number.to_string(), it.amount_minor.to_string());
-    let state = label(it.state().as_str_name());
+fn announce(edit: &mut Edit, event: &str, compensation: &v1::Compensation) {
+    let number = compensation.number.to_string();
+    let amount = compensation.amount_minor.to_string();
+    let state = label(compensation.state().as_str_name());
     let data = [
         ("number", &*number),
         ("amountMinor", &amount),
-        ("currency", &it.currency),
+        ("currency", &compensation.currency),
         ("state", &state),
     ];
     edit.emit(event, &data);
@@ -125,7 +126,8 @@ async fn request_compensation(
     request: &v1::RequestCompensationRequest,
     call: &ForwardCall,
 ) -> Result<v1::RequestCompensationResponse, Refusal> {
-    let (caller, (cell, _)) = (principal(call)?, service.locate(&request.ticket_id)?);
+    let caller = principal(call)?;
+    let (cell, _) = service.locate(&request.ticket_id)?;
     let store = &service.context.store;
     let rule = || async {
         let (_, found) = service.visible(&request.ticket_id, caller).await?;
@@ -156,17 +158,19 @@ async fn read_payouts(
     cell: u32,
     identity: &Address,
 ) -> Result<PersonPayouts, Refusal> {
-    let (store, cluster) = (&service.context.store, &service.context.cluster);
+    let store = &service.context.store;
+    let cluster = &service.context.cluster;
     let profile = service.profile(identity).await?.unwrap_or_default();
-    let (own_key, mut places) = (customer_key(identity), BTreeSet::new());
-    for it in profile.identities.iter().chain([identity]) {
-        let current = match cluster.cell_for_customer(&it.account, &it.customer) {
+    let own_key = customer_key(identity);
+    let mut places = BTreeSet::new();
+    for address in profile.identities.iter().chain([identity]) {
+        let current = match cluster.cell_for_customer(&address.account, &address.customer) {
             // A profile keeps its identities on accounts that were removed.
             Err(refused) if refused.reason() == ErrorReason::AccountNotFound => continue,
             found => found?,
         };
-        let cells = [current].into_iter().chain(cluster.previous_cells(&it.account));
-        places.extend(cells.map(|cell| (cell, customer_key(it))));
+        let cells = [current].into_iter().chain(cluster.previous_cells(&address.account));
+        places.extend(cells.map(|cell| (cell, customer_key(address))));
     }
     places.remove(&(cell, own_key.clone()));
     let mut reads = Vec::new();
@@ -174,7 +178,7 @@ async fn read_payouts(
         reads.push(store.get::<Payouts>(*cell, key));
     }
     let found = try_join_all(reads).await?;
-    let local_ids = places.into_iter().map(|it| (it.0 == cell).then_some(it.1));
+    let local_ids = places.into_iter().map(|(home, key)| (home == cell).then_some(key));
     Ok(PersonPayouts {
         others: local_ids.zip(found).collect(),
         own: store.get(cell, &own_key).await?,
@@ -184,11 +188,12 @@ async fn read_payouts(
 /// Adds an amount to the customer's recent payouts and returns true, unless they would exceed the
 /// limit. Concurrent requests on different tickets conflict if they are in the same cell.
 fn pay_out(edit: &mut Edit, payouts: &PersonPayouts, mut amount_minor: u64) -> bool {
-    let (wall_ms, read) = (edit.policy.now_ms, payouts.own.as_ref());
-    let is_recent = |it: &&Payout| wall_ms < it.wall_ms + PAYOUT_WINDOW_MS;
-    let all = payouts.others.iter().flat_map(|it| &it.1).chain(read);
-    let recent = all.flat_map(|it| &it.value.days).filter(is_recent);
-    let total = recent.map(|it| it.amount_minor).sum::<u64>() + amount_minor;
+    let wall_ms = edit.policy.now_ms;
+    let read = payouts.own.as_ref();
+    let is_recent = |payout: &&Payout| wall_ms < payout.wall_ms + PAYOUT_WINDOW_MS;
+    let all = payouts.others.iter().flat_map(|(_, stored)| stored).chain(read);
+    let recent = all.flat_map(|stored| &stored.value.days).filter(is_recent);
+    let total = recent.map(|payout| payout.amount_minor).sum::<u64>() + amount_minor;
     if total > edit.policy.settings.compensation_limit_minor {
         return false;
     }
@@ -199,10 +204,10 @@ fn pay_out(edit: &mut Edit, payouts: &PersonPayouts, mut amount_minor: u64) -> b
             (None, _) => continue,
         };
     }
-    let days = read.into_iter().flat_map(|it| &it.value.days);
+    let days = read.into_iter().flat_map(|stored| &stored.value.days);
     let mut days = Vec::from_iter(days.filter(is_recent).copied());
-    let today = days.pop_if(|it| it.wall_ms / DAY_MS == wall_ms / DAY_MS);
-    amount_minor += today.map_or(0, |it| it.amount_minor);
+    let today = days.pop_if(|payout| payout.wall_ms / DAY_MS == wall_ms / DAY_MS);
+    amount_minor += today.map_or(0, |payout| payout.amount_minor);
     days.push(Payout { wall_ms, amount_minor });
     let customer_key = customer_key(&edit.ticket.identity());
     edit.writes.create_or_update(read, &Payouts { customer_key, days });
@@ -222,13 +227,17 @@ fn compensate(
         // Each sub-task would otherwise have a limit of its own.
         return Err(not_allowed("record the compensation on the sub-task's ticket"));
     }
-    let (earlier, settings) = (&edit.ticket.compensations, &edit.policy.settings);
-    let counted = earlier.iter().filter(|it| it.state() != CompensationState::Rejected);
-    let total = counted.map(|it| it.amount_minor).sum::<u64>() + request.amount_minor;
+    let earlier = &edit.ticket.compensations;
+    let settings = &edit.policy.settings;
+    let counted =
+        earlier.iter().filter(|compensation| compensation.state() != CompensationState::Rejected);
+    let total =
+        counted.map(|compensation| compensation.amount_minor).sum::<u64>() + request.amount_minor;
     let numbers = Vec::from_iter(earlier.iter().map(|other| other.number));
     let number = next_number(edit, "compensations", &numbers)?;
     let is_within = total <= settings.compensation_limit_minor;
-    let is_paid = is_within && payouts.is_some_and(|it| pay_out(edit, it, request.amount_minor));
+    let is_paid =
+        is_within && payouts.is_some_and(|payouts| pay_out(edit, payouts, request.amount_minor));
     let state = match is_paid {
         true => CompensationState::Approved,
         false => CompensationState::Pending,
@@ -256,7 +265,8 @@ fn compensate(
 /// Decides a compensation. The RPC's access rule admits only supervisors and admins.
 fn decide(edit: &mut Edit, request: &v1::DecideCompensationRequest) -> Result<(), Refusal> {
     check::optional_note("note", &request.note)?;
-    let found = (edit.ticket.compensations.iter_mut()).find(|it| it.number == request.number);
+    let found = (edit.ticket.compensations.iter_mut())
+        .find(|compensation| compensation.number == request.number);
     let found = found.ok_or_else(|| not_found("compensation", &request.number.to_string()))?;
     if found.state() != CompensationState::Pending {
         return Err(not_allowed("the compensation is already decided"));
@@ -295,7 +305,7 @@ fn schedule(edit: &mut Edit, request: &v1::ScheduleFollowUpRequest) -> Result<()
         (now_ms.saturating_sub(DAY_MS)..=now_ms + 366 * DAY_MS).contains(&request.due_wall_ms);
     require(is_valid, "due_wall_ms", "must be in the future, and within a year")?;
     let users = [&request.user, &edit.ticket.assignee, &edit.actor.user];
-    let user = users.into_iter().find(|it| !it.is_empty()).cloned().unwrap_or_default();
+    let user = users.into_iter().find(|user| !user.is_empty()).cloned().unwrap_or_default();
     check::eligible(edit.policy, "user", &user, &edit.ticket.account)?;
     let numbers = Vec::from_iter(edit.ticket.follow_ups.iter().map(|other| other.number));
     let number = next_number(edit, "follow-ups", &numbers)?;
@@ -319,7 +329,7 @@ fn schedule(edit: &mut Edit, request: &v1::ScheduleFollowUpRequest) -> Result<()
 }
 
 fn cancel(edit: &mut Edit, request: &v1::CancelFollowUpRequest) -> Result<(), Refusal> {
-    let found = edit.ticket.follow_ups.iter().find(|it| it.number == request.number);
+    let found = edit.ticket.follow_ups.iter().find(|follow_up| follow_up.number == request.number);
     let found = found.ok_or_else(|| not_found("follow_up", &request.number.to_string()))?;
     if found.state() != TicketFollowUpState::Scheduled {
         return Err(not_allowed("the follow-up has already started or is canceled"));
@@ -332,7 +342,9 @@ fn cancel(edit: &mut Edit, request: &v1::CancelFollowUpRequest) -> Result<(), Re
 
 /// Sets a follow-up's state, and records it in the timeline.
 pub(crate) fn move_follow_up(edit: &mut Edit, number: u32, state: TicketFollowUpState) {
-    if let Some(found) = (edit.ticket.follow_ups.iter_mut()).find(|it| it.number == number) {
+    if let Some(found) =
+        (edit.ticket.follow_ups.iter_mut()).find(|follow_up| follow_up.number == number)
+    {
         found.set_state(state);
         let note = found.note.clone();
         log_state(edit, EntryKind::FollowUp, number, state.as_str_name(), &note);

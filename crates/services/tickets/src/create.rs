@@ -28,13 +28,13 @@ pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
 /// Returns the values that a ticket takes from a conversation.
 pub(crate) fn from_conversation(policy: &Policy, found: ConversationSummary) -> Ticket {
     let mut attributes = found.attributes.into_iter();
-    let level = attributes.find(|it| it.name == policy.settings.level_attribute);
+    let level = attributes.find(|attribute| attribute.name == policy.settings.level_attribute);
     Ticket {
         account: found.account,
         customer: found.customer,
         customer_name: found.customer_display_name,
         language: found.language,
-        customer_level: level.map(|it| it.value).unwrap_or_default(),
+        customer_level: level.map(|attribute| attribute.value).unwrap_or_default(),
         conversation_ids: vec![found.conversation_id],
         queue: found.queue,
         site: found.site,
@@ -45,7 +45,7 @@ pub(crate) fn from_conversation(policy: &Policy, found: ConversationSummary) -> 
 
 /// Returns the values of a ticket for a customer without a conversation.
 fn from_identity(policy: &Policy, identity: &Address) -> Ticket {
-    let site = policy.account(&identity.account).map(|it| it.site.to_string());
+    let site = policy.account(&identity.account).map(|account| account.site.to_string());
     Ticket {
         account: identity.account.clone(),
         customer: identity.customer.clone(),
@@ -62,12 +62,13 @@ async fn origin(
     call: &ForwardCall,
 ) -> Result<(u32, Ticket), Refusal> {
     let has_identity = !request.account.is_empty() || !request.customer.is_empty();
-    let (has_conversation, has_parent) =
-        (!request.conversation_id.is_empty(), !request.parent_id.is_empty());
+    let has_conversation = !request.conversation_id.is_empty();
+    let has_parent = !request.parent_id.is_empty();
     let origins = [has_identity, has_conversation, has_parent, request.problem];
     let problem = "or account with customer, or parent_id, or problem must be set, and only one";
-    require(origins.iter().filter(|it| **it).count() == 1, "conversation_id", problem)?;
-    let (cluster, mut ticket) = (&service.context.cluster, Ticket::default());
+    require(origins.iter().filter(|is_set| **is_set).count() == 1, "conversation_id", problem)?;
+    let cluster = &service.context.cluster;
+    let mut ticket = Ticket::default();
     if has_conversation {
         let found = service.conversation(&request.conversation_id, call).await?;
         let cell = cluster.cell_for_customer(&found.account, &found.customer)?;
@@ -122,7 +123,8 @@ async fn create(
     request: &v1::CreateTicketRequest,
     call: &ForwardCall,
 ) -> Result<v1::CreateTicketResponse, Refusal> {
-    let (caller, policy) = (principal(call)?, service.policy()?);
+    let caller = principal(call)?;
+    let policy = service.policy()?;
     check::subject(&request.subject)?;
     validate::name_or_empty("customer_name", &request.customer_name)?;
     validate::name_or_empty("language", &request.language)?;
@@ -130,7 +132,7 @@ async fn create(
     let mut changes = update::checked(service, changes, call).await?;
     let (cell, mut ticket) = origin(service, &policy, request, call).await?;
     // A sub-task stays in its parent's private department, unless the caller names another.
-    if (policy.department(&ticket.department)).is_some_and(|it| it.private) {
+    if (policy.department(&ticket.department)).is_some_and(|department| department.private) {
         changes.department.get_or_insert(ticket.department.clone());
     }
     ticket.subject.clone_from(&request.subject);
@@ -142,12 +144,14 @@ async fn create(
     update::check_fit(&policy, &ticket, &changes)?;
     // A form sends an empty description.
     let description = request.description.as_ref();
-    let description = description.filter(|it| !it.text.is_empty() || !it.attachment_ids.is_empty());
+    let description = description
+        .filter(|comment| !comment.text.is_empty() || !comment.attachment_ids.is_empty());
     let description = service.checked_comment(&ticket, description, false).await?;
     let rule = || async {
-        let (record, actor) = (service.new_record(cell, &ticket), Actor::of(caller, &policy));
+        let record = service.new_record(cell, &ticket);
+        let actor = Actor::of(caller, &policy);
         let mut edit = Edit::create(&policy, record, &changes, actor);
-        description.iter().for_each(|it| edit.describe(it));
+        description.iter().for_each(|comment| edit.describe(comment));
         let (writes, ticket) = edit.finish();
         Ok((writes, v1::CreateTicketResponse { ticket: Some(ticket) }))
     };
@@ -224,8 +228,9 @@ impl Service {
 
     /// Creates a ticket unless its customer has one with the same key, and returns its ID.
     pub(crate) async fn create_once(&self, mut new: Automatic) -> Result<String, Refusal> {
-        let (store, cluster, ticket) =
-            (&self.context.store, &self.context.cluster, &mut new.ticket);
+        let store = &self.context.store;
+        let cluster = &self.context.cluster;
+        let ticket = &mut new.ticket;
         let cell = cluster.cell_for_customer(&ticket.account, &ticket.customer)?;
         let cause = format!("k{}", model::hash(&[&ticket.account, &ticket.customer, &new.key]));
         ticket.subject = one_line(&ticket.subject, SUBJECT_BYTES_MAX);
@@ -243,7 +248,8 @@ impl Service {
                     return Ok(found.value.id());
                 }
             }
-            let (policy, mut record) = (self.policy()?, self.new_record(cell, ticket));
+            let policy = self.policy()?;
+            let mut record = self.new_record(cell, ticket);
             record.cause.clone_from(&cause);
             record.offline_wall_ms = new.offline_wall_ms;
             let mut edit = Edit::create(&policy, record, &new.changes, new.actor.clone());
@@ -280,7 +286,7 @@ impl Tickets for Service {
             // The conversation only adds details, so the ticket does not wait long for it.
             let found =
                 timeout(limits::CELLS_WAIT, self.context.api.call_as_system(&request)).await;
-            if let Some(found) = found.ok().and_then(|it| it.ok()?.conversation) {
+            if let Some(found) = found.ok().and_then(|response| response.ok()?.conversation) {
                 ticket = Ticket {
                     account: ticket.account,
                     customer: ticket.customer,

@@ -44,7 +44,9 @@ fn show(record: &TicketRecord) -> v1::CustomerTicket {
 }
 
 async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListMyTicketsResponse, Refusal> {
-    let (caller, policy, cluster) = (principal(call)?, service.policy()?, &service.context.cluster);
+    let caller = principal(call)?;
+    let policy = service.policy()?;
+    let cluster = &service.context.cluster;
     let filter = v1::TicketFilter {
         account: caller.account.clone(),
         customer: caller.name.clone(),
@@ -58,7 +60,7 @@ async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListMyTickets
     }
     let (found, _) = merge(try_join_all(scans).await?, LISTED_MAX);
     let mut tickets = Vec::from_iter(found.iter().map(show));
-    tickets.sort_by_key(|it| Reverse(it.updated_wall_ms));
+    tickets.sort_by_key(|ticket| Reverse(ticket.updated_wall_ms));
     Ok(v1::ListMyTicketsResponse { tickets })
 }
 
@@ -71,17 +73,17 @@ async fn get(
     let mut scan = Scan::index_key(EntryRecord::KIND, &found.value.id());
     (scan.reverse, scan.limit) = (true, ENTRIES_PER_PAGE);
     let page = service.context.store.scan::<EntryRecord>(cell, scan).await?;
-    let entries = page.items.into_iter().rev().filter_map(|it| it.value.entry);
-    let comments = entries.map(|it| {
+    let entries = page.items.into_iter().rev().filter_map(|stored| stored.value.entry);
+    let comments = entries.map(|entry| {
         // A user without a display name, and an API key, would show their login name.
-        let is_login = it.actor.trim_start_matches("key:") == it.actor_name;
+        let is_login = entry.actor.trim_start_matches("key:") == entry.actor_name;
         v1::CustomerComment {
-            sequence: it.sequence,
-            from_customer: it.actor_kind() == ActorKind::Customer,
-            author_name: if is_login { String::new() } else { it.actor_name },
-            text: it.text,
-            attachments: it.attachments,
-            wall_ms: it.wall_ms,
+            sequence: entry.sequence,
+            from_customer: entry.actor_kind() == ActorKind::Customer,
+            author_name: if is_login { String::new() } else { entry.actor_name },
+            text: entry.text,
+            attachments: entry.attachments,
+            wall_ms: entry.wall_ms,
         }
     });
     Ok(v1::GetMyTicketResponse { ticket: Some(show(&found.value)), comments: comments.collect() })
@@ -99,7 +101,7 @@ async fn reply(
         attachment_ids: request.attachment_ids.clone(),
     };
     let comment = service.checked_comment(found.value.ticket(), Some(&given), false).await?;
-    let reply = |edit: &mut Edit| comment.iter().try_for_each(|it| edit.comment(it));
+    let reply = |edit: &mut Edit| comment.iter().try_for_each(|comment| edit.comment(comment));
     let ticket = service.change(call, (&request.request_id, &request.ticket_id), reply).await?;
     Ok(v1::ReplyToMyTicketResponse { ticket: Some(summary(&ticket, ticket.updated_wall_ms)) })
 }

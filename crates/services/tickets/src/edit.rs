@@ -46,7 +46,8 @@ impl Actor {
         let user = user_of(caller);
         Self {
             kind: ActorKind::Staff,
-            display_name: (policy.user(&user)).map_or(caller.name.clone(), |it| it.display_name),
+            display_name: (policy.user(&user))
+                .map_or(caller.name.clone(), |user| user.display_name),
             user,
             label: caller.label(),
         }
@@ -109,22 +110,26 @@ impl<'a> Edit<'a> {
         given: &TicketChanges,
         actor: Actor,
     ) -> Self {
-        let (mut edit, settings) = (Self::start(policy, record, actor), &policy.settings);
+        let mut edit = Self::start(policy, record, actor);
+        let settings = &policy.settings;
         let ticket = &mut edit.ticket;
         ticket.set_status(TicketStatus::New);
         ticket.set_priority(TicketPriority::Normal);
-        ticket.r#type = (settings.types.first()).map_or_else(String::new, |it| it.key.clone());
+        ticket.r#type = (settings.types.first())
+            .map_or_else(String::new, |ticket_type| ticket_type.key.clone());
         let department = settings.departments.first();
-        ticket.department = department.map_or_else(String::new, |it| it.key.clone());
+        ticket.department =
+            department.map_or_else(String::new, |department| department.key.clone());
         (ticket.tier, ticket.created_wall_ms) = (1, policy.now_ms);
         ticket.created_by.clone_from(&edit.actor.user);
         edit.involve(&edit.actor.user.clone());
         edit.log(EntryKind::Created, "");
         edit.set(given);
         let mut rules = settings.dispatch_rules.iter();
-        let rule = rules.find(|it| !edit.ticket.problem && edit.ticket.meets(&it.conditions));
+        let rule = rules.find(|rule| !edit.ticket.problem && edit.ticket.meets(&rule.conditions));
         if let Some(rule) = rule {
-            let (before, actor) = (edit.ticket.clone(), edit.actor.clone());
+            let before = edit.ticket.clone();
+            let actor = edit.actor.clone();
             edit.set(&edit.permitted(&rule.changes));
             edit.set(given);
             edit.actor = Actor::rule(&rule.name);
@@ -227,14 +232,15 @@ impl<'a> Edit<'a> {
         if users.is_empty() {
             return self.notify_supervisors(kind);
         }
-        let (policy, at) = (self.policy, self.notifications.len());
+        let policy = self.policy;
+        let at = self.notifications.len();
         self.notify(kind, users);
         let account = policy.account(&self.ticket.account);
-        if account.is_some_and(|it| !it.residency.is_anywhere())
+        if account.is_some_and(|account| !account.residency.is_anywhere())
             && let Some(added) = self.notifications.get_mut(at)
         {
             let mut users = added.users.iter().filter_map(|name| policy.user(name));
-            added.to_supervisors = users.any(|it| it.role == Role::Supervisor);
+            added.to_supervisors = users.any(|user| user.role == Role::Supervisor);
         }
     }
 
@@ -264,7 +270,7 @@ impl<'a> Edit<'a> {
     /// Returns false for an agent on a survey follow-up, which only a person can share with them.
     fn rule_may_involve(&self, name: &str) -> bool {
         self.ticket.source() != TicketSource::Survey
-            || self.policy.user(name).is_some_and(|it| is_supervisor(it.role))
+            || self.policy.user(name).is_some_and(|user| is_supervisor(user.role))
     }
 
     /// Returns a rule's changes, without an assignee that it may not involve.
@@ -279,15 +285,16 @@ impl<'a> Edit<'a> {
         let ticket = &self.ticket;
         let department = self.policy.department(&ticket.department);
         let department = department.filter(|_| ticket.source() != TicketSource::Survey);
-        let users = department.map_or(&[][..], |it| it.tier(ticket.tier));
+        let users = department.map_or(&[][..], |department| department.tier(ticket.tier));
         let is_eligible = |user: &&String| self.policy.eligible(user, &ticket.account).is_some();
         users.iter().filter(is_eligible).cloned().collect()
     }
 
     /// Assigns one of the tier's staff, if there are any. The random ID spreads the tickets evenly.
     fn assign_within_tier(&mut self) {
-        let (staff, id) = (self.tier_staff(), &self.ticket.ticket_id);
-        let number = id.rsplit('-').next().and_then(|it| it.parse::<usize>().ok());
+        let staff = self.tier_staff();
+        let id = &self.ticket.ticket_id;
+        let number = id.rsplit('-').next().and_then(|digits| digits.parse::<usize>().ok());
         let chosen = number.and_then(|number| staff.get(number.checked_rem(staff.len())?));
         if let Some(user) = chosen.filter(|_| !staff.contains(&self.ticket.assignee)) {
             self.assign(user);
@@ -406,8 +413,10 @@ impl<'a> Edit<'a> {
             return Err(not_allowed("the ticket has too many replies; wait for an answer"));
         }
         self.describe(comment);
-        let (sequence, public) = (self.record.last_sequence, comment.is_public);
-        let (sequence, public) = (sequence.to_string(), public.to_string());
+        let sequence = self.record.last_sequence;
+        let public = comment.is_public;
+        let sequence = sequence.to_string();
+        let public = public.to_string();
         let data = [("sequence", &*sequence), ("public", &*public)];
         self.emit("ticket.commented", &data);
         let is_new = self.ticket.status() == TicketStatus::New;
@@ -447,11 +456,14 @@ impl<'a> Edit<'a> {
         self.automate(before.as_ref());
         self.conclude(before.as_ref());
         self.inform_customer(before.as_ref());
-        let (sla_due_ms, settings) = (self.plan_sla(), &self.policy.settings);
+        let sla_due_ms = self.plan_sla();
+        let settings = &self.policy.settings;
         let after_days = |days: u32| self.policy.now_ms + u64::from(days) * DAY_MS;
         self.record.due_wall_ms = match self.ticket.status() {
             _ if self.ticket.is_active() => sla_due_ms,
-            status if before.is_some_and(|it| it.status() == status) => self.record.due_wall_ms,
+            status if before.is_some_and(|before| before.status() == status) => {
+                self.record.due_wall_ms
+            }
             TicketStatus::Resolved => after_days(settings.close_after_days),
             _ => after_days(settings.retention_days),
         };
@@ -487,7 +499,7 @@ impl<'a> Edit<'a> {
             self.notify(NotificationKind::Assigned, &assignee);
         }
         let changed = before.map(|before| differences(before, &self.ticket));
-        match changed.map(|all| Vec::from_iter(all.into_iter().map(|it| it.field))) {
+        match changed.map(|all| Vec::from_iter(all.into_iter().map(|change| change.field))) {
             None => {
                 self.ticket.revision = 1;
                 let source = self.ticket.source().as_str_name();
@@ -514,7 +526,8 @@ impl<'a> Edit<'a> {
             self.emit("ticket.resolved", answered.as_slice());
             if self.ticket.problem {
                 let mut job = self.job(JobKind::ResolveLinked);
-                job.text = self.public_comment().map_or_else(String::new, |it| it.text.clone());
+                job.text =
+                    self.public_comment().map_or_else(String::new, |comment| comment.text.clone());
                 self.writes.put(&job);
             } else if !self.ticket.parent_id.is_empty() {
                 let mut job = self.job(JobKind::NotifyParent);
@@ -526,7 +539,8 @@ impl<'a> Edit<'a> {
 
     /// Returns this edit's public comment, unless the customer wrote it.
     fn public_comment(&self) -> Option<&TicketEntry> {
-        (self.entries.iter()).find(|it| it.public && it.actor_kind() != ActorKind::Customer)
+        (self.entries.iter())
+            .find(|entry| entry.public && entry.actor_kind() != ActorKind::Customer)
     }
 
     fn inform_customer(&mut self, before: Option<&Ticket>) {
@@ -541,8 +555,10 @@ impl<'a> Edit<'a> {
             return;
         }
         let comment = self.public_comment();
-        if let Some(text) = texts::progress(before, &self.ticket, comment.map(|it| &*it.text)) {
-            let files = comment.iter().flat_map(|it| &it.attachments);
+        if let Some(text) =
+            texts::progress(before, &self.ticket, comment.map(|comment| &*comment.text))
+        {
+            let files = comment.iter().flat_map(|comment| &comment.attachments);
             let outgoing = Outgoing {
                 ticket_id: self.ticket.ticket_id.clone(),
                 sequence: self.record.last_sequence,
@@ -559,12 +575,14 @@ impl<'a> Edit<'a> {
         if !self.entries.is_empty() {
             self.ticket.updated_wall_ms = self.policy.now_ms;
         }
-        let by_staff = |it: &TicketEntry| it.actor_kind() == ActorKind::Staff;
+        let by_staff = |entry: &TicketEntry| entry.actor_kind() == ActorKind::Staff;
         let has_replied = self.triggers.contains(&RuleTrigger::CustomerReplied);
         if has_replied || !self.ticket.is_active() || self.entries.iter().any(by_staff) {
             self.record.offline_wall_ms = 0;
         }
-        let (ticket, mut record, mut writes) = (self.ticket, self.record, self.writes);
+        let ticket = self.ticket;
+        let mut record = self.record;
+        let mut writes = self.writes;
         (record.ticket, record.clock) = (Some(ticket.clone()), Some(self.clock));
         writes.create_or_update(self.read.as_ref(), &record);
         if let Some(read) = &self.read {
@@ -616,7 +634,7 @@ impl<'a> Edit<'a> {
 
 /// Moves or adds a value to the end of a list, and drops the oldest beyond `limit`.
 fn push_recent(list: &mut Vec<String>, value: &str, limit: usize) {
-    list.retain(|it| it != value);
+    list.retain(|existing| existing != value);
     list.push(value.to_owned());
     list.drain(..list.len().saturating_sub(limit));
 }
@@ -624,23 +642,23 @@ fn push_recent(list: &mut Vec<String>, value: &str, limit: usize) {
 /// Returns the editable values in which two versions of a ticket differ.
 fn differences(before: &Ticket, after: &Ticket) -> Vec<FieldChange> {
     let keys = BTreeSet::from_iter(before.fields.keys().chain(after.fields.keys()));
-    let values = |it: &Ticket| {
+    let values = |ticket: &Ticket| {
         let standard = [
-            ("subject", it.subject.clone()),
-            ("status", label(it.status().as_str_name())),
-            ("priority", label(it.priority().as_str_name())),
-            ("type", it.r#type.clone()),
-            ("department", it.department.clone()),
-            ("assignee", it.assignee.clone()),
-            ("tags", it.tags.join(",")),
-            ("customer_level", it.customer_level.clone()),
-            ("problem_id", it.problem_id.clone()),
-            ("conversation_ids", it.conversation_ids.join(",")),
-            ("tier", it.tier.to_string()),
-            ("with_supervisor", it.with_supervisor.to_string()),
+            ("subject", ticket.subject.clone()),
+            ("status", label(ticket.status().as_str_name())),
+            ("priority", label(ticket.priority().as_str_name())),
+            ("type", ticket.r#type.clone()),
+            ("department", ticket.department.clone()),
+            ("assignee", ticket.assignee.clone()),
+            ("tags", ticket.tags.join(",")),
+            ("customer_level", ticket.customer_level.clone()),
+            ("problem_id", ticket.problem_id.clone()),
+            ("conversation_ids", ticket.conversation_ids.join(",")),
+            ("tier", ticket.tier.to_string()),
+            ("with_supervisor", ticket.with_supervisor.to_string()),
         ];
         let custom = keys.iter().map(|key| {
-            let value = it.fields.get(*key).cloned().unwrap_or_default();
+            let value = ticket.fields.get(*key).cloned().unwrap_or_default();
             (format!("fields.{key}"), value)
         });
         let standard = standard.map(|(name, value)| (name.to_owned(), value));

@@ -136,26 +136,27 @@ impl Entity for TicketRecord {
 
     fn index_keys(&self) -> Vec<String> {
         use Dimension::*;
-        let it = self.ticket();
-        let customer = customer_key(&it.identity());
+        let ticket = self.ticket();
+        let customer = customer_key(&ticket.identity());
         let optional = [
-            (it.deadline_ms() != 0, Due),
-            (it.problem, Problems),
-            (it.is_breached(), Breached),
-            (it.is_escalated(), Escalated),
-            (it.awaits_approval(), AwaitingApproval),
-            (!it.customer.is_empty(), Customer(&customer)),
-            (!it.parent_id.is_empty(), Parent(&it.parent_id)),
-            (!it.problem_id.is_empty(), Problem(&it.problem_id)),
-            (it.is_active(), Department(&it.department)),
-            (it.is_active(), Type(&it.r#type)),
+            (ticket.deadline_ms() != 0, Due),
+            (ticket.problem, Problems),
+            (ticket.is_breached(), Breached),
+            (ticket.is_escalated(), Escalated),
+            (ticket.awaits_approval(), AwaitingApproval),
+            (!ticket.customer.is_empty(), Customer(&customer)),
+            (!ticket.parent_id.is_empty(), Parent(&ticket.parent_id)),
+            (!ticket.problem_id.is_empty(), Problem(&ticket.problem_id)),
+            (ticket.is_active(), Department(&ticket.department)),
+            (ticket.is_active(), Type(&ticket.r#type)),
         ];
-        let optional = optional.into_iter().filter(|it| it.0).map(|it| it.1);
-        let tags = it.tags.iter().map(|tag| Tag(tag));
-        let all = [All, Assignee(&it.assignee)].into_iter();
-        let offline = it.conversation_ids.first().filter(|_| self.offline_wall_ms != 0);
+        let optional =
+            optional.into_iter().filter(|(applies, _)| *applies).map(|(_, dimension)| dimension);
+        let tags = ticket.tags.iter().map(|tag| Tag(tag));
+        let all = [All, Assignee(&ticket.assignee)].into_iter();
+        let offline = ticket.conversation_ids.first().filter(|_| self.offline_wall_ms != 0);
         (all.chain(optional).chain(tags))
-            .map(|dimension| dimension.status_prefix(it.status()) + &dimension.position(it))
+            .map(|dimension| dimension.status_prefix(ticket.status()) + &dimension.position(ticket))
             .chain(offline.map(|id| offline_key(id)))
             .collect()
     }
@@ -186,7 +187,7 @@ impl Entity for EntryRecord {
 
 impl Notification {
     fn wall_ms(&self) -> u64 {
-        self.notification.as_ref().map_or(0, |it| it.wall_ms)
+        self.notification.as_ref().map_or(0, |content| content.wall_ms)
     }
 }
 
@@ -195,7 +196,7 @@ impl Entity for Notification {
 
     fn id(&self) -> String {
         let content = self.notification.as_ref();
-        content.map_or_else(String::new, |it| it.notification_id.clone())
+        content.map_or_else(String::new, |content| content.notification_id.clone())
     }
 
     fn index_keys(&self) -> Vec<String> {
@@ -247,7 +248,7 @@ impl Entity for Payouts {
     }
 
     fn expires_at_ms(&self) -> u64 {
-        self.days.last().map_or(0, |it| it.wall_ms) + PAYOUT_WINDOW_MS
+        self.days.last().map_or(0, |payout| payout.wall_ms) + PAYOUT_WINDOW_MS
     }
 }
 

@@ -72,12 +72,14 @@ impl Service {
         ids: &[String],
     ) -> Result<Vec<TicketAttachment>, Refusal> {
         count("attachment_ids", ids.len(), FILES_MAX)?;
-        let (mut kept, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut kept = Vec::new();
+        let mut seen = BTreeSet::new();
         for id in ids {
             let is_id = id.len() == 64 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
             require(is_id && seen.insert(id), "attachment_ids", "must be distinct IDs of files")?;
             let days = ACTIVE_DAYS + u64::from(self.policy()?.settings.retention_days);
-            let (files, owner) = (self.context.links.kept_files.get()?, owner(ticket)?);
+            let files = self.context.links.kept_files.get()?;
+            let owner = owner(ticket)?;
             let file = files.keep(&owner, id, self.now_ms() + days * DAY_MS).await?;
             kept.push(TicketAttachment {
                 id: file.id,
@@ -120,8 +122,8 @@ async fn create_upload(
         size_bytes: request.size_bytes,
         expires_wall_ms: service.now_ms() + PATH_MS,
     };
-    let ((key_id, key), payload) =
-        (service.context.keyring.derive_active(PURPOSE), grant.encode_to_vec());
+    let (key_id, key) = service.context.keyring.derive_active(PURPOSE);
+    let payload = grant.encode_to_vec();
     let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), &payload);
     let token = [&key_id.to_be_bytes(), tag.as_ref(), &payload].concat();
     let path = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(token));
@@ -177,12 +179,13 @@ async fn get_download(
     request: &v1::GetTicketDownloadRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetTicketDownloadResponse, Refusal> {
-    let (caller, id) = (principal(call)?, &request.attachment_id);
+    let caller = principal(call)?;
+    let id = &request.attachment_id;
     validate::name("attachment_id", id)?;
     let (cell, found) = service.visible(&request.ticket_id, caller).await?;
     let entry_id = part_id(&found.value.id(), request.sequence);
     let entry = service.context.store.get::<EntryRecord>(cell, &entry_id).await?;
-    let entry = entry.and_then(|it| it.value.entry).unwrap_or_default();
+    let entry = entry.and_then(|stored| stored.value.entry).unwrap_or_default();
     let is_visible = entry.public || caller.role() != Role::Customer;
     if !is_visible || entry.attachments.iter().all(|file| file.id != *id) {
         return Err(not_found("attachment", id));

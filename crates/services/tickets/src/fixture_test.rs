@@ -223,7 +223,8 @@ impl Fixture {
     }
 
     pub(crate) fn with(config: config::Config) -> Self {
-        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        let mut env = platform::memory::env(1);
+        let clock = ManualClock::default();
         env.clock = Arc::new(clock.clone());
         let (mut context, memory) = context(env, config);
         let mut routing = codec::routing_toml::parse(codec::routing_toml::SAMPLE).unwrap();
@@ -236,7 +237,8 @@ impl Fixture {
             routing.channel_accounts.get_mut(&AccountId::new("mail-de").unwrap()).unwrap();
         account.residency = Residency::restricted_to([account.site.clone()].into());
         context.cluster = Arc::new(TwoCells(FixedCluster(Some(Arc::new(routing)))));
-        let (others, links) = (Arc::new(Others::default()), &context.links);
+        let others = Arc::new(Others::default());
+        let links = &context.links;
         links.channels.set(&(others.clone() as Arc<dyn Channels>));
         links.customers.set(&(others.clone() as Arc<dyn Customers>));
         (links.conversation_tags).set(&(others.clone() as Arc<dyn ConversationTags>));
@@ -337,14 +339,21 @@ impl Fixture {
     }
 
     pub(crate) async fn move_to(&self, id: &str, status: v1::TicketStatus) -> v1::Ticket {
-        self.update(id, |it| it.changes.get_or_insert_default().set_status(status)).await.unwrap()
+        self.update(id, |request| request.changes.get_or_insert_default().set_status(status))
+            .await
+            .unwrap()
     }
 
     /// Returns the kinds of a user's unread notifications, sorted.
     pub(crate) async fn unread(&self, user: &str) -> Vec<v1::NotificationKind> {
         let listed = self.call(user, v1::ListTicketNotificationsRequest {}).await.unwrap();
-        let mut kinds =
-            Vec::from_iter(listed.notifications.iter().filter(|it| !it.read).map(|it| it.kind()));
+        let mut kinds = Vec::from_iter(
+            listed
+                .notifications
+                .iter()
+                .filter(|notification| !notification.read)
+                .map(|notification| notification.kind()),
+        );
         assert_eq!(kinds.len(), listed.unread_count as usize);
         kinds.sort();
         kinds
@@ -356,7 +365,7 @@ impl Fixture {
 
     /// Returns how many events of a kind cell 1 has.
     pub(crate) fn events(&self, kind: &str) -> usize {
-        self.records(1).0.events_after(0).filter(|it| it.event.kind == kind).count()
+        self.records(1).0.events_after(0).filter(|stored| stored.event.kind == kind).count()
     }
 
     /// Appends an event about a conversation on `mail-us`, and lets the service handle it.
@@ -366,7 +375,7 @@ impl Fixture {
             kind: kind.to_owned(),
             subject: conversation_id.to_owned(),
             principal: "customer".to_owned(),
-            data: data.map(|it| (it.0.to_owned(), it.1.to_owned())).collect(),
+            data: data.map(|&(key, value)| (key.to_owned(), value.to_owned())).collect(),
         };
         self.memory.groups[1].append_event(event, self.service.now_ms());
         self.pass(0).await;

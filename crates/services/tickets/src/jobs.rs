@@ -119,7 +119,8 @@ impl Timer for Jobs {
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
         let due = Stored::<Job>::decode(due)?;
-        let (mut job, mut writes) = (due.value.clone(), Transaction::default());
+        let mut job = due.value.clone();
+        let mut writes = Transaction::default();
         let result = match job.kind() {
             JobKind::ApplyRule => self.apply_rule(cell, &job).await,
             JobKind::ResolveAnswered => self.resolve_answered(cell, &job.subject).await,
@@ -143,7 +144,8 @@ impl Timer for Jobs {
                 writes.update(&due, &job)
             }
             Err(refused) => {
-                let (kind, reason) = (job.kind().as_str_name(), refused.reason().as_str_name());
+                let kind = job.kind().as_str_name();
+                let reason = refused.reason().as_str_name();
                 tracing::info!(cell, kind, reason, "a ticket job no longer applies");
                 writes.delete::<Job>(&job.id)
             }
@@ -162,12 +164,15 @@ impl Jobs {
         };
         let found = self.0.context.api.call_as_system(&request).await?;
         let messages = found.items.into_iter().filter_map(|item| match item.content? {
-            transcript_item::Content::Message(it)
-                if it.author.as_ref()?.kind() == author::Kind::Customer =>
+            transcript_item::Content::Message(message)
+                if message.author.as_ref()?.kind() == author::Kind::Customer =>
             {
-                let names = it.attachments.into_iter().map(|file| file.name);
+                let names = message.attachments.into_iter().map(|file| file.name);
                 Some(
-                    Vec::from_iter([it.text].into_iter().chain(names)).join("\n").trim().to_owned(),
+                    Vec::from_iter([message.text].into_iter().chain(names))
+                        .join("\n")
+                        .trim()
+                        .to_owned(),
                 )
             }
             _ => None,
@@ -187,7 +192,7 @@ impl Jobs {
         let (found, messages) = self.conversation(&job.subject).await?;
         let first = one_line(messages.first().map_or("", String::as_str), DERIVED_SUBJECT_BYTES);
         let mut ticket = from_conversation(&self.0.policy()?, found);
-        let subject = [&rule.subject, &first, &rule.name].into_iter().find(|it| !is_blank(it));
+        let subject = [&rule.subject, &first, &rule.name].into_iter().find(|text| !is_blank(text));
         (ticket.subject, ticket.internal) = (subject.cloned().unwrap_or_default(), rule.internal);
         let is_offline = rule.trigger() == ConversationTrigger::OfflineMessage;
         ticket.set_source(match is_offline {
@@ -219,8 +224,9 @@ impl Jobs {
             ..Default::default()
         };
         let found = self.0.context.api.call_as_system(&request).await?;
-        let is_closed =
-            found.conversation.is_some_and(|it| it.state() == ConversationState::Closed);
+        let is_closed = found
+            .conversation
+            .is_some_and(|conversation| conversation.state() == ConversationState::Closed);
         let answered_ms = found.items.into_iter().rev().find_map(|item| {
             let transcript_item::Content::Message(message) = item.content? else {
                 return None;
@@ -275,17 +281,20 @@ impl Jobs {
     }
 
     async fn follow_up(&self, job: &Job) -> Result<(), Refusal> {
-        let is_due = |it: &TicketFollowUp| {
-            it.number == job.number && it.state() == TicketFollowUpState::Scheduled
+        let is_due = |follow_up: &TicketFollowUp| {
+            follow_up.number == job.number && follow_up.state() == TicketFollowUpState::Scheduled
         };
         let (_, found) = self.0.read(&job.subject).await?;
-        let Some(due) = found.value.ticket().follow_ups.iter().find(|it| is_due(it)) else {
+        let Some(due) = found.value.ticket().follow_ups.iter().find(|follow_up| is_due(follow_up))
+        else {
             return Ok(());
         };
         let conversation_id = self.open_contact(job, found.value.ticket(), due).await?;
         self.0
             .change_as(Actor::system(), &job.subject, |edit| {
-                let Some(due) = edit.ticket.follow_ups.iter_mut().find(|it| is_due(it)) else {
+                let Some(due) =
+                    edit.ticket.follow_ups.iter_mut().find(|follow_up| is_due(follow_up))
+                else {
                     return Ok(false);
                 };
                 due.conversation_id.clone_from(&conversation_id);
@@ -308,11 +317,12 @@ impl Jobs {
         ticket: &Ticket,
         due: &TicketFollowUp,
     ) -> Result<String, Refusal> {
-        let (api, user) = (&self.0.context.api, self.0.staff.get(&due.user)?);
-        let Some(agent) = user.map(|user| user.agent).filter(|it| !it.is_empty()) else {
+        let api = &self.0.context.api;
+        let user = self.0.staff.get(&due.user)?;
+        let Some(agent) = user.map(|user| user.agent).filter(|agent| !agent.is_empty()) else {
             return Ok(String::new());
         };
-        let is_transient = |it: &Refusal| it.retry_after_ms > 0;
+        let is_transient = |refusal: &Refusal| refusal.retry_after_ms > 0;
         // The agent may not be eligible for the queue, and the queue may no longer exist.
         for (agent, queue) in [(&*agent, &*ticket.queue), (&*agent, ""), ("", "")] {
             let open = OpenRequest {

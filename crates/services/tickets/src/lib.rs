@@ -165,11 +165,13 @@ impl Service {
     where
         F: Future<Output = Result<T, Refusal>>,
     {
-        let (cells, mut asked) = (self.cells(), Vec::new());
+        let cells = self.cells();
+        let mut asked = Vec::new();
         for cell in &cells {
             asked.push(timeout(limits::CELLS_WAIT, ask(*cell)));
         }
-        let (mut answers, mut missing) = (Vec::new(), Vec::new());
+        let mut answers = Vec::new();
+        let mut missing = Vec::new();
         for (cell, result) in cells.into_iter().zip(join_all(asked).await) {
             match result {
                 Ok(Ok(answer)) => answers.push(answer),
@@ -218,7 +220,8 @@ impl Service {
         (request_id, id): (&str, &str),
         change: impl Fn(&mut Edit) -> Result<(), Refusal>,
     ) -> Result<v1::Ticket, Refusal> {
-        let (caller, (cell, _)) = (principal(call)?, self.locate(id)?);
+        let caller = principal(call)?;
+        let (cell, _) = self.locate(id)?;
         let rule = || async {
             let (_, found) = self.visible(id, caller).await?;
             let policy = self.policy()?;

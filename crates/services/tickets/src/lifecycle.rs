@@ -28,7 +28,8 @@ impl Timer for Lifecycle {
     }
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let (due, policy) = (Stored::<TicketRecord>::decode(due)?, self.0.policy()?);
+        let due = Stored::<TicketRecord>::decode(due)?;
+        let policy = self.0.policy()?;
         let status = due.value.ticket().status();
         if status == TicketStatus::Closed {
             self.0.delete(cell, &due).await?;
@@ -92,7 +93,8 @@ impl Service {
     /// Deletes a ticket with its parts, unless it has changed. The ticket goes last, so that an
     /// interrupted deletion is found again.
     async fn delete(&self, cell: u32, found: &Stored<TicketRecord>) -> Result<(), Refusal> {
-        let (id, mut writes) = (found.value.id(), Transaction::default());
+        let id = found.value.id();
+        let mut writes = Transaction::default();
         self.delete_parts::<Outgoing>(cell, &id, &mut writes).await?;
         self.delete_parts::<Notification>(cell, &id, &mut writes).await?;
         self.delete_parts::<EntryRecord>(cell, &id, &mut writes).await?;
@@ -102,25 +104,25 @@ impl Service {
 }
 
 fn to_json(record: &TicketRecord, entries: Vec<Stored<EntryRecord>>) -> Value {
-    let it = record.ticket();
-    let entries = entries.into_iter().filter_map(|it| it.value.entry).map(|it| {
-        let changes = it.changes.iter().map(|it| [&it.field, &it.from, &it.to]);
+    let ticket = record.ticket();
+    let entries = entries.into_iter().filter_map(|stored| stored.value.entry).map(|entry| {
+        let changes = entry.changes.iter().map(|change| [&change.field, &change.from, &change.to]);
         json!({
-            "wallMs": it.wall_ms, "kind": it.kind().as_str_name(), "public": it.public,
-            "author": label(it.actor_kind().as_str_name()), "text": it.text,
+            "wallMs": entry.wall_ms, "kind": entry.kind().as_str_name(), "public": entry.public,
+            "author": label(entry.actor_kind().as_str_name()), "text": entry.text,
             "changes": Vec::from_iter(changes),
-            "attachments": Vec::from_iter(it.attachments.iter().map(|file| &file.name)),
+            "attachments": Vec::from_iter(entry.attachments.iter().map(|file| &file.name)),
         })
     });
-    let compensations = it.compensations.iter().map(|it| {
-        let state = label(it.state().as_str_name());
-        json!({ "amountMinor": it.amount_minor, "currency": it.currency, "state": state })
+    let compensations = ticket.compensations.iter().map(|compensation| {
+        let state = label(compensation.state().as_str_name());
+        json!({ "amountMinor": compensation.amount_minor, "currency": compensation.currency, "state": state })
     });
     json!({
-        "ticketId": it.ticket_id, "subject": it.subject, "customerName": it.customer_name,
-        "customerLevel": it.customer_level, "language": it.language, "type": it.r#type,
-        "status": label(it.status().as_str_name()), "tags": it.tags, "fields": it.fields,
-        "conversationIds": it.conversation_ids, "createdWallMs": it.created_wall_ms,
+        "ticketId": ticket.ticket_id, "subject": ticket.subject, "customerName": ticket.customer_name,
+        "customerLevel": ticket.customer_level, "language": ticket.language, "type": ticket.r#type,
+        "status": label(ticket.status().as_str_name()), "tags": ticket.tags, "fields": ticket.fields,
+        "conversationIds": ticket.conversation_ids, "createdWallMs": ticket.created_wall_ms,
         "compensations": Vec::from_iter(compensations), "timeline": Vec::from_iter(entries),
     })
 }
@@ -139,7 +141,8 @@ impl PersonalData for Service {
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
-        let (store, key) = (&self.context.store, customer_key(&subject.identity));
+        let store = &self.context.store;
+        let key = customer_key(&subject.identity);
         let first = Scan { limit: 1, ..tickets_of(subject) };
         for cell in self.cells() {
             while let Some(found) = store.scan(cell, first.clone()).await?.items.pop() {

@@ -88,13 +88,13 @@ pub(crate) fn merge(ranges: Vec<Vec<Range>>, size: usize) -> (Vec<TicketRecord>,
     found.retain(|(position, record)| *position >= token && seen.insert(record.id()));
     if found.len() > size {
         found.truncate(size);
-        token = found.last().map(|it| it.0.clone()).unwrap_or_default();
+        token = found.last().map(|(position, _)| position.clone()).unwrap_or_default();
     }
-    (found.into_iter().map(|it| it.1).collect(), token)
+    (found.into_iter().map(|(_, record)| record).collect(), token)
 }
 
 pub(crate) fn tickets(records: Vec<TicketRecord>) -> Vec<Ticket> {
-    records.into_iter().filter_map(|it| it.ticket).collect()
+    records.into_iter().filter_map(|record| record.ticket).collect()
 }
 
 impl<'a> Selection<'a> {
@@ -120,20 +120,21 @@ impl<'a> Selection<'a> {
     }
 
     pub(crate) fn contains(&self, record: &TicketRecord) -> bool {
-        let (filter, it) = (&self.filter, record.ticket());
+        let filter = &self.filter;
+        let ticket = record.ticket();
         let is = |wanted: &str, value: &str| wanted.is_empty() || wanted == value;
-        it.meets(&filter.conditions)
-            && filter.assignee.as_ref().is_none_or(|user| *user == it.assignee)
-            && (!filter.mine || it.assignee == self.user)
-            && is(&filter.account, &it.account)
-            && is(&filter.customer, &it.customer)
-            && is(&filter.problem_id, &it.problem_id)
-            && is(&self.parent_id, &it.parent_id)
-            && (!filter.problems || it.problem)
-            && (!filter.breached || it.is_breached())
-            && (!filter.escalated || it.is_escalated())
-            && (!filter.awaiting_approval || it.awaits_approval())
-            && (!filter.by_due_time || it.deadline_ms() != 0)
+        ticket.meets(&filter.conditions)
+            && filter.assignee.as_ref().is_none_or(|user| *user == ticket.assignee)
+            && (!filter.mine || ticket.assignee == self.user)
+            && is(&filter.account, &ticket.account)
+            && is(&filter.customer, &ticket.customer)
+            && is(&filter.problem_id, &ticket.problem_id)
+            && is(&self.parent_id, &ticket.parent_id)
+            && (!filter.problems || ticket.problem)
+            && (!filter.breached || ticket.is_breached())
+            && (!filter.escalated || ticket.is_escalated())
+            && (!filter.awaiting_approval || ticket.awaits_approval())
+            && (!filter.by_due_time || ticket.deadline_ms() != 0)
             && self.policy.shows(self.caller, record)
     }
 
@@ -142,7 +143,8 @@ impl<'a> Selection<'a> {
         fn only(list: Option<&Vec<String>>) -> Option<&str> {
             list.filter(|list| list.len() == 1)?.first().map(String::as_str)
         }
-        let (filter, conditions) = (&self.filter, self.filter.conditions.as_ref());
+        let filter = &self.filter;
+        let conditions = self.filter.conditions.as_ref();
         let if_active = conditions.filter(|_| ACTIVE.contains(&status));
         let candidates = [
             filter.by_due_time.then_some(Dimension::Due),
@@ -155,9 +157,9 @@ impl<'a> Selection<'a> {
             filter.assignee.as_deref().map(Dimension::Assignee),
             filter.escalated.then_some(Dimension::Escalated),
             filter.breached.then_some(Dimension::Breached),
-            only(conditions.map(|it| &it.tags)).map(Dimension::Tag),
-            only(if_active.map(|it| &it.departments)).map(Dimension::Department),
-            only(if_active.map(|it| &it.types)).map(Dimension::Type),
+            only(conditions.map(|conditions| &conditions.tags)).map(Dimension::Tag),
+            only(if_active.map(|conditions| &conditions.departments)).map(Dimension::Department),
+            only(if_active.map(|conditions| &conditions.types)).map(Dimension::Type),
         ];
         candidates.into_iter().flatten().next().unwrap_or(Dimension::All)
     }
@@ -169,7 +171,8 @@ impl<'a> Selection<'a> {
         token: &str,
         size: usize,
     ) -> Result<Vec<Range>, Refusal> {
-        let wanted = self.filter.conditions.as_ref().map_or(&[][..], |it| &it.statuses);
+        let wanted =
+            self.filter.conditions.as_ref().map_or(&[][..], |conditions| &conditions.statuses);
         let mut ranges = Vec::new();
         for status in [&ACTIVE[..], &[TicketStatus::Resolved, TicketStatus::Closed]].concat() {
             if allows(wanted, &status.into()) {
@@ -193,15 +196,17 @@ impl<'a> Selection<'a> {
         if !token.is_empty() {
             scan.end = prefix + token;
         }
-        let (store, mut range) = (&self.service.context.store, Range::default());
+        let store = &self.service.context.store;
+        let mut range = Range::default();
         for _ in 0..READS_PER_RANGE {
             let page = store.scan::<TicketRecord>(cell, scan.clone()).await?;
             let last = page.items.last().filter(|_| !page.next_cursor.is_empty());
             range.frontier =
-                last.map_or_else(String::new, |it| dimension.position(it.value.ticket()));
-            let selected = page.items.into_iter().filter(|it| self.contains(&it.value));
-            (range.found)
-                .extend(selected.map(|it| (dimension.position(it.value.ticket()), it.value)));
+                last.map_or_else(String::new, |stored| dimension.position(stored.value.ticket()));
+            let selected = page.items.into_iter().filter(|stored| self.contains(&stored.value));
+            (range.found).extend(
+                selected.map(|stored| (dimension.position(stored.value.ticket()), stored.value)),
+            );
             if range.frontier.is_empty() || range.found.len() >= size {
                 break;
             }
@@ -240,8 +245,8 @@ impl<'a> Selection<'a> {
         }
         let mut found = Vec::new();
         for (hit, read) in hits.iter().zip(try_join_all(reads).await?) {
-            let selected = read.filter(|it| self.contains(&it.value));
-            found.extend(selected.map(|it| (hit.0, it.value)));
+            let selected = read.filter(|stored| self.contains(&stored.value));
+            found.extend(selected.map(|stored| (hit.0, stored.value)));
         }
         Ok(found)
     }
@@ -252,7 +257,8 @@ async fn list(
     request: &v1::ListTicketsRequest,
     call: &ForwardCall,
 ) -> Result<v1::ListTicketsResponse, Refusal> {
-    let (caller, token) = (principal(call)?, request.page_token.as_str());
+    let caller = principal(call)?;
+    let token = request.page_token.as_str();
     let is_position = token.len() <= 64 && token.bytes().all(|byte| byte.is_ascii_graphic());
     require(is_position, "page_token", "is not from an earlier response")?;
     let mut filter = request.filter.clone().unwrap_or_default();
@@ -276,7 +282,7 @@ async fn list(
         let (found, missing) = service.ask_cells(|cell| selection.search(cell, size)).await;
         let mut found = found.concat();
         found.sort_by(|a, b| b.0.total_cmp(&a.0));
-        let best = found.into_iter().take(size).map(|it| it.1);
+        let best = found.into_iter().take(size).map(|(_, record)| record);
         ((best.collect(), String::new()), missing)
     } else {
         let (ranges, missing) = service.ask_cells(|cell| selection.scan(cell, token, size)).await;
@@ -290,7 +296,8 @@ async fn get(
     request: &v1::GetTicketRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetTicketResponse, Refusal> {
-    let (caller, policy) = (principal(call)?, service.policy()?);
+    let caller = principal(call)?;
+    let policy = service.policy()?;
     let (cell, found) = service.visible(&request.ticket_id, caller).await?;
     let id = found.value.id();
     let end = match request.before_sequence {
@@ -310,7 +317,7 @@ async fn get(
     };
     let entries = service.context.store.scan::<EntryRecord>(cell, scan);
     let (page, subtasks) = try_join(entries, subtasks.scan(cell, "", PAGE_SIZE_DEFAULT)).await?;
-    let entries = page.items.into_iter().rev().filter_map(|it| it.value.entry);
+    let entries = page.items.into_iter().rev().filter_map(|stored| stored.value.entry);
     Ok(v1::GetTicketResponse {
         ticket: found.value.ticket,
         entries: entries.collect(),

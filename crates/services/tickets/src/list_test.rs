@@ -9,7 +9,7 @@ use crate::v1::{ListTicketsRequest, Ticket, TicketConditions, TicketFilter, Tick
 
 /// Stores tickets in two cells and all statuses. Every 500th is urgent, and their order is that of
 /// their subjects.
-async fn fill(it: &Fixture, count: u64) {
+async fn fill(fixture: &Fixture, count: u64) {
     for cell in [1, 2] {
         let numbers =
             Vec::from_iter((0..count).filter(|number| 1 + (number % 3 / 2) as u32 == cell));
@@ -34,15 +34,15 @@ async fn fill(it: &Fixture, count: u64) {
                 };
                 writes.put(&TicketRecord { ticket: Some(ticket), ..TicketRecord::default() });
             }
-            it.service.context.store.commit(cell, writes).await.unwrap();
+            fixture.service.context.store.commit(cell, writes).await.unwrap();
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn pages_merge_cells_and_statuses_without_gaps_or_repeats() {
-    let it = Fixture::start();
-    fill(&it, 7_000).await;
+    let fixture = Fixture::start();
+    fill(&fixture, 7_000).await;
     let priorities = vec![TicketPriority::Urgent.into()];
     let urgent = TicketFilter {
         conditions: Some(TicketConditions { priorities, ..Default::default() }),
@@ -52,26 +52,27 @@ async fn pages_merge_cells_and_statuses_without_gaps_or_repeats() {
     for (filter, page_size, (first, step)) in [(urgent, 100, (0, 500)), (mine, 100, (1, 4))] {
         let mut request =
             ListTicketsRequest { filter: Some(filter), page_size, ..Default::default() };
-        let (mut found, mut pages) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut pages = 0;
         while pages == 0 || !request.page_token.is_empty() {
-            let page = it.call(GRACE, request.clone()).await.unwrap();
-            found.extend(page.tickets.iter().map(|it| it.subject.parse::<u32>().unwrap()));
+            let page = fixture.call(GRACE, request.clone()).await.unwrap();
+            found.extend(page.tickets.iter().map(|ticket| ticket.subject.parse::<u32>().unwrap()));
             (request.page_token, pages) = (page.next_page_token, pages + 1);
         }
         assert_eq!(found, Vec::from_iter((first..7_000).step_by(step).rev()));
         assert!(pages > 1, "a scan is bounded");
     }
-    it.memory.groups[2].set_quorum(false);
-    let page = it.call(GRACE, ListTicketsRequest::default()).await.unwrap();
+    fixture.memory.groups[2].set_quorum(false);
+    let page = fixture.call(GRACE, ListTicketsRequest::default()).await.unwrap();
     assert_eq!((page.tickets.len(), &page.missing_cells[..]), (50, &["c2".to_owned()][..]));
 }
 
 #[tokio::test(start_paused = true)]
 async fn standard_views_return_a_full_page() {
-    let it = Fixture::start();
-    fill(&it, 700).await;
+    let fixture = Fixture::start();
+    fill(&fixture, 700).await;
     for view_id in ["mine", "unassigned", "active", "pending", "resolved", "all"] {
         let request = ListTicketsRequest { view_id: view_id.to_owned(), ..Default::default() };
-        assert_eq!(it.call(GRACE, request).await.unwrap().tickets.len(), 50);
+        assert_eq!(fixture.call(GRACE, request).await.unwrap().tickets.len(), 50);
     }
 }

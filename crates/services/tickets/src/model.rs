@@ -106,7 +106,8 @@ impl Ticket {
     }
 
     pub(crate) fn awaits_approval(&self) -> bool {
-        (self.compensations.iter()).any(|it| it.state() == CompensationState::Pending)
+        (self.compensations.iter())
+            .any(|compensation| compensation.state() == CompensationState::Pending)
     }
 
     /// Returns the next SLA deadline in Unix milliseconds, or 0 if no clock runs.
@@ -115,15 +116,16 @@ impl Ticket {
     }
 
     pub(crate) fn meets(&self, conditions: &Option<TicketConditions>) -> bool {
-        conditions.as_ref().is_none_or(|it| {
-            allows(&it.statuses, &self.status)
-                && allows(&it.priorities, &self.priority)
-                && allows(&it.types, &self.r#type)
-                && allows(&it.departments, &self.department)
-                && allows(&it.customer_levels, &self.customer_level)
-                && allows(&it.accounts, &self.account)
-                && allows(&it.sources, &self.source)
-                && (it.tags.is_empty() || it.tags.iter().any(|tag| self.tags.contains(tag)))
+        conditions.as_ref().is_none_or(|conditions| {
+            allows(&conditions.statuses, &self.status)
+                && allows(&conditions.priorities, &self.priority)
+                && allows(&conditions.types, &self.r#type)
+                && allows(&conditions.departments, &self.department)
+                && allows(&conditions.customer_levels, &self.customer_level)
+                && allows(&conditions.accounts, &self.account)
+                && allows(&conditions.sources, &self.source)
+                && (conditions.tags.is_empty()
+                    || conditions.tags.iter().any(|tag| self.tags.contains(tag)))
         })
     }
 }
@@ -153,7 +155,7 @@ pub(crate) struct Policy {
 
 impl Policy {
     pub(crate) fn department(&self, key: &str) -> Option<&Department> {
-        self.settings.departments.iter().find(|it| it.key == key)
+        self.settings.departments.iter().find(|department| department.key == key)
     }
 
     pub(crate) fn account(&self, name: &str) -> Option<&ChannelAccountConfig> {
@@ -182,7 +184,7 @@ impl Policy {
     pub(crate) fn is_resident(&self, account: &str, sites: &[String]) -> bool {
         self.account(account).is_none_or(|account| {
             let mut allowed = account.residency.sites();
-            account.residency.is_anywhere() || allowed.any(|it| sites.contains(&it.to_string()))
+            account.residency.is_anywhere() || allowed.any(|site| sites.contains(&site.to_string()))
         })
     }
 
@@ -204,7 +206,7 @@ impl Policy {
     /// same rules as search filters.
     pub(crate) fn admits(&self, caller: &Principal, audience: &Audience) -> bool {
         let department = self.department(&audience.department);
-        let is_member = department.is_some_and(|it| it.has(&caller.name));
+        let is_member = department.is_some_and(|department| department.has(&caller.name));
         let is_involved = audience.involved.contains(&caller.name);
         match caller.role() {
             Role::Admin | Role::Integration => true,
@@ -216,7 +218,8 @@ impl Policy {
                     && (is_involved || is_member || is_within)
             }
             Role::Agent => {
-                let is_shared = is_member || department.is_none_or(|it| !it.private);
+                let is_shared =
+                    is_member || department.is_none_or(|department| !department.private);
                 self.is_resident(&audience.account, &self.sites_of(&caller.agent))
                     && (is_involved || (is_shared && !audience.for_supervisors))
             }
@@ -229,12 +232,13 @@ impl Policy {
         let is_part = |c: char| c.is_ascii_alphanumeric() || "@._-".contains(c);
         let words = text.split(|c| !is_part(c));
         let names = words.filter_map(|word| word.strip_prefix('@')).take(100);
-        let (mut found, staff) = (Vec::new(), LazyCell::new(|| self.staff.list()));
+        let mut found = Vec::new();
+        let staff = LazyCell::new(|| self.staff.list());
         for name in names.map(|name| name.trim_end_matches('.')) {
             // User names are unique regardless of case.
-            let user = (staff.iter().flatten()).find(|it| it.name.eq_ignore_ascii_case(name));
-            let user = user.and_then(|it| self.eligible(&it.name, account));
-            found.extend(user.map(|it| it.name).filter(|it| !found.contains(it)));
+            let user = (staff.iter().flatten()).find(|user| user.name.eq_ignore_ascii_case(name));
+            let user = user.and_then(|user| self.eligible(&user.name, account));
+            found.extend(user.map(|user| user.name).filter(|name| !found.contains(name)));
         }
         found.truncate(MENTIONS_MAX);
         found

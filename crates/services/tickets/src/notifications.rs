@@ -45,16 +45,17 @@ async fn newest(
         let is_limited = !caller.sites.is_empty() || !caller.queues.is_empty();
         scans.push(scan(SUPERVISORS_PREFIX, LISTED_MAX * if is_limited { 10 } else { 1 }));
     }
-    let (policy, mut found) = (service.policy()?, Vec::new());
+    let policy = service.policy()?;
+    let mut found = Vec::new();
     for page in try_join_all(scans).await? {
-        let is_visible = |it: &Stored<Notification>| {
-            it.value.audience.iter().all(|it| policy.admits(caller, it))
+        let is_visible = |stored: &Stored<Notification>| {
+            stored.value.audience.iter().all(|audience| policy.admits(caller, audience))
         };
         found.extend(page.items.into_iter().filter(is_visible).take(LISTED_MAX));
     }
     // A notification for the supervisors can also name the caller.
     let mut seen = BTreeSet::new();
-    found.retain(|it| seen.insert(it.value.id()));
+    found.retain(|stored| seen.insert(stored.value.id()));
     Ok(found)
 }
 
@@ -64,15 +65,15 @@ async fn list(
 ) -> Result<v1::ListTicketNotificationsResponse, Refusal> {
     let caller = principal(call)?;
     let (found, missing_cells) = service.ask_cells(|cell| newest(service, cell, caller)).await;
-    let show = |it: Stored<Notification>| {
-        let read = it.value.read_by.contains(&caller.name);
-        (it.value.notification).map(|it| v1::TicketNotification { read, ..it })
+    let show = |stored: Stored<Notification>| {
+        let read = stored.value.read_by.contains(&caller.name);
+        (stored.value.notification).map(|content| v1::TicketNotification { read, ..content })
     };
     let mut notifications = Vec::from_iter(found.into_iter().flatten().filter_map(show));
-    notifications.sort_by_key(|it| Reverse(it.wall_ms));
+    notifications.sort_by_key(|notification| Reverse(notification.wall_ms));
     notifications.truncate(LISTED_MAX);
     Ok(v1::ListTicketNotificationsResponse {
-        unread_count: notifications.iter().filter(|it| !it.read).count() as u32,
+        unread_count: notifications.iter().filter(|notification| !notification.read).count() as u32,
         notifications,
         missing_cells,
     })

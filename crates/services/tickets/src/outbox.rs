@@ -34,12 +34,16 @@ impl Outbox {
     /// Sends a message on the customer's own channel, or else on a verified one. A customer who has
     /// no external channel reads the ticket in the widget.
     async fn send(&self, message: &Outgoing) -> Result<(), Refusal> {
-        let (links, (_, found)) = (&self.0.context.links, self.0.read(&message.ticket_id).await?);
-        let (channels, owner) = (links.channels.get()?, found.value.ticket().identity());
+        let links = &self.0.context.links;
+        let (_, found) = self.0.read(&message.ticket_id).await?;
+        let channels = links.channels.get()?;
+        let owner = found.value.ticket().identity();
         let profile = links.customers.get()?.find(&owner).await?;
         let mut addresses = [vec![owner.clone()], profile.unwrap_or_default().verified].concat();
-        addresses.retain(|it| channels.info(&it.account).is_some());
-        addresses.sort_by_key(|it| channels.info(&it.account).is_some_and(|it| it.is_down));
+        addresses.retain(|address| channels.info(&address.account).is_some());
+        addresses.sort_by_key(|address| {
+            channels.info(&address.account).is_some_and(|channel| channel.is_down)
+        });
         let mut text = message.text.clone();
         for id in &message.attachment_ids {
             text = text + "\n" + &links.files.get()?.url(&owner, id, REPLY_WINDOW_MS)?;
@@ -62,7 +66,8 @@ impl Outbox {
 
     /// Records that the next conversation from an address is a reply to this ticket.
     async fn remember(&self, address: &Address, ticket_id: &str) -> Result<(), Refusal> {
-        let (context, mut writes) = (&self.0.context, Transaction::default());
+        let context = &self.0.context;
+        let mut writes = Transaction::default();
         let cell = context.cluster.cell_for_customer(&address.account, &address.customer)?;
         writes.put(&Notified {
             customer_key: customer_key(address),
@@ -115,8 +120,10 @@ impl Timer for Outbox {
     }
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
-        let (store, due) = (&self.0.context.store, Stored::<Outgoing>::decode(due)?);
-        let (mut message, mut writes) = (due.value.clone(), Transaction::default());
+        let store = &self.0.context.store;
+        let due = Stored::<Outgoing>::decode(due)?;
+        let mut message = due.value.clone();
+        let mut writes = Transaction::default();
         // This read also keeps a former leader from sending what its successor has sent.
         let mut scan = Scan::prefix(Outgoing::KIND, Order::Id, &parts_prefix(&message.ticket_id));
         scan.limit = 1;

@@ -9,7 +9,7 @@ use crate::fixture_test::{FELIX, Fixture, GRACE, address, customer};
 use crate::service_test::{DAY, changes, comment, list, reply};
 use crate::v1::{NotificationKind as Kind, TicketStatus as Status, *};
 
-async fn follow_up(it: &Fixture, survey_id: &str) -> String {
+async fn follow_up(fixture: &Fixture, survey_id: &str) -> String {
     let new = NewTicket {
         key: format!("survey/{survey_id}"),
         origin: TicketOrigin::Survey,
@@ -20,94 +20,95 @@ async fn follow_up(it: &Fixture, survey_id: &str) -> String {
         subject: "Bad score".to_owned(),
         description: String::new(),
     };
-    it.service.create(&new).await.unwrap()
+    fixture.service.create(&new).await.unwrap()
 }
 
 /// Leaves an offline message, and returns the ID of its ticket.
-async fn leave_message(it: &Fixture, conversation_id: &str) -> String {
-    it.happen("callback.requested", conversation_id, &[("method", "email")]).await;
-    it.pass(0).await;
-    let listed = it.call("root", ListTicketsRequest::default()).await;
+async fn leave_message(fixture: &Fixture, conversation_id: &str) -> String {
+    fixture.happen("callback.requested", conversation_id, &[("method", "email")]).await;
+    fixture.pass(0).await;
+    let listed = fixture.call("root", ListTicketsRequest::default()).await;
     let mut tickets = listed.unwrap().tickets.into_iter();
-    tickets.find(|it| it.conversation_ids == [conversation_id]).unwrap().ticket_id
+    tickets.find(|ticket| ticket.conversation_ids == [conversation_id]).unwrap().ticket_id
 }
 
 #[tokio::test(start_paused = true)]
 async fn blocked_message_is_reported_once_and_sent_later() {
-    let it = Fixture::start();
-    it.others.is_blocked.store(true, Relaxed);
-    let id = it.create(|_| {}).await;
+    let fixture = Fixture::start();
+    fixture.others.is_blocked.store(true, Relaxed);
+    let id = fixture.create(|_| {}).await;
     for _ in 0..3 {
-        it.pass(1).await;
+        fixture.pass(1).await;
     }
-    assert_eq!(it.unread("sam").await, [Kind::Undelivered]);
-    let entry = it.read("root", &id).await.unwrap().entries.pop().unwrap();
+    assert_eq!(fixture.unread("sam").await, [Kind::Undelivered]);
+    let entry = fixture.read("root", &id).await.unwrap().entries.pop().unwrap();
     assert_eq!(entry.kind(), EntryKind::NotificationFailed);
-    it.others.is_blocked.store(false, Relaxed);
-    it.pass(1).await;
-    assert_eq!(it.others.sent.lock().len(), 1);
+    fixture.others.is_blocked.store(false, Relaxed);
+    fixture.pass(1).await;
+    assert_eq!(fixture.others.sent.lock().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn compensation_limit_covers_all_tickets_of_a_customer_for_30_days() {
-    let it = Fixture::start();
+    let fixture = Fixture::start();
     for (days, name, is_pending) in
         [(0, "ann", false), (0, "bob", false), (29, "ann", true), (1, "ann", false)]
     {
-        it.pass(days * DAY).await;
+        fixture.pass(days * DAY).await;
         let request = RequestCompensationRequest {
-            ticket_id: it.create(|it| it.customer = name.to_owned()).await,
+            ticket_id: fixture.create(|request| request.customer = name.to_owned()).await,
             amount_minor: 3_000,
             reason: "Voucher".to_owned(),
             ..Default::default()
         };
-        let ticket = it.call(GRACE, request).await.unwrap().ticket.unwrap();
+        let ticket = fixture.call(GRACE, request).await.unwrap().ticket.unwrap();
         assert_eq!(ticket.awaits_approval(), is_pending, "{name}, {days}");
     }
 }
 
 /// Requests 20.00 for Zoe on a new ticket, and returns true if it needs approval.
-async fn needs_approval(it: &Fixture, account: &str) -> bool {
-    let ticket = it.create(|it| (it.account, it.customer) = (account.into(), "zoe".into()));
+async fn needs_approval(fixture: &Fixture, account: &str) -> bool {
+    let ticket = fixture
+        .create(|request| (request.account, request.customer) = (account.into(), "zoe".into()));
     let request = RequestCompensationRequest {
         ticket_id: ticket.await,
         amount_minor: 2_000,
         reason: "Voucher".to_owned(),
         ..Default::default()
     };
-    let response = it.call("root", request).await.unwrap();
+    let response = fixture.call("root", request).await.unwrap();
     response.ticket.unwrap().awaits_approval()
 }
 
 #[tokio::test(start_paused = true)]
 async fn compensation_limit_covers_all_identities_of_a_profile() {
-    let it = Fixture::start();
-    it.memory.groups[2].set_quorum(false);
-    assert!(needs_approval(&it, "web-us").await, "the total is unknown");
-    it.memory.groups[2].set_quorum(true);
-    assert!(!needs_approval(&it, "mail-de").await);
-    assert!(!needs_approval(&it, "mail-us").await);
-    assert!(needs_approval(&it, "web-us").await);
+    let fixture = Fixture::start();
+    fixture.memory.groups[2].set_quorum(false);
+    assert!(needs_approval(&fixture, "web-us").await, "the total is unknown");
+    fixture.memory.groups[2].set_quorum(true);
+    assert!(!needs_approval(&fixture, "mail-de").await);
+    assert!(!needs_approval(&fixture, "mail-us").await);
+    assert!(needs_approval(&fixture, "web-us").await);
 }
 
 #[tokio::test(start_paused = true)]
 async fn ticket_without_a_conversation_takes_the_level_from_the_profile() {
-    let it = Fixture::start();
-    let id = it.create(|it| it.customer = "zoe".to_owned()).await;
-    assert_eq!(it.ticket(&id).await.customer_level, "gold");
+    let fixture = Fixture::start();
+    let id = fixture.create(|request| request.customer = "zoe".to_owned()).await;
+    assert_eq!(fixture.ticket(&id).await.customer_level, "gold");
 }
 
 #[tokio::test(start_paused = true)]
 async fn rules_do_not_share_a_survey_follow_up_with_agents() {
-    let it = Fixture::start();
-    let assign = || changes(|it| it.assignee = Some(GRACE.to_owned()));
-    let configured = it.configure(|it| {
-        it.dispatch_rules.push(DispatchRule {
+    let fixture = Fixture::start();
+    let assign = || changes(|changes| changes.assignee = Some(GRACE.to_owned()));
+    let configured = fixture.configure(|settings| {
+        settings.dispatch_rules.push(DispatchRule {
             name: "All".to_owned(),
             conditions: None,
             changes: assign(),
         });
-        it.automation_rules.push(AutomationRule {
+        settings.automation_rules.push(AutomationRule {
             name: "All".to_owned(),
             trigger: RuleTrigger::Matched.into(),
             conditions: None,
@@ -116,69 +117,70 @@ async fn rules_do_not_share_a_survey_follow_up_with_agents() {
         });
     });
     configured.await.unwrap();
-    let id = follow_up(&it, "c1-1").await;
+    let id = follow_up(&fixture, "c1-1").await;
     for agent in [GRACE, FELIX] {
-        assert_eq!(it.read(agent, &id).await, Err(NotFound));
+        assert_eq!(fixture.read(agent, &id).await, Err(NotFound));
     }
-    assert_eq!(it.unread("sam").await, [Kind::SurveyFollowUp, Kind::Rule]);
+    assert_eq!(fixture.unread("sam").await, [Kind::SurveyFollowUp, Kind::Rule]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn escalation_to_a_supervisor_reaches_all_of_them_under_a_residency() {
-    let it = Fixture::start();
-    it.configure(|it| it.departments[0].tier2 = list(&["sam"])).await.unwrap();
+    let fixture = Fixture::start();
+    fixture.configure(|settings| settings.departments[0].tier2 = list(&["sam"])).await.unwrap();
     for (account, expected) in [("web-us", 0), ("mail-de", 1)] {
         let request = EscalateTicketRequest {
-            ticket_id: it.create(|it| it.account = account.to_owned()).await,
+            ticket_id: fixture.create(|request| request.account = account.to_owned()).await,
             reason: "Hard".to_owned(),
             ..Default::default()
         };
-        it.call("root", request).await.unwrap();
-        assert_eq!(it.unread("sue").await.len(), expected, "{account}");
+        fixture.call("root", request).await.unwrap();
+        assert_eq!(fixture.unread("sue").await.len(), expected, "{account}");
     }
     let once_each = [Kind::Assigned, Kind::Assigned, Kind::Escalated, Kind::Escalated];
-    assert_eq!(it.unread("sam").await, once_each);
+    assert_eq!(fixture.unread("sam").await, once_each);
 }
 
 #[tokio::test(start_paused = true)]
 async fn status_that_was_chosen_before_a_reply_conflicts() {
-    let it = Fixture::start();
-    let id = it.create(|_| {}).await;
-    it.call_as(customer("web-us", "ann"), reply(&id)).await.unwrap();
-    let pending = changes(|it| it.set_status(Status::Pending));
-    let stale = it.update(&id, |it| (it.revision, it.changes) = (1, pending));
+    let fixture = Fixture::start();
+    let id = fixture.create(|_| {}).await;
+    fixture.call_as(customer("web-us", "ann"), reply(&id)).await.unwrap();
+    let pending = changes(|changes| changes.set_status(Status::Pending));
+    let stale = fixture.update(&id, |request| (request.revision, request.changes) = (1, pending));
     assert_eq!(stale.await, Err(Conflict));
 }
 
 #[tokio::test(start_paused = true)]
 async fn survey_follow_up_has_the_queue_of_the_surveyed_ticket() {
-    let it = Fixture::start();
-    let surveyed = it.ticket(&leave_message(&it, "c1-1").await).await;
-    let found = it.ticket(&follow_up(&it, &surveyed.ticket_id).await).await;
+    let fixture = Fixture::start();
+    let surveyed = fixture.ticket(&leave_message(&fixture, "c1-1").await).await;
+    let found = fixture.ticket(&follow_up(&fixture, &surveyed.ticket_id).await).await;
     assert_eq!((&*found.queue, found.site), ("account-en", surveyed.site));
-    let orphan = it.ticket(&follow_up(&it, "T1-1").await).await;
+    let orphan = fixture.ticket(&follow_up(&fixture, "T1-1").await).await;
     assert_eq!(orphan.queue, "");
 }
 
 #[tokio::test(start_paused = true)]
 async fn answered_offline_message_quietly_resolves_its_untouched_ticket() {
-    let it = Fixture::start();
-    let untouched = leave_message(&it, "c1-1").await;
-    let touched = leave_message(&it, "c1-2").await;
-    it.update(&touched, |it| it.comment = comment("Mine", false)).await.unwrap();
-    it.happen("conversation.closed", "c1-1", &[]).await;
-    assert_eq!(it.ticket(&untouched).await.status(), Status::New);
+    let fixture = Fixture::start();
+    let untouched = leave_message(&fixture, "c1-1").await;
+    let touched = leave_message(&fixture, "c1-2").await;
+    fixture.update(&touched, |request| request.comment = comment("Mine", false)).await.unwrap();
+    fixture.happen("conversation.closed", "c1-1", &[]).await;
+    assert_eq!(fixture.ticket(&untouched).await.status(), Status::New);
 
-    let sent = it.others.sent.lock().len();
-    it.others.is_answered.store(true, Relaxed);
+    let sent = fixture.others.sent.lock().len();
+    fixture.others.is_answered.store(true, Relaxed);
     for id in ["c1-1", "c1-2"] {
-        it.happen("conversation.closed", id, &[]).await;
+        fixture.happen("conversation.closed", id, &[]).await;
     }
-    assert_eq!(it.ticket(&untouched).await.status(), Status::Resolved);
-    assert_eq!(it.ticket(&touched).await.status(), Status::New);
-    assert_eq!(it.others.sent.lock().len(), sent);
-    let (records, fact) = (it.records(1), ("answered".to_owned(), "true".to_owned()));
-    assert!(records.0.events_after(0).any(|it| it.event.data.contains(&fact)));
+    assert_eq!(fixture.ticket(&untouched).await.status(), Status::Resolved);
+    assert_eq!(fixture.ticket(&touched).await.status(), Status::New);
+    assert_eq!(fixture.others.sent.lock().len(), sent);
+    let records = fixture.records(1);
+    let fact = ("answered".to_owned(), "true".to_owned());
+    assert!(records.0.events_after(0).any(|stored| stored.event.data.contains(&fact)));
 }
 
 #[tokio::test(start_paused = true)]

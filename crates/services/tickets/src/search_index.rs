@@ -30,7 +30,7 @@ fn term(name: &str, value: impl Display) -> String {
 }
 
 fn any_of(name: &str, values: impl IntoIterator<Item: Display>) -> Vec<String> {
-    values.into_iter().map(|it| term(name, it)).collect()
+    values.into_iter().map(|value| term(name, value)).collect()
 }
 
 fn not(name: &str, value: impl Display) -> String {
@@ -38,31 +38,31 @@ fn not(name: &str, value: impl Display) -> String {
 }
 
 fn terms(record: &TicketRecord) -> Vec<String> {
-    let it = record.ticket();
+    let ticket = record.ticket();
     let flags = [
-        (it.problem, "problem"),
-        (it.is_breached(), "breached"),
-        (it.is_escalated(), "escalated"),
-        (it.awaits_approval(), "awaiting_approval"),
-        (it.deadline_ms() != 0, "due"),
+        (ticket.problem, "problem"),
+        (ticket.is_breached(), "breached"),
+        (ticket.is_escalated(), "escalated"),
+        (ticket.awaits_approval(), "awaiting_approval"),
+        (ticket.deadline_ms() != 0, "due"),
     ];
     let mut terms = vec![
-        term("status", it.status),
-        term("priority", it.priority),
-        term("type", &it.r#type),
-        term("department", &it.department),
-        term("level", &it.customer_level),
-        term("account", &it.account),
-        term("source", it.source),
-        term("assignee", &it.assignee),
-        term("customer", customer_key(&it.identity())),
-        term("problem", &it.problem_id),
-        term("queue", &it.queue),
-        term("site", &it.site),
+        term("status", ticket.status),
+        term("priority", ticket.priority),
+        term("type", &ticket.r#type),
+        term("department", &ticket.department),
+        term("level", &ticket.customer_level),
+        term("account", &ticket.account),
+        term("source", ticket.source),
+        term("assignee", &ticket.assignee),
+        term("customer", customer_key(&ticket.identity())),
+        term("problem", &ticket.problem_id),
+        term("queue", &ticket.queue),
+        term("site", &ticket.site),
     ];
-    terms.extend(any_of("tag", &it.tags));
+    terms.extend(any_of("tag", &ticket.tags));
     terms.extend(any_of("involved", record.audience().involved));
-    terms.extend(flags.iter().filter(|it| it.0).map(|it| term("is", it.1)));
+    terms.extend(flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| term("is", flag)));
     terms
 }
 
@@ -72,16 +72,16 @@ pub(crate) fn conditions(
     caller: &Principal,
     filter: &TicketFilter,
 ) -> Vec<Vec<String>> {
-    let it = filter.conditions.clone().unwrap_or_default();
+    let conditions = filter.conditions.clone().unwrap_or_default();
     let mut lists = vec![
-        any_of("status", it.statuses),
-        any_of("priority", it.priorities),
-        any_of("type", it.types),
-        any_of("department", it.departments),
-        any_of("level", it.customer_levels),
-        any_of("account", it.accounts),
-        any_of("source", it.sources),
-        any_of("tag", it.tags),
+        any_of("status", conditions.statuses),
+        any_of("priority", conditions.priorities),
+        any_of("type", conditions.types),
+        any_of("department", conditions.departments),
+        any_of("level", conditions.customer_levels),
+        any_of("account", conditions.accounts),
+        any_of("source", conditions.sources),
+        any_of("tag", conditions.tags),
         any_of("assignee", &filter.assignee),
     ];
     lists.retain(|list| !list.is_empty());
@@ -99,26 +99,29 @@ pub(crate) fn conditions(
         (filter.awaiting_approval, term("is", "awaiting_approval")),
         (filter.by_due_time, term("is", "due")),
     ];
-    lists.extend(single.into_iter().filter(|it| it.0).map(|it| vec![it.1]));
+    lists.extend(
+        single.into_iter().filter(|(applies, _)| *applies).map(|(_, condition)| vec![condition]),
+    );
     lists.extend(rights(policy, caller));
     lists
 }
 
 /// Expresses [`Policy::admits`] as search filters.
 fn rights(policy: &Policy, caller: &Principal) -> Vec<Vec<String>> {
-    let (involved, departments) = (term("involved", &caller.name), &policy.settings.departments);
+    let involved = term("involved", &caller.name);
+    let departments = &policy.settings.departments;
     let outside = |sites: &[String]| {
         let configs = policy.routing.iter();
         let accounts = configs.flat_map(|config| config.channel_accounts.keys());
-        let excluded = accounts.filter(|it| !policy.is_resident(it.as_str(), sites));
-        Vec::from_iter(excluded.map(|it| vec![not("account", it)]))
+        let excluded = accounts.filter(|account| !policy.is_resident(account.as_str(), sites));
+        Vec::from_iter(excluded.map(|account| vec![not("account", account)]))
     };
     let mut lists = Vec::new();
     match caller.role() {
         Role::Admin | Role::Integration => {}
         Role::Supervisor => {
-            let own = departments.iter().filter(|it| it.has(&caller.name));
-            let mut own = any_of("department", own.map(|it| &it.key));
+            let own = departments.iter().filter(|department| department.has(&caller.name));
+            let mut own = any_of("department", own.map(|department| &department.key));
             own.push(involved);
             for (name, limit) in [("queue", &caller.queues), ("site", &caller.sites)] {
                 if !limit.is_empty() {
@@ -130,10 +133,11 @@ fn rights(policy: &Policy, caller: &Principal) -> Vec<Vec<String>> {
             }
         }
         Role::Agent => {
-            let hidden = (departments.iter()).filter(|it| it.private && !it.has(&caller.name));
-            let hidden = hidden.map(|it| not("department", &it.key));
+            let hidden = (departments.iter())
+                .filter(|department| department.private && !department.has(&caller.name));
+            let hidden = hidden.map(|department| not("department", &department.key));
             let hidden = hidden.chain([not("source", TicketSource::Survey as i32)]);
-            lists.extend(hidden.map(|it| vec![involved.clone(), it]));
+            lists.extend(hidden.map(|exclusion| vec![involved.clone(), exclusion]));
             lists.extend(outside(&policy.sites_of(&caller.agent)));
         }
         Role::Customer | Role::Unspecified => lists.push(Vec::new()),
@@ -151,8 +155,8 @@ fn text(records: &Snapshot, ticket: &Ticket) -> Option<String> {
     let mut scan = Scan::prefix(EntryRecord::KIND, Order::Id, &prefix);
     while text.len() < TEXT_BYTES_MAX {
         let page = records.scan::<EntryRecord>(scan.clone()).ok()?;
-        let entries = page.items.into_iter().filter_map(|it| it.value.entry);
-        for comment in entries.filter(|it| it.kind() == EntryKind::Comment) {
+        let entries = page.items.into_iter().filter_map(|stored| stored.value.entry);
+        for comment in entries.filter(|entry| entry.kind() == EntryKind::Comment) {
             text.extend(["\n", comment.text.as_str()]);
         }
         if page.next_cursor.is_empty() {

@@ -23,13 +23,14 @@ impl Search for Index {
     async fn query(&self, cell: u32, query: &SearchQuery) -> Result<Vec<SearchHit>, Refusal> {
         let records = Snapshot(self.0.context.store.replica(cell).unwrap().records());
         let found = records.0.of_kind(TicketRecord::KIND).filter(|record| {
-            let it = self.0.document(&records, record).unwrap();
+            let document = self.0.document(&records, record).unwrap();
             let holds = |condition: &String| match condition.strip_prefix('!') {
-                Some(term) => !it.filters.iter().any(|it| it == term),
-                None => it.filters.contains(condition),
+                Some(term) => !document.filters.iter().any(|filter| filter == term),
+                None => document.filters.contains(condition),
             };
-            let has = |word| it.title.contains(word) || it.text.contains(word);
-            query.text.split(' ').all(has) && query.filters.iter().all(|it| it.iter().any(holds))
+            let has = |word| document.title.contains(word) || document.text.contains(word);
+            query.text.split(' ').all(has)
+                && query.filters.iter().all(|alternatives| alternatives.iter().any(holds))
         });
         let hit = |record: &Arc<records::Record>| SearchHit {
             id: record.key.id().to_owned(),
@@ -40,15 +41,15 @@ impl Search for Index {
 }
 
 fn with_index() -> (Fixture, Arc<dyn Search>) {
-    let it = Fixture::start();
-    let index: Arc<dyn Search> = Arc::new(Index(it.service.clone()));
-    it.service.context.links.search.set(&index);
-    (it, index)
+    let fixture = Fixture::start();
+    let index: Arc<dyn Search> = Arc::new(Index(fixture.service.clone()));
+    fixture.service.context.links.search.set(&index);
+    (fixture, index)
 }
 
 /// Stores tickets with random values in every field that a filter or a right depends on.
-async fn fill(it: &Fixture) -> Vec<TicketRecord> {
-    let random = &it.service.context.env.random;
+async fn fill(fixture: &Fixture) -> Vec<TicketRecord> {
+    let random = &fixture.service.context.env.random;
     let pick = |values: &[&str]| values[random.below(values.len() as u64) as usize].to_owned();
     let record = |number| TicketRecord {
         ticket: Some(Ticket {
@@ -83,38 +84,40 @@ async fn fill(it: &Fixture) -> Vec<TicketRecord> {
         involved: vec![pick(&["", "", FELIX])],
         ..TicketRecord::default()
     };
-    let (records, mut writes) = (Vec::from_iter((0..120).map(record)), Transaction::default());
+    let records = Vec::from_iter((0..120).map(record));
+    let mut writes = Transaction::default();
     for record in &records {
         writes.put(record);
     }
-    it.service.context.store.commit(1, writes).await.unwrap();
+    fixture.service.context.store.commit(1, writes).await.unwrap();
     records
 }
 
 const FILTERS: [fn(&mut TicketFilter, &mut TicketConditions); 17] = [
-    |_, it| it.statuses = vec![2],
-    |_, it| it.priorities = vec![2],
-    |_, it| it.types = list(&["refund"]),
-    |_, it| it.departments = list(&["legal", "support"]),
-    |_, it| it.customer_levels = list(&["gold"]),
-    |_, it| it.accounts = list(&["web-us"]),
-    |_, it| it.sources = vec![TicketSource::Bot.into()],
-    |_, it| it.tags = list(&["storm"]),
-    |it, _| it.assignee = Some(String::new()),
-    |it, _| it.mine = true,
-    |it, _| (it.account, it.customer) = ("web-us".to_owned(), "ann".to_owned()),
-    |it, _| it.problem_id = "T1-5".to_owned(),
-    |it, _| it.problems = true,
-    |it, _| it.breached = true,
-    |it, _| it.escalated = true,
-    |it, _| it.awaiting_approval = true,
-    |it, _| it.by_due_time = true,
+    |_, conditions| conditions.statuses = vec![2],
+    |_, conditions| conditions.priorities = vec![2],
+    |_, conditions| conditions.types = list(&["refund"]),
+    |_, conditions| conditions.departments = list(&["legal", "support"]),
+    |_, conditions| conditions.customer_levels = list(&["gold"]),
+    |_, conditions| conditions.accounts = list(&["web-us"]),
+    |_, conditions| conditions.sources = vec![TicketSource::Bot.into()],
+    |_, conditions| conditions.tags = list(&["storm"]),
+    |filter, _| filter.assignee = Some(String::new()),
+    |filter, _| filter.mine = true,
+    |filter, _| (filter.account, filter.customer) = ("web-us".to_owned(), "ann".to_owned()),
+    |filter, _| filter.problem_id = "T1-5".to_owned(),
+    |filter, _| filter.problems = true,
+    |filter, _| filter.breached = true,
+    |filter, _| filter.escalated = true,
+    |filter, _| filter.awaiting_approval = true,
+    |filter, _| filter.by_due_time = true,
 ];
 
 #[tokio::test(start_paused = true)]
 async fn index_applies_every_filter_and_right_before_the_limit() {
-    let (it, _index) = with_index();
-    let (records, mut policy) = (fill(&it).await, it.service.policy().unwrap());
+    let (fixture, _index) = with_index();
+    let records = fill(&fixture).await;
+    let mut policy = fixture.service.policy().unwrap();
     policy.settings.departments.push(Department {
         key: "legal".to_owned(),
         private: true,
@@ -139,24 +142,24 @@ async fn index_applies_every_filter_and_right_before_the_limit() {
     }
     for (caller, mut filter) in cases {
         filter.query = "bag".to_owned();
-        let selection = Selection::new(&it.service, &policy, &caller, filter.clone());
-        let wanted = records.iter().filter(|it| selection.contains(it));
+        let selection = Selection::new(&fixture.service, &policy, &caller, filter.clone());
+        let wanted = records.iter().filter(|record| selection.contains(record));
         let wanted = BTreeSet::from_iter(wanted.map(TicketRecord::id));
         assert!((1..records.len()).contains(&wanted.len()), "{filter:?}");
         // Any hit that is not wanted displaces one that is.
         let found = selection.search(1, wanted.len()).await.unwrap();
-        let found = BTreeSet::from_iter(found.iter().map(|it| it.1.id()));
+        let found = BTreeSet::from_iter(found.iter().map(|(_, record)| record.id()));
         assert_eq!(found, wanted, "{caller:?}, {filter:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn words_can_be_in_the_subject_and_in_different_comments() {
-    let (it, _index) = with_index();
-    let id = it.create(|it| it.description = comment("blue", true)).await;
-    let commented = it.update(&id, |it| it.comment = comment("Lisbon", false));
+    let (fixture, _index) = with_index();
+    let id = fixture.create(|request| request.description = comment("blue", true)).await;
+    let commented = fixture.update(&id, |request| request.comment = comment("Lisbon", false));
     commented.await.unwrap();
     let mut request = ListTicketsRequest::default();
     request.filter.get_or_insert_default().query = "bag blue Lisbon".to_owned();
-    assert_eq!(it.call(GRACE, request).await.unwrap().tickets.len(), 1);
+    assert_eq!(fixture.call(GRACE, request).await.unwrap().tickets.len(), 1);
 }

@@ -40,7 +40,7 @@ pub(crate) fn defaults() -> TicketSettings {
     let sla = |name: &str, priorities: &[TicketPriority], hours: (u32, u32)| v1::SlaPolicy {
         name: name.to_owned(),
         conditions: Some(TicketConditions {
-            priorities: priorities.iter().map(|it| *it as i32).collect(),
+            priorities: priorities.iter().map(|priority| *priority as i32).collect(),
             ..TicketConditions::default()
         }),
         first_response_minutes: hours.0 * 60,
@@ -83,11 +83,11 @@ async fn get(service: &Service) -> Result<v1::GetTicketSettingsResponse, Refusal
         user: user.name,
         display_name: user.display_name,
     });
-    let hours = routing.iter().flat_map(|it| it.hours.keys());
-    let accounts = routing.iter().flat_map(|it| it.channel_accounts.keys());
+    let hours = routing.iter().flat_map(|config| config.hours.keys());
+    let accounts = routing.iter().flat_map(|config| config.channel_accounts.keys());
     Ok(v1::GetTicketSettingsResponse {
-        revision: stored.as_ref().map_or(0, |it| it.revision),
-        settings: (stored.and_then(|it| it.value.settings)).or_else(|| Some(defaults())),
+        revision: stored.as_ref().map_or(0, |stored| stored.revision),
+        settings: (stored.and_then(|stored| stored.value.settings)).or_else(|| Some(defaults())),
         staff: staff.collect(),
         hours: hours.map(ToString::to_string).collect(),
         accounts: accounts.map(ToString::to_string).collect(),
@@ -108,7 +108,8 @@ async fn set(
     check_rules(&policy, &mut settings)?;
     check_sla(&policy, &mut settings)?;
     let settings = Some(settings);
-    let (store, record) = (&service.context.store, SettingsRecord { settings });
+    let store = &service.context.store;
+    let record = SettingsRecord { settings };
     let rule = || async {
         let read = store.get(CONTROL_GROUP, SETTINGS_ID).await?;
         if read.as_ref().map_or(0, |read| read.revision) != request.revision {
@@ -136,7 +137,7 @@ async fn set(
 /// Checks that a list is short enough and that its names are valid and distinct.
 fn names<T>(field: &'static str, list: &[T], name: fn(&T) -> &String) -> Result<(), Refusal> {
     count(field, list.len(), LIST_MAX)?;
-    (list.iter()).try_for_each(|it| validate::name(field, name(it)))?;
+    (list.iter()).try_for_each(|element| validate::name(field, name(element)))?;
     let distinct = BTreeSet::from_iter(list.iter().map(name));
     require(distinct.len() == list.len(), field, "has a key or a name twice")
 }
@@ -144,7 +145,7 @@ fn names<T>(field: &'static str, list: &[T], name: fn(&T) -> &String) -> Result<
 fn keys<T>(field: &'static str, list: &[T], key: fn(&T) -> &String) -> Result<(), Refusal> {
     names(field, list, key)?;
     let is_part = |c: char| matches!(c, 'a'..='z' | '0'..='9' | '-' | '_');
-    let is_key = |it: &T| key(it).len() <= 64 && key(it).chars().all(is_part);
+    let is_key = |element: &T| key(element).len() <= 64 && key(element).chars().all(is_part);
     let problem = "must have keys of 1 to 64 lowercase letters, digits, - or _";
     require(list.iter().all(is_key), field, problem)
 }
@@ -160,58 +161,59 @@ fn users(
 }
 
 fn check_values(policy: &Policy) -> Result<(), Refusal> {
-    let it = &policy.settings;
-    require(!it.departments.is_empty(), "departments", "must not be empty")?;
-    keys("departments", &it.departments, |it| &it.key)?;
-    names("departments", &it.departments, |it| &it.name)?;
-    require(!it.types.is_empty(), "types", "must not be empty")?;
-    keys("types", &it.types, |it| &it.key)?;
-    names("types", &it.types, |it| &it.name)?;
-    keys("fields", &it.fields, |it| &it.key)?;
-    names("fields", &it.fields, |it| &it.name)?;
-    for department in &it.departments {
+    let settings = &policy.settings;
+    require(!settings.departments.is_empty(), "departments", "must not be empty")?;
+    keys("departments", &settings.departments, |department| &department.key)?;
+    names("departments", &settings.departments, |department| &department.name)?;
+    require(!settings.types.is_empty(), "types", "must not be empty")?;
+    keys("types", &settings.types, |ticket_type| &ticket_type.key)?;
+    names("types", &settings.types, |ticket_type| &ticket_type.name)?;
+    keys("fields", &settings.fields, |field| &field.key)?;
+    names("fields", &settings.fields, |field| &field.name)?;
+    for department in &settings.departments {
         users(policy, "members", &department.members, MEMBERS_MAX)?;
         for (tier, field) in (1..).zip(["tier1", "tier2", "tier3"]) {
             users(policy, field, department.tier(tier), RECIPIENTS_MAX)?;
         }
     }
-    for field in &it.fields {
+    for field in &settings.fields {
         require(field.kind() != FieldKind::Unspecified, "kind", "is required")?;
-        names("options", &field.options, |it| it)?;
+        names("options", &field.options, |option| option)?;
         let fits = (field.kind() == FieldKind::Choice) != field.options.is_empty();
         require(fits, "options", "must be set for a choice, and only for a choice")?;
     }
-    users(policy, "product_team", &it.product_team, RECIPIENTS_MAX)?;
-    validate::name_or_empty("level_attribute", &it.level_attribute)?;
-    let is_code = it.currency.len() == 3 && it.currency.bytes().all(|c| c.is_ascii_uppercase());
+    users(policy, "product_team", &settings.product_team, RECIPIENTS_MAX)?;
+    validate::name_or_empty("level_attribute", &settings.level_attribute)?;
+    let is_code =
+        settings.currency.len() == 3 && settings.currency.bytes().all(|c| c.is_ascii_uppercase());
     require(is_code, "currency", "must be a code such as EUR")?;
-    let is_valid = (1..=365).contains(&it.close_after_days);
+    let is_valid = (1..=365).contains(&settings.close_after_days);
     require(is_valid, "close_after_days", "must be from 1 to 365")?;
-    let is_valid = (1..=3_650).contains(&it.retention_days);
+    let is_valid = (1..=3_650).contains(&settings.retention_days);
     require(is_valid, "retention_days", "must be from 1 to 3,650")
 }
 
 fn conditions(policy: &Policy, given: &mut Option<TicketConditions>) -> Result<(), Refusal> {
     check::conditions(given)?;
-    let Some(it) = given else { return Ok(()) };
-    (it.types.iter()).try_for_each(|key| check::type_key(policy, key))?;
-    (it.departments.iter()).try_for_each(|key| check::department_key(policy, key))
+    let Some(conditions) = given else { return Ok(()) };
+    (conditions.types.iter()).try_for_each(|key| check::type_key(policy, key))?;
+    (conditions.departments.iter()).try_for_each(|key| check::department_key(policy, key))
 }
 
 fn changes(policy: &Policy, given: &mut Option<TicketChanges>) -> Result<(), Refusal> {
-    let Some(it) = given else { return Ok(()) };
-    let is_general = it.subject.is_none() && it.problem_id.is_none();
-    let is_general = is_general && it.link_conversation_id.is_empty();
+    let Some(changes) = given else { return Ok(()) };
+    let is_general = changes.subject.is_none() && changes.problem_id.is_none();
+    let is_general = is_general && changes.link_conversation_id.is_empty();
     let problem = "of a rule cannot set the subject, a problem or a conversation";
     require(is_general, "changes", problem)?;
-    require(it.status() != TicketStatus::New, "status", "cannot be set to new")?;
-    check::changes(policy, it)
+    require(changes.status() != TicketStatus::New, "status", "cannot be set to new")?;
+    check::changes(policy, changes)
 }
 
 fn check_rules(policy: &Policy, settings: &mut TicketSettings) -> Result<(), Refusal> {
-    names("dispatch_rules", &settings.dispatch_rules, |it| &it.name)?;
-    names("automation_rules", &settings.automation_rules, |it| &it.name)?;
-    names("conversation_rules", &settings.conversation_rules, |it| &it.name)?;
+    names("dispatch_rules", &settings.dispatch_rules, |rule| &rule.name)?;
+    names("automation_rules", &settings.automation_rules, |rule| &rule.name)?;
+    names("conversation_rules", &settings.conversation_rules, |rule| &rule.name)?;
     for rule in &mut settings.dispatch_rules {
         conditions(policy, &mut rule.conditions)?;
         changes(policy, &mut rule.changes)?;
@@ -232,7 +234,7 @@ fn check_rules(policy: &Policy, settings: &mut TicketSettings) -> Result<(), Ref
             }
             _ => require(rule.value.is_empty(), "value", "must be empty for this trigger")?,
         }
-        names("queues", &rule.queues, |it| it)?;
+        names("queues", &rule.queues, |queue| queue)?;
         if !rule.subject.is_empty() {
             check::subject(&rule.subject)?;
         }
@@ -245,10 +247,10 @@ fn check_rules(policy: &Policy, settings: &mut TicketSettings) -> Result<(), Ref
 }
 
 fn check_sla(policy: &Policy, settings: &mut TicketSettings) -> Result<(), Refusal> {
-    names("sla_policies", &settings.sla_policies, |it| &it.name)?;
+    names("sla_policies", &settings.sla_policies, |sla| &sla.name)?;
     for sla in &mut settings.sla_policies {
         conditions(policy, &mut sla.conditions)?;
-        let is_stable = sla.conditions.iter().all(|it| it.statuses.is_empty());
+        let is_stable = sla.conditions.iter().all(|conditions| conditions.statuses.is_empty());
         require(is_stable, "statuses", "must be empty in an SLA policy")?;
         for (field, minutes) in [
             ("first_response_minutes", sla.first_response_minutes),
@@ -258,7 +260,7 @@ fn check_sla(policy: &Policy, settings: &mut TicketSettings) -> Result<(), Refus
             require(minutes <= YEAR_MINUTES, field, "must be at most 525,600")?;
         }
         require(sla.warning_percent < 100, "warning_percent", "must be below 100")?;
-        let mut known = policy.routing.iter().flat_map(|it| it.hours.keys());
+        let mut known = policy.routing.iter().flat_map(|config| config.hours.keys());
         let exists = sla.hours.is_empty() || known.any(|name| name.as_str() == sla.hours);
         require(exists, "hours", "is not in the routing configuration")?;
     }

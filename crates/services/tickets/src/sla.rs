@@ -45,7 +45,7 @@ impl BusinessTime {
 
     /// Returns the business time between two instants, in milliseconds.
     pub(crate) fn between(&self, from_ms: u64, to_ms: u64) -> u64 {
-        let periods = self.periods(from_ms).take_while(|it| it.0 < to_ms);
+        let periods = self.periods(from_ms).take_while(|(start, _)| *start < to_ms);
         periods.map(|(start, end)| end.min(to_ms) - start).sum()
     }
 
@@ -91,7 +91,8 @@ impl Edit<'_> {
     /// Advances the clock to now, and takes the steps that are due. Every edit starts with this, so
     /// a reply just after a deadline is a breach even if the timer has not fired yet.
     pub(crate) fn advance_sla(&mut self) {
-        let (clock, now_ms) = (&mut self.clock, self.policy.now_ms);
+        let clock = &mut self.clock;
+        let now_ms = self.policy.now_ms;
         if clock.since_wall_ms == 0 {
             return;
         }
@@ -146,9 +147,11 @@ impl Edit<'_> {
     /// Applies the matching policy, starts or stops the clock, and updates the deadlines. Returns
     /// when the next step is due in Unix milliseconds, or 0 if there is none.
     pub(crate) fn plan_sla(&mut self) -> u64 {
-        let (ticket, clock, now_ms) = (&mut self.ticket, &mut self.clock, self.policy.now_ms);
+        let ticket = &mut self.ticket;
+        let clock = &mut self.clock;
+        let now_ms = self.policy.now_ms;
         let mut policies = self.policy.settings.sla_policies.iter();
-        let matching = policies.find(|it| !ticket.problem && ticket.meets(&it.conditions));
+        let matching = policies.find(|policy| !ticket.problem && ticket.meets(&policy.conditions));
         if ticket.is_active() && (matching.is_some() || ticket.sla.is_some()) {
             let sla = ticket.sla.get_or_insert_default();
             adopt(sla, clock, matching.cloned().unwrap_or_default());

@@ -68,7 +68,8 @@ pub(crate) fn progress(
     let language = language_index(&ticket.language);
     let status = status.map(|text| text[language]);
     status.or(comment)?;
-    let (id, subject) = (&ticket.ticket_id, &ticket.subject);
+    let id = &ticket.ticket_id;
+    let subject = &ticket.subject;
     let heading = format!("{} {id}: {subject}", TICKET[language]);
     let parts = [Some(&*heading), comment, status].into_iter().flatten();
     Some(Vec::from_iter(parts.filter(|part| !part.is_empty())).join("\n\n"))

@@ -79,8 +79,8 @@ pub(crate) fn check_fit(
     if ends(changes) && ticket.resolved_wall_ms == 0 && !ticket.internal {
         for field in policy.settings.fields.iter().filter(|field| field.required) {
             let value = changes.fields.get(&field.key).or(ticket.fields.get(&field.key));
-            let (name, is_set) =
-                (format!("fields.{}", field.key), value.is_some_and(|it| !it.is_empty()));
+            let name = format!("fields.{}", field.key);
+            let is_set = value.is_some_and(|value| !value.is_empty());
             require(is_set, &name, "is required to resolve the ticket")?;
         }
     }
@@ -125,7 +125,8 @@ impl Service {
         change: impl Fn(&mut Edit) -> Result<bool, Refusal>,
     ) -> Result<(), Refusal> {
         for _ in 0..ATTEMPTS_MAX {
-            let ((cell, found), policy) = (self.read(id).await?, self.policy()?);
+            let (cell, found) = self.read(id).await?;
+            let policy = self.policy()?;
             let mut edit = Edit::new(&policy, found, actor.clone());
             if !change(&mut edit)? {
                 return Ok(());
@@ -146,7 +147,7 @@ async fn checked_update(
     call: &ForwardCall,
 ) -> Result<Option<TicketChanges>, Refusal> {
     require(changes.is_some() || comment.is_some(), "changes", "or comment is required")?;
-    match changes.clone().filter(|it| *it != TicketChanges::default()) {
+    match changes.clone().filter(|changes| *changes != TicketChanges::default()) {
         Some(changes) => checked(service, changes, call).await.map(Some),
         None => Ok(None),
     }
@@ -161,8 +162,8 @@ async fn execute(
     let mut comment = None;
     if request.comment.is_some() {
         let (_, found) = service.visible(&request.ticket_id, principal(call)?).await?;
-        let (given, resolves) =
-            (request.comment.as_ref(), request.changes.as_ref().is_some_and(ends));
+        let given = request.comment.as_ref();
+        let resolves = request.changes.as_ref().is_some_and(ends);
         comment = service.checked_comment(found.value.ticket(), given, resolves).await?;
     }
     let change = |edit: &mut Edit| {
@@ -170,7 +171,7 @@ async fn execute(
             return Err(conflict("the ticket").with("revision", edit.ticket.revision));
         }
         edit.require_editable()?;
-        comment.iter().try_for_each(|it| edit.comment(it))?;
+        comment.iter().try_for_each(|comment| edit.comment(comment))?;
         if let Some(changes) = &request.changes {
             check_fit(edit.policy, &edit.ticket, changes)?;
             edit.apply(changes);
@@ -200,7 +201,8 @@ async fn bulk_update(
     require(!request.tickets.is_empty(), "tickets", "must not be empty")?;
     check::count("tickets", request.tickets.len(), BULK_MAX)?;
     let changes = checked_update(service, (&request.changes, &request.comment), call).await?;
-    let (mut ids, mut updates) = (BTreeSet::new(), Vec::new());
+    let mut ids = BTreeSet::new();
+    let mut updates = Vec::new();
     for target in &request.tickets {
         let (_, ticket_id) = model::parse_id(&target.ticket_id)?;
         require(ids.insert(ticket_id.clone()), "tickets", "has a ticket twice")?;

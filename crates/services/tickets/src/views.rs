@@ -37,7 +37,7 @@ fn standard() -> Vec<TicketView> {
     let view = |id: &str, name: &str, statuses: &[TicketStatus], narrow: fn(&mut TicketFilter)| {
         let mut filter = TicketFilter::default();
         let conditions: &mut TicketConditions = filter.conditions.get_or_insert_default();
-        conditions.statuses = statuses.iter().map(|it| *it as i32).collect();
+        conditions.statuses = statuses.iter().map(|status| *status as i32).collect();
         narrow(&mut filter);
         TicketView {
             view_id: id.to_owned(),
@@ -48,14 +48,14 @@ fn standard() -> Vec<TicketView> {
         }
     };
     vec![
-        view("mine", "My tickets", &ACTIVE, |it| it.mine = true),
-        view("unassigned", "Unassigned", &ACTIVE, |it| it.assignee = Some(String::new())),
+        view("mine", "My tickets", &ACTIVE, |filter| filter.mine = true),
+        view("unassigned", "Unassigned", &ACTIVE, |filter| filter.assignee = Some(String::new())),
         view("active", "All active", &ACTIVE, |_| {}),
-        view("due", "Due next", &ACTIVE[..2], |it| it.by_due_time = true),
-        view("breached", "SLA missed", &ACTIVE, |it| it.breached = true),
-        view("escalated", "Escalated", &ACTIVE, |it| it.escalated = true),
-        view("approvals", "Awaiting approval", &[], |it| it.awaiting_approval = true),
-        view("problems", "Problems", &ACTIVE, |it| it.problems = true),
+        view("due", "Due next", &ACTIVE[..2], |filter| filter.by_due_time = true),
+        view("breached", "SLA missed", &ACTIVE, |filter| filter.breached = true),
+        view("escalated", "Escalated", &ACTIVE, |filter| filter.escalated = true),
+        view("approvals", "Awaiting approval", &[], |filter| filter.awaiting_approval = true),
+        view("problems", "Problems", &ACTIVE, |filter| filter.problems = true),
         view("pending", "Waiting for the customer", &[TicketStatus::Pending], |_| {}),
         view("resolved", "Resolved", &[TicketStatus::Resolved], |_| {}),
         view("all", "All tickets", &[], |_| {}),
@@ -68,9 +68,10 @@ fn own(caller: &Principal) -> String {
 
 /// Returns the shared views and then the caller's own.
 async fn saved(service: &Service, caller: &Principal) -> Result<Vec<TicketView>, Refusal> {
-    let (shared, own) = (service.control::<SavedViews>(SHARED), own(caller));
+    let shared = service.control::<SavedViews>(SHARED);
+    let own = own(caller);
     let (shared, own) = try_join(shared, service.control::<SavedViews>(&own)).await?;
-    Ok(shared.into_iter().chain(own).flat_map(|it| it.value.views).collect())
+    Ok(shared.into_iter().chain(own).flat_map(|stored| stored.value.views).collect())
 }
 
 /// Returns the filter of one of the caller's views.
@@ -80,7 +81,7 @@ pub(crate) async fn filter(
     id: &str,
 ) -> Result<TicketFilter, Refusal> {
     validate::name("view_id", id)?;
-    let find = |views: Vec<TicketView>| views.into_iter().find(|it| it.view_id == id)?.filter;
+    let find = |views: Vec<TicketView>| views.into_iter().find(|view| view.view_id == id)?.filter;
     match find(standard()) {
         Some(filter) => Ok(filter),
         None => find(saved(service, caller).await?).ok_or_else(|| not_found(KIND, id)),
@@ -110,7 +111,8 @@ async fn list(
     service: &Service,
     call: &ForwardCall,
 ) -> Result<v1::ListTicketViewsResponse, Refusal> {
-    let (caller, policy) = (principal(call)?, service.policy()?);
+    let caller = principal(call)?;
+    let policy = service.policy()?;
     let mut views = [standard(), saved(service, caller).await?].concat();
     let mut counts = Vec::new();
     for view in &mut views {
@@ -128,16 +130,18 @@ async fn change<R: prost::Message + Default>(
     (request_id, is_shared): (&str, bool),
     change: impl Fn(&mut Vec<TicketView>) -> Result<R, Refusal>,
 ) -> Result<R, Refusal> {
-    let (caller, store) = (principal(call)?, &service.context.store);
+    let caller = principal(call)?;
+    let store = &service.context.store;
     if is_shared && !is_supervisor(caller.role()) {
         return Err(permission_denied("only supervisors and admins can change shared views"));
     }
     let owner = if is_shared { SHARED.to_owned() } else { own(caller) };
     let rule = || async {
         let read = store.get::<SavedViews>(CONTROL_GROUP, &owner).await?;
-        let mut saved = read.clone().map(|it| it.value).unwrap_or_default();
+        let mut saved = read.clone().map(|stored| stored.value).unwrap_or_default();
         saved.owner.clone_from(&owner);
-        let (response, mut writes) = (change(&mut saved.views)?, Transaction::default());
+        let response = change(&mut saved.views)?;
+        let mut writes = Transaction::default();
         writes.create_or_update(read.as_ref(), &saved);
         Ok((writes, response))
     };
@@ -168,7 +172,7 @@ async fn save(
             revision: 1,
             ..TicketView::default()
         };
-        match views.iter_mut().find(|it| it.view_id == given.view_id) {
+        match views.iter_mut().find(|existing| existing.view_id == given.view_id) {
             Some(found) if found.revision != given.revision => return Err(conflict("the view")),
             Some(found) => {
                 view.view_id.clone_from(&found.view_id);
@@ -192,7 +196,7 @@ async fn delete(
     let id = &request.view_id;
     validate::name("view_id", id)?;
     let delete = |views: &mut Vec<TicketView>| {
-        let at = views.iter().position(|it| it.view_id == *id);
+        let at = views.iter().position(|view| view.view_id == *id);
         views.remove(at.ok_or_else(|| not_found(KIND, id))?);
         Ok(v1::DeleteTicketViewResponse {})
     };

@@ -88,7 +88,8 @@ fn drift(
     samples: &[Sample],
     limits: &Thresholds,
 ) -> Option<Alert> {
-    let (wait_ms, limit_ms) = (figures.longest_wait_ms, limits.longest_wait_ms);
+    let wait_ms = figures.longest_wait_ms;
+    let limit_ms = limits.longest_wait_ms;
     if limits.drift_horizon_ms == 0 || wait_ms <= limit_ms / 2 || wait_ms > limit_ms {
         return None;
     }
@@ -111,7 +112,8 @@ fn slope(points: &[(f64, f64)]) -> Option<f64> {
     let count = points.len() as f64;
     let mean_x = points.iter().map(|(x, _)| x).sum::<f64>() / count;
     let mean_y = points.iter().map(|(_, y)| y).sum::<f64>() / count;
-    let (mut covariance, mut variance) = (0.0, 0.0);
+    let mut covariance = 0.0;
+    let mut variance = 0.0;
     for (x, y) in points {
         covariance += (x - mean_x) * (y - mean_y);
         variance += (x - mean_x) * (x - mean_x);

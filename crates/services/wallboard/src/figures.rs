@@ -51,7 +51,8 @@ pub(crate) async fn read(context: &ServiceContext) -> Result<Reading, Refusal> {
 }
 
 async fn tallies(store: &Store, cell: u32, since_ms: u64) -> Result<Vec<Tally>, Refusal> {
-    let (mut scan, mut tallies) = (scan_since::<Tally>(since_ms), Vec::new());
+    let mut scan = scan_since::<Tally>(since_ms);
+    let mut tallies = Vec::new();
     loop {
         let page = store.scan::<Tally>(cell, scan.clone()).await?;
         tallies.extend(page.items.into_iter().map(|stored| stored.value));
@@ -126,8 +127,11 @@ fn queue(view: &QueueView) -> Figures {
 
 /// Adds up the cells. Like theirs, the service level uses definition 4.
 fn total(cells: &[CellStats]) -> Figures {
-    let (mut sum, mut occupancy) = (RecentStats::default(), Occupancy::default());
-    let (mut waiting, mut longest_wait_ms, mut wait_ms_sum) = (0, 0, 0);
+    let mut sum = RecentStats::default();
+    let mut occupancy = Occupancy::default();
+    let mut waiting = 0;
+    let mut longest_wait_ms = 0;
+    let mut wait_ms_sum = 0;
     for cell in cells {
         let kpis: Kpis = cell.kpis.clone().unwrap_or_default();
         let recent = kpis.recent.unwrap_or_default();
@@ -156,8 +160,10 @@ fn figures(
     occupancy: Option<Occupancy>,
     recent: &RecentStats,
 ) -> Figures {
-    let (units, level) = (occupancy.unwrap_or_default(), recent.service_level.as_ref());
-    let (answered, abandoned) = (recent.answered, recent.abandoned);
+    let units = occupancy.unwrap_or_default();
+    let level = recent.service_level.as_ref();
+    let answered = recent.answered;
+    let abandoned = recent.abandoned;
     Figures {
         waiting,
         longest_wait_ms,

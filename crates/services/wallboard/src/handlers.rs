@@ -142,7 +142,8 @@ impl Service {
                 let message = "someone else changed the thresholds; read them again and retry";
                 return Err(refusal(ErrorReason::Conflict, message));
             }
-            let (thresholds, version) = (request.thresholds, store.era().next(current));
+            let thresholds = request.thresholds;
+            let version = store.era().next(current);
             let settings = Settings { thresholds, version };
             let mut writes = Transaction::default();
             writes.create_or_update(stored.as_ref(), &settings);
@@ -155,7 +156,8 @@ impl Service {
 
 /// Checks a request and the caller's right to its site or queue, and returns its window.
 fn check_trend(request: &GetTrendRequest, scope: &StaffScope) -> Result<u64, Refusal> {
-    let (site, queue) = (&request.site, &request.queue);
+    let site = &request.site;
+    let queue = &request.queue;
     validate::name_or_empty("site", site)?;
     validate::name_or_empty("queue", queue)?;
     if !site.is_empty() && !queue.is_empty() {

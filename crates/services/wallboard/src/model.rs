@@ -51,7 +51,8 @@ pub(crate) fn scan_since<E: Entity>(wall_ms: u64) -> Scan {
 
 /// Returns the samples from `wall_ms` on, oldest first.
 pub(crate) fn samples_since(control: &Snapshot, wall_ms: u64) -> Result<Vec<Sample>, Refusal> {
-    let (mut scan, mut samples) = (scan_since::<Sample>(wall_ms), Vec::new());
+    let mut scan = scan_since::<Sample>(wall_ms);
+    let mut samples = Vec::new();
     loop {
         let page = control.scan::<Sample>(scan.clone())?;
         samples.extend(page.items.into_iter().map(|stored| stored.value));
@@ -136,7 +137,8 @@ impl Entity for Tally {
 
     fn id(&self) -> String {
         // The length separates the names, whichever characters they contain.
-        let (slice, length) = (time_key(self.slice_wall_ms), self.site.len());
+        let slice = time_key(self.slice_wall_ms);
+        let length = self.site.len();
         format!("{slice}/{length}/{}/{}", self.site, self.queue)
     }
 

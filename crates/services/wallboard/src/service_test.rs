@@ -33,7 +33,8 @@ struct Fixture {
 
 impl Fixture {
     fn start() -> Self {
-        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        let mut env = platform::memory::env(1);
+        let clock = ManualClock::default();
         env.clock = Arc::new(clock.clone());
         clock.advance_ms(24 * HOUR_MS - clock.now_ms() % HOUR_MS);
         let (context, memory) = context(env, Config::default());
@@ -46,7 +47,8 @@ impl Fixture {
                 Box::pin(async move { Ok(status) })
             });
         }]);
-        let (stats, mut registry) = (SharedStats::default(), Registry::default());
+        let stats = SharedStats::default();
+        let mut registry = Registry::default();
         crate::register(&context, &mut registry);
         Runner::start(&context, registry.workers, registry.timers);
         let fixture = Self {

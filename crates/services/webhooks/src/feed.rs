@@ -90,7 +90,8 @@ impl Reader<'_> {
             Position::After(sequence) => sequence,
         };
         let limit = PAGE.size(self.request.page_size) as u32;
-        let (store, query) = (&self.context.store, Query::Events { after, limit });
+        let store = &self.context.store;
+        let query = Query::Events { after, limit };
         let page = store.query(self.group, query, self.caught_up_at).await?;
         let last = page.last_sequence;
         if matches!(self.position, Position::After(_)) && (page.truncated || after > last) {
@@ -174,7 +175,8 @@ fn merge(readers: Vec<Reader<'_>>, next_cursor: String) -> ListEventsResponse {
     let mut response = ListEventsResponse { next_cursor, ..ListEventsResponse::default() };
     let mut timed = Vec::new();
     for reader in readers {
-        let (group, mut latest_ms) = (group_name(reader.group), 0_u64);
+        let group = group_name(reader.group);
+        let mut latest_ms = 0_u64;
         for event in reader.events {
             latest_ms = latest_ms.max(event.wall_ms);
             timed.push((latest_ms, event));

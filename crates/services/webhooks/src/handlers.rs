@@ -89,7 +89,8 @@ impl Service {
     ) -> Result<AddWebhookResponse, Refusal> {
         event::validate_filters(&request.event_types)?;
         validate::name_or_empty("description", &request.description)?;
-        let (store, key) = (&self.context.store, (CONTROL_GROUP, &*request.request_id));
+        let store = &self.context.store;
+        let key = (CONTROL_GROUP, &*request.request_id);
         let mut response = store.write(call, key, || self.decide_add(request)).await?;
         // The stored response has no secret, so a retry reads it from the vault like the first call.
         let id = response.webhook.clone().unwrap_or_default().webhook_id;
@@ -142,8 +143,10 @@ impl Service {
 
     /// Returns an endpoint's status, and the groups that did not respond.
     async fn status(&self, endpoint: Endpoint) -> (WebhookStatus, Vec<u32>) {
-        let (mut pending, mut failed) = (DeliveryCount::default(), DeliveryCount::default());
-        let (mut last_error, mut missing) = (String::new(), Vec::new());
+        let mut pending = DeliveryCount::default();
+        let mut failed = DeliveryCount::default();
+        let mut last_error = String::new();
+        let mut missing = Vec::new();
         for (group, backlog) in self.backlogs(&endpoint.id, COUNT_MAX).await {
             let Some(backlog) = backlog else {
                 missing.push(group);
@@ -173,7 +176,8 @@ impl Service {
         validate::name("webhook_id", &request.webhook_id)?;
         let permit = self.tests.try_acquire();
         let _permit = permit.map_err(|_| exhausted("webhook tests", TESTS_MAX))?;
-        let (target, env) = (self.target(&request.webhook_id).await?, &self.context.env);
+        let target = self.target(&request.webhook_id).await?;
+        let env = &self.context.env;
         let event = Event {
             id: format!("evt_test_{:016x}", env.random.next_u64()),
             source: event::source(&self.context.cluster_id),
@@ -270,7 +274,9 @@ impl Service {
         request: &ReplayDeliveriesRequest,
         call: &ForwardCall,
     ) -> Result<ReplayDeliveriesResponse, Refusal> {
-        let (mut chosen, mut others_remain, mut missing_groups) = (None, false, Vec::new());
+        let mut chosen = None;
+        let mut others_remain = false;
+        let mut missing_groups = Vec::new();
         for (group, backlog) in self.backlogs(&request.webhook_id, REPLAY_MAX).await {
             match backlog {
                 None => missing_groups.push(group_name(group)),
@@ -307,8 +313,8 @@ impl Service {
 
     /// Makes failed deliveries due now, as many as fit in one transaction.
     fn reschedule(&self, failed: &[Stored<Delivery>]) -> (Transaction, ReplayDeliveriesResponse) {
-        let (mut writes, mut response) =
-            (Transaction::default(), ReplayDeliveriesResponse::default());
+        let mut writes = Transaction::default();
+        let mut response = ReplayDeliveriesResponse::default();
         let now_ms = self.context.env.clock.now_ms();
         for stored in failed {
             if writes.bytes() > REPLAY_BYTES_MAX {
@@ -326,7 +332,8 @@ impl Service {
         request: &RemoveWebhookRequest,
         call: &ForwardCall,
     ) -> Result<RemoveWebhookResponse, Refusal> {
-        let (store, key) = (&self.context.store, (CONTROL_GROUP, &*request.request_id));
+        let store = &self.context.store;
+        let key = (CONTROL_GROUP, &*request.request_id);
         let rule = || self.decide_remove(&request.webhook_id);
         store.write(call, key, rule).await
     }
@@ -361,7 +368,8 @@ impl Service {
     }
 
     async fn target(&self, id: &str) -> Result<Target, Refusal> {
-        let (store, name) = (&self.context.store, Target::vault_name(id));
+        let store = &self.context.store;
+        let name = Target::vault_name(id);
         let sealed = store.get::<SealedValue>(CONTROL_GROUP, &name).await?;
         let sealed = sealed.ok_or_else(|| not_found(Endpoint::KIND, id))?;
         Target::decode(&self.context.vault.open(&sealed.value)?)

@@ -40,7 +40,8 @@ pub(crate) struct Metrics {
 
 impl Metrics {
     pub(crate) fn new(registry: &Registry) -> Self {
-        let (attempts, overflows) = (ATTEMPTS.counter_vec(), OVERFLOWS.counter_vec());
+        let attempts = ATTEMPTS.counter_vec();
+        let overflows = OVERFLOWS.counter_vec();
         let attempt_seconds = ATTEMPT_SECONDS.histogram(CALL_BUCKETS);
         register(registry, &attempts);
         register(registry, &overflows);

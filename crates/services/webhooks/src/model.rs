@@ -165,7 +165,8 @@ mod tests {
 
     #[test]
     fn delivery_is_retried_for_about_a_day() {
-        let (mut delivery, random) = (Delivery::default().scheduled(1), Random::from_seed(1));
+        let mut delivery = Delivery::default().scheduled(1);
+        let random = Random::from_seed(1);
         while delivery.state() == State::Pending {
             let now_ms = delivery.due_wall_ms;
             delivery = delivery.after_attempt(Default::default(), now_ms, &random);

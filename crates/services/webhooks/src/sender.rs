@@ -191,7 +191,8 @@ mod tests {
     #[test]
     fn signature_matches_the_standard_webhooks_test_vector() {
         let key = signing::parse_secret("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
-        let (id, body) = ("msg_p5jXN8AQM9LWM0D4loKWxJek", r#"{"test": 2432232314}"#);
+        let id = "msg_p5jXN8AQM9LWM0D4loKWxJek";
+        let body = r#"{"test": 2432232314}"#;
         assert_eq!(
             signing::signature(&key, id, 1_614_265_330, body.as_bytes()),
             "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE="

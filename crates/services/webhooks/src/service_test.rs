@@ -58,7 +58,8 @@ pub(crate) struct Fixture {
 impl Fixture {
     /// Starts the service with a quota that allows 100 pending and 100 failed deliveries.
     pub(crate) fn start() -> Self {
-        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        let mut env = platform::memory::env(1);
+        let clock = ManualClock::default();
         env.clock = Arc::new(clock.clone());
         let mut config = Config::default();
         config.records.cell_quota_mib = 8;

@@ -34,8 +34,10 @@ pub(crate) struct DeliveryTimer {
 impl DeliveryTimer {
     /// Makes one attempt. Returns the delivery's next version, or `None` if it was delivered.
     async fn attempt(&self, target: &Target, delivery: &Delivery) -> Option<Delivery> {
-        let (env, started) = (&self.context.env, Instant::now());
-        let (id, body) = (&delivery.event_id, &delivery.body);
+        let env = &self.context.env;
+        let started = Instant::now();
+        let id = &delivery.event_id;
+        let body = &delivery.body;
         let outcome = self.sender.send(target, id, body, ATTEMPT_TIMEOUT).await;
         let seconds = started.elapsed().as_secs_f64();
         self.metrics.attempt_seconds.observe(seconds);
@@ -74,7 +76,8 @@ impl Timer for DeliveryTimer {
 
     fn admits(&self, due: &Record, running: &mut dyn Iterator<Item = &Record>) -> bool {
         // The only index key of a pending delivery identifies its endpoint.
-        let (mut total, mut same) = (0, 0);
+        let mut total = 0;
+        let mut same = 0;
         for other in running {
             total += 1;
             same += usize::from(other.index_keys == due.index_keys);
@@ -83,7 +86,8 @@ impl Timer for DeliveryTimer {
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
-        let (due, store) = (Stored::<Delivery>::decode(due)?, &self.context.store);
+        let due = Stored::<Delivery>::decode(due)?;
+        let store = &self.context.store;
         let endpoint_id = &due.value.endpoint_id;
         let Some(target) = self.context.vault.get(&Target::vault_name(endpoint_id))? else {
             // Only the leader can tell a removed webhook from one that is too new for this replica.

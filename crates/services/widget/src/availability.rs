@@ -76,7 +76,7 @@ impl Widgets {
 fn availability(queue: &QueueView, is_complete: bool) -> Availability {
     if queue.paused || queue.out_of_hours {
         Availability::Closed
-    } else if queue.staffing.as_ref().is_some_and(|it| it.ready > 0) {
+    } else if queue.staffing.as_ref().is_some_and(|staffing| staffing.ready > 0) {
         Availability::Online
     } else if is_complete {
         Availability::Away

@@ -60,7 +60,8 @@ impl Fixture {
     }
 
     async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, ErrorReason> {
-        let (handlers, call) = (Handlers::new(&[declare]), testing::admin_call(&request));
+        let handlers = Handlers::new(&[declare]);
+        let call = testing::admin_call(&request);
         let response: Result<R::Response, Refusal> =
             decode_response(handlers.call(&self.widgets, &call).await);
         response.map_err(|refusal| refusal.reason())
@@ -89,7 +90,8 @@ impl Fixture {
 
 #[tokio::test(start_paused = true)]
 async fn settings_need_an_account_valid_origins_and_the_current_revision() {
-    let (fixture, origin) = (Fixture::new(), "https://a.example");
+    let fixture = Fixture::new();
+    let origin = "https://a.example";
     let unknown = fixture.enable("unknown", origin).await;
     assert_eq!(unknown, Err(ErrorReason::AccountNotFound));
     let injected = fixture.enable(ACCOUNT, "https://a.example; script-src *").await;

@@ -56,7 +56,7 @@ impl Widgets {
         validate::name("account", account)?;
         let config = find_account(self.routing_config.borrow().as_ref(), account).cloned();
         let stored = self.context.store.local_control().get::<Widget>(account)?;
-        let settings = stored.map(|it| it.value.decode_settings()).transpose()?;
+        let settings = stored.map(|stored| stored.value.decode_settings()).transpose()?;
         let found = config.zip(settings.filter(|settings| settings.enabled));
         found.ok_or_else(|| account_not_found(account, "does not exist or has no enabled widget"))
     }
@@ -81,7 +81,8 @@ impl Widgets {
         request: &v1::SetWidgetSettingsRequest,
         call: &ForwardCall,
     ) -> Result<v1::SetWidgetSettingsResponse, Refusal> {
-        let (account, store) = (&request.account, &self.context.store);
+        let account = &request.account;
+        let store = &self.context.store;
         validate::name("account", account)?;
         let settings = request.settings.as_ref();
         let settings = settings.ok_or_else(|| field_invalid("settings", "is required"))?;
@@ -130,7 +131,7 @@ fn account_not_found(account: &str, problem: &str) -> Refusal {
 fn check(settings: &v1::WidgetSettings) -> Result<(), Refusal> {
     let origins = &settings.allowed_origins;
     // The origins become part of a Content-Security-Policy header.
-    if origins.len() > ORIGINS_MAX || !origins.iter().all(|it| config::is_origin(it)) {
+    if origins.len() > ORIGINS_MAX || !origins.iter().all(|origin| config::is_origin(origin)) {
         let problem = format!(
             "must be at most {ORIGINS_MAX} origins such as https://www.example.com, in lowercase \
              and without the default port or a path"

@@ -39,10 +39,10 @@ impl PersonalData for Widgets {
         for id in &subject.conversation_ids {
             let cell = validate::conversation(id)?.cell.0;
             if let Some(found) = self.context.store.get::<Visitor>(cell, id).await? {
-                let it = found.value;
+                let visitor = found.value;
                 let value = json!({
-                    "conversationId": id, "email": it.email,
-                    "timeZone": it.time_zone, "pageUrl": it.page_url,
+                    "conversationId": id, "email": visitor.email,
+                    "timeZone": visitor.time_zone, "pageUrl": visitor.page_url,
                 });
                 exported.push((Visitor::KIND, value));
             }
@@ -112,10 +112,11 @@ pub(crate) async fn get(
 }
 
 fn check(details: &v1::VisitorDetails) -> Result<(), Refusal> {
-    let (email, zone) = (&details.email, &details.time_zone);
+    let email = &details.email;
+    let zone = &details.time_zone;
     validate::max_bytes("details.email", email, EMAIL_BYTES_MAX)?;
     let is_email = email.trim_matches('@').contains('@')
-        && !email.contains(|it: char| it.is_whitespace() || it.is_control());
+        && !email.contains(|character: char| character.is_whitespace() || character.is_control());
     if !email.is_empty() && !is_email {
         return Err(field_invalid("details.email", "is not an email address"));
     }

@@ -55,7 +55,7 @@ fn new_shifts(
     dates: &BTreeSet<Date>,
 ) -> Result<Vec<ScheduledShift>, Refusal> {
     let mut templates = board.setup.settings.templates.iter();
-    let template = templates.find(|it| it.name == request.template);
+    let template = templates.find(|template| template.name == request.template);
     let template = template.ok_or_else(|| not_found("template", &request.template))?;
     let mut template = planning::template(template);
     template.start_minute = request.start_minute.unwrap_or(template.start_minute);
@@ -63,9 +63,10 @@ fn new_shifts(
     let index = agents.iter().position(|(id, _)| *id == request.agent);
     let index = index.ok_or_else(|| field_invalid("agent", "is excluded from planning"))?;
     let problem = board.problem(&agents, needs, AgentWeek::planned_shifts);
-    let (zone, mut others) = (&problem.agents[index].time_zone, board.shifts(&agents));
-    others.retain(|it| {
-        it.agent != index || !dates.contains(&local_time(it.start_wall_ms, zone).date())
+    let zone = &problem.agents[index].time_zone;
+    let mut others = board.shifts(&agents);
+    others.retain(|shift| {
+        shift.agent != index || !dates.contains(&local_time(shift.start_wall_ms, zone).date())
     });
     let shift_on = |date: &Date| {
         let shift = template.shift(index, zone, *date, 0);
@@ -104,7 +105,8 @@ async fn set_shift(
         return Err(field_invalid("days", "must name a day, each from 0 to 6"));
     }
     let dates: BTreeSet<_> = (request.days.iter()).map(|day| week.day(day.cast_signed())).collect();
-    let (setup, agent) = (service.setup().await?, request.agent.as_str());
+    let setup = service.setup().await?;
+    let agent = request.agent.as_str();
     let profile = setup.managed(service_kit::principal(call)?, agent)?;
     // Without a forecast, each break is in the middle of its window.
     let needs = service.needs(&setup, week).await.unwrap_or_default();
@@ -116,7 +118,7 @@ async fn set_shift(
         }
         let zone = setup.zone(&profile.site);
         let mut shifts = board.planned(agent).to_vec();
-        shifts.retain(|it| !dates.contains(&local_time(it.start_wall_ms, &zone).date()));
+        shifts.retain(|shift| !dates.contains(&local_time(shift.start_wall_ms, &zone).date()));
         if !request.template.is_empty() {
             shifts.extend(new_shifts(&board, &needs, request, &dates)?);
         }
@@ -132,15 +134,16 @@ async fn set_shift(
 /// Returns a shift at the same local time `days` later, without training and overtime. Returns
 /// `None` for a shift without a template.
 fn moved(shift: &ScheduledShift, days: i32, zone: &TimeZone) -> Option<ScheduledShift> {
-    let mut copy = Some(shift.clone()).filter(|it| !it.template.is_empty())?;
+    let mut copy = Some(shift.clone()).filter(|shift| !shift.template.is_empty())?;
     let start = local_time(shift.start_wall_ms, zone).saturating_add(Span::new().days(days));
     copy.start_wall_ms = instant(start, zone);
     let later = |wall_ms: u64| copy.start_wall_ms + wall_ms.saturating_sub(shift.start_wall_ms);
     copy.end_wall_ms = later(shift.end_wall_ms - u64::from(shift.overtime_minutes) * MINUTE_MS);
     copy.overtime_minutes = 0;
-    copy.activities.retain(|it| it.kind() != ShiftActivityKind::Training);
-    for it in &mut copy.activities {
-        (it.start_wall_ms, it.end_wall_ms) = (later(it.start_wall_ms), later(it.end_wall_ms));
+    copy.activities.retain(|activity| activity.kind() != ShiftActivityKind::Training);
+    for activity in &mut copy.activities {
+        (activity.start_wall_ms, activity.end_wall_ms) =
+            (later(activity.start_wall_ms), later(activity.end_wall_ms));
     }
     Some(copy)
 }
@@ -182,15 +185,16 @@ async fn copy(
         require_replaceable(&board, &selected, service.now_ms())?;
         let mut agents = 0;
         for source in service.rows(from..=from, None).await? {
-            let Some((agent, profile)) = selected.iter().find(|it| it.0 == source.value.agent)
+            let Some((agent, profile)) =
+                selected.iter().find(|candidate| candidate.0 == source.value.agent)
             else {
                 continue;
             };
             let zone = setup.zone(&profile.site);
             let shifts = source.value.planned_shifts().iter();
-            let mut shifts: Vec<_> = shifts.filter_map(|it| moved(it, days, &zone)).collect();
-            for off in board.time_off.iter().filter(|it| it.agent == *agent) {
-                shifts.retain(|it| !it.overlaps(&(off.start_wall_ms..off.end_wall_ms)));
+            let mut shifts: Vec<_> = shifts.filter_map(|shift| moved(shift, days, &zone)).collect();
+            for off in board.time_off.iter().filter(|off| off.agent == *agent) {
+                shifts.retain(|shift| !shift.overlaps(&(off.start_wall_ms..off.end_wall_ms)));
             }
             board.set_draft(agent, shifts, &mut writes);
             agents += 1;

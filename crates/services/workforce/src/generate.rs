@@ -31,7 +31,7 @@ const RETRY_WINDOW_MS: u64 = 60_000;
 
 impl GenerationJob {
     fn is_running(&self) -> bool {
-        (self.status.as_ref()).is_some_and(|it| it.state() == State::Running)
+        (self.status.as_ref()).is_some_and(|status| status.state() == State::Running)
     }
 }
 
@@ -113,7 +113,7 @@ fn generated_agents(board: &Board) -> Vec<(&str, &AgentProfile)> {
 /// Returns the problem for the solver, without the need that agents scheduled by hand already meet.
 fn problem(board: &Board, needs: &[QueueNeed]) -> Problem {
     let mut problem = board.problem(&generated_agents(board), needs, AgentWeek::planned_shifts);
-    let by_hand = board.setup.planned_agents().filter(|it| !is_generated(it.1));
+    let by_hand = board.setup.planned_agents().filter(|agent| !is_generated(agent.1));
     let by_hand: Vec<_> = by_hand.collect();
     let theirs = board.problem(&by_hand, needs, AgentWeek::planned_shifts);
     let covered = shift_planner::coverage(&theirs, &board.shifts(&by_hand));
@@ -137,7 +137,8 @@ impl Generator {
         &self,
         job: &GenerationJob,
     ) -> Result<(Transaction, ScheduleGeneration), Refusal> {
-        let (service, week) = (&self.service, Week::parse("week", &job.week)?);
+        let service = &self.service;
+        let week = Week::parse("week", &job.week)?;
         let board = service.board(service.setup().await?, week).await?;
         let agents = generated_agents(&board);
         require_replaceable(&board, &agents, service.now_ms())?;
@@ -152,9 +153,10 @@ impl Generator {
                 continue;
             };
             let agent = &mut problem.agents[index];
-            let mut placed = agent.other_shifts.iter().flat_map(|it| &it.activities);
-            if !placed.any(|it| it.label == task.title) {
-                let (id, minutes) = (task.title, task.minutes);
+            let mut placed = agent.other_shifts.iter().flat_map(|shift| &shift.activities);
+            if !placed.any(|activity| activity.label == task.title) {
+                let id = task.title;
+                let minutes = task.minutes;
                 agent.training.push(Training { id, minutes });
             }
         }
@@ -184,7 +186,8 @@ impl Generator {
         let permit = self.solver.clone().acquire_owned().await;
         let permit = permit.map_err(|error| internal(error.to_string()))?;
         let thread = (env.indexes.compute()).map_err(|error| internal(error.to_string()))?;
-        let (clock, waiting) = (env.clock.clone(), Arc::new(()));
+        let clock = env.clock.clone();
+        let waiting = Arc::new(());
         let deadline_ms = clock.now_ms() + u64::from(time_limit_s) * 1_000;
         let waiter = Arc::downgrade(&waiting);
         let solved = thread.run(move || {

@@ -92,10 +92,10 @@ impl Setup {
         caller: &Principal,
         site: &str,
     ) -> Result<Vec<(&'a str, &'a AgentProfile)>, Refusal> {
-        if !site.is_empty() && !self.config.sites.keys().any(|it| it.as_str() == site) {
+        if !site.is_empty() && !self.config.sites.keys().any(|id| id.as_str() == site) {
             return Err(field_invalid("site", "is not a site of this cluster"));
         }
-        let agents = self.config.agents.iter().map(|(id, it)| (id.as_str(), it));
+        let agents = self.config.agents.iter().map(|(id, profile)| (id.as_str(), profile));
         let visible = agents.filter(|(id, profile)| {
             (site.is_empty() || profile.site.as_str() == site)
                 && (*id == caller.agent || self.supervises(caller, id))
@@ -108,8 +108,8 @@ impl Setup {
         let profile = self.profile(agent).ok();
         v1::ScheduledAgent {
             id: agent.to_owned(),
-            display_name: profile.map_or(agent, |it| &it.display_name).to_owned(),
-            site: profile.map(|it| it.site.to_string()).unwrap_or_default(),
+            display_name: profile.map_or(agent, |profile| &profile.display_name).to_owned(),
+            site: profile.map(|profile| profile.site.to_string()).unwrap_or_default(),
         }
     }
 }

@@ -48,8 +48,8 @@ impl Week {
 
     /// Parses a week that may be changed: one that is retained and at most a year ahead.
     pub(crate) fn parse_writable(text: &str, now_ms: u64) -> Result<Self, Refusal> {
-        let (week, current) =
-            (Self::parse("week", text)?, Self::containing(now_ms, &TimeZone::UTC));
+        let week = Self::parse("week", text)?;
+        let current = Self::containing(now_ms, &TimeZone::UTC);
         match (current.plus(-16)..=current.plus(53)).contains(&week) {
             true => Ok(week),
             false => Err(field_invalid("week", "must be at most 16 weeks ago and a year ahead")),
@@ -94,18 +94,20 @@ impl ScheduledShift {
 
     /// Returns the periods in which the agent takes conversations. A reserve shift has none.
     pub(crate) fn duty_periods(&self) -> Vec<Range<u64>> {
-        let pauses = (self.activities.iter()).map(|it| (it.start_wall_ms, it.end_wall_ms));
+        let pauses =
+            (self.activities.iter()).map(|activity| (activity.start_wall_ms, activity.end_wall_ms));
         let mut start = self.start_wall_ms;
         let periods = pauses
             .chain([(self.end_wall_ms, self.end_wall_ms)])
             .map(|(from, to)| std::mem::replace(&mut start, to)..from);
-        periods.filter(|it| !self.reserve && !it.is_empty()).collect()
+        periods.filter(|period| !self.reserve && !period.is_empty()).collect()
     }
 
     /// Returns the paid time, which excludes breaks. A reserve shift has none.
     pub(crate) fn paid_minutes(&self) -> u32 {
-        let breaks = (self.activities.iter()).filter(|it| it.kind() == ShiftActivityKind::Break);
-        let unpaid: u64 = breaks.map(|it| it.end_wall_ms - it.start_wall_ms).sum();
+        let breaks =
+            (self.activities.iter()).filter(|activity| activity.kind() == ShiftActivityKind::Break);
+        let unpaid: u64 = breaks.map(|pause| pause.end_wall_ms - pause.start_wall_ms).sum();
         let paid = (self.end_wall_ms - self.start_wall_ms).saturating_sub(unpaid);
         if self.reserve { 0 } else { (paid / MINUTE_MS) as u32 }
     }

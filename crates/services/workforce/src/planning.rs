@@ -55,13 +55,14 @@ impl Workforce {
         weeks: RangeInclusive<Week>,
         agent: Option<&str>,
     ) -> Result<Vec<Stored<AgentWeek>>, Refusal> {
-        let (first, after) = (*weeks.start(), weeks.end().plus(1));
+        let first = *weeks.start();
+        let after = weeks.end().plus(1);
         let Some(agent) = agent else {
             let all = Scan::prefix(AgentWeek::KIND, Order::Id, &first.to_string());
             let end = after.to_string();
             return self.scan_all(Scan { end, ..all }).await;
         };
-        let weeks = (0..64).map(|n| first.plus(n)).take_while(|it| *it < after);
+        let weeks = (0..64).map(|n| first.plus(n)).take_while(|week| *week < after);
         let ids: Vec<String> = weeks.map(|week| AgentWeek::id_of(week, agent)).collect();
         let mut reads = Vec::new();
         for id in &ids {
@@ -75,7 +76,7 @@ impl Workforce {
     pub(crate) async fn time_off(&self) -> Result<Vec<ApprovedTimeOff>, Refusal> {
         let all = Scan::prefix(ApprovedTimeOff::KIND, Order::Id, "");
         let all = self.scan_all(all).await?;
-        Ok(all.into_iter().map(|it| it.value).collect())
+        Ok(all.into_iter().map(|stored| stored.value).collect())
     }
 
     /// Reads a week and its surroundings.
@@ -85,7 +86,7 @@ impl Workforce {
         Ok(Board {
             setup,
             week,
-            rows: rows.into_iter().map(|it| (it.value.id(), it)).collect(),
+            rows: rows.into_iter().map(|row| (row.value.id(), row)).collect(),
             time_off,
         })
     }
@@ -99,7 +100,7 @@ impl Workforce {
         let end = (all.end + 12 * HOUR_MS).next_multiple_of(INTERVAL_MS);
         let range = all.start - all.start % INTERVAL_MS..end;
         let mut needs = self.context.links.forecasts.get()?.requirements(range).await?;
-        needs.retain(|need| setup.config.queues.keys().any(|it| it.as_str() == need.queue));
+        needs.retain(|need| setup.config.queues.keys().any(|queue| queue.as_str() == need.queue));
         Ok(needs)
     }
 }
@@ -130,7 +131,7 @@ impl Board {
     ) {
         let read = self.row(agent);
         let mut row =
-            read.map_or_else(|| AgentWeek::empty(self.week, agent), |it| it.value.clone());
+            read.map_or_else(|| AgentWeek::empty(self.week, agent), |stored| stored.value.clone());
         row.set_draft(shifts);
         writes.create_or_update(read, &row);
     }
@@ -146,13 +147,13 @@ impl Board {
         let first = needs.first().and_then(|need| need.intervals.first());
         let demand = |need: &QueueNeed| QueueDemand {
             name: need.queue.clone(),
-            agents: need.intervals.iter().map(|it| it.agents).collect(),
+            agents: need.intervals.iter().map(|interval| interval.agents).collect(),
         };
         Problem {
             first_day: self.week.0,
-            start_wall_ms: first.map_or(0, |it| it.start_wall_ms),
+            start_wall_ms: first.map_or(0, |interval| interval.start_wall_ms),
             queues: needs.iter().map(demand).collect(),
-            agents: agents.iter().map(|it| self.agent(*it, needs, version)).collect(),
+            agents: agents.iter().map(|agent| self.agent(*agent, needs, version)).collect(),
             templates: self.setup.settings.templates.iter().map(template).collect(),
             rules: Rules {
                 min_rest_minutes: rules.min_rest_hours * 60,
@@ -174,9 +175,12 @@ impl Board {
         needs: &[QueueNeed],
         version: Version,
     ) -> Agent {
-        let (setup, rules) = (&self.setup, self.setup.rules());
+        let setup = &self.setup;
+        let rules = self.setup.rules();
         let (min, max, templates) = match setup.contract(id) {
-            Some(it) => (it.min_weekly_hours, it.max_weekly_hours, it.templates.clone()),
+            Some(contract) => {
+                (contract.min_weekly_hours, contract.max_weekly_hours, contract.templates.clone())
+            }
             None if is_generated(profile) => {
                 (rules.min_weekly_hours, rules.max_weekly_hours, Vec::new())
             }
@@ -184,14 +188,14 @@ impl Board {
         };
         let others = (-WEEKS_BEFORE..=1).filter(|weeks| *weeks != 0);
         let others = others.filter_map(|n| self.rows.get(&AgentWeek::id_of(self.week.plus(n), id)));
-        let time_off = self.time_off.iter().filter(|it| it.agent == id);
+        let time_off = self.time_off.iter().filter(|off| off.agent == id);
         let queues = (0..needs.len()).filter(|queue| setup.covers(profile, &needs[*queue].queue));
         Agent {
             queues: queues.collect(),
             min_weekly_minutes: min * 60,
             max_weekly_minutes: max * 60,
             templates,
-            time_off: time_off.map(|it| it.start_wall_ms..it.end_wall_ms).collect(),
+            time_off: time_off.map(|off| off.start_wall_ms..off.end_wall_ms).collect(),
             other_shifts: others.flat_map(|row| to_planner(0, version(&row.value))).collect(),
             ..Agent::new(&profile.display_name, profile.site.as_str(), setup.zone(&profile.site))
         }
@@ -212,70 +216,71 @@ impl Board {
     ) -> Vec<ScheduleViolation> {
         let mut problem = self.problem(&[agent], &[], version);
         // Overtime is on top of the contract. The limit for everyone still applies.
-        let overtime = shifts.iter().filter(|it| !it.reserve).map(|it| it.overtime_minutes);
+        let overtime =
+            shifts.iter().filter(|shift| !shift.reserve).map(|shift| shift.overtime_minutes);
         problem.agents[0].max_weekly_minutes += overtime.sum::<u32>();
         let found = shift_planner::check(&problem, &to_planner(0, shifts));
-        let convert = |it: shift_planner::Violation| ScheduleViolation {
+        let convert = |violation: shift_planner::Violation| ScheduleViolation {
             agent: agent.0.to_owned(),
-            rule: it.rule.name().to_owned(),
-            start_wall_ms: it.shift_start_wall_ms.unwrap_or(0),
-            message: it.message,
+            rule: violation.rule.name().to_owned(),
+            start_wall_ms: violation.shift_start_wall_ms.unwrap_or(0),
+            message: violation.message,
         };
         found.into_iter().map(convert).collect()
     }
 }
 
 /// Converts a template for the planner.
-pub(crate) fn template(it: &ShiftTemplate) -> Template {
-    let breaks = it.breaks.iter().map(|it| BreakRule {
-        minutes: it.minutes,
-        earliest_minute: it.earliest_minute,
-        latest_minute: it.latest_minute,
-        is_paid: it.paid,
+pub(crate) fn template(template: &ShiftTemplate) -> Template {
+    let breaks = template.breaks.iter().map(|rule| BreakRule {
+        minutes: rule.minutes,
+        earliest_minute: rule.earliest_minute,
+        latest_minute: rule.latest_minute,
+        is_paid: rule.paid,
     });
     Template {
-        name: it.name.clone(),
-        sites: it.sites.clone(),
-        start_minute: it.start_minute,
-        minutes: it.minutes,
-        start_offsets: it.start_offsets.clone(),
+        name: template.name.clone(),
+        sites: template.sites.clone(),
+        start_minute: template.start_minute,
+        minutes: template.minutes,
+        start_offsets: template.start_offsets.clone(),
         breaks: breaks.collect(),
     }
 }
 
 /// Converts the shifts of the agent with this index. Being on call is not work, and is left out.
 pub(crate) fn to_planner(agent: usize, shifts: &[ScheduledShift]) -> Vec<Shift> {
-    let activity = |it: &ShiftActivity| Activity {
-        kind: match it.kind() {
+    let activity = |activity: &ShiftActivity| Activity {
+        kind: match activity.kind() {
             ShiftActivityKind::Training => ActivityKind::Training,
             ShiftActivityKind::PaidBreak => ActivityKind::PaidBreak,
             ShiftActivityKind::Break | ShiftActivityKind::Unspecified => ActivityKind::UnpaidBreak,
         },
-        label: it.title.clone(),
-        start_wall_ms: it.start_wall_ms,
-        end_wall_ms: it.end_wall_ms,
+        label: activity.title.clone(),
+        start_wall_ms: activity.start_wall_ms,
+        end_wall_ms: activity.end_wall_ms,
     };
-    let worked = shifts.iter().filter(|it| !it.reserve).map(|it| Shift {
+    let worked = shifts.iter().filter(|shift| !shift.reserve).map(|shift| Shift {
         agent,
-        template: it.template.clone(),
-        start_wall_ms: it.start_wall_ms,
-        end_wall_ms: it.end_wall_ms,
-        activities: it.activities.iter().map(activity).collect(),
+        template: shift.template.clone(),
+        start_wall_ms: shift.start_wall_ms,
+        end_wall_ms: shift.end_wall_ms,
+        activities: shift.activities.iter().map(activity).collect(),
     });
     worked.collect()
 }
 
 /// Converts a shift that the planner has made.
 pub(crate) fn from_planner(shift: Shift) -> ScheduledShift {
-    let activity = |it: Activity| ShiftActivity {
-        kind: match it.kind {
+    let activity = |activity: Activity| ShiftActivity {
+        kind: match activity.kind {
             ActivityKind::Training => ShiftActivityKind::Training,
             ActivityKind::PaidBreak => ShiftActivityKind::PaidBreak,
             ActivityKind::UnpaidBreak => ShiftActivityKind::Break,
         } as i32,
-        title: it.label,
-        start_wall_ms: it.start_wall_ms,
-        end_wall_ms: it.end_wall_ms,
+        title: activity.label,
+        start_wall_ms: activity.start_wall_ms,
+        end_wall_ms: activity.end_wall_ms,
     };
     ScheduledShift {
         template: shift.template,

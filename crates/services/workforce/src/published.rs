@@ -37,7 +37,7 @@ pub(crate) fn declare(handlers: &mut Handlers<Arc<Workforce>>) {
 
 /// Returns true if routing obeys an agent's published shifts.
 fn is_enforced(setup: &Setup, agent: &str) -> bool {
-    !setup.settings.advisory && !setup.contract(agent).is_some_and(|it| it.excluded)
+    !setup.settings.advisory && !setup.contract(agent).is_some_and(|contract| contract.excluded)
 }
 
 /// Returns the range in which a row's shifts replace the agent's configured hours.
@@ -55,14 +55,14 @@ fn covered(setup: &Setup, row: &AgentWeek) -> Result<Range<u64>, Refusal> {
 fn write_duty(setup: &Setup, row: &AgentWeek, writes: &mut Transaction) -> Result<(), Refusal> {
     let range = covered(setup, row)?;
     let period = |start_wall_ms, end_wall_ms| DutyPeriod { start_wall_ms, end_wall_ms };
-    let worked = row.published_shifts().iter().filter(|it| !it.reserve);
-    let pauses = worked.clone().flat_map(|it| &it.activities);
+    let worked = row.published_shifts().iter().filter(|shift| !shift.reserve);
+    let pauses = worked.clone().flat_map(|shift| &shift.activities);
     let duty = AgentDuty {
         agent: row.agent.clone(),
         start_wall_ms: range.start,
         end_wall_ms: range.end,
-        shifts: worked.map(|it| period(it.start_wall_ms, it.end_wall_ms)).collect(),
-        pauses: pauses.map(|it| period(it.start_wall_ms, it.end_wall_ms)).collect(),
+        shifts: worked.map(|shift| period(shift.start_wall_ms, shift.end_wall_ms)).collect(),
+        pauses: pauses.map(|pause| period(pause.start_wall_ms, pause.end_wall_ms)).collect(),
     };
     match is_enforced(setup, &row.agent) {
         true => writes.put(&duty),
@@ -80,7 +80,8 @@ async fn publish(
     let caller = service_kit::principal(call)?;
     let rule = || async {
         let board = service.board(service.setup().await?, week).await?;
-        let (caller, request) = (caller.clone(), request.clone());
+        let caller = caller.clone();
+        let request = request.clone();
         let decide = move || publication(&board, &caller, &request);
         service.context.env.compute.run(decide).await
     };
@@ -100,12 +101,15 @@ fn publication(
     caller: &proto_api::v1::Principal,
     request: &v1::PublishScheduleRequest,
 ) -> Result<(Transaction, v1::PublishScheduleResponse), Refusal> {
-    let (week, selected) = (board.week, board.setup.select(caller, &request.site)?);
+    let week = board.week;
+    let selected = board.setup.select(caller, &request.site)?;
     if board.revision(&selected) != request.revision {
         let message = format!("the week of {week} has changed; review it and try again");
         return Err(refusal(ErrorReason::Conflict, message));
     }
-    let (mut writes, mut broken, mut agents) = (Transaction::default(), Vec::new(), 0);
+    let mut writes = Transaction::default();
+    let mut broken = Vec::new();
+    let mut agents = 0;
     for agent in selected {
         let Some(read) = board.row(agent.0).filter(|row| row.value.draft.is_some()) else {
             continue;
@@ -148,25 +152,26 @@ fn publication(
 
 /// Applies the part of a change that falls in one week to the publication and to the draft.
 fn apply(row: &mut AgentWeek, change: &ShiftChange, week: &Range<u64>) -> Result<(), Refusal> {
-    let is_in_week = |it: &&ScheduledShift| week.contains(&it.start_wall_ms);
-    let (mut shifts, mut draft) = (row.published_shifts().to_vec(), row.planned_shifts().to_vec());
+    let is_in_week = |shift: &&ScheduledShift| week.contains(&shift.start_wall_ms);
+    let mut shifts = row.published_shifts().to_vec();
+    let mut draft = row.planned_shifts().to_vec();
     for removed in change.remove.iter().filter(is_in_week) {
         let message = format!("a shift of {} has changed; read it and try again", row.agent);
-        let index = shifts.iter().position(|it| it == removed);
+        let index = shifts.iter().position(|shift| shift == removed);
         shifts.remove(index.ok_or_else(|| refusal(ErrorReason::Conflict, message))?);
-        draft.retain(|it| it.start_wall_ms != removed.start_wall_ms);
+        draft.retain(|shift| shift.start_wall_ms != removed.start_wall_ms);
     }
     for added in change.add.iter().filter(is_in_week) {
         let period = added.start_wall_ms..added.end_wall_ms;
-        if shifts.iter().any(|it| it.overlaps(&period)) {
+        if shifts.iter().any(|shift| shift.overlaps(&period)) {
             let message = format!("{} already has a shift at that time", row.agent);
             return Err(refusal(ErrorReason::NotAllowed, message));
         }
         shifts.push(added.clone());
-        draft.retain(|it| !it.overlaps(&period));
+        draft.retain(|shift| !shift.overlaps(&period));
         draft.push(added.clone());
     }
-    shifts.sort_by_key(|it| it.start_wall_ms);
+    shifts.sort_by_key(|shift| shift.start_wall_ms);
     row.is_additive |= row.published.is_none();
     row.published = Some(ShiftList { shifts });
     row.set_draft(draft);
@@ -188,7 +193,7 @@ impl Workforce {
         let mut found = BTreeMap::<String, Vec<_>>::new();
         for Stored { value: row, .. } in self.rows(first..=last, agent).await? {
             if let Some(list) = row.published {
-                let shifts = list.shifts.into_iter().filter(|it| it.overlaps(&wall_ms));
+                let shifts = list.shifts.into_iter().filter(|shift| shift.overlaps(&wall_ms));
                 found.entry(row.agent).or_default().extend(shifts);
             }
         }
@@ -217,7 +222,7 @@ impl Workforce {
             let zone = setup.zone(&agent.1.site);
             let shifts = change.remove.iter().chain(&change.add);
             let weeks: BTreeSet<_> =
-                shifts.map(|it| Week::containing(it.start_wall_ms, &zone)).collect();
+                shifts.map(|shift| Week::containing(shift.start_wall_ms, &zone)).collect();
             let (Some(&first), Some(&last)) = (weeks.first(), weeks.last()) else {
                 continue;
             };
@@ -225,7 +230,7 @@ impl Workforce {
             let mut board = Board {
                 setup: setup.clone(),
                 week: first,
-                rows: rows.into_iter().map(|it| (it.value.id(), it)).collect(),
+                rows: rows.into_iter().map(|row| (row.value.id(), row)).collect(),
                 time_off: self.time_off().await?,
             };
             let check = |board: &mut Board| {
@@ -233,7 +238,7 @@ impl Workforce {
                 for &week in &weeks {
                     board.week = week;
                     let shifts =
-                        board.row(agent.0).map_or(&[][..], |it| it.value.published_shifts());
+                        board.row(agent.0).map_or(&[][..], |row| row.value.published_shifts());
                     found.extend(board.check(agent, shifts, AgentWeek::published_shifts));
                 }
                 found
@@ -241,8 +246,8 @@ impl Workforce {
             let before = check(&mut board);
             for &week in &weeks {
                 let read = board.rows.remove(&AgentWeek::id_of(week, agent.0));
-                let mut row =
-                    (read.clone()).map_or_else(|| AgentWeek::empty(week, agent.0), |it| it.value);
+                let mut row = (read.clone())
+                    .map_or_else(|| AgentWeek::empty(week, agent.0), |stored| stored.value);
                 if row.published.is_none() && is_generated(agent.1) {
                     let message = format!("the week of {week} is not published for {}", agent.0);
                     return Err(refusal(ErrorReason::NotAllowed, message));
@@ -251,8 +256,8 @@ impl Workforce {
                 write_duty(setup, &row, writes.create_or_update(read.as_ref(), &row))?;
                 board.rows.insert(row.id(), Stored { value: row, revision: 0 });
             }
-            let is_new = |it: &ScheduleViolation| {
-                it.rule != Rule::MinWeeklyHours.name() && !before.contains(it)
+            let is_new = |violation: &ScheduleViolation| {
+                violation.rule != Rule::MinWeeklyHours.name() && !before.contains(violation)
             };
             // Removing shifts cannot make a violation worse, although it can change its message.
             let after = if change.add.is_empty() { Vec::new() } else { check(&mut board) };
@@ -270,7 +275,8 @@ impl Workforce {
     ) -> Result<(), Refusal> {
         let first = Week::containing(self.now_ms().saturating_sub(2 * DAY_MS), &TimeZone::UTC);
         for read in self.rows(first..=first.plus(55), None).await? {
-            let (row, agent) = (&read.value, read.value.agent.as_str());
+            let row = &read.value;
+            let agent = read.value.agent.as_str();
             let has_changed = is_enforced(old, agent) != is_enforced(new, agent);
             if has_changed && row.published.is_some() && new.profile(agent).is_ok() {
                 write_duty(new, row, writes.require_unchanged(&read))?;

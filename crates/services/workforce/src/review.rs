@@ -38,11 +38,12 @@ async fn get(
     request: &v1::GetScheduleRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetScheduleResponse, Refusal> {
-    let (caller, now_ms) = (service_kit::principal(call)?.clone(), service.now_ms());
+    let caller = service_kit::principal(call)?.clone();
+    let now_ms = service.now_ms();
     let setup = service.setup().await?;
     let sites = sites(&setup, &caller)?;
-    let shown = sites.iter().find(|it| it.id == request.site).or(sites.first());
-    let shown = shown.and_then(|it| it.id.parse().ok());
+    let shown = sites.iter().find(|site| site.id == request.site).or(sites.first());
+    let shown = shown.and_then(|site| site.id.parse().ok());
     let zone = shown.map_or(TimeZone::UTC, |site| setup.zone(&site));
     let week = match request.week.as_str() {
         "" => Week::containing(now_ms, &zone),
@@ -55,7 +56,8 @@ async fn get(
         Ok(needs) => (needs, String::new()),
         Err(refused) => (Vec::new(), refused.message),
     };
-    let (board, request) = (service.board(setup, week).await?, request.clone());
+    let board = service.board(setup, week).await?;
+    let request = request.clone();
     let response = v1::GetScheduleResponse {
         week: week.to_string(),
         sites,
@@ -69,15 +71,16 @@ async fn get(
         let mut response = with_roster(response, &board, &selected);
         let is_served = |queue: &str| match caller.sites.is_empty() && request.site.is_empty() {
             true => true,
-            false => selected.iter().any(|(_, it)| board.setup.covers(it, queue)),
+            false => selected.iter().any(|(_, profile)| board.setup.covers(profile, queue)),
         };
         let is_allowed = |queue: &String| caller.queues.is_empty() || caller.queues.contains(queue);
         let queues = needs.iter().map(|need| need.queue.clone());
-        response.queues = queues.filter(|it| is_allowed(it) && is_served(it)).collect();
+        response.queues = queues.filter(|queue| is_allowed(queue) && is_served(queue)).collect();
         let is_shown = |queue: &String| {
             response.queues.contains(queue) && (request.queue.is_empty() || request.queue == *queue)
         };
-        let shown: Vec<_> = (0..needs.len()).filter(|it| is_shown(&needs[*it].queue)).collect();
+        let shown: Vec<_> =
+            (0..needs.len()).filter(|index| is_shown(&needs[*index].queue)).collect();
         if !shown.is_empty() {
             let (staffing, gaps) = Staffing::new(&board, &needs);
             staffing.describe(&shown, week.range(&zone), gaps, &mut response);
@@ -91,7 +94,7 @@ async fn get(
 fn sites(setup: &Setup, caller: &Principal) -> Result<Vec<v1::ScheduleSite>, Refusal> {
     let managed = setup.select(caller, "")?;
     let sites = setup.config.sites.iter();
-    let sites = sites.filter(|(id, _)| managed.iter().any(|(_, it)| it.site == **id));
+    let sites = sites.filter(|(id, _)| managed.iter().any(|(_, profile)| profile.site == **id));
     let sites = sites.map(|(id, site)| v1::ScheduleSite {
         id: id.to_string(),
         name: site.display_name.clone(),
@@ -107,17 +110,18 @@ fn with_roster(
     selected: &Selected<'_>,
 ) -> v1::GetScheduleResponse {
     for &(agent, profile) in selected {
-        let (zone, row) = (board.setup.zone(&profile.site), board.row(agent));
+        let zone = board.setup.zone(&profile.site);
+        let row = board.row(agent);
         let planned = board.planned(agent);
         let published = row.map_or(&[][..], |row| row.value.published_shifts());
         let day = |day: i32| {
             let range = board.week.midnight(day, &zone)..board.week.midnight(day + 1, &zone);
-            let is_on_day = |it: &&ScheduledShift| range.contains(&it.start_wall_ms);
-            let mut time_off = board.time_off.iter().filter(|it| it.agent == agent);
+            let is_on_day = |shift: &&ScheduledShift| range.contains(&shift.start_wall_ms);
+            let mut time_off = board.time_off.iter().filter(|off| off.agent == agent);
             v1::RosterDay {
                 shifts: planned.iter().filter(is_on_day).cloned().collect(),
                 time_off: time_off
-                    .any(|it| it.start_wall_ms < range.end && range.start < it.end_wall_ms),
+                    .any(|off| off.start_wall_ms < range.end && range.start < off.end_wall_ms),
                 changed: (planned.iter().filter(is_on_day)).ne(published.iter().filter(is_on_day)),
             }
         };
@@ -162,18 +166,23 @@ impl<'a> Staffing<'a> {
         for &queue in queues {
             let need = &self.needs[queue];
             let intervals = need.intervals.iter().zip(&self.coverage[queue].agents);
-            for (it, &agents) in intervals.filter(|(it, _)| wall_ms.contains(&it.start_wall_ms)) {
-                let level =
-                    |agents| need.model.service_level(2.0 * it.contacts, it.handle_s, agents);
-                let (missing, expected) = ((f64::from(it.agents) - agents).max(0.0), level(agents));
-                let filled = if missing > 0.0 { level(f64::from(it.agents)) } else { expected };
-                sum.needed += it.agents;
+            for (interval, &agents) in
+                intervals.filter(|(interval, _)| wall_ms.contains(&interval.start_wall_ms))
+            {
+                let level = |agents| {
+                    need.model.service_level(2.0 * interval.contacts, interval.handle_s, agents)
+                };
+                let missing = (f64::from(interval.agents) - agents).max(0.0);
+                let expected = level(agents);
+                let filled =
+                    if missing > 0.0 { level(f64::from(interval.agents)) } else { expected };
+                sum.needed += interval.agents;
                 sum.scheduled += agents;
                 sum.missing += missing;
-                sum.contacts += it.contacts;
-                sum.handle_seconds += it.contacts * it.handle_s;
-                sum.service_level += it.contacts * expected;
-                sum.service_level_without_gaps += it.contacts * filled;
+                sum.contacts += interval.contacts;
+                sum.handle_seconds += interval.contacts * interval.handle_s;
+                sum.service_level += interval.contacts * expected;
+                sum.service_level_without_gaps += interval.contacts * filled;
             }
         }
         let mean = |total: f64, or| {
@@ -197,10 +206,13 @@ impl<'a> Staffing<'a> {
     ) {
         let starts =
             (week.start.next_multiple_of(INTERVAL_MS)..week.end).step_by(INTERVAL_MS as usize);
-        response.coverage = starts.map(|it| self.total(queues, it..it + INTERVAL_MS)).collect();
-        let (mut weighted, mut contacts) = (0.0, 0.0);
+        response.coverage =
+            starts.map(|start_ms| self.total(queues, start_ms..start_ms + INTERVAL_MS)).collect();
+        let mut weighted = 0.0;
+        let mut contacts = 0.0;
         for need in queues.iter().map(|queue| &self.needs[*queue]) {
-            let weight = 1e-9 + need.intervals.iter().map(|it| it.contacts).sum::<f64>();
+            let weight =
+                1e-9 + need.intervals.iter().map(|interval| interval.contacts).sum::<f64>();
             (weighted, contacts) = (weighted + weight * need.model.target, contacts + weight);
             response.rough |= need.is_rough;
             response.sample |= need.has_sample;
@@ -242,25 +254,27 @@ fn suggest(board: &Board, selected: &Selected<'_>, now_ms: u64, gaps: &mut [v1::
     let soonest_ms = now_ms.next_multiple_of(INTERVAL_MS);
     for gap in (gaps.iter_mut().filter(|gap| gap.end_wall_ms > soonest_ms)).take(FIXES_MAX) {
         let period = gap.start_wall_ms.max(soonest_ms)..gap.end_wall_ms;
-        let eligible = free.iter().filter(|(_, it)| board.setup.covers(it, &gap.queue));
+        let eligible = free.iter().filter(|(_, profile)| board.setup.covers(profile, &gap.queue));
         let mut options: Vec<_> = eligible
             .flat_map(|agent| {
-                options(board, *agent, &period).into_iter().map(move |it| (*agent, it))
+                options(board, *agent, &period).into_iter().map(move |option| (*agent, option))
             })
             .filter(|(_, (_, shift))| shift.overlaps(&period) && shift.start_wall_ms >= now_ms)
             .collect();
         // Prefer the fix that covers most of the gap, and then the shortest.
-        options.sort_by_key(|(_, (_, it))| {
-            let covered = it.end_wall_ms.min(period.end) - it.start_wall_ms.max(period.start);
-            (std::cmp::Reverse(covered), it.end_wall_ms - it.start_wall_ms)
+        options.sort_by_key(|(_, (_, shift))| {
+            let covered = shift.end_wall_ms.min(period.end) - shift.start_wall_ms.max(period.start);
+            (std::cmp::Reverse(covered), shift.end_wall_ms - shift.start_wall_ms)
         });
         let found = options.into_iter().find(|(agent, (_, shift))| {
             let shifts = [board.planned(agent.0), std::slice::from_ref(shift)].concat();
             let broken = board.check(*agent, &shifts, AgentWeek::planned_shifts);
-            broken.iter().all(|it| it.rule == shift_planner::Rule::MinWeeklyHours.name())
+            broken
+                .iter()
+                .all(|violation| violation.rule == shift_planner::Rule::MinWeeklyHours.name())
         });
         gap.fix = found.map(|((agent, profile), (kind, shift))| {
-            free.retain(|it| it.0 != agent);
+            free.retain(|candidate| candidate.0 != agent);
             let start = local_time(shift.start_wall_ms, &board.setup.zone(&profile.site));
             ScheduleFix {
                 kind: kind.into(),
@@ -291,16 +305,18 @@ fn options(
     };
     let call_in =
         |from: u64, to: u64| extra(ScheduleFixKind::CallIn, from, to.min(from + CALL_IN_MS_MAX));
-    let (planned, zone) = (board.planned(agent), board.setup.zone(&profile.site));
+    let planned = board.planned(agent);
+    let zone = board.setup.zone(&profile.site);
     let mut options = Vec::new();
     if profile.pool == Pool::Reserve {
         options.push(call_in(period.start, period.end));
     }
-    for it in planned {
-        let (start, end) = (it.start_wall_ms, it.end_wall_ms);
+    for shift in planned {
+        let start = shift.start_wall_ms;
+        let end = shift.end_wall_ms;
         let most_ms =
-            u64::from(OVERTIME_MINUTES_MAX.saturating_sub(it.overtime_minutes)) * MINUTE_MS;
-        if it.reserve {
+            u64::from(OVERTIME_MINUTES_MAX.saturating_sub(shift.overtime_minutes)) * MINUTE_MS;
+        if shift.reserve {
             options.push(call_in(period.start.max(start), period.end.min(end)));
         } else {
             options.push(extra(ScheduleFixKind::Overtime, end, period.end.min(end + most_ms)));
@@ -312,13 +328,16 @@ fn options(
         }
     }
     for date in (0..7).map(|day| board.week.day(day)).filter(|_| is_generated(profile)) {
-        if planned.iter().all(|it| local_time(it.start_wall_ms, &zone).date() != date) {
+        if planned.iter().all(|shift| local_time(shift.start_wall_ms, &zone).date() != date) {
             let templates = board.setup.settings.templates.iter();
-            let shifts = templates.filter_map(|it| planning::template(it).shift(0, &zone, date, 0));
-            options.extend(shifts.map(|it| (ScheduleFixKind::AddShift, from_planner(it))));
+            let shifts = templates
+                .filter_map(|template| planning::template(template).shift(0, &zone, date, 0));
+            options.extend(shifts.map(|shift| (ScheduleFixKind::AddShift, from_planner(shift))));
         }
     }
     let week = board.week.range(&zone);
-    options.retain(|(_, it)| it.start_wall_ms < it.end_wall_ms && week.contains(&it.start_wall_ms));
+    options.retain(|(_, shift)| {
+        shift.start_wall_ms < shift.end_wall_ms && week.contains(&shift.start_wall_ms)
+    });
     options
 }

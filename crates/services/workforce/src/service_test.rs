@@ -87,13 +87,15 @@ struct Fixture {
 impl Fixture {
     /// Starts the service three days before `WEEK`, with additions to the routing configuration.
     fn start(more: &str) -> Self {
-        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        let mut env = platform::memory::env(1);
+        let clock = ManualClock::default();
         clock.advance_ms(MONDAY_MS - 3 * DAY_MS - platform::WallClock::now_ms(&clock));
         env.clock = Arc::new(clock.clone());
         let (mut context, _) = testing::context(env, config::Config::default());
         let routing = codec::routing_toml::parse(&format!("{ROUTING}{more}")).unwrap();
         context.cluster = Arc::new(FixedCluster(Some(Arc::new(routing))));
-        let (world, mut registry) = (Arc::new(World), Registry::default());
+        let world = Arc::new(World);
+        let mut registry = Registry::default();
         context.links.forecasts.set(&(world.clone() as _));
         context.links.coaching.set(&(world.clone() as _));
         crate::register(&context, &mut registry, Arc::new(STAFF));
@@ -146,14 +148,14 @@ impl Fixture {
             agent: agent.to_owned(),
             days: vec![day],
             template: template.to_owned(),
-            revision: (rows.iter().find(|it| it.agent == agent)).map_or(0, |it| it.revision),
+            revision: (rows.iter().find(|row| row.agent == agent)).map_or(0, |row| row.revision),
             ..Default::default()
         }
     }
 
     async fn set(&self, agent: &str, day: u32, template: &str) -> Vec<String> {
         let set = self.call(self.shift(WEEK, agent, day, template).await).await;
-        set.unwrap().violations.into_iter().map(|it| it.rule).collect()
+        set.unwrap().violations.into_iter().map(|violation| violation.rule).collect()
     }
 
     async fn publish(&self, accept_violations: bool) -> Result<u32, ErrorReason> {
@@ -163,7 +165,7 @@ impl Fixture {
             accept_violations,
             ..Default::default()
         };
-        self.call(request).await.map(|it| it.agents)
+        self.call(request).await.map(|response| response.agents)
     }
 
     async fn configure(
@@ -183,7 +185,7 @@ impl Fixture {
     /// Returns the agents whose schedule routing reads, each with their number of shifts.
     fn duties(&self) -> Vec<(String, usize)> {
         let all = self.context.store.local_control().all::<AgentDuty>().unwrap();
-        all.into_iter().map(|it| (it.value.agent, it.value.shifts.len())).collect()
+        all.into_iter().map(|duty| (duty.value.agent, duty.value.shifts.len())).collect()
     }
 
     fn service(&self) -> Workforce {
@@ -197,7 +199,7 @@ fn shifts(row: &v1::RosterRow) -> impl Iterator<Item = &v1::ScheduledShift> {
 
 #[tokio::test(start_paused = true)]
 async fn generated_week_respects_time_off_and_reaches_routing_only_when_published() {
-    let it = Fixture::start("");
+    let fixture = Fixture::start("");
     let mut writes = Transaction::default();
     writes.put(&ApprovedTimeOff {
         id: "1".to_owned(),
@@ -205,8 +207,8 @@ async fn generated_week_respects_time_off_and_reaches_routing_only_when_publishe
         start_wall_ms: MONDAY_MS,
         end_wall_ms: MONDAY_MS + 20 * HOUR_MS,
     });
-    it.context.store.commit(0, writes).await.unwrap();
-    let week = it.generate().await.unwrap();
+    fixture.context.store.commit(0, writes).await.unwrap();
+    let week = fixture.generate().await.unwrap();
     assert_eq!(week.generation.unwrap().state(), ScheduleGenerationState::Succeeded);
     assert_eq!(week.violations, []);
     let [ann, ben, cai] = &week.rows[..] else { panic!() };
@@ -214,26 +216,29 @@ async fn generated_week_respects_time_off_and_reaches_routing_only_when_publishe
         ben.days[0].time_off && ben.days[0].shifts.is_empty() && !ann.days[0].shifts.is_empty()
     );
     assert_eq!(cai.paid_minutes, 0, "a late overflow step does not count");
-    let mut activities = shifts(ann).flat_map(|it| &it.activities);
-    assert!(activities.any(|it| it.kind() == ShiftActivityKind::Training && it.title == "Refunds"));
-    assert_eq!((week.coverage.len(), it.duties()), (336, Vec::new()));
+    let mut activities = shifts(ann).flat_map(|shift| &shift.activities);
+    assert!(
+        activities.any(|activity| activity.kind() == ShiftActivityKind::Training
+            && activity.title == "Refunds")
+    );
+    assert_eq!((week.coverage.len(), fixture.duties()), (336, Vec::new()));
 
-    assert_eq!(it.publish(false).await, Ok(3));
-    assert!(it.duties().contains(&("ann".to_owned(), shifts(ann).count())));
-    assert!(!it.get(WEEK).await.has_draft);
-    let feed = it.context.store.local_control().0;
-    assert!(feed.events_after(0).any(|it| it.event.kind == "schedule.published"));
-    it.clock.advance_ms(5 * DAY_MS);
-    assert_eq!(it.generate().await.unwrap_err(), ErrorReason::NotAllowed);
+    assert_eq!(fixture.publish(false).await, Ok(3));
+    assert!(fixture.duties().contains(&("ann".to_owned(), shifts(ann).count())));
+    assert!(!fixture.get(WEEK).await.has_draft);
+    let feed = fixture.context.store.local_control().0;
+    assert!(feed.events_after(0).any(|entry| entry.event.kind == "schedule.published"));
+    fixture.clock.advance_ms(5 * DAY_MS);
+    assert_eq!(fixture.generate().await.unwrap_err(), ErrorReason::NotAllowed);
 }
 
 #[tokio::test(start_paused = true)]
 async fn week_that_cannot_be_staffed_has_a_partial_plan_and_names_the_rule() {
-    let it = Fixture::start("");
+    let fixture = Fixture::start("");
     let excluded =
         v1::AgentContract { agent: "ben".to_owned(), excluded: true, ..Default::default() };
-    it.configure(|it| it.contracts.push(excluded)).await.unwrap();
-    let week = it.generate().await.unwrap();
+    fixture.configure(|settings| settings.contracts.push(excluded)).await.unwrap();
+    let week = fixture.generate().await.unwrap();
     assert_eq!((week.rows.len(), shifts(&week.rows[0]).count()), (2, 5));
     let gap = &week.gaps[0];
     assert_eq!((gap.end_wall_ms - gap.start_wall_ms, gap.service_level), (4 * HOUR_MS, 0.0));
@@ -242,91 +247,93 @@ async fn week_that_cannot_be_staffed_has_a_partial_plan_and_names_the_rule() {
 
 #[tokio::test(start_paused = true)]
 async fn broken_rule_is_published_only_if_accepted() {
-    let it = Fixture::start("");
-    assert_eq!(it.set("ann", 0, "night").await, [""; 0]);
-    assert_eq!(it.set("ann", 1, "middle").await, ["min_rest"]);
-    assert_eq!(it.publish(false).await, Err(ErrorReason::NotAllowed));
-    assert_eq!(it.duties(), []);
-    assert_eq!(it.publish(true).await, Ok(1));
+    let fixture = Fixture::start("");
+    assert_eq!(fixture.set("ann", 0, "night").await, [""; 0]);
+    assert_eq!(fixture.set("ann", 1, "middle").await, ["min_rest"]);
+    assert_eq!(fixture.publish(false).await, Err(ErrorReason::NotAllowed));
+    assert_eq!(fixture.duties(), []);
+    assert_eq!(fixture.publish(true).await, Ok(1));
 }
 
 #[tokio::test(start_paused = true)]
 async fn stale_revisions_and_bad_input_change_nothing() {
-    let it = Fixture::start("");
-    let stale = it.shift(WEEK, "ann", 1, "early").await;
-    it.set("ann", 0, "early").await;
-    assert_eq!(it.call(stale).await, Err(ErrorReason::Conflict));
+    let fixture = Fixture::start("");
+    let stale = fixture.shift(WEEK, "ann", 1, "early").await;
+    fixture.set("ann", 0, "early").await;
+    assert_eq!(fixture.call(stale).await, Err(ErrorReason::Conflict));
     let publish = v1::PublishScheduleRequest { week: WEEK.to_owned(), ..Default::default() };
-    assert_eq!(it.call(publish).await, Err(ErrorReason::Conflict));
+    assert_eq!(fixture.call(publish).await, Err(ErrorReason::Conflict));
     for (week, day, template) in
         [("2027-01-19", 0, "early"), (WEEK, 7, "early"), (WEEK, 0, "brunch")]
     {
-        let mut request = it.shift(WEEK, "ann", day, template).await;
+        let mut request = fixture.shift(WEEK, "ann", day, template).await;
         request.week = week.to_owned();
-        it.call(request).await.unwrap_err();
+        fixture.call(request).await.unwrap_err();
     }
-    it.configure(|it| it.templates[0].minutes = 0).await.unwrap_err();
-    it.configure(|it| it.rules = Some(Default::default())).await.unwrap_err();
-    assert_eq!(shifts(&it.get(WEEK).await.rows[0]).count(), 1);
+    fixture.configure(|settings| settings.templates[0].minutes = 0).await.unwrap_err();
+    fixture.configure(|settings| settings.rules = Some(Default::default())).await.unwrap_err();
+    assert_eq!(shifts(&fixture.get(WEEK).await.rows[0]).count(), 1);
 }
 
 #[tokio::test(start_paused = true)]
 async fn advisory_setting_takes_published_weeks_out_of_routing_and_back() {
-    let it = Fixture::start("");
-    it.set("ann", 0, "early").await;
-    it.publish(false).await.unwrap();
-    it.configure(|it| it.advisory = true).await.unwrap();
-    assert_eq!(it.duties(), []);
-    it.configure(|it| it.advisory = false).await.unwrap();
-    assert_eq!(it.duties(), [("ann".to_owned(), 1)]);
+    let fixture = Fixture::start("");
+    fixture.set("ann", 0, "early").await;
+    fixture.publish(false).await.unwrap();
+    fixture.configure(|settings| settings.advisory = true).await.unwrap();
+    assert_eq!(fixture.duties(), []);
+    fixture.configure(|settings| settings.advisory = false).await.unwrap();
+    assert_eq!(fixture.duties(), [("ann".to_owned(), 1)]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn copy_keeps_local_times_across_daylight_saving_and_can_be_discarded() {
-    let it = Fixture::start("");
-    it.call(it.shift("2027-03-22", "ann", 2, "early").await).await.unwrap();
+    let fixture = Fixture::start("");
+    fixture.call(fixture.shift("2027-03-22", "ann", 2, "early").await).await.unwrap();
     let mut copy = v1::CopyScheduleRequest { week: "2027-03-29".to_owned(), ..Default::default() };
-    it.call(copy.clone()).await.unwrap();
-    let start = async |week| it.get(week).await.rows[0].days[2].shifts[0].start_wall_ms;
+    fixture.call(copy.clone()).await.unwrap();
+    let start = async |week| fixture.get(week).await.rows[0].days[2].shifts[0].start_wall_ms;
     assert_eq!(start("2027-03-29").await - start("2027-03-22").await, 7 * DAY_MS - HOUR_MS);
     copy.from_week.clone_from(&copy.week);
-    it.call(copy).await.unwrap();
-    assert!(!it.get("2027-03-29").await.has_draft);
+    fixture.call(copy).await.unwrap();
+    assert!(!fixture.get("2027-03-29").await.has_draft);
 }
 
 #[tokio::test(start_paused = true)]
 async fn gaps_get_fixes_from_different_agents() {
     let reserve =
         r#"agent.rex = { name = "Rex", site = "fra", languages = { en = 5 }, pool = "reserve" }"#;
-    let it = Fixture::start(reserve);
-    let gaps = it.get(WEEK).await.gaps;
+    let fixture = Fixture::start(reserve);
+    let gaps = fixture.get(WEEK).await.gaps;
     let fixes = gaps.iter().filter_map(|gap| gap.fix.as_ref());
     let mut fixes: Vec<_> = fixes.map(|fix| (fix.agent.as_str(), fix.kind())).collect();
     fixes.sort();
-    let (add, call_in) = (ScheduleFixKind::AddShift, ScheduleFixKind::CallIn);
+    let add = ScheduleFixKind::AddShift;
+    let call_in = ScheduleFixKind::CallIn;
     assert_eq!((gaps.len(), fixes), (7, vec![("ann", add), ("ben", add), ("rex", call_in)]));
 }
 
 #[tokio::test(start_paused = true)]
 async fn limited_supervisor_reaches_only_their_site() {
-    let mut it = Fixture::start("");
-    it.set("ann", 0, "early").await;
-    it.caller.sites = vec!["sha".to_owned()];
-    let week = it.get(WEEK).await;
+    let mut fixture = Fixture::start("");
+    fixture.set("ann", 0, "early").await;
+    fixture.caller.sites = vec!["sha".to_owned()];
+    let week = fixture.get(WEEK).await;
     assert_eq!((week.rows.len(), week.has_draft, week.coverage.len()), (1, false, 0));
     let denied = ErrorReason::PermissionDenied;
-    assert_eq!(it.call(it.shift(WEEK, "ben", 0, "early").await).await, Err(denied));
-    assert_eq!(it.generate().await.unwrap_err(), denied);
-    assert_eq!(it.configure(|_| {}).await, Err(denied));
+    assert_eq!(fixture.call(fixture.shift(WEEK, "ben", 0, "early").await).await, Err(denied));
+    assert_eq!(fixture.generate().await.unwrap_err(), denied);
+    assert_eq!(fixture.configure(|_| {}).await, Err(denied));
 }
 
 #[tokio::test(start_paused = true)]
 async fn change_to_a_published_shift_survives_the_next_publication() {
-    let it = Fixture::start("");
-    it.set("ann", 0, "early").await;
-    it.publish(false).await.unwrap();
-    it.set("ann", 3, "early").await;
-    let (service, mut writes) = (it.service(), Transaction::default());
+    let fixture = Fixture::start("");
+    fixture.set("ann", 0, "early").await;
+    fixture.publish(false).await.unwrap();
+    fixture.set("ann", 3, "early").await;
+    let service = fixture.service();
+    let mut writes = Transaction::default();
     let published = service.published(MONDAY_MS..MONDAY_MS + DAY_MS, Some("ann")).await;
     let change = ShiftChange {
         agent: "ann".to_owned(),
@@ -335,20 +342,21 @@ async fn change_to_a_published_shift_survives_the_next_publication() {
     };
     let setup = service.setup().await.unwrap();
     service.change_published(&setup, &[change], &mut writes).await.unwrap();
-    it.context.store.commit(0, writes).await.unwrap().unwrap();
-    assert_eq!(it.duties(), [("ann".to_owned(), 0)]);
-    it.publish(false).await.unwrap();
-    assert_eq!(it.duties(), [("ann".to_owned(), 1)]);
+    fixture.context.store.commit(0, writes).await.unwrap().unwrap();
+    assert_eq!(fixture.duties(), [("ann".to_owned(), 0)]);
+    fixture.publish(false).await.unwrap();
+    assert_eq!(fixture.duties(), [("ann".to_owned(), 1)]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn full_week_of_600_agents_is_published_in_one_transaction() {
     let names: Vec<_> = (0..600).map(|n| format!("frankfurt-agent-{n}")).collect();
     let agent = |name: &String| format!("agent.{name} = {{ name = \"A\", site = \"fra\" }}\n");
-    let it = Fixture::start(&names.iter().map(agent).collect::<String>());
-    let (service, mut writes) = (it.service(), Transaction::default());
-    let (setup, week) =
-        (service.setup().await.unwrap(), crate::model::Week::parse("", WEEK).unwrap());
+    let fixture = Fixture::start(&names.iter().map(agent).collect::<String>());
+    let service = fixture.service();
+    let mut writes = Transaction::default();
+    let setup = service.setup().await.unwrap();
+    let week = crate::model::Week::parse("", WEEK).unwrap();
     let early = crate::planning::template(&setup.settings.templates[0]);
     let zone = setup.zone(&"fra".parse().unwrap());
     let shifts = (0..5).map(|day| early.shift(0, &zone, week.day(day), 0).unwrap());
@@ -357,31 +365,31 @@ async fn full_week_of_600_agents_is_published_in_one_transaction() {
     for name in &names {
         board.set_draft(name, shifts.clone(), &mut writes);
     }
-    it.context.store.commit(0, writes).await.unwrap();
-    assert_eq!(it.publish(false).await, Ok(600));
-    assert_eq!(it.duties().len(), 600);
+    fixture.context.store.commit(0, writes).await.unwrap();
+    assert_eq!(fixture.publish(false).await, Ok(600));
+    assert_eq!(fixture.duties().len(), 600);
 }
 
 #[tokio::test(start_paused = true)]
 async fn limited_supervisor_reads_only_their_contracts_and_cannot_save() {
-    let mut it = Fixture::start("");
-    let read = async |it: &Fixture| {
-        let read = it.call(v1::GetScheduleSettingsRequest {}).await.unwrap();
+    let mut fixture = Fixture::start("");
+    let read = async |fixture: &Fixture| {
+        let read = fixture.call(v1::GetScheduleSettingsRequest {}).await.unwrap();
         v1::SetScheduleSettingsRequest {
             settings: read.settings,
             revision: read.revision,
             ..Default::default()
         }
     };
-    let mut request = read(&it).await;
+    let mut request = read(&fixture).await;
     let contracts = &mut request.settings.as_mut().unwrap().contracts;
     contracts.resize_with(1, Default::default);
     contracts[0].agent = "ann".to_owned();
-    it.call(request).await.unwrap();
+    fixture.call(request).await.unwrap();
     for (site, count) in [("fra", 1), ("sha", 0)] {
-        it.caller.sites = vec![site.to_owned()];
-        let request = read(&it).await;
+        fixture.caller.sites = vec![site.to_owned()];
+        let request = read(&fixture).await;
         assert_eq!(request.settings.as_ref().unwrap().contracts.len(), count);
-        assert_eq!(it.call(request).await, Err(ErrorReason::PermissionDenied));
+        assert_eq!(fixture.call(request).await, Err(ErrorReason::PermissionDenied));
     }
 }

@@ -38,26 +38,26 @@ impl Workforce {
     /// Returns the settings and their revision, which is 0 for the defaults.
     pub(crate) async fn settings(&self) -> Result<(ScheduleSettings, u64), Refusal> {
         let read = (self.context.store.get::<SettingsRecord>(CONTROL_GROUP, ID)).await?;
-        let read = read.and_then(|it| Some((it.value.settings?, it.revision)));
+        let read = read.and_then(|stored| Some((stored.value.settings?, stored.revision)));
         Ok(read.unwrap_or_else(|| (defaults(), 0)))
     }
 }
 
 fn defaults() -> ScheduleSettings {
-    let template = |it: Template| ShiftTemplate {
-        breaks: (it.breaks.iter())
-            .map(|it| ShiftBreak {
-                minutes: it.minutes,
-                earliest_minute: it.earliest_minute,
-                latest_minute: it.latest_minute,
-                paid: it.is_paid,
+    let template = |template: Template| ShiftTemplate {
+        breaks: (template.breaks.iter())
+            .map(|rule| ShiftBreak {
+                minutes: rule.minutes,
+                earliest_minute: rule.earliest_minute,
+                latest_minute: rule.latest_minute,
+                paid: rule.is_paid,
             })
             .collect(),
-        name: it.name,
-        sites: it.sites,
-        start_minute: it.start_minute,
-        minutes: it.minutes,
-        start_offsets: it.start_offsets,
+        name: template.name,
+        sites: template.sites,
+        start_minute: template.start_minute,
+        minutes: template.minutes,
+        start_offsets: template.start_offsets,
     };
     let rules = Rules::default();
     ScheduleSettings {
@@ -79,20 +79,20 @@ fn defaults() -> ScheduleSettings {
     }
 }
 
-fn check_rules(it: &WorkingTimeRules) -> Result<(), Refusal> {
-    let most = it.max_weekly_hours_with_overtime;
+fn check_rules(rules: &WorkingTimeRules) -> Result<(), Refusal> {
+    let most = rules.max_weekly_hours_with_overtime;
     for (name, value, min, max) in [
-        ("min_rest_hours", it.min_rest_hours, 0, 48),
-        ("max_consecutive_days", it.max_consecutive_days, 1, 14),
-        ("max_consecutive_nights", it.max_consecutive_nights, 0, 14),
-        ("min_rest_days", it.min_rest_days, 0, 6),
-        ("max_consecutive_weekends", it.max_consecutive_weekends, 0, 4),
+        ("min_rest_hours", rules.min_rest_hours, 0, 48),
+        ("max_consecutive_days", rules.max_consecutive_days, 1, 14),
+        ("max_consecutive_nights", rules.max_consecutive_nights, 0, 14),
+        ("min_rest_days", rules.min_rest_days, 0, 6),
+        ("max_consecutive_weekends", rules.max_consecutive_weekends, 0, 4),
         ("max_weekly_hours_with_overtime", most, 1, 112),
-        ("max_weekly_hours", it.max_weekly_hours, 1, most),
-        ("min_weekly_hours", it.min_weekly_hours, 0, it.max_weekly_hours),
-        ("night_start_hour", it.night_start_hour, 0, 23),
-        ("night_end_hour", it.night_end_hour, 0, 23),
-        ("night_premium_percent", it.night_premium_percent, 0, 1_000),
+        ("max_weekly_hours", rules.max_weekly_hours, 1, most),
+        ("min_weekly_hours", rules.min_weekly_hours, 0, rules.max_weekly_hours),
+        ("night_start_hour", rules.night_start_hour, 0, 23),
+        ("night_end_hour", rules.night_end_hour, 0, 23),
+        ("night_premium_percent", rules.night_premium_percent, 0, 1_000),
     ] {
         if !(min..=max).contains(&value) {
             let field = format!("settings.rules.{name}");
@@ -108,34 +108,38 @@ fn check(settings: &ScheduleSettings) -> Result<(), Refusal> {
     let rules = (settings.rules).ok_or_else(|| field_invalid("settings.rules", "is required"))?;
     check_rules(&rules)?;
     let invalid = |problem: String| field_invalid("settings.templates", problem);
-    let starts = (settings.templates.iter()).map(|it| it.start_offsets.len().max(1));
+    let starts = (settings.templates.iter()).map(|template| template.start_offsets.len().max(1));
     if !(1..=TEMPLATES_MAX).contains(&starts.len()) || starts.sum::<usize>() > MAX_SHIFT_STARTS {
         return Err(invalid(format!(
             "must have 1 to {TEMPLATES_MAX} templates with at most {MAX_SHIFT_STARTS} start times"
         )));
     }
-    let (mut names, mut agents) = (BTreeSet::new(), BTreeSet::new());
-    for it in &settings.templates {
-        validate::name("settings.templates.name", &it.name)?;
-        let checked = planning::template(it).validate();
+    let mut names = BTreeSet::new();
+    let mut agents = BTreeSet::new();
+    for template in &settings.templates {
+        validate::name("settings.templates.name", &template.name)?;
+        let checked = planning::template(template).validate();
         checked.map_err(|error| invalid(format!("is invalid: {error}")))?;
-        if !names.insert(&it.name) || it.start_offsets.iter().any(|it| it.unsigned_abs() > 720) {
-            let name = &it.name;
+        if !names.insert(&template.name)
+            || template.start_offsets.iter().any(|offset| offset.unsigned_abs() > 720)
+        {
+            let name = &template.name;
             return Err(invalid(format!("has {name} twice, or moves it by over 12 hours")));
         }
     }
-    for it in &settings.contracts {
-        validate::name("settings.contracts.agent", &it.agent)?;
-        let (min, max) = (it.min_weekly_hours, it.max_weekly_hours);
-        let problem = match it.templates.iter().find(|name| !names.contains(name)) {
+    for contract in &settings.contracts {
+        validate::name("settings.contracts.agent", &contract.agent)?;
+        let min = contract.min_weekly_hours;
+        let max = contract.max_weekly_hours;
+        let problem = match contract.templates.iter().find(|name| !names.contains(name)) {
             Some(name) => format!("names the unknown template {name}"),
-            None if !agents.insert(&it.agent) => "has two contracts".to_owned(),
+            None if !agents.insert(&contract.agent) => "has two contracts".to_owned(),
             None if min > max || max > rules.max_weekly_hours_with_overtime => {
                 "has weekly hours that are out of order or above the limit with overtime".to_owned()
             }
             None => continue,
         };
-        let problem = format!("is invalid: {} {problem}", it.agent);
+        let problem = format!("is invalid: {} {problem}", contract.agent);
         return Err(field_invalid("settings.contracts", problem));
     }
     Ok(())
@@ -150,7 +154,7 @@ async fn get(
     let (mut settings, revision) = service.settings().await?;
     if !caller.sites.is_empty() || !caller.queues.is_empty() {
         let setup = service.setup().await?;
-        (settings.contracts).retain(|it| setup.managed(caller, &it.agent).is_ok());
+        (settings.contracts).retain(|contract| setup.managed(caller, &contract.agent).is_ok());
     }
     let settings = Some(settings);
     Ok(v1::GetScheduleSettingsResponse { settings, revision })

@@ -47,13 +47,13 @@ impl Setup {
 
     /// Returns an agent's contract, if it differs from the rules for everyone.
     pub(crate) fn contract(&self, agent: &str) -> Option<&AgentContract> {
-        self.settings.contracts.iter().find(|it| it.agent == agent)
+        self.settings.contracts.iter().find(|contract| contract.agent == agent)
     }
 
     /// Returns the agents who are not excluded from planning, ordered by ID.
     pub(crate) fn planned_agents(&self) -> impl Iterator<Item = (&str, &AgentProfile)> {
-        let agents = self.config.agents.iter().map(|(id, it)| (id.as_str(), it));
-        agents.filter(|(id, _)| !self.contract(id).is_some_and(|it| it.excluded))
+        let agents = self.config.agents.iter().map(|(id, profile)| (id.as_str(), profile));
+        agents.filter(|(id, _)| !self.contract(id).is_some_and(|contract| contract.excluded))
     }
 
     /// Returns true if the agent counts toward a queue's service level.
@@ -68,20 +68,23 @@ impl Setup {
         };
         let is_in_time = |step: &&OverflowStep| step.after_ms <= rules.service_level.threshold_ms;
         let steps = rules.overflow.iter().take_while(is_in_time).count();
-        let is_met = |it: &Requirement| match it {
+        let is_met = |requirement: &Requirement| match requirement {
             Requirement::Sites(_) => true,
             Requirement::Pools(_) if agent.pool == Pool::Reserve => true,
-            _ => it.is_met_by(agent),
+            _ => requirement.is_met_by(agent),
         };
         let mut accounts = self.config.channel_accounts.values();
         rules.is_eligible(agent)
             && rules.requirements_at(steps).iter().all(is_met)
-            && accounts.all(|it| it.queue.as_str() != queue || it.residency.allows(&agent.site))
+            && accounts.all(|account| {
+                account.queue.as_str() != queue || account.residency.allows(&agent.site)
+            })
     }
 
     /// Returns true if the agent is within a supervisor's sites and queues.
     pub(crate) fn manages(&self, caller: &Principal, agent: &AgentProfile) -> bool {
-        let (sites, queues) = (&caller.sites, &caller.queues);
+        let sites = &caller.sites;
+        let queues = &caller.queues;
         (sites.is_empty() || sites.iter().any(|site| site == agent.site.as_str()))
             && (queues.is_empty() || queues.iter().any(|queue| self.covers(agent, queue)))
     }
@@ -92,11 +95,11 @@ impl Setup {
         caller: &Principal,
         site: &str,
     ) -> Result<Vec<(&str, &AgentProfile)>, Refusal> {
-        if !site.is_empty() && !self.config.sites.keys().any(|it| it.as_str() == site) {
+        if !site.is_empty() && !self.config.sites.keys().any(|id| id.as_str() == site) {
             return Err(not_found("site", site));
         }
-        let is_selected = |(_, it): &(&str, &AgentProfile)| {
-            (site.is_empty() || it.site.as_str() == site) && self.manages(caller, it)
+        let is_selected = |(_, profile): &(&str, &AgentProfile)| {
+            (site.is_empty() || profile.site.as_str() == site) && self.manages(caller, profile)
         };
         Ok(self.planned_agents().filter(is_selected).collect())
     }
@@ -107,7 +110,7 @@ impl Setup {
         caller: &Principal,
         agent: &str,
     ) -> Result<&AgentProfile, Refusal> {
-        let profile = Some(self.profile(agent)?).filter(|it| self.manages(caller, it));
+        let profile = Some(self.profile(agent)?).filter(|profile| self.manages(caller, profile));
         profile
             .ok_or_else(|| permission_denied(format!("{agent} is outside your sites and queues")))
     }

@@ -145,7 +145,9 @@ impl CallAudit {
 
     /// Records that a user's role or an API key's scopes do not allow the RPC at `path`.
     pub(crate) fn record_denial(&self, path: &str, caller: &Caller) {
-        let Some(principal) = caller.principal.as_ref().filter(|it| is_accountable(it)) else {
+        let Some(principal) =
+            caller.principal.as_ref().filter(|principal| is_accountable(principal))
+        else {
             return;
         };
         let event = AuditEvent {
@@ -187,7 +189,9 @@ impl CallAudit {
         }
         let mut details = Vec::new();
         collect(&request, true, &mut details);
-        details.extend(given_reason(&call.method, &request).map(|it| ("reason".to_owned(), it)));
+        details.extend(
+            given_reason(&call.method, &request).map(|reason| ("reason".to_owned(), reason)),
+        );
         let position = |field: &&str| details.iter().position(|(name, _)| name == field);
         let target = TARGET_FIELDS.iter().find_map(position);
         // Reads of transcripts grow with the traffic, so each cell stores its own.
@@ -214,7 +218,7 @@ fn is_accountable(principal: &Principal) -> bool {
 
 /// Returns the start of the reason that a supervisor or an operator gave for the call to `path`.
 fn given_reason(path: &str, request: &DynamicMessage) -> Option<String> {
-    let is_recorded = REASON_SERVICES.iter().any(|it| path.starts_with(*it));
+    let is_recorded = REASON_SERVICES.iter().any(|prefix| path.starts_with(*prefix));
     let value = request.get_field_by_name("reason").filter(|_| is_recorded)?;
     let reason = value.as_str().filter(|reason| !reason.is_empty())?;
     Some(reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned())
@@ -409,7 +413,8 @@ mod tests {
             }
         }
         let audited = fake.audited.lock().unwrap();
-        let facts = |it: &AuditEvent| format!("{} {} {}", it.group, it.principal, it.action);
+        let facts =
+            |event: &AuditEvent| format!("{} {} {}", event.group, event.principal, event.action);
         let expected = [
             "1 key:crm ConversationService.GetTranscript",
             "0 user:mia SupervisorService.SearchArchive",

@@ -67,7 +67,7 @@ impl Edge {
         validate::max_bytes("toml", &request.toml, limits::ROUTING_CONFIG_BYTES_MAX)?;
         let active = GetRoutingConfigRequest { version: 0 };
         let active = self.forward(CONTROL_GROUP, &active, &call).await;
-        let text_differs = active.as_ref().is_ok_and(|it| it.toml != request.toml);
+        let text_differs = active.as_ref().is_ok_and(|config| config.toml != request.toml);
         // If the control group is unreachable, fall back to the configuration that the local cell
         // has adopted.
         let (current_version, current) = match active {

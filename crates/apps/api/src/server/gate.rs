@@ -135,7 +135,8 @@ impl Gate {
             self.limits.charge_long_poll(caller)?;
             // A token is optional. It lets a customer see the notices of their own conversation.
             let token = bearer_token(headers).ok();
-            caller.principal = token.and_then(|it| self.access.authenticator.authenticate(it).ok());
+            caller.principal =
+                token.and_then(|token| self.access.authenticator.authenticate(token).ok());
             return Ok(None);
         }
         if rpc.public {

@@ -65,7 +65,8 @@ fn merge(mut settings: api::ChannelSettings, args: &ChannelSetArgs) -> api::Chan
     settings.reply_quota = args.reply_quota.unwrap_or(settings.reply_quota);
     for given in &args.template {
         let templates = &mut settings.templates;
-        templates.retain(|it| it.name != given.name || it.language != given.language);
+        templates
+            .retain(|template| template.name != given.name || template.language != given.language);
         templates.extend((!given.text.is_empty()).then(|| given.clone()));
     }
     settings
@@ -74,7 +75,8 @@ fn merge(mut settings: api::ChannelSettings, args: &ChannelSetArgs) -> api::Chan
 /// Refuses a secret on the command line, where the shell's history and other users can see it. Also
 /// refuses `--secret` for an option that the server would store unencrypted.
 fn check_names(adapter: &api::AdapterInfo, args: &ChannelSetArgs) -> Result<(), CliError> {
-    let is_secret = |name: &str| (adapter.options.iter()).any(|it| it.secret && it.name == name);
+    let is_secret =
+        |name: &str| (adapter.options.iter()).any(|option| option.secret && option.name == name);
     let exposed = |(name, value): &&(String, String)| is_secret(name) && !value.is_empty();
     let problem = if let Some((name, _)) = args.option.iter().find(exposed) {
         format!("the option {name} is secret; pass it with --secret {name}")

@@ -20,7 +20,7 @@ pub async fn run(args: CrmArgs) -> Result<Exit, CliError> {
         return list(&conn, &settings);
     };
     let mut endpoints = settings.endpoints;
-    let position = endpoints.iter().position(|it| it.url == url);
+    let position = endpoints.iter().position(|endpoint| endpoint.url == url);
     let endpoint = args.secret.map(|secret_name| api::CrmEndpoint {
         url,
         secret_name,
@@ -51,8 +51,12 @@ fn list(conn: &CliConnection, settings: &api::GetCrmSettingsResponse) -> Result<
         OutputFormat::Table if settings.endpoints.is_empty() => outln!("  no CRM endpoints"),
         OutputFormat::Table => {
             let mut table = new_table(&["URL", "SECRET", "ACCOUNTS"]);
-            for it in &settings.endpoints {
-                table.add_row([&it.url, &it.secret_name, &or_dash(&it.accounts.join(","))]);
+            for endpoint in &settings.endpoints {
+                table.add_row([
+                    &endpoint.url,
+                    &endpoint.secret_name,
+                    &or_dash(&endpoint.accounts.join(",")),
+                ]);
             }
             out!("{}", render_table(&table));
         }
@@ -80,8 +84,15 @@ async fn records(conn: &CliConnection, customer: &str) -> Result<Exit, CliError>
                 ("warranty", &found.warranties),
                 ("return", &found.returns),
             ] {
-                for it in records {
-                    table.add_row([kind, &it.id, &it.title, &it.status, &it.date, &it.amount]);
+                for record in records {
+                    table.add_row([
+                        kind,
+                        &record.id,
+                        &record.title,
+                        &record.status,
+                        &record.date,
+                        &record.amount,
+                    ]);
                 }
             }
             out!("{}", render_table(&table));

@@ -26,7 +26,8 @@ pub async fn run(args: &ConnectionArgs, customer: &str, to: &Path) -> Result<Exi
         let message = format!("{} already exists", to.display());
         return Err(CliError::usage(message).with_hint("--to with a new directory"));
     }
-    let (client, target) = (connect(args)?.client, Target::from_args(&args.nodes)?);
+    let client = connect(args)?.client;
+    let target = Target::from_args(&args.nodes)?;
     let mut request = ExportCustomerRequest {
         customer_id: find(&client, customer).await?.customer_id,
         page_token: String::new(),
@@ -35,7 +36,9 @@ pub async fn run(args: &ConnectionArgs, customer: &str, to: &Path) -> Result<Exi
         .permissions(fs::Permissions::from_mode(0o700))
         .tempdir_in(to.parent().unwrap_or(to));
     let partial = partial.map_err(|error| CliError::unwritable(to, &error))?;
-    let (dir, mut conversations, mut files) = (partial.path(), 0_u64, 0_u64);
+    let dir = partial.path();
+    let mut conversations = 0_u64;
+    let mut files = 0_u64;
     loop {
         let page = client.call(request.clone()).await?;
         if request.page_token.is_empty() {
@@ -76,11 +79,12 @@ pub async fn run(args: &ConnectionArgs, customer: &str, to: &Path) -> Result<Exi
 
 /// Makes text from the server safe as one path component, and keeps its extension.
 fn file_name(text: &str) -> String {
-    let is_safe = |it: char| it.is_alphanumeric() || matches!(it, '.' | '-');
-    let safe = text.replace(|it| !is_safe(it), "_");
+    let is_safe = |character: char| character.is_alphanumeric() || matches!(character, '.' | '-');
+    let safe = text.replace(|character| !is_safe(character), "_");
     let name = match safe.len() > 200 {
         true => {
-            let (head, tail) = (safe.floor_char_boundary(180), safe.len() - 16);
+            let head = safe.floor_char_boundary(180);
+            let tail = safe.len() - 16;
             [&safe[..head], &safe[safe.floor_char_boundary(tail)..]].concat()
         }
         false => safe,
@@ -121,7 +125,9 @@ async fn transcript(
     let mut files = BTreeMap::new();
     for item in all.items {
         if let Some(api::transcript_item::Content::Message(message)) = item.content {
-            files.extend(message.attachments.into_iter().map(|it| (it.id, it.name)));
+            files.extend(
+                message.attachments.into_iter().map(|attachment| (attachment.id, attachment.name)),
+            );
         }
     }
     Ok(files)

@@ -54,10 +54,11 @@ fn replace_source(body: &mut String, from: &str, to: &str) {
 /// Parses a file, whose images must be within `root`.
 fn read(file: &Path, root: &Path, language: &str) -> Result<Source, CliError> {
     let invalid = |problem: String| CliError::usage(format!("{}: {problem}", file.display()));
-    let text = fs::read_to_string(file).map_err(|it| CliError::unreadable(file, &it))?;
+    let text = fs::read_to_string(file).map_err(|error| CliError::unreadable(file, &error))?;
     let name = file.file_name().unwrap_or_default().to_string_lossy();
-    let document = Document::parse(&name, &text, language).map_err(|it| invalid(it.message))?;
-    let root = (root.canonicalize()).map_err(|it| CliError::unreadable(root, &it))?;
+    let document =
+        Document::parse(&name, &text, language).map_err(|error| invalid(error.message))?;
+    let root = (root.canonicalize()).map_err(|error| CliError::unreadable(root, &error))?;
     let mut images = BTreeMap::new();
     for source in image_sources(&document.content.body) {
         if source.contains(':') || source.starts_with('/') {
@@ -78,7 +79,7 @@ fn read(file: &Path, root: &Path, language: &str) -> Result<Source, CliError> {
 async fn upload_images(client: &Client, source: Source) -> Result<Document, CliError> {
     let mut document = source.document;
     for (written, file) in source.images {
-        let data = fs::read(&file).map_err(|it| CliError::unreadable(&file, &it))?;
+        let data = fs::read(&file).map_err(|error| CliError::unreadable(&file, &error))?;
         let request = api::UploadArticleImageRequest { data: data.into() };
         let failed = |error| CliError::from(error).with_hint(format!("check {}", file.display()));
         let uploaded = client.call(request).await.map_err(failed)?;
@@ -130,9 +131,10 @@ pub(super) async fn save(args: KnowledgeSaveArgs) -> Result<(), CliError> {
 /// Returns the Markdown files in a folder and its subfolders. It skips hidden entries and links.
 fn markdown_files(folder: &Path) -> Result<Vec<PathBuf>, CliError> {
     let mut files = Vec::new();
-    for entry in fs::read_dir(folder).map_err(|it| CliError::unreadable(folder, &it))? {
+    for entry in fs::read_dir(folder).map_err(|error| CliError::unreadable(folder, &error))? {
         let entry = entry?;
-        let (name, kind) = (entry.file_name(), entry.file_type()?);
+        let name = entry.file_name();
+        let kind = entry.file_type()?;
         match name.to_string_lossy() {
             name if name.starts_with('.') => {}
             _ if kind.is_dir() => files.extend(markdown_files(&entry.path())?),
@@ -194,21 +196,25 @@ fn check_no_conflict(document: &Document, article: &api::Article) -> Result<(), 
 
 pub(super) async fn import(args: KnowledgeImportArgs) -> Result<(), CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
-    let (client, sources) = (&conn.client, read_folder(&args)?);
+    let client = &conn.client;
+    let sources = read_folder(&args)?;
     let listed = list_all(client, Default::default()).await?.articles;
-    let by_id = listed.into_iter().map(|it| (it.article_id.clone(), it));
+    let by_id = listed.into_iter().map(|article| (article.article_id.clone(), article));
     let mut articles = BTreeMap::from_iter(by_id);
-    let (mut changes, mut unchanged) = (Vec::<Document>::new(), 0);
+    let mut changes = Vec::<Document>::new();
+    let mut unchanged = 0;
     for source in sources {
         let mut document = upload_images(client, source).await?;
         document.is_draft |= args.draft;
         let id = document.id();
         // Publishing removes the stored draft, so the draft that follows must be written again.
-        let is_replaced = changes.last().is_some_and(|it| it.id() == id);
+        let is_replaced = changes.last().is_some_and(|previous| previous.id() == id);
         match articles.get(&id) {
-            Some(it) if !is_replaced && is_stored(client, &document, it).await? => unchanged += 1,
-            Some(it) if !args.overwrite => {
-                check_no_conflict(&document, it)?;
+            Some(stored) if !is_replaced && is_stored(client, &document, stored).await? => {
+                unchanged += 1
+            }
+            Some(stored) if !args.overwrite => {
+                check_no_conflict(&document, stored)?;
                 changes.push(document);
             }
             _ => changes.push(document),
@@ -216,13 +222,13 @@ pub(super) async fn import(args: KnowledgeImportArgs) -> Result<(), CliError> {
     }
     let imported = changes.len();
     for document in changes {
-        let revision = articles.get(&document.id()).map(|it| it.revision);
+        let revision = articles.get(&document.id()).map(|article| article.revision);
         let action = match document.is_draft {
             true => Action::Unspecified,
             false => Action::Publish,
         };
         let saved = store(client, document, (revision, action)).await?.article;
-        articles.extend(saved.map(|it| (it.article_id.clone(), it)));
+        articles.extend(saved.map(|article| (article.article_id.clone(), article)));
     }
     let files = pluralize(imported as u64, "file", "files");
     let counts = serde_json::json!({ "imported": imported, "unchanged": unchanged });
@@ -240,7 +246,7 @@ fn write(folder: &Path, name: &str, bytes: &[u8]) -> Result<(), CliError> {
     }
     let path = folder.join(name);
     let written = fs::create_dir_all(folder).and_then(|()| fs::write(&path, bytes));
-    written.map_err(|it| CliError::unwritable(&path, &it))
+    written.map_err(|error| CliError::unwritable(&path, &error))
 }
 
 /// Writes a document and its images.
@@ -273,7 +279,7 @@ pub(super) async fn export(folder: &Path, conn: &ConnectionArgs) -> Result<(), C
     }
     let articles = list_all(&conn.client, Default::default()).await?.articles;
     for article in &articles {
-        let published = Some(article.published_version).filter(|it| *it > 0);
+        let published = Some(article.published_version).filter(|version| *version > 0);
         let draft = (article.state() != ArticleState::Published).then_some(0);
         for version in published.into_iter().chain(draft) {
             let found = get(&conn.client, &article.article_id, version).await?;

@@ -29,7 +29,8 @@ pub(super) fn money(amount_minor: u64, currency: &str) -> String {
         _ => 2,
     };
     let unit = 10_u64.pow(digits as u32);
-    let (whole, fraction) = (amount_minor / unit, amount_minor % unit);
+    let whole = amount_minor / unit;
+    let fraction = amount_minor % unit;
     format!("{whole}.{fraction:0digits$} {currency}")
 }
 
@@ -44,11 +45,19 @@ fn sla(ticket: &api::Ticket) -> String {
 fn print_tickets(tickets: &[api::Ticket]) {
     let mut table =
         new_table(&["ID", "STATUS", "PRIORITY", "DEPARTMENT", "ASSIGNEE", "SLA", "SUBJECT"]);
-    for it in tickets {
-        let (status, priority, subject) =
-            (label(it.status()), label(it.priority()), truncate(&it.subject, 60));
-        let row =
-            [&it.ticket_id, &status, &priority, &it.department, &it.assignee, &sla(it), &subject];
+    for ticket in tickets {
+        let status = label(ticket.status());
+        let priority = label(ticket.priority());
+        let subject = truncate(&ticket.subject, 60);
+        let row = [
+            &ticket.ticket_id,
+            &status,
+            &priority,
+            &ticket.department,
+            &ticket.assignee,
+            &sla(ticket),
+            &subject,
+        ];
         table.add_row(row.map(|cell| or_dash(cell)));
     }
     out!("{}", render_table(&table));
@@ -58,7 +67,7 @@ pub(super) async fn list(args: ListArgs) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
     let filter = api::TicketFilter {
         conditions: Some(api::TicketConditions {
-            statuses: args.status.iter().map(|it| *it as i32).collect(),
+            statuses: args.status.iter().map(|status| *status as i32).collect(),
             departments: Vec::from_iter(args.department),
             tags: Vec::from_iter(args.tag),
             ..Default::default()
@@ -92,38 +101,42 @@ pub(super) async fn list(args: ListArgs) -> Result<Exit, CliError> {
     Ok(exit_for_missing_cells(&all.missing_cells))
 }
 
-fn print_details(it: &api::Ticket) {
-    let customer = format!("{} {} {}", it.customer_name, it.account, it.customer);
+fn print_details(ticket: &api::Ticket) {
+    let customer = format!("{} {} {}", ticket.customer_name, ticket.account, ticket.customer);
     let mut rows = Vec::from(
         [
-            ("subject", it.subject.clone()),
-            ("status", label(it.status())),
-            ("priority", label(it.priority())),
-            ("type", it.r#type.clone()),
-            ("department", format!("{}, tier {}", it.department, it.tier)),
-            ("assignee", it.assignee.clone()),
+            ("subject", ticket.subject.clone()),
+            ("status", label(ticket.status())),
+            ("priority", label(ticket.priority())),
+            ("type", ticket.r#type.clone()),
+            ("department", format!("{}, tier {}", ticket.department, ticket.tier)),
+            ("assignee", ticket.assignee.clone()),
             ("customer", customer.trim().to_owned()),
-            ("sla", sla(it)),
-            ("tags", it.tags.join(", ")),
-            ("conversations", it.conversation_ids.join(", ")),
-            ("problem", it.problem_id.clone()),
-            ("sub-task of", it.parent_id.clone()),
-            ("revision", it.revision.to_string()),
+            ("sla", sla(ticket)),
+            ("tags", ticket.tags.join(", ")),
+            ("conversations", ticket.conversation_ids.join(", ")),
+            ("problem", ticket.problem_id.clone()),
+            ("sub-task of", ticket.parent_id.clone()),
+            ("revision", ticket.revision.to_string()),
         ]
         .map(|(name, value)| (name.to_owned(), value)),
     );
-    rows.extend(std::collections::BTreeMap::from_iter(it.fields.clone()));
-    for it in &it.compensations {
-        let amount = money(it.amount_minor, &it.currency);
-        let value = format!("{amount}, {}", label(it.state()));
-        rows.push((format!("compensation {}", it.number), value));
+    rows.extend(std::collections::BTreeMap::from_iter(ticket.fields.clone()));
+    for compensation in &ticket.compensations {
+        let amount = money(compensation.amount_minor, &compensation.currency);
+        let value = format!("{amount}, {}", label(compensation.state()));
+        rows.push((format!("compensation {}", compensation.number), value));
     }
-    for it in &it.follow_ups {
-        let value =
-            format!("{} by {}, {}", format_timestamp(it.due_wall_ms), it.user, label(it.state()));
-        rows.push((format!("follow-up {}", it.number), value));
+    for follow_up in &ticket.follow_ups {
+        let value = format!(
+            "{} by {}, {}",
+            format_timestamp(follow_up.due_wall_ms),
+            follow_up.user,
+            label(follow_up.state())
+        );
+        rows.push((format!("follow-up {}", follow_up.number), value));
     }
-    let mut table = new_table(&["TICKET", &it.ticket_id]);
+    let mut table = new_table(&["TICKET", &ticket.ticket_id]);
     for (name, value) in rows.into_iter().filter(|row| !row.1.is_empty()) {
         table.add_row([name, value]);
     }
@@ -144,20 +157,26 @@ pub(super) async fn show(conn: &CliConnection, ticket_id: String) -> Result<Exit
     }
     print_details(&found.ticket.unwrap_or_default());
     let mut table = new_table(&["TIME", "BY", "WHAT", "DETAILS"]);
-    for it in found.entries {
-        let what = match it.kind() {
-            api::EntryKind::Comment if it.public => "public comment".to_owned(),
+    for entry in found.entries {
+        let what = match entry.kind() {
+            api::EntryKind::Comment if entry.public => "public comment".to_owned(),
             api::EntryKind::Comment => "internal comment".to_owned(),
             kind => label(kind),
         };
-        let by = match it.actor_name.is_empty() {
-            true => label(it.actor_kind()),
-            false => it.actor_name,
+        let by = match entry.actor_name.is_empty() {
+            true => label(entry.actor_kind()),
+            false => entry.actor_name,
         };
-        let changes = it.changes.iter().map(|it| format!("{}: {}", it.field, or_dash(&it.to)));
-        let files = it.attachments.into_iter().map(|file| file.name);
-        let details = changes.chain([it.text]).chain(files).filter(|it| !it.is_empty());
-        table.add_row([format_timestamp(it.wall_ms), by, what, Vec::from_iter(details).join("; ")]);
+        let changes =
+            entry.changes.iter().map(|change| format!("{}: {}", change.field, or_dash(&change.to)));
+        let files = entry.attachments.into_iter().map(|file| file.name);
+        let details = changes.chain([entry.text]).chain(files).filter(|detail| !detail.is_empty());
+        table.add_row([
+            format_timestamp(entry.wall_ms),
+            by,
+            what,
+            Vec::from_iter(details).join("; "),
+        ]);
     }
     out!("{}", render_table(&table));
     if !found.subtasks.is_empty() {
@@ -170,9 +189,9 @@ pub(super) async fn show(conn: &CliConnection, ticket_id: String) -> Result<Exit
 pub(super) async fn views(conn: &CliConnection) -> Result<Exit, CliError> {
     let listed = conn.client.call(api::ListTicketViewsRequest {}).await?;
     let mut table = new_table(&["ID", "NAME", "TICKETS"]);
-    for it in &listed.views {
-        let count = format!("{}{}", it.count, if it.has_more { "+" } else { "" });
-        table.add_row([&it.view_id, &it.name, &count]);
+    for view in &listed.views {
+        let count = format!("{}{}", view.count, if view.has_more { "+" } else { "" });
+        table.add_row([&view.view_id, &view.name, &count]);
     }
     match conn.output {
         OutputFormat::Json => print::<api::ListTicketViewsRequest>(&listed)?,
@@ -184,9 +203,15 @@ pub(super) async fn views(conn: &CliConnection) -> Result<Exit, CliError> {
 pub(super) async fn notifications(conn: &CliConnection) -> Result<Exit, CliError> {
     let listed = conn.client.call(api::ListTicketNotificationsRequest {}).await?;
     let mut table = new_table(&["TIME", "WHAT", "TICKET", "SUBJECT"]);
-    for it in &listed.notifications {
-        let (time, what) = (format_timestamp(it.wall_ms), label(it.kind()));
-        table.add_row([&time, &what, &it.ticket_id, &truncate(&it.subject, 60)]);
+    for notification in &listed.notifications {
+        let time = format_timestamp(notification.wall_ms);
+        let what = label(notification.kind());
+        table.add_row([
+            &time,
+            &what,
+            &notification.ticket_id,
+            &truncate(&notification.subject, 60),
+        ]);
     }
     match conn.output {
         OutputFormat::Json => print::<api::ListTicketNotificationsRequest>(&listed)?,

@@ -94,7 +94,7 @@ impl RunningProbes {
             [(self.via_others, &mut results.via_others), (self.via_site, &mut results.via_site)]
         {
             let longest = join_all(tasks).await;
-            longest.into_iter().flatten().for_each(|it| times.record(it));
+            longest.into_iter().flatten().for_each(|duration| times.record(duration));
         }
         let client = &self.probes.via_others;
         let reads = self.probes.transcripts.iter().map(|(id, _)| read(client, id));

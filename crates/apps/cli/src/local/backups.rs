@@ -120,12 +120,12 @@ pub async fn open(env: &Env, args: &StoredBackupArgs) -> Result<StoredBackup, Cl
 async fn list(env: &Env, args: &SourceArgs, output: OutputFormat) -> Result<Exit, CliError> {
     let listed = sources(env, args).await?.list().await.map_err(failure)?;
     let has_several_clusters =
-        BTreeSet::from_iter(listed.iter().map(|it| &it.cluster_id)).len() > 1;
-    let backups = listed.into_iter().map(|mut it| {
+        BTreeSet::from_iter(listed.iter().map(|found| &found.cluster_id)).len() > 1;
+    let backups = listed.into_iter().map(|mut found| {
         if has_several_clusters {
-            it.backup.backup_id = format!("{}/{}", it.cluster_id, it.backup.backup_id);
+            found.backup.backup_id = format!("{}/{}", found.cluster_id, found.backup.backup_id);
         }
-        it.backup
+        found.backup
     });
     online::print_list(backups.collect(), output).map(|()| Exit::Ok)
 }
@@ -152,7 +152,7 @@ async fn restore(env: &Env, args: RestoreArgs) -> Result<Exit, CliError> {
     }
     let pending = PendingFile::prepare(&file, &layered)?;
     let backup = open(env, &args.backup).await?;
-    if let Some(unknown) = args.cells.iter().find(|it| !backup.cells().contains(it)) {
+    if let Some(unknown) = args.cells.iter().find(|cell| !backup.cells().contains(cell)) {
         let message = format!("the backup has no cell c{unknown}");
         return Err(failure(BackupError::NotFound(message)));
     }

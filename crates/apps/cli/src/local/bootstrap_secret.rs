@@ -17,7 +17,7 @@ pub fn bootstrap_secret(args: &BootstrapSecretArgs) -> Result<Exit, CliError> {
     if let Some(dir) = &args.data {
         std::fs::read_dir(dir).map_err(|error| CliError::unreadable(dir, &error))?;
     }
-    let is_allowed = |it: char| matches!(it, 'a'..='z' | '0'..='9' | '-' | '.');
+    let is_allowed = |character: char| matches!(character, 'a'..='z' | '0'..='9' | '-' | '.');
     if args.secret_name.is_empty() || !args.secret_name.chars().all(is_allowed) {
         let message = "--secret-name must consist of lowercase letters, digits, `-` and `.`";
         return Err(CliError::usage(message));

@@ -194,7 +194,8 @@ impl ReplayAgent {
         handle: &AgentSessionHandle,
         pending: &mut PendingActions,
     ) {
-        let customer = offer.conversation.as_ref().map_or("", |it| &it.customer);
+        let customer =
+            offer.conversation.as_ref().map_or("", |conversation| &conversation.customer);
         let ours = customer.starts_with(CUSTOMER_PREFIX);
         handle.ack_offer(&offer.offer_id);
         let (handle, agent_index) = (handle.clone(), self.index);

@@ -56,7 +56,7 @@ impl ReplayClients {
             let status = first.operator().get_status(api::GetStatusRequest {}).await?;
             let discovered = status.nodes.into_iter().filter(|node| node.reachable);
             for address in discovered.map(|node| node.api_address) {
-                if !addresses.iter().any(|it| host_and_port(it) == address) {
+                if !addresses.iter().any(|known| host_and_port(known) == address) {
                     addresses.push(address);
                 }
             }

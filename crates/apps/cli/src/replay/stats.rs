@@ -64,10 +64,10 @@ impl ReplaySummary {
 
     /// Formats the summary as lines of text.
     pub fn lines(&self) -> Vec<String> {
-        let spread = |name: &str, it: &Percentiles| {
+        let spread = |name: &str, percentiles: &Percentiles| {
             format!(
                 "{name:<14} p50 {:>9.2} ms   p99 {:>9.2} ms   max {:>9.2} ms",
-                it.p50, it.p99, it.max
+                percentiles.p50, percentiles.p99, percentiles.max
             )
         };
         let verdict = match self.mismatches {

@@ -18,7 +18,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(1);
 pub async fn fetch(conn: &CliConnection) -> ListChannelsResponse {
     let listed = super::with_timeout(TIMEOUT, conn.client.call(ListChannelsRequest {})).await;
     let mut listed = listed.unwrap_or_default();
-    listed.channels.retain(|it| !it.adapter.is_empty());
+    listed.channels.retain(|channel| !channel.adapter.is_empty());
     listed
 }
 
@@ -28,12 +28,12 @@ pub fn render(listed: &ListChannelsResponse, verbose: bool, terminal: Terminal) 
     if all.is_empty() {
         return String::new();
     }
-    let is_up = |it: &channels::v1::Channel| it.health() == ChannelHealth::Up;
-    let up = all.iter().filter(|it| is_up(it)).count();
+    let is_up = |channel: &channels::v1::Channel| channel.health() == ChannelHealth::Up;
+    let up = all.iter().filter(|channel| is_up(channel)).count();
     let total = pluralize(all.len() as u64, "account", "accounts");
     let mut text = format!("\n{}   {up} of {total} up\n", terminal.heading("CHANNELS"));
     if verbose || up < all.len() {
-        let shown = all.iter().filter(|it| verbose || !is_up(it));
+        let shown = all.iter().filter(|channel| verbose || !is_up(channel));
         text.push_str(&channel::table(shown, terminal));
     }
     text

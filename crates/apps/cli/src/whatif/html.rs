@@ -73,8 +73,9 @@ pub(super) fn render(report: &WhatIfReport, notes: &[String]) -> String {
     let queues = names.iter().map(|&name| {
         (name.as_str(), runs.map(|run| run.queues.get(name).cloned().unwrap_or_default()))
     });
-    let levels =
-        queues.clone().map(|(name, runs)| (name, runs.map(|it| format_percent(it.service_level))));
+    let levels = queues
+        .clone()
+        .map(|(name, runs)| (name, runs.map(|queue| format_percent(queue.service_level))));
     body += &table("Service level by queue", levels);
     let waits = queues.map(|(name, runs)| (name, runs.each_ref().map(format_mean_wait)));
     body += &table("Mean wait by queue", waits);
@@ -114,7 +115,7 @@ fn chart(run: &RunSummary, (name, color): (&str, &str), measure: &Measure, max: 
         format!("<rect x=\"{x:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"{height:.1}\"><title>{time}: {value}</title></rect>")
     });
     let time = |slice: Option<&TimeSlice>| {
-        slice.map(|it| format_timestamp(it.start_wall_ms)).unwrap_or_default()
+        slice.map(|slice| format_timestamp(slice.start_wall_ms)).unwrap_or_default()
     };
     let (first, last) = (time(run.timeline.first()), time(run.timeline.last()));
     let (top, title) = ((measure.format)(max), measure.title);

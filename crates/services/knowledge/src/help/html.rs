@@ -13,7 +13,9 @@ pub(super) fn render(nodes: &[Markup]) -> String {
 }
 
 fn element(node: &Markup) -> String {
-    let (content, url, number) = (render(&node.children), escape(&node.url), node.number);
+    let content = render(&node.children);
+    let url = escape(&node.url);
+    let number = node.number;
     let name = match node.kind() {
         Kind::Unspecified | Kind::Text => return escape(&node.text),
         Kind::Heading => return format!("<h{number}>{content}</h{number}>"),

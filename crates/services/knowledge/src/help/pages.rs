@@ -39,7 +39,9 @@ impl Page {
             let item = |entry: &&Entry| format!("<li>{}</li>", link(entry));
             let mut items: String = entries.iter().take(PREVIEW).map(item).collect();
             if entries.len() > PREVIEW {
-                let (path, all, count) = (self.path_of(category), self.texts.all, entries.len());
+                let path = self.path_of(category);
+                let all = self.texts.all;
+                let count = entries.len();
                 items += &format!(r#"<li><a class="link" href="{path}">{all} ({count})</a></li>"#);
             }
             let heading = self.category_link(category);
@@ -58,7 +60,9 @@ impl Page {
     pub(super) fn category(&self, name: &str, all: &[Arc<Entry>], number: usize) -> Option<String> {
         let mut content = list(all.chunks(PAGE_SIZE).nth(number.checked_sub(1)?)?);
         if number * PAGE_SIZE < all.len() {
-            let (path, next, more) = (self.path_of(name), number + 1, self.texts.more);
+            let path = self.path_of(name);
+            let next = number + 1;
+            let more = self.texts.more;
             content +=
                 &format!(r#"<p><a class="btn" href="{path}&amp;page={next}">{more}</a></p>"#);
         }
@@ -82,11 +86,13 @@ impl Page {
     }
 
     pub(super) fn article(&self, text: &Text, markup: &[Markup], has_voted: bool) -> String {
-        let (texts, path) = (self.texts, model::path(&text.article_id));
+        let texts = self.texts;
+        let path = model::path(&text.article_id);
         let vote = |answer, label| {
             format!(r#"<button class="btn" formaction="{path}?helpful={answer}">{label}</button>"#)
         };
-        let (yes, no) = (vote("yes", texts.yes), vote("no", texts.no));
+        let yes = vote("yes", texts.yes);
+        let no = vote("no", texts.no);
         let feedback = match has_voted {
             true => format!(r#"<p role="status">{}</p>"#, texts.thanks),
             false => format!(r#"<form method="post"><p>{}</p>{yes}{no}</form>"#, texts.helpful),
@@ -107,7 +113,8 @@ impl Page {
     }
 
     fn trail(&self, rest: &str) -> String {
-        let (language, all) = (&self.language, self.texts.all);
+        let language = &self.language;
+        let all = self.texts.all;
         format!(r#"<p class="trail"><a href="/help/{language}">{all}</a>{rest}</p>"#)
     }
 
@@ -124,14 +131,16 @@ impl Page {
     }
 
     fn category_link(&self, category: &str) -> String {
-        let (path, name) = (self.path_of(category), escape(self.name_of(category)));
+        let path = self.path_of(category);
+        let name = escape(self.name_of(category));
         format!(r#"<a href="{path}">{name}</a>"#)
     }
 
     /// Returns a whole document. `heading` and `content` are HTML.
     fn frame(&self, title: &str, (heading, query): (&str, &str), content: &str) -> String {
         let version = |(tag, path): &(String, String)| {
-            let (name, is_current) = (texts::language_name(tag), *tag == self.language);
+            let name = texts::language_name(tag);
+            let is_current = *tag == self.language;
             format!(r#"<a href="{path}" lang="{tag}" aria-current="{is_current}">{name}</a>"#)
         };
         let versions = self.versions.iter().filter(|_| self.versions.len() > 1);
@@ -163,13 +172,16 @@ impl Page {
 }
 
 fn link(entry: &Entry) -> String {
-    let (path, title) = (model::path(&entry.id), escape(&entry.title));
+    let path = model::path(&entry.id);
+    let title = escape(&entry.title);
     format!(r#"<a href="{path}">{title}</a>"#)
 }
 
 fn list(entries: &[Arc<Entry>]) -> String {
     let item = |entry: &Arc<Entry>| {
-        let (tag, link, excerpt) = (split_id(&entry.id).1, link(entry), escape(&entry.excerpt));
+        let tag = split_id(&entry.id).1;
+        let link = link(entry);
+        let excerpt = escape(&entry.excerpt);
         format!(r#"<li lang="{tag}">{link}<p>{excerpt}</p></li>"#)
     };
     let items: String = entries.iter().map(item).collect();

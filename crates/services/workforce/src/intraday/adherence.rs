@@ -43,11 +43,11 @@ impl Presence {
         agent: &str,
         profile: &AgentProfile,
     ) -> Option<Self> {
-        let first = history.rows.partition_point(|it| it.agent.as_str() < agent);
-        let own = history.rows[first..].iter().take_while(|it| it.agent == agent);
+        let first = history.rows.partition_point(|row| row.agent.as_str() < agent);
+        let own = history.rows[first..].iter().take_while(|row| row.agent == agent);
         let presence = Self {
-            signed_in: own.clone().map(|it| it.wall_ms.clone()).collect(),
-            ready: own.filter(|it| it.is_ready).map(|it| it.wall_ms.clone()).collect(),
+            signed_in: own.clone().map(|row| row.wall_ms.clone()).collect(),
+            ready: own.filter(|row| row.is_ready).map(|row| row.wall_ms.clone()).collect(),
         };
         let is_missing = (history.missing_sites.iter()).any(|site| site == profile.site.as_str());
         (!is_missing).then_some(presence)
@@ -67,10 +67,13 @@ impl Presence {
         let scheduled = Periods::from_iter(work.clone().map(ScheduledShift::wall_ms));
         let scheduled = scheduled.within(&wall_ms.into());
         let duty = Periods::from_iter(work.flat_map(ScheduledShift::duty_periods));
-        let (absent, surplus) = (duty.without(&self.ready), self.ready.without(&duty));
+        let absent = duty.without(&self.ready);
+        let surplus = self.ready.without(&duty);
         let deviations = Periods::from_iter(absent.iter().chain(surplus.iter())).within(&scheduled);
-        let counted: Periods =
-            deviations.iter().filter(|it| it.end - it.start > GRACE_MS).collect();
+        let counted: Periods = deviations
+            .iter()
+            .filter(|deviation| deviation.end - deviation.start > GRACE_MS)
+            .collect();
         let scheduled_ms = Some(scheduled.total_ms()).filter(|ms| *ms > 0);
         (scheduled_ms.map(|ms| 1.0 - counted.total_ms() as f64 / ms as f64), counted)
     }
@@ -83,7 +86,8 @@ impl Schedules for Workforce {
         if wall_ms.is_empty() {
             return Ok(Vec::new());
         }
-        let (setup, history) = (self.setup().await?, self.context.links.history.get()?);
+        let setup = self.setup().await?;
+        let history = self.context.links.history.get()?;
         let history = history.statuses(None, wall_ms.clone()).await?;
         let published = self.published(wall_ms.clone(), None).await?;
         let rows = published.into_iter().filter_map(|(agent, shifts)| {
@@ -95,11 +99,11 @@ impl Schedules for Workforce {
 }
 
 fn activity_at(shifts: &[ScheduledShift], wall_ms: u64) -> ScheduledActivity {
-    let Some(shift) = shifts.iter().find(|it| it.wall_ms().contains(&wall_ms)) else {
+    let Some(shift) = shifts.iter().find(|shift| shift.wall_ms().contains(&wall_ms)) else {
         return ScheduledActivity::Unspecified;
     };
     let mut parts = shift.parts().into_iter().rev();
-    let part = parts.find(|it| (it.start_wall_ms..it.end_wall_ms).contains(&wall_ms));
+    let part = parts.find(|part| (part.start_wall_ms..part.end_wall_ms).contains(&wall_ms));
     part.map_or(shift.activity(), |part| part.activity())
 }
 
@@ -108,16 +112,19 @@ async fn live(
     request: &v1::GetAdherenceRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetAdherenceResponse, Refusal> {
-    let (caller, setup) = (principal(call)?, service.setup().await?);
+    let caller = principal(call)?;
+    let setup = service.setup().await?;
     let visible = setup.visible(caller, &request.site)?;
     let only = (caller.role() == Role::Agent).then_some(caller.agent.as_str());
     let now_ms = service.now_ms().saturating_sub(LAG_MS);
-    let (from_ms, end_ms) = (now_ms.saturating_sub(DAY_MS_MAX), now_ms + 1);
+    let from_ms = now_ms.saturating_sub(DAY_MS_MAX);
+    let end_ms = now_ms + 1;
     let published = service.published(from_ms..now_ms + DAY_MS_MAX, only).await?;
     let history = service.context.links.history.get()?;
     let history = history.statuses(only, from_ms..end_ms).await?;
     let rows = visible.into_iter().filter_map(|(agent, profile)| {
-        let (shifts, zone) = (published.get(agent)?, setup.zone(&profile.site));
+        let shifts = published.get(agent)?;
+        let zone = setup.zone(&profile.site);
         let date = local_time(now_ms, &zone).date();
         let today = instant(date.into(), &zone)..instant(date.tomorrow().ok()?.into(), &zone);
         shifts.iter().find(|shift| shift.overlaps(&today))?;
@@ -128,15 +135,15 @@ async fn live(
         };
         if let Some(presence) = Presence::find(&history, agent, profile) {
             let (_, deviations) = presence.adherence(shifts, from_ms..end_ms);
-            let current = deviations.iter().find(|it| it.end == end_ms);
-            row.deviating_since_wall_ms = current.map_or(0, |it| it.start);
+            let current = deviations.iter().find(|deviation| deviation.end == end_ms);
+            row.deviating_since_wall_ms = current.map_or(0, |deviation| deviation.start);
             row.today = presence.adherence(shifts, today.start..end_ms).0;
             row.set_status(presence.status_at(now_ms));
         }
         Some(row)
     });
     let mut agents = Vec::from_iter(rows);
-    agents.sort_by_key(|it| (it.deviating_since_wall_ms == 0, it.activity == 0));
+    agents.sort_by_key(|row| (row.deviating_since_wall_ms == 0, row.activity == 0));
     Ok(v1::GetAdherenceResponse {
         agents,
         missing_sites: history.missing_sites,

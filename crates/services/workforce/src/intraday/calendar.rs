@@ -82,17 +82,17 @@ impl ScheduledShift {
 
     /// Returns the periods whose activity differs from that of the shift, ordered by their start.
     pub(super) fn parts(&self) -> Vec<ScheduledPeriod> {
-        let mut parts = Vec::from_iter(self.activities.iter().map(|it| {
-            let activity = match it.kind() {
+        let mut parts = Vec::from_iter(self.activities.iter().map(|planned| {
+            let activity = match planned.kind() {
                 ShiftActivityKind::Training => Activity::Training,
                 _ => Activity::Break,
             };
-            scheduled(activity, it.start_wall_ms..it.end_wall_ms)
+            scheduled(activity, planned.start_wall_ms..planned.end_wall_ms)
         }));
         if self.activity() == Activity::Work && self.overtime_minutes > 0 {
             parts.insert(0, scheduled(Activity::Overtime, self.overtime()));
         }
-        parts.sort_by_key(|it| it.start_wall_ms);
+        parts.sort_by_key(|part| part.start_wall_ms);
         parts
     }
 
@@ -116,17 +116,19 @@ impl Workforce {
     ) -> Result<Vec<ScheduleEntry>, Refusal> {
         let shifts = self.shifts_of(agent, wall_ms.clone()).await?;
         let mut entries = Vec::from_iter(shifts.iter().map(|shift| shift.entry(setup, agent)));
-        for it in self.time_off().await? {
-            if it.agent == agent && it.start_wall_ms < wall_ms.end && wall_ms.start < it.end_wall_ms
+        for off in self.time_off().await? {
+            if off.agent == agent
+                && off.start_wall_ms < wall_ms.end
+                && wall_ms.start < off.end_wall_ms
             {
                 entries.push(ScheduleEntry {
                     agent: Some(setup.describe(agent)),
-                    period: Some(scheduled(Activity::TimeOff, it.start_wall_ms..it.end_wall_ms)),
+                    period: Some(scheduled(Activity::TimeOff, off.start_wall_ms..off.end_wall_ms)),
                     ..ScheduleEntry::default()
                 });
             }
         }
-        entries.sort_by_key(|entry| entry.period.map(|it| it.start_wall_ms));
+        entries.sort_by_key(|entry| entry.period.map(|period| period.start_wall_ms));
         Ok(entries)
     }
 
@@ -137,7 +139,8 @@ impl Workforce {
 
     /// Returns a feed's URL, preferably at this site. It is only a path if no node has a public URL.
     fn feed_url(&self, feed_id: &str) -> Option<String> {
-        let (nodes, key_id) = (self.context.cluster.nodes(), self.context.keyring.active());
+        let nodes = self.context.cluster.nodes();
+        let key_id = self.context.keyring.active();
         let public = nodes.iter().filter(|node| !node.public_url.is_empty());
         let node = public.min_by_key(|node| node.site != self.context.site);
         let origin = node.map_or("", |node| node.public_url.trim_end_matches('/'));
@@ -150,24 +153,27 @@ impl Workforce {
         let [feed_id, key_id, tag, "ics"] = Vec::from_iter(file.splitn(4, '.'))[..] else {
             return None;
         };
-        let (key, tag) = (self.feed_key(key_id.parse().ok()?)?, URL_SAFE_NO_PAD.decode(tag).ok()?);
+        let key = self.feed_key(key_id.parse().ok()?)?;
+        let tag = URL_SAFE_NO_PAD.decode(tag).ok()?;
         hmac::verify(&key, feed_id.as_bytes(), &tag).ok().map(|()| feed_id)
     }
 
     /// Returns a feed's text, unless it is revoked or its user no longer works as its agent.
     async fn feed_text(&self, feed_id: &str) -> Result<Option<String>, Refusal> {
         let found = self.context.store.find::<CalendarFeed>(CONTROL_GROUP, feed_id);
-        let Some(feed) = found.await?.map(|it| it.value) else {
+        let Some(feed) = found.await?.map(|stored| stored.value) else {
             return Ok(None);
         };
         if self.staff.get(&feed.user)?.is_none_or(|user| user.agent != feed.agent) {
             return Ok(None);
         }
-        let (setup, now_ms) = (self.setup().await?, self.now_ms());
+        let setup = self.setup().await?;
+        let now_ms = self.now_ms();
         let wall_ms =
             now_ms.saturating_sub(FEED_DAYS_BACK * DAY_MS)..now_ms + FEED_DAYS_AHEAD * DAY_MS;
         let entries = self.entries(&setup, &feed.agent, wall_ms).await?;
-        let zone = (setup.profile(&feed.agent)).map_or(TimeZone::UTC, |it| setup.zone(&it.site));
+        let zone =
+            (setup.profile(&feed.agent)).map_or(TimeZone::UTC, |profile| setup.zone(&profile.site));
         let owner = format!("{}@{}", feed.agent, self.context.cluster_id);
         Ok(Some(to_icalendar(&entries, &owner, &zone, now_ms)))
     }
@@ -195,7 +201,7 @@ fn to_icalendar(entries: &[ScheduleEntry], owner: &str, zone: &TimeZone, now_ms:
     for entry in entries {
         let period = entry.period.unwrap_or_default();
         let day = (period.activity, local_time(period.start_wall_ms, zone).date());
-        let position = earlier.iter().filter(|it| **it == day).count();
+        let position = earlier.iter().filter(|seen| **seen == day).count();
         earlier.push(day);
         let mut event =
             ics::Event::new(format!("{}-{}-{position}-{owner}", day.1, day.0), utc(now_ms));
@@ -206,12 +212,12 @@ fn to_icalendar(entries: &[ScheduleEntry], owner: &str, zone: &TimeZone, now_ms:
             template => format!("{}: {template}", title(period.activity())),
         };
         event.push(Property::new("SUMMARY", ics::escape_text(summary)));
-        let parts = Vec::from_iter(entry.parts.iter().map(|it| {
+        let parts = Vec::from_iter(entry.parts.iter().map(|part| {
             format!(
                 "{} {}-{}",
-                title(it.activity()),
-                clock(it.start_wall_ms),
-                clock(it.end_wall_ms)
+                title(part.activity()),
+                clock(part.start_wall_ms),
+                clock(part.end_wall_ms)
             )
         }));
         if !parts.is_empty() {
@@ -249,7 +255,8 @@ async fn get_schedule(
     request: &v1::GetAgentScheduleRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetAgentScheduleResponse, Refusal> {
-    let (caller, setup) = (principal(call)?, service.setup().await?);
+    let caller = principal(call)?;
+    let setup = service.setup().await?;
     let agent = setup.subject(caller, &request.agent)?;
     let wall_ms = period("to_wall_ms", request.from_wall_ms..request.to_wall_ms, 35 * 24)?;
     let profile = setup.profile(agent)?;
@@ -260,17 +267,18 @@ async fn get_schedule(
     };
     if agent == caller.agent {
         let feed = service.context.store.get::<CalendarFeed>(CONTROL_GROUP, &caller.name);
-        let feed = feed.await?.filter(|it| it.value.agent == agent);
-        let url = feed.and_then(|it| service.feed_url(&it.value.feed_id));
+        let feed = feed.await?.filter(|stored| stored.value.agent == agent);
+        let url = feed.and_then(|stored| service.feed_url(&stored.value.feed_id));
         response.calendar_url = url.unwrap_or_default();
     }
     if request.include_colleagues {
         for (other, shifts) in service.published(wall_ms, None).await? {
-            let can_swap = setup.profile(&other).is_ok_and(|it| {
-                it.site == profile.site && setup.uncovered_queue(profile, it).is_none()
+            let can_swap = setup.profile(&other).is_ok_and(|colleague| {
+                colleague.site == profile.site
+                    && setup.uncovered_queue(profile, colleague).is_none()
             });
             if other != agent && can_swap {
-                let shifts = shifts.iter().filter(|it| it.is_swappable(service.now_ms()));
+                let shifts = shifts.iter().filter(|shift| shift.is_swappable(service.now_ms()));
                 response.colleague_entries.extend(shifts.map(|shift| ScheduleEntry {
                     parts: Vec::new(),
                     ..shift.entry(&setup, &other)
@@ -287,7 +295,8 @@ async fn set_feed(
     request: &v1::SetCalendarFeedRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetCalendarFeedResponse, Refusal> {
-    let (caller, context) = (principal(call)?, &service.context);
+    let caller = principal(call)?;
+    let context = &service.context;
     if request.enabled && caller.agent.is_empty() {
         return Err(super::not_allowed("only a user who is linked to an agent has a schedule"));
     }

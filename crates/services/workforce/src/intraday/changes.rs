@@ -35,17 +35,19 @@ impl ScheduledShift {
 
     /// Returns a part of the shift. It no longer follows the template's breaks.
     fn part(&self, part: Range<u64>) -> Self {
-        let activities = self.activities.iter().map(|it| ShiftActivity {
-            start_wall_ms: it.start_wall_ms.max(part.start),
-            end_wall_ms: it.end_wall_ms.min(part.end),
-            ..it.clone()
+        let activities = self.activities.iter().map(|activity| ShiftActivity {
+            start_wall_ms: activity.start_wall_ms.max(part.start),
+            end_wall_ms: activity.end_wall_ms.min(part.end),
+            ..activity.clone()
         });
         let overtime_ms = part.end.saturating_sub(self.overtime().start.max(part.start));
         Self {
             template: String::new(),
             start_wall_ms: part.start,
             end_wall_ms: part.end,
-            activities: activities.filter(|it| it.start_wall_ms < it.end_wall_ms).collect(),
+            activities: activities
+                .filter(|activity| activity.start_wall_ms < activity.end_wall_ms)
+                .collect(),
             overtime_minutes: (overtime_ms / MINUTE_MS) as u32,
             reserve: self.reserve,
         }
@@ -104,7 +106,8 @@ impl Workforce {
         request: &RequestRecord,
         writes: &mut Transaction,
     ) -> Result<(), Refusal> {
-        let (agent, wall_ms) = (&request.agent, request.start_wall_ms..request.end_wall_ms);
+        let agent = &request.agent;
+        let wall_ms = request.start_wall_ms..request.end_wall_ms;
         match request.kind() {
             Kind::TimeOff => {
                 writes.create(&ApprovedTimeOff {
@@ -159,7 +162,8 @@ impl Workforce {
             agents.map(|agent| ShiftChange { agent: agent.to_owned(), ..ShiftChange::default() });
         for (from, to, shift) in [(0, 1, &request.shift), (1, 0, &request.return_shift)] {
             let Some(shift) = shift else { continue };
-            let (giver, taker) = (agents[from], agents[to]);
+            let giver = agents[from];
+            let taker = agents[to];
             if !self.shifts_of(giver, shift.wall_ms()).await?.contains(shift) {
                 let message =
                     format!("the shift of {giver} has changed since the swap was requested");
@@ -173,7 +177,7 @@ impl Workforce {
             }
             // Training is personal, so it does not move with the shift.
             let mut taken = shift.clone();
-            (taken.activities).retain(|it| it.kind() != ShiftActivityKind::Training);
+            (taken.activities).retain(|activity| activity.kind() != ShiftActivityKind::Training);
             changes[from].remove.push(shift.clone());
             changes[to].add.push(taken);
         }
@@ -187,6 +191,7 @@ impl Workforce {
         writes: &mut Transaction,
     ) -> Result<(), Refusal> {
         let violations = self.change_published(setup, changes, writes).await?;
-        (violations.into_iter().next()).map_or(Ok(()), |it| Err(not_allowed(it.message)))
+        (violations.into_iter().next())
+            .map_or(Ok(()), |violation| Err(not_allowed(violation.message)))
     }
 }

@@ -75,7 +75,8 @@ fn new_record(
     now_ms: u64,
 ) -> Result<RequestRecord, Refusal> {
     validate::max_bytes("note", &request.note, NOTE_BYTES_MAX)?;
-    let (kind, recipients) = (request.kind(), &request.recipients);
+    let kind = request.kind();
+    let recipients = &request.recipients;
     let (state, count, problem) = match kind {
         Kind::Unspecified => return Err(field_invalid("kind", "is required")),
         Kind::TimeOff => (State::Pending, 0..=0, "must be empty"),
@@ -123,7 +124,7 @@ impl Workforce {
     async fn scan_requests(&self, scan: Scan) -> Result<Vec<RequestRecord>, Refusal> {
         let scan = Scan { reverse: true, ..scan };
         let page = self.context.store.scan(CONTROL_GROUP, scan).await?;
-        Ok(page.items.into_iter().map(|it| it.value).collect())
+        Ok(page.items.into_iter().map(|stored| stored.value).collect())
     }
 
     /// Returns the newest requests in which an agent takes part.
@@ -134,8 +135,9 @@ impl Workforce {
 
     async fn swappable_shift(&self, agent: &str, start_ms: u64) -> Result<ScheduledShift, Refusal> {
         let shifts = self.shifts_of(agent, start_ms..start_ms.saturating_add(1)).await?;
-        let is_wanted =
-            |it: &ScheduledShift| it.start_wall_ms == start_ms && it.is_swappable(self.now_ms());
+        let is_wanted = |shift: &ScheduledShift| {
+            shift.start_wall_ms == start_ms && shift.is_swappable(self.now_ms())
+        };
         shifts.into_iter().find(is_wanted).ok_or_else(|| {
             not_allowed(format!("{agent} has no future regular shift that starts at that time"))
         })
@@ -148,7 +150,8 @@ impl Workforce {
         record: &mut RequestRecord,
         return_start_ms: u64,
     ) -> Result<(), Refusal> {
-        let (agent, colleague) = (&record.agent, &record.recipients[0]);
+        let agent = &record.agent;
+        let colleague = &record.recipients[0];
         if agent == colleague || setup.profile(agent)?.site != setup.profile(colleague)?.site {
             return Err(field_invalid("recipients", "must name a colleague at the same site"));
         }
@@ -163,16 +166,19 @@ impl Workforce {
     /// Refuses time off that overlaps the agent's other time off, and requests beyond the limit.
     async fn check_own_requests(&self, new: &RequestRecord) -> Result<(), Refusal> {
         let mut own = self.requests_of(&new.agent).await?;
-        own.retain(|it| it.agent == new.agent && matches!(it.kind(), Kind::TimeOff | Kind::Swap));
+        own.retain(|request| {
+            request.agent == new.agent && matches!(request.kind(), Kind::TimeOff | Kind::Swap)
+        });
         if own.len() >= OWN_REQUESTS_MAX {
             let message =
                 format!("{} has reached the limit of {OWN_REQUESTS_MAX} requests", new.agent);
             return Err(not_allowed(message));
         }
-        let overlaps = |it: &RequestRecord| {
-            [it.kind(), new.kind()] == [Kind::TimeOff; 2]
-                && matches!(it.state(), State::Pending | State::Applied)
-                && it.start_wall_ms.max(new.start_wall_ms) < it.end_wall_ms.min(new.end_wall_ms)
+        let overlaps = |other: &RequestRecord| {
+            [other.kind(), new.kind()] == [Kind::TimeOff; 2]
+                && matches!(other.state(), State::Pending | State::Applied)
+                && other.start_wall_ms.max(new.start_wall_ms)
+                    < other.end_wall_ms.min(new.end_wall_ms)
         };
         match own.iter().any(overlaps) {
             true => Err(not_allowed("time off was already requested for a part of that period")),
@@ -186,9 +192,11 @@ async fn create(
     request: &v1::CreateShiftRequestRequest,
     call: &ForwardCall,
 ) -> Result<v1::CreateShiftRequestResponse, Refusal> {
-    let (caller, context) = (principal(call)?, &service.context);
+    let caller = principal(call)?;
+    let context = &service.context;
     let rule = || async {
-        let (setup, now_ms) = (service.setup().await?, service.now_ms());
+        let setup = service.setup().await?;
+        let now_ms = service.now_ms();
         let mut record = new_record(&setup, caller, request, now_ms)?;
         record.id = format!("{now_ms:011x}{:04x}", context.env.random.below(1 << 16));
         let mut writes = Transaction::default();
@@ -199,7 +207,8 @@ async fn create(
                 (service.prepare_swap(&setup, &mut record, request.return_start_wall_ms)).await?;
             }
             Kind::CallIn => {
-                let (agent, wall_ms) = (&record.agent, record.start_wall_ms..record.end_wall_ms);
+                let agent = &record.agent;
+                let wall_ms = record.start_wall_ms..record.end_wall_ms;
                 if !is_on_reserve(setup.profile(agent)?, &service.shifts_of(agent, wall_ms).await?)
                 {
                     let message =
@@ -223,18 +232,23 @@ async fn answer(
     request: &v1::AnswerShiftRequestRequest,
     call: &ForwardCall,
 ) -> Result<v1::AnswerShiftRequestResponse, Refusal> {
-    let (caller, store, action) = (principal(call)?, &service.context.store, request.action());
+    let caller = principal(call)?;
+    let store = &service.context.store;
+    let action = request.action();
     validate::name("id", &request.id)?;
     if action == Action::Unspecified {
         return Err(field_invalid("action", "is required"));
     }
     let rule = || async {
-        let (setup, now_ms) = (service.setup().await?, service.now_ms());
+        let setup = service.setup().await?;
+        let now_ms = service.now_ms();
         let read = store.get::<RequestRecord>(CONTROL_GROUP, &request.id).await?;
-        let read = read
-            .filter(|it| it.value.involves(caller) || it.value.is_supervised_by(&setup, caller));
+        let read = read.filter(|stored| {
+            stored.value.involves(caller) || stored.value.is_supervised_by(&setup, caller)
+        });
         let read = read.ok_or_else(|| not_found(RequestRecord::KIND, &request.id))?;
-        let (mut record, before) = (read.value.clone(), read.value.state_at(now_ms));
+        let mut record = read.value.clone();
+        let before = read.value.state_at(now_ms);
         if !record.actions(&setup, caller, now_ms).contains(&action) {
             let [action, state] = [action.as_str_name(), before.as_str_name()].map(short_name);
             return Err(not_allowed(format!("you cannot {action} this request, which is {state}")));
@@ -267,7 +281,9 @@ async fn list(
     request: &v1::ListShiftRequestsRequest,
     call: &ForwardCall,
 ) -> Result<v1::ListShiftRequestsResponse, Refusal> {
-    let (caller, setup, now_ms) = (principal(call)?, service.setup().await?, service.now_ms());
+    let caller = principal(call)?;
+    let setup = service.setup().await?;
+    let now_ms = service.now_ms();
     let mut found = service.requests_of(&caller.agent).await?;
     if caller.role() != Role::Agent && !request.own_only {
         let open = Scan {
@@ -279,14 +295,14 @@ async fn list(
             let newest = Scan::prefix(RequestRecord::KIND, Order::Id, "");
             found.extend(service.scan_requests(newest).await?);
         }
-        found.retain(|it| it.involves(caller) || it.is_supervised_by(&setup, caller));
+        found.retain(|record| record.involves(caller) || record.is_supervised_by(&setup, caller));
     }
-    let awaits = |it: &v1::ShiftRequest| it.actions().any(|action| action != Action::Cancel);
-    let sorted = BTreeMap::from_iter(found.iter().map(|it| {
-        let view = it.view(&setup, caller, now_ms);
-        (Reverse((awaits(&view), it.is_open(now_ms), &it.id)), view)
+    let awaits = |view: &v1::ShiftRequest| view.actions().any(|action| action != Action::Cancel);
+    let sorted = BTreeMap::from_iter(found.iter().map(|record| {
+        let view = record.view(&setup, caller, now_ms);
+        (Reverse((awaits(&view), record.is_open(now_ms), &record.id)), view)
     }));
-    let awaiting = sorted.values().filter(|it| awaits(it)).count();
+    let awaiting = sorted.values().filter(|view| awaits(view)).count();
     let count = if request.awaiting_only { awaiting } else { LISTED_MAX };
     Ok(v1::ListShiftRequestsResponse {
         requests: sorted.into_values().take(count.min(LISTED_MAX)).collect(),
@@ -299,14 +315,16 @@ async fn list_candidates(
     request: &v1::ListCoverCandidatesRequest,
     call: &ForwardCall,
 ) -> Result<v1::ListCoverCandidatesResponse, Refusal> {
-    let (caller, setup) = (principal(call)?, &service.setup().await?);
+    let caller = principal(call)?;
+    let setup = &service.setup().await?;
     let wall_ms = &work_period(request.start_wall_ms..request.end_wall_ms, service.now_ms())?;
     let published = service.published(wall_ms.clone(), None).await?;
     let mut checks = Vec::new();
     for (agent, profile) in setup.visible(caller, &request.site)? {
         let shifts = published.get(agent).map_or(&[][..], Vec::as_slice);
         let reserve = is_on_reserve(profile, shifts);
-        if !(reserve || published.contains_key(agent)) || shifts.iter().any(|it| !it.reserve) {
+        if !(reserve || published.contains_key(agent)) || shifts.iter().any(|shift| !shift.reserve)
+        {
             continue;
         }
         checks.push(async move {
@@ -323,6 +341,6 @@ async fn list_candidates(
     }
     let checked = futures::stream::iter(checks).buffered(CONCURRENT_CHECKS);
     let mut candidates: Vec<v1::CoverCandidate> = checked.try_collect().await?;
-    candidates.sort_by_key(|it| (!it.obstacle.is_empty(), !it.reserve));
+    candidates.sort_by_key(|candidate| (!candidate.obstacle.is_empty(), !candidate.reserve));
     Ok(v1::ListCoverCandidatesResponse { candidates })
 }

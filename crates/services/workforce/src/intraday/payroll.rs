@@ -43,7 +43,7 @@ impl PayPeriod {
     fn parse(request: &v1::ExportPayrollRequest) -> Result<Self, Refusal> {
         let parse = |field, text: &str| {
             let date = text.parse::<Date>().ok();
-            let date = date.filter(|it| (1971..3000).contains(&it.year()));
+            let date = date.filter(|date| (1971..3000).contains(&date.year()));
             date.ok_or_else(|| field_invalid(field, "must be a date, such as 2027-01-31"))
         };
         let first = parse("first_date", &request.first_date)?;
@@ -77,8 +77,8 @@ fn hours(periods: &Periods) -> f64 {
 fn paid_hours(shifts: &[ScheduledShift], counted: &Periods, nights: &Periods) -> PayrollHours {
     let work = shifts.iter().filter(|shift| !shift.reserve);
     let activities = work.clone().flat_map(|shift| &shift.activities);
-    let breaks = activities.filter(|it| it.kind() == ShiftActivityKind::Break);
-    let breaks = breaks.map(|it| it.start_wall_ms..it.end_wall_ms).collect();
+    let breaks = activities.filter(|activity| activity.kind() == ShiftActivityKind::Break);
+    let breaks = breaks.map(|pause| pause.start_wall_ms..pause.end_wall_ms).collect();
     let paid = Periods::from_iter(work.clone().map(ScheduledShift::wall_ms));
     let paid = paid.without(&breaks).within(counted);
     let overtime = work.map(ScheduledShift::overtime).collect();
@@ -99,13 +99,14 @@ fn to_csv(
     writer.write_record(HEADER.split(','))?;
     for row in rows {
         let agent = row.agent.clone().unwrap_or_default();
-        let names = [agent.id, agent.display_name, agent.site].map(|it| escape_formula(&it));
-        let dates = [period.first, last].map(|it| it.to_string());
+        let names = [agent.id, agent.display_name, agent.site].map(|name| escape_formula(&name));
+        let dates = [period.first, last].map(|date| date.to_string());
         let figures = [row.scheduled, row.signed_in].into_iter().flat_map(|hours| {
-            hours.map_or([None; 3], |it| [it.regular, it.overtime, it.night].map(Some))
+            hours.map_or([None; 3], |paid| [paid.regular, paid.overtime, paid.night].map(Some))
         });
         let figures = figures.chain([row.unscheduled_hours]);
-        let figures = figures.map(|it| it.map_or_else(String::new, |it| format!("{it:.2}")));
+        let figures =
+            figures.map(|figure| figure.map_or_else(String::new, |hours| format!("{hours:.2}")));
         let fields = names.into_iter().chain(dates).chain(figures);
         writer.write_record(fields.chain([has_sample.to_string()]))?;
     }
@@ -118,7 +119,8 @@ async fn export(
     request: &v1::ExportPayrollRequest,
     call: &ForwardCall,
 ) -> Result<v1::ExportPayrollResponse, Refusal> {
-    let (period, setup) = (PayPeriod::parse(request)?, service.setup().await?);
+    let period = PayPeriod::parse(request)?;
+    let setup = service.setup().await?;
     let visible = setup.visible(principal(call)?, &request.site)?;
     // A day on either side covers every time zone.
     let start_ms = period.at(0, 0, &TimeZone::UTC);
@@ -134,14 +136,14 @@ async fn export(
         let shifts = published.get(agent).map_or(&[][..], Vec::as_slice);
         let work = shifts.iter().filter(|shift| !shift.reserve);
         let work = Periods::from_iter(work.map(ScheduledShift::wall_ms)).within(&counted);
-        let present =
-            Presence::find(&history, agent, profile).map(|it| it.signed_in.within(&counted));
+        let present = Presence::find(&history, agent, profile)
+            .map(|presence| presence.signed_in.within(&counted));
         let total_ms = work.total_ms() + present.as_ref().map_or(0, Periods::total_ms);
         (total_ms > 0).then(|| v1::PayrollRow {
             agent: Some(setup.describe(agent)),
             scheduled: Some(paid_hours(shifts, &counted, &nights)),
-            signed_in: present.as_ref().map(|it| paid_hours(shifts, it, &nights)),
-            unscheduled_hours: present.as_ref().map(|it| hours(&it.without(&work))),
+            signed_in: present.as_ref().map(|signed_in| paid_hours(shifts, signed_in, &nights)),
+            unscheduled_hours: present.as_ref().map(|signed_in| hours(&signed_in.without(&work))),
         })
     });
     let rows = Vec::from_iter(rows);

@@ -8,8 +8,8 @@ pub(super) struct Periods(Vec<Range<u64>>);
 
 impl FromIterator<Range<u64>> for Periods {
     fn from_iter<I: IntoIterator<Item = Range<u64>>>(periods: I) -> Self {
-        let mut periods = Vec::from_iter(periods.into_iter().filter(|it| !it.is_empty()));
-        periods.sort_by_key(|it| it.start);
+        let mut periods = Vec::from_iter(periods.into_iter().filter(|period| !period.is_empty()));
+        periods.sort_by_key(|period| period.start);
         periods.dedup_by(|next, last| {
             let is_joined = next.start <= last.end;
             if is_joined {
@@ -33,27 +33,28 @@ impl Periods {
     }
 
     pub(super) fn total_ms(&self) -> u64 {
-        self.iter().map(|it| it.end - it.start).sum()
+        self.iter().map(|period| period.end - period.start).sum()
     }
 
     pub(super) fn contains(&self, wall_ms: u64) -> bool {
-        self.iter().any(|it| it.contains(&wall_ms))
+        self.iter().any(|period| period.contains(&wall_ms))
     }
 
     /// Returns the instants that are in both sets.
     pub(super) fn within(&self, other: &Self) -> Self {
         let parts = self.iter().flat_map(|own| {
-            let first = other.0.partition_point(|it| it.end <= own.start);
-            let overlapping = other.0[first..].iter().take_while(move |it| it.start < own.end);
-            overlapping.map(move |it| it.start.max(own.start)..it.end.min(own.end))
+            let first = other.0.partition_point(|period| period.end <= own.start);
+            let overlapping =
+                other.0[first..].iter().take_while(move |period| period.start < own.end);
+            overlapping.map(move |period| period.start.max(own.start)..period.end.min(own.end))
         });
         parts.collect()
     }
 
     /// Returns the instants that are not in `other`.
     pub(super) fn without(&self, other: &Self) -> Self {
-        let starts = [0].into_iter().chain(other.iter().map(|it| it.end));
-        let ends = other.iter().map(|it| it.start).chain([u64::MAX]);
+        let starts = [0].into_iter().chain(other.iter().map(|period| period.end));
+        let ends = other.iter().map(|period| period.start).chain([u64::MAX]);
         self.within(&starts.zip(ends).map(|(start, end)| start..end).collect())
     }
 }

@@ -58,14 +58,15 @@ pub(super) fn short_name(name: &str) -> String {
 impl RequestRecord {
     /// Returns everyone who takes part, each once.
     pub(super) fn agents(&self) -> impl Iterator<Item = &str> {
-        let own = Some(&self.agent).filter(|it| !it.is_empty() && !self.recipients.contains(it));
+        let own =
+            Some(&self.agent).filter(|agent| !agent.is_empty() && !self.recipients.contains(agent));
         own.into_iter().chain(&self.recipients).map(String::as_str)
     }
 
     /// Returns when an open request expires. A swap needs both shifts to be in the future.
     fn deadline_ms(&self) -> u64 {
         let starts = self.shift.iter().chain(&self.return_shift);
-        (starts.map(|it| it.start_wall_ms).min()).unwrap_or(self.end_wall_ms)
+        (starts.map(|shift| shift.start_wall_ms).min()).unwrap_or(self.end_wall_ms)
     }
 
     pub(super) fn state_at(&self, now_ms: u64) -> State {
@@ -155,18 +156,19 @@ impl RequestRecord {
     /// Returns the request as the caller sees it.
     pub(super) fn view(&self, setup: &Setup, caller: &Principal, now_ms: u64) -> ShiftRequest {
         let sees_all = self.kind() == Kind::Swap || self.is_supervised_by(setup, caller);
-        let recipients = (self.recipients.iter()).filter(|it| sees_all || **it == caller.agent);
+        let recipients =
+            (self.recipients.iter()).filter(|recipient| sees_all || **recipient == caller.agent);
         let actions = self.actions(setup, caller, now_ms);
         ShiftRequest {
             id: self.id.clone(),
             kind: self.kind,
             state: self.state_at(now_ms).into(),
             agent: (!self.agent.is_empty()).then(|| setup.describe(&self.agent)),
-            recipients: recipients.map(|it| setup.describe(it)).collect(),
+            recipients: recipients.map(|recipient| setup.describe(recipient)).collect(),
             start_wall_ms: self.start_wall_ms,
             end_wall_ms: self.end_wall_ms,
-            return_start_wall_ms: self.return_shift.as_ref().map_or(0, |it| it.start_wall_ms),
-            return_end_wall_ms: self.return_shift.as_ref().map_or(0, |it| it.end_wall_ms),
+            return_start_wall_ms: self.return_shift.as_ref().map_or(0, |shift| shift.start_wall_ms),
+            return_end_wall_ms: self.return_shift.as_ref().map_or(0, |shift| shift.end_wall_ms),
             note: self.note.clone(),
             created_by: self.created_by.clone(),
             closed_by: self.closed_by.clone(),

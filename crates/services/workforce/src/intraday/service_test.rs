@@ -131,7 +131,8 @@ struct Fixture {
 impl Fixture {
     /// Starts at the beginning of a published week. The statuses of `missing_sites` are unknown.
     async fn start(missing_sites: &'static [&'static str]) -> Self {
-        let (mut env, clock) = (platform::memory::env(1), ManualClock::default());
+        let mut env = platform::memory::env(1);
+        let clock = ManualClock::default();
         clock.advance_ms(at(0, 0) - clock.now_ms());
         env.clock = Arc::new(clock.clone());
         let (mut context, _) = testing::context(env, config::Config::default());
@@ -153,7 +154,8 @@ impl Fixture {
             });
         }
         context.store.commit(CONTROL_GROUP, writes).await.unwrap();
-        let (staff, mut registry) = (Arc::new(STAFF), Registry::default());
+        let staff = Arc::new(STAFF);
+        let mut registry = Registry::default();
         let service = Arc::new(Workforce { context, staff });
         super::register(&service, &mut registry);
         Self { service, clock, methods: registry.methods, _history: history }
@@ -218,7 +220,9 @@ impl Fixture {
         let entries = self.schedule(user, at(day, 0)..at(day, 24)).await.entries;
         let hour = |wall_ms| (wall_ms - at(day, 0)) / HOUR_MS;
         let periods = entries.into_iter().map(|entry| entry.period.unwrap());
-        periods.map(|it| (it.activity(), hour(it.start_wall_ms)..hour(it.end_wall_ms))).collect()
+        periods
+            .map(|period| (period.activity(), hour(period.start_wall_ms)..hour(period.end_wall_ms)))
+            .collect()
     }
 
     async fn set_feed(&self, enabled: bool) -> String {
@@ -290,7 +294,7 @@ async fn a_swap_needs_the_colleague_and_then_a_supervisor() {
     assert_eq!(fixture.day("ann", 1).await, [(Activity::Work, 9..17)]);
     assert_eq!(fixture.day("ben", 1).await, [(Activity::Work, 8..16)]);
     let duties = fixture.service.context.store.local_control().all::<AgentDuty>().unwrap();
-    let starts = duties.iter().map(|it| it.value.shifts[1].start_wall_ms);
+    let starts = duties.iter().map(|duty| duty.value.shifts[1].start_wall_ms);
     assert_eq!(Vec::from_iter(starts), [at(1, 9), at(1, 8)]);
 }
 
@@ -332,7 +336,7 @@ async fn a_swap_needs_a_colleague_with_the_skills() {
         "hilfe",
     );
     let colleagues = fixture.schedule("ann", at(0, 0)..at(7, 0)).await.colleagues;
-    assert_eq!(Vec::from_iter(colleagues.iter().map(|it| &it.id)), ["ben"]);
+    assert_eq!(Vec::from_iter(colleagues.iter().map(|colleague| &colleague.id)), ["ben"]);
 }
 
 #[tokio::test]
@@ -371,11 +375,13 @@ async fn an_offer_is_declined_once_everyone_has_declined() {
 #[tokio::test]
 async fn only_reserve_agents_are_called_in() {
     let fixture = Fixture::start(&[]).await;
-    let (start_wall_ms, end_wall_ms) = (at(0, 0) - HOUR_MS, at(0, 2));
+    let start_wall_ms = at(0, 0) - HOUR_MS;
+    let end_wall_ms = at(0, 2);
     let listed =
         v1::ListCoverCandidatesRequest { start_wall_ms, end_wall_ms, site: "fra".to_owned() };
     let candidates = fixture.call("sue", listed).await.unwrap().candidates;
-    let summary = candidates.iter().map(|it| (it.reserve, it.obstacle.is_empty()));
+    let summary =
+        candidates.iter().map(|candidate| (candidate.reserve, candidate.obstacle.is_empty()));
     assert_eq!(
         Vec::from_iter(summary),
         [(true, true), (false, true), (false, false), (false, false)]
@@ -390,7 +396,8 @@ async fn only_reserve_agents_are_called_in() {
     assert_eq!(fixture.day("rex", 0).await, [(Activity::Overtime, 0..2)]);
     let duties = fixture.service.context.store.local_control();
     for duty in duties.all::<AgentDuty>().unwrap() {
-        let (duty, last_ms) = (duty.value, at(7, 0) - 1);
+        let duty = duty.value;
+        let last_ms = at(7, 0) - 1;
         assert_eq!(duty.start_wall_ms, duty.end_wall_ms, "configured hours stay");
         assert!(duty.shifts.len() == 1 && [at(0, 0) - 1, last_ms].contains(&duty.end_wall_ms));
     }
@@ -508,7 +515,7 @@ async fn a_feed_keeps_its_uids_when_a_shift_moves() {
             && after.contains("DTSTART:20270119T080000Z\r\n")
     );
     let uids = |text: &str| {
-        Vec::from_iter(text.lines().filter(|it| it.starts_with("UID")).map(str::to_owned))
+        Vec::from_iter(text.lines().filter(|line| line.starts_with("UID")).map(str::to_owned))
     };
     assert_eq!((uids(&before).len(), uids(&before)), (3, uids(&after)));
 }
@@ -516,12 +523,14 @@ async fn a_feed_keeps_its_uids_when_a_shift_moves() {
 #[tokio::test]
 async fn a_feed_stops_when_it_is_replaced_or_revoked_or_its_user_is_disabled() {
     let fixture = Fixture::start(&[]).await;
-    let (service, old) = (&fixture.service, fixture.set_feed(true).await);
+    let service = &fixture.service;
+    let old = fixture.set_feed(true).await;
     let url = fixture.set_feed(true).await;
     assert_eq!(download(service, &old).await, Err(404));
     assert_eq!(download(service, &url.replace(".ics", "A.ics")).await, Err(404));
     assert!(download(service, &url).await.is_ok());
-    let (context, staff) = (service.context.clone(), Arc::new(FixedStaff(&[])));
+    let context = service.context.clone();
+    let staff = Arc::new(FixedStaff(&[]));
     assert_eq!(download(&Arc::new(Workforce { context, staff }), &url).await, Err(404));
     assert_eq!(fixture.set_feed(false).await, "");
     assert_eq!(download(service, &url).await, Err(404));

@@ -149,8 +149,9 @@ async fn refusal_for_the_role_is_recorded_unless_the_caller_is_a_customer() {
         let node = TestNode::start(principal(role)).await;
         node.call(GET_STATUS, "Bearer secret").await;
         let audited = node.deps.audited.lock().unwrap();
-        let denied = audited.iter().filter(|it| it.refusal == Some(ErrorReason::PermissionDenied));
-        let facts = denied.map(|it| format!("{} {}", it.principal, it.action));
+        let denied =
+            audited.iter().filter(|event| event.refusal == Some(ErrorReason::PermissionDenied));
+        let facts = denied.map(|event| format!("{} {}", event.principal, event.action));
         assert_eq!(facts.collect::<Vec<_>>(), expected);
     }
 }

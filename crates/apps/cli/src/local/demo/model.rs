@@ -174,8 +174,8 @@ mod tests {
     #[test]
     fn one_agent_per_site_is_always_on_a_break() {
         for period in 0..2 {
-            let away = ROSTER.iter().filter(|it| it.break_reason(period).is_some());
-            assert_eq!(away.map(|it| it.site).collect::<Vec<_>>(), [SHA, FRA, IAD]);
+            let away = ROSTER.iter().filter(|agent| agent.break_reason(period).is_some());
+            assert_eq!(away.map(|agent| agent.site).collect::<Vec<_>>(), [SHA, FRA, IAD]);
         }
     }
 

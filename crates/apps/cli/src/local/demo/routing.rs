@@ -91,17 +91,18 @@ mod tests {
             let site = config["agent"][member.agent]["site"].as_str();
             assert_eq!(site, Some(SITES[member.site].0));
         }
-        for user in auth::SAMPLE_USERS.iter().filter(|it| !it.agent.is_empty()) {
+        for user in auth::SAMPLE_USERS.iter().filter(|user| !user.agent.is_empty()) {
             let name = config["agent"][user.agent]["name"].as_str();
             assert_eq!(name, Some(user.display_name));
         }
         for dialogue in DIALOGUES {
-            let flow = FLOWS.iter().find(|it| it.queue == dialogue.queue).unwrap();
+            let flow = FLOWS.iter().find(|flow| flow.queue == dialogue.queue).unwrap();
             let site = config["channel_account"][flow.account]["site"].as_str();
             assert_eq!(site, Some(SITES[flow.site].0));
             let applies = |rule: &&toml::Value| {
                 rule.get("language").and_then(toml::Value::as_str) == Some(flow.language)
-                    && (rule.get("topic")).is_none_or(|it| it.as_str() == Some(dialogue.topic))
+                    && (rule.get("topic"))
+                        .is_none_or(|topic| topic.as_str() == Some(dialogue.topic))
             };
             let rule = config["intake"].as_array().unwrap().iter().find(applies);
             assert_eq!(rule.unwrap()["queue"].as_str(), Some(flow.queue));

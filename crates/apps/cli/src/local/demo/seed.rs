@@ -145,7 +145,8 @@ pub async fn store_workforce(addresses: Vec<String>) {
         attempt_timeout: std::time::Duration::from_secs(10),
         ..client::Options::default()
     };
-    let admin = Client::connect(addresses, options).and_then(|it| it.with_token(auth::DEV_TOKEN));
+    let admin =
+        Client::connect(addresses, options).and_then(|client| client.with_token(auth::DEV_TOKEN));
     let admin = &match admin {
         Ok(admin) => admin,
         Err(error) => return warn(error.into()),

@@ -63,7 +63,7 @@ const PROFILES: [Profile; 4] = [
 pub async fn store(admin: &Client) -> Vec<anyhow::Error> {
     let (accounts, profiles, playbooks, incident) = join4(
         connect_accounts(admin),
-        try_join_all(PROFILES.iter().map(|it| admin.call(it.request()))),
+        try_join_all(PROFILES.iter().map(|profile| admin.call(profile.request()))),
         store_playbooks(admin),
         record_incident(admin),
     )

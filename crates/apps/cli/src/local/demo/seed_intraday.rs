@@ -51,7 +51,9 @@ async fn offer_overtime(admin: &Client, start_wall_ms: u64) -> anyhow::Result<bo
     let end_wall_ms = start_wall_ms + 2 * HOUR_MS;
     let request = ListCoverCandidatesRequest { start_wall_ms, end_wall_ms, site: "fra".to_owned() };
     let free = admin.call(request).await?.candidates.into_iter();
-    let free = free.filter(|it| it.obstacle.is_empty()).filter_map(|it| it.agent);
+    let free = free
+        .filter(|candidate| candidate.obstacle.is_empty())
+        .filter_map(|candidate| candidate.agent);
     let request = CreateShiftRequestRequest {
         kind: Kind::Overtime.into(),
         recipients: free.map(|agent| agent.id).take(3).collect(),

@@ -119,15 +119,15 @@ mod tests {
 
     fn catalog() -> Catalog {
         let articles = documents().unwrap().into_iter();
-        Catalog::new(articles.map(|it| (it.id(), it.content))).unwrap()
+        Catalog::new(articles.map(|document| (document.id(), document.content))).unwrap()
     }
 
     /// Returns the ID of the article that the bot answers with at its default threshold.
     fn answer(catalog: &Catalog, text: &str) -> Option<String> {
         let search = Search { text: text.to_owned(), limit: 1, ..Search::default() };
         let found = catalog.search(&search).unwrap();
-        let answer = found.iter().find(|it| it.confidence_percent >= 75);
-        answer.map(|it| it.article_id().to_owned())
+        let answer = found.iter().find(|hit| hit.confidence_percent >= 75);
+        answer.map(|hit| hit.article_id().to_owned())
     }
 
     #[test]

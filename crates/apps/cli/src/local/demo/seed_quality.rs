@@ -63,7 +63,8 @@ const NOAH: [Chat; 2] = [
 /// Stores the sample data.
 pub async fn store(admin: &Client) -> anyhow::Result<()> {
     let handled = try_join(work(admin, "mia", MIA), work(admin, "noah", NOAH));
-    let [supervisor, noah, manager] = ["supervisor", "noah", "admin"].map(|it| sign_in(admin, it));
+    let [supervisor, noah, manager] =
+        ["supervisor", "noah", "admin"].map(|name| sign_in(admin, name));
     let ((of_mia, of_noah), supervisor, noah, manager) =
         try_join4(handled, supervisor, noah, manager).await?;
     let ([canceled, cello], [refund, name]) = (of_mia, of_noah);
@@ -192,7 +193,7 @@ async fn score(
         ..Default::default()
     };
     let mut items = reviewer.call(read).await?.items;
-    items.retain(|it| matches!(it.content, Some(api::transcript_item::Content::Message(_))));
+    items.retain(|item| matches!(item.content, Some(api::transcript_item::Content::Message(_))));
     let request = ScoreReviewRequest {
         review_id: create(reviewer, id, calibration).await?,
         revision: 1,

@@ -47,9 +47,10 @@ pub(super) async fn store(admin: &Client) -> anyhow::Result<()> {
     let now = jiff::Timestamp::from_millisecond(estimated.estimated_wall_ms.try_into()?)?;
     let year = now.in_tz("UTC")?.year();
     let listed = admin.call(ListRegionsRequest {}).await?.regions;
-    let without_profile = listed.into_iter().filter(|it| it.revision == 0);
+    let without_profile = listed.into_iter().filter(|region| region.revision == 0);
     let requests = without_profile.filter_map(|found| {
-        let &(_, name, address, messages, days) = REGIONS.iter().find(|it| it.0 == found.region)?;
+        let &(_, name, address, messages, days) =
+            REGIONS.iter().find(|sample| sample.0 == found.region)?;
         let holidays = (year - 1..=year + 1).flat_map(|year| {
             days.iter().map(move |(day, name)| RegionHoliday {
                 date: format!("{year}-{day}"),

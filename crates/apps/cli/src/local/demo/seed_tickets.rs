@@ -32,8 +32,10 @@ pub(super) async fn store(admin: &Client) -> anyhow::Result<()> {
     });
     let problem_id = create(&supervisor, problem).await?.ticket_id;
     let samples: Vec<Value> = serde_json::from_str(TICKETS)?;
-    try_join_all(samples.into_iter().map(|it| store_ticket(&supervisor, &mia, it, &problem_id)))
-        .await?;
+    try_join_all(
+        samples.into_iter().map(|sample| store_ticket(&supervisor, &mia, sample, &problem_id)),
+    )
+    .await?;
     Ok(())
 }
 

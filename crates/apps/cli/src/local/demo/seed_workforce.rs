@@ -26,7 +26,7 @@ pub async fn store(admin: &Client) -> anyhow::Result<()> {
     let monday: Date = read(admin, "").await?.week.parse()?;
     let [this, next, after] =
         [0, 1, 2].map(|n| monday.saturating_add(Span::new().weeks(n)).to_string());
-    try_join_all(CONCIERGES.map(|it| set_shifts(admin, &this, it))).await?;
+    try_join_all(CONCIERGES.map(|concierge| set_shifts(admin, &this, concierge))).await?;
     copy(admin, &next).await?;
     copy(admin, &after).await?;
     for week in [&this, &next] {
