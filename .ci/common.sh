@@ -1,8 +1,8 @@
 # Settings and functions that `run` and `full` share. Source this file from the repository root.
 
 export CARGO_TERM_COLOR=never
-# CI builds from scratch and never attaches a debugger, so both would only cost time.
-export CARGO_INCREMENTAL=0 CARGO_PROFILE_RELEASE_DEBUG=none
+# CI builds from scratch, so incremental compilation would only cost time.
+export CARGO_INCREMENTAL=0
 target="${CARGO_TARGET_DIR:-target}"
 
 # Runs a command under a heading and prints its duration. Exits if the command fails.
@@ -35,22 +35,17 @@ with_clippy() {
     RUSTC_WORKSPACE_WRAPPER="$PWD/.ci/clippy" "$@"
 }
 
-# Builds and lints every test, example and binary. `--tests` selects the same features as `cargo test --workspace`,
+# Builds and lints every test, example and binary. The profile and `--tests` match `cargo test --workspace`,
 # which then compiles nothing.
 build() {
-    with_clippy cargo build --workspace --bins --tests --examples --locked
-}
-
-# Runs the short version of each named chaos scenario against real processes. Requires `build`.
-chaos_smoke() {
-    "$target/debug/chaos" run "$@" --smoke --antiphon "$target/debug/antiphon" --out "$target/chaos"
+    with_clippy cargo build --profile test --workspace --bins --tests --examples --locked "$@"
 }
 
 install_browser_tools() {
     require chromium chromium && npm ci --prefix tests/console --ignore-scripts --no-audit --no-fund --silent
 }
 
-# Runs the console's tests whose file names contain one of the arguments, or all of them. Requires `build`.
+# Usage: browser_tests ANTIPHON_BINARY NPM_SCRIPT [ARGUMENT...]
 browser_tests() {
-    ANTIPHON=$(realpath "$target/debug/antiphon") npm run --prefix tests/console --silent test -- "$@"
+    ANTIPHON=$(realpath "$1") npm run --prefix tests/console --silent "$2" -- "${@:3}"
 }

@@ -24,6 +24,11 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/setup
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/antiphon
+          key: dependencies-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
+          restore-keys: dependencies-
       - run: .ci/run
       - if: failure()
         uses: actions/upload-artifact@v5

@@ -9,18 +9,31 @@ permissions:
   contents: read
 
 jobs:
+  parts:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - id: list
+        run: echo "names=$(.ci/full --list | jq --raw-input --null-input --compact-output '[inputs]')" >>"$GITHUB_OUTPUT"
+
   full:
+    needs: parts
     name: ${{ matrix.part }}
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     strategy:
       fail-fast: false
       matrix:
-        part: [gate, features, chaos, upgrade, channels, browser, interop, seeds, determinism, archive, mutants, fuzz]
+        part: ${{ fromJSON(needs.parts.outputs.names) }}
     env:
       PART: ${{ matrix.part }}
       # These parts create namespaces, mount file systems or start mail servers.
-      NEEDS_ROOT: ${{ contains(fromJSON('["chaos", "channels", "interop"]'), matrix.part) }}
+      NEEDS_ROOT: ${{ startsWith(matrix.part, 'chaos-') || contains(fromJSON('["upgrade", "interop-servers", "deployment"]'), matrix.part) }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -35,6 +48,8 @@ jobs:
         run: .ci/full "$PART"
       - if: env.NEEDS_ROOT == 'true'
         run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/full "$PART"
+      - if: always()
+        run: sed -n -e '/^| Part |/,/^| --- /p' -e "/^| $PART |/p" .ci/LEDGER.md >>"$GITHUB_STEP_SUMMARY"
       - if: failure()
         run: sudo chown -R "$USER" target
       - if: failure()

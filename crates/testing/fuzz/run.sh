@@ -3,7 +3,7 @@
 #
 # Requires stable Rust and a C++ compiler. Coverage comes from LLVM's built-in instrumentation pass.
 #
-# Prints one line per target: inputs run, seconds, coverage and failures. Exits with 1 if an input
+# Prints one line per target: inputs run and coverage, or the failure. Exits with 1 if an input
 # failed, or if a target did not finish or reported no coverage. The minimized corpus is saved to
 # corpus/TARGET.pack and failing inputs to corpus/TARGET.broke.pack. `cargo test -p fuzz` runs both.
 set -euo pipefail
@@ -46,15 +46,15 @@ run() {
         mkdir "$found/broke" && mv "$found"/*-* "$found/broke/" &&
             "$engine" --target="$target" --add="$found/broke" --into="corpus/$target.broke.pack" ||
             echo "could not save the failing input for $target; it is in $found" >&2
-        echo "| \`$target\` | ${runs:-?} | $seconds | $coverage | failing input in corpus/$target.broke.pack |"
+        echo "$target: failing input in corpus/$target.broke.pack"
         return 1
     fi
     if [ -z "$runs" ] || [ -z "$coverage" ]; then
         tail -n 5 "$log" >&2
-        echo "| \`$target\` | ${runs:-?} | $seconds | $coverage | did not finish, or reported no coverage |"
+        echo "$target: did not finish, or reported no coverage"
         return 1
     fi
-    echo "| \`$target\` | $runs | $seconds | $coverage | 0 |"
+    echo "$target: $runs inputs in $seconds s, $coverage"
     # If minimization fails, leave the saved corpus unchanged.
     "$engine" --target="$target" -merge=1 -max_len=16384 "$least" "$inputs" >/dev/null 2>&1 &&
         "$engine" --target="$target" --pack="$least" --into="corpus/$target.pack" ||

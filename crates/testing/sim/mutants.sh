@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Enables mutants (deliberate bugs) one at a time and reports the first seed that detects each.
 #
-#   crates/testing/sim/mutants.sh [NAME...] [--few N] [--seeds N] [--hours H] [--table]
+#   crates/testing/sim/mutants.sh [NAME...] [--few N] [--seeds N] [--hours H]
 #
 # A seed detects a mutant if it reports a violation with the mutant enabled and passes without it.
 #
@@ -9,7 +9,6 @@
 #   --few N      Test only N mutants, rotating through the list daily. Intended for a separate CI job.
 #   --seeds N    Try seeds 1 to N for each mutant. Default: 100.
 #   --hours H    Simulated hours of faults per seed. Default: what the mutant needs.
-#   --table      Write the results to MUTANTS.md in this directory.
 #
 # Environment:
 #   JOBS         Seeds to run in parallel. Default: 1.
@@ -22,14 +21,12 @@ here=$(cd "$(dirname "$0")" && pwd)
 seeds=100
 hours=""
 few=0
-table=false
 names=()
 while [ $# -gt 0 ]; do
     case $1 in
     --seeds) seeds=${2:?--seeds needs a number} && shift ;;
     --hours) hours=${2:?--hours needs a number} && shift ;;
     --few) few=${2:?--few needs a number} && shift ;;
-    --table) table=true ;;
     *) names+=("$1") ;;
     esac
     shift
@@ -82,11 +79,9 @@ run_seed() {
 }
 export -f passes_without_mutant run_seed
 
-commit=$(git rev-parse --short HEAD 2>/dev/null || echo unknown)
 tested=0
 missed=0
 : >"$logs/took"
-: >"$logs/rows"
 for name in "${names[@]}"; do
     row=$(grep -P "^$name\t" <<<"$list") || { echo "unknown mutant: $name" >&2 && exit 2; }
     [ "$(date +%s)" -lt "$deadline" ] || continue
@@ -102,11 +97,9 @@ for name in "${names[@]}"; do
         [ "$rule" != "state machine invariants" ] || rule=$machine_rule
         echo "$name found by seed $seed after $(wc -l <"$logs/ran-$name") seeds: $rule"
         echo "$seed" >>"$logs/took"
-        echo "| $name | $(cut -f3 <<<"$row") | $seed | $rule | $commit |" >>"$logs/rows"
     else
         echo "$name NOT FOUND in $seeds seeds"
         echo "$((seeds + 1))" >>"$logs/took"
-        echo "| $name | $(cut -f3 <<<"$row") | not in $seeds | | $commit |" >>"$logs/rows"
         missed=$((missed + 1))
     fi
 done
@@ -114,16 +107,4 @@ median=$(sort -n "$logs/took" | awk '{ all[NR] = $1 } END { print all[int((NR + 
 summary="$tested tested, $missed not found, median ${median:-0} seeds"
 [ "$tested" -eq ${#names[@]} ] || summary+=", $((${#names[@]} - tested)) not started within $SECONDS_MAX s"
 echo "$summary, logs in $logs"
-if "$table"; then
-    file="$here/MUTANTS.md"
-    {
-        sed '/^| --- /q' "$file"
-        # Keep the existing rows of mutants that were not tested.
-        {
-            sed '1,/^| --- /d' "$file" | grep -vFf <(cut -d'|' -f1,2 "$logs/rows" | sed 's/$/|/') || true
-            cat "$logs/rows"
-        } | sort
-    } >"$logs/table"
-    cp "$logs/table" "$file"
-fi
 [ "$missed" -eq 0 ] && [ "$tested" -gt 0 ]

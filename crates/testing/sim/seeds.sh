@@ -1,10 +1,9 @@
 #!/usr/bin/env bash
 # Runs a range of seeds, each in its own process, and reports those that fail.
 #
-#   crates/testing/sim/seeds.sh FIRST COUNT [HOURS] [--ledger]
+#   crates/testing/sim/seeds.sh FIRST COUNT [HOURS]
 #
 #   HOURS             Simulated hours of faults per seed. Default: 0.25.
-#   --ledger          Append a row to LEDGER.md in this directory.
 #
 # Environment:
 #   JOBS              Seeds to run in parallel. Default: the number of CPUs.
@@ -19,15 +18,7 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 first=${1:?missing the first seed}
 count=${2:?missing the number of seeds}
-shift 2
-hours=0.25
-ledger=false
-for word in "$@"; do
-    case $word in
-    --ledger) ledger=true ;;
-    *) hours=$word ;;
-    esac
-done
+hours=${3:-0.25}
 jobs=${JOBS:-$(nproc)}
 cd "$here/../../.."
 if [ -z "${SIM:-}" ]; then
@@ -78,10 +69,4 @@ summary="$ran of $count seeds, $total simulated hours, $failed failed"
 [ "$missing" -eq 0 ] || summary+=", $missing DID NOT FINISH"
 [ "$ran" -ge "${SEEDS_MIN:=1}" ] || summary+=", FEWER THAN $SEEDS_MIN"
 echo "$summary, logs in $logs"
-if "$ledger"; then
-    commit=$(git rev-parse --short HEAD)
-    seeds="$first to $((first + count - 1))"
-    [ "$ran" -eq "$count" ] || seeds+=", $ran of them"
-    echo "| $(date -u +%F) | $commit | $seeds | $total | $failed |" >>"$here/LEDGER.md"
-fi
 [ "$failed" -eq 0 ] && [ "$missing" -eq 0 ] && [ "$ran" -ge "$SEEDS_MIN" ]

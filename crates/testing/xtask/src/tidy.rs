@@ -13,6 +13,7 @@ mod manifests;
 mod mutant_guard;
 mod proto;
 mod shape;
+mod suites;
 mod text;
 mod waivers;
 
@@ -41,6 +42,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     }
     manifests::check(tree, &mut findings);
     mutant_guard::check(tree, &mut findings);
+    suites::check(tree, &mut findings);
     findings.sort();
     findings
 }
@@ -61,6 +63,7 @@ pub fn configured_paths() -> Vec<&'static str> {
         isolation::NON_NODE_CRATES,
         isolation::REAL_IMPLEMENTATIONS,
         &[isolation::TEST_ONLY_GLOBALS, mutant_guard::MUTANTS_MANIFEST],
+        &[suites::PARTS, suites::SCENARIOS, suites::INTEROP, suites::BENCH_COMMANDS],
     ]
     .concat()
 }

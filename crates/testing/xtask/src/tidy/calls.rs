@@ -30,7 +30,7 @@ const IMPURE_IN_CODEC: &[&str] = &["Instant", "SystemTime", "async", "await"];
 
 /// The source of the replicated state machines and their libraries, in which all of [`IMPURE`] is forbidden.
 pub const STATE_MACHINES: &[&str] = &[
-    "crates/base/suggest/src/",
+    "crates/base/text/src/suggest.rs",
     "crates/model/acd/src/",
     "crates/model/topology/src/",
     "crates/model/types/src/",

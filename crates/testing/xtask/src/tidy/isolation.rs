@@ -14,7 +14,6 @@ use crate::tree::TextFile;
 pub const NON_NODE_CRATES: &[&str] = &[
     "crates/apps/cli/",
     "crates/apps/cli-core/",
-    "crates/apps/cli-kit/",
     "crates/apps/cli-services/",
     "crates/base/mutants/",
     "crates/protocol/proto-build/",
