@@ -26,7 +26,7 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Lists the scenarios in the order of the results table in chaos/README.md.
+    /// Lists the scenarios in the order of the scorecard in chaos/README.md.
     List,
     /// Measures round-trip times over one symmetric link of the simulated WAN.
     Wan {

@@ -20,8 +20,7 @@ const FREEZES_REQUIRED: usize = 200;
 /// The result of one scenario.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct ScenarioReport {
-    /// The scenario's row in the scorecard, the table of failure tests and their results in
-    /// `chaos/README.md`.
+    /// The scenario's row in the scorecard, the table of failure tests in `chaos/README.md`.
     pub row: u32,
     /// The name of the scenario.
     pub name: String,
@@ -31,7 +30,7 @@ pub struct ScenarioReport {
     pub profile: String,
     /// Why the scenario was skipped. Empty if it ran.
     pub skipped: String,
-    /// Ways in which this run differs from the test as defined in the scorecard (the results table
+    /// Ways in which this run differs from the test as defined in the scorecard (the table
     /// in `chaos/README.md`).
     pub deviations: Vec<String>,
     /// Number of fault rounds.

@@ -76,12 +76,12 @@ pub struct Scenario {
     /// The name of the scenario, taken from its file name.
     #[serde(skip)]
     pub name: String,
-    /// The scenario's row in the scorecard (the results table in `chaos/README.md`), or 100 if it
+    /// The scenario's row in the scorecard (the table in `chaos/README.md`), or 100 if it
     /// is not listed there.
     pub row: u32,
     /// A one-line description.
     pub description: String,
-    /// How the scenario differs from the test as defined in the scorecard (the results table in
+    /// How the scenario differs from the test as defined in the scorecard (the table in
     /// `chaos/README.md`).
     #[serde(default)]
     pub deviations: String,
@@ -253,7 +253,7 @@ fn two_minutes() -> u64 {
     120
 }
 
-/// Returns all built-in scenarios, in the order of the results table in `chaos/README.md`.
+/// Returns all built-in scenarios, in the order of the scorecard in `chaos/README.md`.
 ///
 /// # Errors
 /// Fails if a scenario is invalid.

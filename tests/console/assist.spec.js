@@ -30,7 +30,10 @@ async function startModel(signal) {
     response.end(JSON.stringify({ choices: [{ message: { content } }] }));
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
-  signal.addEventListener("abort", () => (server.close(), server.closeAllConnections()));
+  signal.addEventListener("abort", () => {
+    server.close();
+    server.closeAllConnections();
+  });
   return Object.assign(model, { url: `http://127.0.0.1:${server.address().port}/v1` });
 }
 
@@ -38,9 +41,10 @@ async function startModel(signal) {
 async function setUp(page, cluster, model) {
   await signIn(page, cluster.urls.fra, "admin", "/settings/models");
   const dialog = page.getByRole("dialog");
-  const choose = async (name) => (
-    await button(page, "Actions for local").click(), page.getByRole("menuitem", { name, exact: true }).click()
-  );
+  const choose = async (name) => {
+    await button(page, "Actions for local").click();
+    await page.getByRole("menuitem", { name, exact: true }).click();
+  };
   await button(page, "Add endpoint").click();
   for (const [label, value] of Object.entries({
     Name: "local",

@@ -104,7 +104,11 @@ test("an admin connects, tests, disables and disconnects a channel", async ({ pa
 test("an admin sets up a hotline, callbacks, attachments and the CRM", async ({ page, cluster, team, ended }) => {
   const { api } = cluster;
   const [voice, mailbox] = await addAccounts(cluster, team, { phone: "voice", mail: "email" });
-  await api("ChannelService/SetChannel", { requestId: newId(), account: mailbox, settings: { adapter: "simulated" } });
+  await api("ChannelService/SetChannel", {
+    requestId: newId(),
+    account: mailbox,
+    settings: { adapter: "simulated", options: { kind: "mailbox" } },
+  });
   const dialog = page.getByRole("dialog");
   await signIn(page, cluster.url, "admin", "/settings/hotlines");
   await button(page, "Add a hotline").click();

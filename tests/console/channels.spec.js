@@ -4,7 +4,11 @@ import { acceptOffer, attach, goReady, message, reply, textFile, transcript } fr
 import { expect, expectAccessible, signIn, test } from "./support/fixtures.js";
 import { connectChannels } from "./support/simulator.js";
 
-test("a WeChat conversation continues by email during an outage, and returns", async ({ page, cluster, team }) => {
+test("a WeChat conversation continues by email during an outage, and returns @gate", async ({
+  page,
+  cluster,
+  team,
+}) => {
   const channels = await connectChannels(cluster, team);
   const { messenger, mailbox } = await channels.createCustomer();
   await signIn(page, cluster.url, team.agent, "/desk");

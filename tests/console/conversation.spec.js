@@ -22,7 +22,12 @@ async function enter(page, field, text) {
   await page.keyboard.type(`${text}\n`);
 }
 
-test("a customer and an agent complete a chat by keyboard alone", async ({ page: desk, newPerson, cluster, team }) => {
+test("a customer and an agent complete a chat by keyboard alone @gate", async ({
+  page: desk,
+  newPerson,
+  cluster,
+  team,
+}) => {
   const shop = await newPerson();
   const widget = widgetOf(shop);
   const [message, reply] = [

@@ -133,10 +133,10 @@ test("drafts and unsent replies survive a reload, and two tabs agree", async ({ 
   const customer = await startChat(page, cluster, team);
 
   // The first reply is stored but not confirmed, and the second waits behind it.
-  await page.route(
-    "**/*.AgentService/Reply",
-    async (route) => (await route.fetch().catch(() => {}), route.abort().catch(() => {})),
-  );
+  await page.route("**/*.AgentService/Reply", async (route) => {
+    await route.fetch().catch(() => {});
+    await route.abort().catch(() => {});
+  });
   await reply(page, "First");
   await reply(page, "Second");
   await textbox(page, "Reply").fill("A draft");
@@ -185,7 +185,9 @@ test("drafts and unsent replies survive a reload, and two tabs agree", async ({ 
   await expect(textbox(page, "Reply")).toHaveValue("");
 
   await test.step("a draft that both tabs send arrives once", async () => {
-    await tab.evaluate((entries) => entries.forEach(([key, value]) => localStorage.setItem(key, value)), draft);
+    await tab.evaluate((entries) => {
+      for (const [key, value] of entries) localStorage.setItem(key, value);
+    }, draft);
     await expect(textbox(page, "Reply")).toHaveValue("A draft");
     await textbox(page, "Reply").press("Enter");
     await reply(page, "Third");

@@ -21,7 +21,10 @@ async function loseResponse(page, method, killed) {
   return { hasCommitted };
 }
 
-test("a conversation continues after kill -9 of the site that both pages use", async ({ page: agent, newPerson }) => {
+test("a conversation continues after kill -9 of the site that both pages use @gate", async ({
+  page: agent,
+  newPerson,
+}) => {
   test.setTimeout(240_000);
   const cluster = await startProcesses({ routing: SAMPLE_ROUTING });
   try {

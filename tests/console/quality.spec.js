@@ -4,9 +4,10 @@ import { HOSTILE, expect, expectAccessible, newId, signIn, test } from "./suppor
 import { logInAgent } from "./support/widget.js";
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
-const menu = async (page, name) => (
-  await button(page, "More actions").click(), page.getByRole("menuitem", { name }).click()
-);
+const menu = async (page, name) => {
+  await button(page, "More actions").click();
+  await page.getByRole("menuitem", { name }).click();
+};
 
 async function answer(page, answers) {
   const questions = page.getByRole("form", { name: "Scorecard" }).getByRole("group");

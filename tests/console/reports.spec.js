@@ -10,7 +10,7 @@ import { logInAgent, openWidget, send, transcript } from "./support/widget.js";
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 const tile = (page, name) => page.getByRole("group", { name, exact: true });
 
-test("a conversation that has just ended is in the report, and a drill-down opens it", async ({
+test("a conversation that has just ended is in the report, and a drill-down opens it @gate", async ({
   page,
   cluster,
   team,

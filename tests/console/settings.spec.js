@@ -92,7 +92,7 @@ test("line diffs are minimal, and merges keep both edits or mark the conflict", 
   );
 });
 
-test("a form changes only its own keys, and a concurrent edit is a conflict", async ({ page, cluster }) => {
+test("a form changes only its own keys, and a concurrent edit is a conflict @gate", async ({ page, cluster }) => {
   const queue = `vip-${newId().slice(0, 6)}`;
   await extendRoutingConfig(cluster.api, `[queue.${queue}]\nwaiting_max = 50\nboost_max = "2m"\n`);
   await signIn(page, cluster.url, "admin", "/settings/queues");

@@ -13,7 +13,7 @@ const test = base.extend({
   },
 });
 
-test("a new admin gets from an empty cluster to a first answered chat", async ({ page, emptyCluster }) => {
+test("a new admin gets from an empty cluster to a first answered chat @gate", async ({ page, emptyCluster }) => {
   await page.goto(emptyCluster.url);
   await page.getByLabel("Setup token").fill(emptyCluster.setupToken);
   await page.getByLabel("Full name").fill("Ada Lovelace");

@@ -2,7 +2,12 @@
 
 import { PASSWORD, expect, expectAccessible, test } from "./support/fixtures.js";
 
-test("an agent signs in, sees only their own screens, and signs out", async ({ page, context, cluster, team }) => {
+test("an agent signs in, sees only their own screens, and signs out @gate", async ({
+  page,
+  context,
+  cluster,
+  team,
+}) => {
   await page.goto(`${cluster.url}/cluster`);
   await page.getByLabel("User name").fill(team.agent);
   await page.getByLabel("Password").fill("not the password");

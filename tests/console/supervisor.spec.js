@@ -42,7 +42,7 @@ async function expectNoOverflow(page) {
   expect(await page.locator("html, main, main .scroll").evaluateAll(tooWide)).toEqual([]);
 }
 
-test("a supervisor monitors, whispers and barges in, and only the barge reaches the customer", async ({
+test("a supervisor monitors, whispers and barges in, and only the barge reaches the customer @gate", async ({
   page,
   cluster,
   team,

@@ -36,7 +36,7 @@ async function download(page, file) {
   return readFile(await saved.path(), "utf8");
 }
 
-test("a question goes from the bot to an agent, a ticket, its resolution and a survey", async ({
+test("a question goes from the bot to an agent, a ticket, its resolution and a survey @gate", async ({
   page,
   newPerson,
   cluster,

@@ -70,7 +70,7 @@ async function serveAndRate({ api }, team, score) {
   await customer("ConversationService/Rate", { requestId: newId(), conversationId, score });
 }
 
-test("the figures equal the API's, and a supervisor acts on the alerts", async ({ page, cluster, ended }) => {
+test("the figures equal the API's, and a supervisor acts on the alerts @gate", async ({ page, cluster, ended }) => {
   const { api, url } = cluster;
   const team = await createTeam(cluster, { queueOptions: 'wrap_up = "on-request"' });
   const queueView = async () => (await api("SupervisorService/GetQueue", { queue: team.queue })).queue;

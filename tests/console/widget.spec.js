@@ -314,7 +314,11 @@ test("the widget is small, and loads only on allowed origins", async ({ page, cl
   const download = async (url) => Buffer.from(await (await fetch(url)).arrayBuffer());
   const gzipped = async (urls) =>
     (await Promise.all(urls.map(download))).reduce((sum, body) => sum + gzipSync(body).length, 0);
-  const [files, held, isLater] = [new Set(), [], (url) => /\/extras\/(index\.js|extras\.css)$/.test(String(url))];
+  const [files, held, isLater] = [
+    new Set(),
+    [],
+    (url) => /\/(extras\/index\.js|extras\.css|customer\.json)$/.test(String(url)),
+  ];
   page.on(
     "request",
     (request) => request.method() === "GET" && request.url().startsWith(cluster.url) && files.add(request.url()),
@@ -322,7 +326,7 @@ test("the widget is small, and loads only on allowed origins", async ({ page, cl
   // The first load is everything that a chat needs while the later parts are held back.
   await page.route(isLater, (route) => held.push(route));
   await page.goto(await publishHostPage(cluster, team.account), { waitUntil: "commit" });
-  await expect.poll(() => held.length, "the later parts are requested before the panel opens").toBe(2);
+  await expect.poll(() => held.length, "the later parts are requested before the panel opens").toBe(3);
   const widget = widgetOf(page);
   await button(widget, "Open chat").click();
   await send(widget, "Hello");
@@ -335,6 +339,8 @@ test("the widget is small, and loads only on allowed origins", async ({ page, cl
     `The widget loads ${first.length} files with ${firstBytes} gzipped bytes first, and ${files.size} with ${allBytes} in all.`,
   );
   expect(first.length).toBeGreaterThan(20);
+  const texts = [...files].flatMap((url) => url.split("/locales/")[1] ?? []);
+  expect(texts).toEqual(["languages.json", "en/widget.json", "en/customer.json"]);
   expect(firstBytes).toBeLessThan(60_000);
   expect(allBytes).toBeLessThan(90_000);
   expect((await download(`${cluster.url}/widget.js`)).length).toBeLessThan(3_000);

@@ -24,7 +24,10 @@ function attachComments(file) {
       const key = node === file ? inFile[path[at]] : node.method ? path[at] === 2 && "method" : inMessage[path[at]];
       node = node[key]?.[path[at + 1]];
     }
-    if (node && leadingComments) node.doc = `/**${leadingComments.trimEnd().replaceAll("*/", "*\\/").replaceAll("\n", "\n *")} */\n`;
+    if (!node || !leadingComments) continue;
+    const limit = node.options?.["[antiphon.api.v1.limit]"];
+    const text = leadingComments + (limit ? ` Limits: \`${JSON.stringify(limit)}\`.` : "");
+    node.doc = `/**${text.trimEnd().replaceAll("*/", "*\\/").replaceAll("\n", "\n *")} */\n`;
   }
 }
 

@@ -37,6 +37,9 @@ export async function startPeer(signal, respond) {
       .end(JSON.stringify(result));
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
-  signal.addEventListener("abort", () => (server.close(), server.closeAllConnections()));
+  signal.addEventListener("abort", () => {
+    server.close();
+    server.closeAllConnections();
+  });
   return `http://127.0.0.1:${server.address().port}/`;
 }

@@ -47,8 +47,8 @@ export async function publishHostPage(
     .poll(async () => (await fetch(`${url}/widget?account=${account}`)).headers.get("content-security-policy") ?? "")
     .toContain(origin);
 
-  const escape = (value) => value.replace(/[&"<]/g, (character) => `&#${character.charCodeAt(0)};`);
-  const attributes = Object.entries({ account, ...data }).map(([name, value]) => `data-${name}="${escape(value)}"`);
+  const escapeHtml = (value) => value.replace(/[&"<]/g, (character) => `&#${character.charCodeAt(0)};`);
+  const attributes = Object.entries({ account, ...data }).map(([name, value]) => `data-${name}="${escapeHtml(value)}"`);
   const path = `/${newId()}`;
   pages.set(path, {
     policy: `default-src 'none'; script-src ${url}; frame-src ${url}; require-trusted-types-for 'script'`,
@@ -93,7 +93,10 @@ export async function logInAgent({ api, url }, { agent }, page) {
   const { session } = await next("welcome");
   const call = (method, request) => api(`AgentService/${method}`, { agent, session, ...request });
   const timer = setInterval(() => call("Heartbeat").catch(() => {}), 1_000);
-  page.on("close", () => (clearInterval(timer), stop.abort()));
+  page.on("close", () => {
+    clearInterval(timer);
+    stop.abort();
+  });
   let owned;
   return {
     /** Accepts the next offer, and returns its conversation's ID. */

@@ -39,7 +39,7 @@ function declarations(enums = [], messages = [], prefix = "") {
   return [...enums.map(union), ...messages.filter((type) => !type.options?.mapEntry).flatMap(message)];
 }
 
-const lines = ["type Int64 = `${number}`;"];
+const lines = [];
 const methods = { Calls: [], Streams: [] };
 for (const file of files) {
   lines.push(

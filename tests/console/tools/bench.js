@@ -67,7 +67,8 @@ async function inParallel(count, action) {
 function installProbe() {
   const now = () => performance.timeOrigin + performance.now();
   const afterNextFrame = () => new Promise((resolve) => requestAnimationFrame(() => setTimeout(() => resolve(now()))));
-  const probe = (window.probe = { longestTaskMs: 0 });
+  const probe = { longestTaskMs: 0 };
+  window.probe = probe;
 
   /** Sets `probe.seen` to a promise of the times at which a matching element entered the DOM and was drawn. */
   probe.watch = (selector, text) => {

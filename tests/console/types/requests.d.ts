@@ -1,3 +1,6 @@
+/** A 64-bit integer, which JSON carries as a string. */
+type Int64 = `${number}`;
+
 /** A message as a client writes it: any field may be omitted, and a 64-bit integer may be a number. */
 type Input<T> = T extends Int64
   ? Int64 | number

@@ -26,9 +26,5 @@ grep --quiet 'run: \.ci/run$' .github/workflows/ci.yml || fail "ci.yml does not 
 grep --quiet 'run: \.ci/full ' .github/workflows/nightly.yml || fail "nightly.yml does not run .ci/full"
 grep --quiet -- '- cron: ' .github/workflows/nightly.yml || fail "nightly.yml has no schedule"
 grep --quiet 'run: cargo xtask dist$' .github/workflows/release.yml || fail "release.yml builds no packages"
-
-# The nightly workflow has one job for each part of `.ci/full`.
-diff <(sed -n 's/^parts=(\(.*\))$/\1/p' .ci/full | tr ' ' '\n' | sort) \
-    <(sed -n 's/^ *part: \[\(.*\)\]$/\1/p' .github/workflows/nightly.yml | tr -d ' ' | tr , '\n' | sort) ||
-    fail "nightly.yml and .ci/full list different parts"
+grep --quiet '\.ci/full --list' .github/workflows/nightly.yml || fail "nightly.yml does not run every part"
 echo "workflows: ok"

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cell_handlers::StaffScope;
 use opening_hours::{Hours, Roster, ScheduleWarning, ShiftStatus, WorkingTimeLimits};
 use proto_api::v1::{ListShiftsRequest, ListShiftsResponse, ShiftView};
 use requests::limits;
+use requests::staff_scope::StaffScope;
 use router::{AgentPlans, parse_hours};
 use types::ids::AgentId;
 use types::routing_config::{AgentProfile, Pool, RoutingConfig, VersionedRoutingConfig};
@@ -127,7 +127,7 @@ fn shift_warnings(hours: Hours, now_ms: u64) -> impl Iterator<Item = String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use requests::config_diff::parse;
+    use engine_requests::config_diff::parse;
 
     /// Replaces `from` with `to` in the sample configuration and returns the source line and
     /// message of the resulting error.

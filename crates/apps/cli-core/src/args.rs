@@ -59,6 +59,12 @@ pub fn parse_reason(text: &str) -> Result<String, String> {
     }
 }
 
+/// Parses `KEY=VALUE`. Fails if there is no equals sign.
+pub fn parse_pair(text: &str) -> Result<(String, String), &'static str> {
+    let (key, value) = text.split_once('=').ok_or("expected an equals sign")?;
+    Ok((key.to_owned(), value.to_owned()))
+}
+
 /// Parses a duration from 1 second to 24 hours, such as `90s`, `15m` or `2h`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let invalid =

@@ -62,6 +62,12 @@ impl Exit {
     }
 }
 
+impl From<()> for Exit {
+    fn from((): ()) -> Self {
+        Self::Ok
+    }
+}
+
 impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> Self {
         Self::from(exit as u8)
@@ -313,6 +319,12 @@ fn hint_from_reason(error: &CallError) -> Option<&'static str> {
 impl From<std::io::Error> for CliError {
     fn from(error: std::io::Error) -> Self {
         Self::new(error.to_string())
+    }
+}
+
+impl From<clap::Error> for CliError {
+    fn from(error: clap::Error) -> Self {
+        Self::usage(error.to_string())
     }
 }
 

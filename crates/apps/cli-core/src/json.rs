@@ -3,11 +3,16 @@
 //! Field names are the schema's names in lowerCamelCase, and unset fields appear with their default
 //! values. `replay` defines its own JSON output.
 
+use std::path::Path;
 use std::sync::LazyLock;
 
+use anyhow::Context as _;
 use prost::Message;
-use prost_reflect::{DescriptorPool, DynamicMessage, SerializeOptions};
-use proto_api::rpc::Schema;
+use prost::bytes::Bytes;
+use prost_reflect::{
+    DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
+};
+use proto_api::rpc::{Schema, encode};
 use public_schemas::SCHEMAS;
 
 use crate::error::CliError;
@@ -21,40 +26,74 @@ static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
     pool
 });
 
-/// Converts an API message to JSON. `name` is the message's name in the schema, with or without
-/// the package.
-pub fn to_value<M: Message>(name: &str, message: &M) -> Result<serde_json::Value, CliError> {
-    let convert = || -> anyhow::Result<serde_json::Value> {
-        let in_package =
-            |schema: &&Schema| POOL.get_message_by_name(&format!("{}.{name}", schema.package));
-        let descriptor = (SCHEMAS.iter().find_map(in_package))
-            .or_else(|| POOL.get_message_by_name(name))
-            .ok_or_else(|| anyhow::anyhow!("message {name} is not in the API schema"))?;
-        let dynamic = DynamicMessage::decode(descriptor, message.encode_to_vec().as_slice())?;
-        let options = SerializeOptions::new().skip_default_fields(false);
-        Ok(dynamic.serialize_with_options(serde_json::value::Serializer, &options)?)
-    };
-    Ok(convert()?)
+/// Returns the descriptor of the RPC with this gRPC path. Decodes only that RPC's package, which is
+/// much faster than decoding all of them.
+pub(crate) fn method(path: &str) -> anyhow::Result<MethodDescriptor> {
+    let unknown = || format!("{path} is not in the API schema");
+    let schema = SCHEMAS.iter().find(|schema| schema.rpcs.iter().any(|rpc| rpc.path == path));
+    let pool = DescriptorPool::decode(schema.with_context(unknown)?.descriptors)?;
+    let (service, name) = path.trim_start_matches('/').split_once('/').with_context(unknown)?;
+    let service = pool.get_service_by_name(service).with_context(unknown)?;
+    let method = service.methods().find(|method| method.name() == name);
+    method.with_context(unknown)
 }
 
-/// Parses an API message from JSON. `name` is the message's name in the schema, with the package.
+fn descriptor(name: &str) -> anyhow::Result<MessageDescriptor> {
+    let in_package =
+        |schema: &&Schema| POOL.get_message_by_name(&format!("{}.{name}", schema.package));
+    let found = SCHEMAS.iter().find_map(in_package).or_else(|| POOL.get_message_by_name(name));
+    found.with_context(|| format!("message {name} is not in the API schema"))
+}
+
+pub(crate) fn serialize(message: &DynamicMessage) -> anyhow::Result<serde_json::Value> {
+    let options = SerializeOptions::new().skip_default_fields(false);
+    Ok(message.serialize_with_options(serde_json::value::Serializer, &options)?)
+}
+
+/// An API message of any type. The functions that take one are compiled only once.
+pub trait Encode {
+    /// Returns the message in the protobuf format.
+    fn encoded(&self) -> Bytes;
+}
+
+impl<M: Message> Encode for M {
+    fn encoded(&self) -> Bytes {
+        encode(self)
+    }
+}
+
+/// Converts an API message to JSON. `name` is the message's name in the schema, with or without
+/// the package.
+pub fn to_value(name: &str, message: &dyn Encode) -> Result<serde_json::Value, CliError> {
+    let dynamic = DynamicMessage::decode(descriptor(name)?, message.encoded());
+    Ok(serialize(&dynamic.context("the message is malformed")?)?)
+}
+
+/// Parses an API message from JSON. `name` is the message's name in the schema.
 pub fn parse<M: Message + Default>(name: &str, json: serde_json::Value) -> Result<M, CliError> {
-    let parse = || -> anyhow::Result<M> {
-        let descriptor = (POOL.get_message_by_name(name))
-            .ok_or_else(|| anyhow::anyhow!("message {name} is not in the API schema"))?;
-        Ok(DynamicMessage::deserialize(descriptor, json)?.transcode_to()?)
-    };
-    parse().map_err(|error| CliError::usage(format!("the JSON is not a valid {name}: {error}")))
+    Ok(M::decode(to_protobuf(name, json)?).context("the message is malformed")?)
+}
+
+fn to_protobuf(name: &str, json: serde_json::Value) -> Result<Bytes, CliError> {
+    let invalid = |error| CliError::usage(format!("the JSON is not a valid {name}: {error}"));
+    Ok(encode(&DynamicMessage::deserialize(descriptor(name)?, json).map_err(invalid)?))
+}
+
+/// Reads a JSON file. Returns a usage error if it is not JSON.
+pub fn read(file: &Path) -> Result<serde_json::Value, CliError> {
+    let text = std::fs::read(file).map_err(|error| CliError::unreadable(file, &error))?;
+    let invalid = |error| CliError::usage(format!("{} is not JSON: {error}", file.display()));
+    serde_json::from_slice(&text).map_err(invalid)
 }
 
 /// Prints an API message as indented JSON.
-pub fn print<M: Message>(name: &str, message: &M) -> Result<(), CliError> {
+pub fn print(name: &str, message: &dyn Encode) -> Result<(), CliError> {
     out!("{:#}\n", to_value(name, message)?);
     Ok(())
 }
 
 /// Prints an API message as JSON on a single line.
-pub fn print_line<M: Message>(name: &str, message: &M) -> Result<(), CliError> {
+pub fn print_line(name: &str, message: &dyn Encode) -> Result<(), CliError> {
     outln!("{}", to_value(name, message)?);
     Ok(())
 }
@@ -64,6 +103,13 @@ mod tests {
     use proto_api::v1 as api;
 
     use super::*;
+
+    #[test]
+    fn each_package_can_be_decoded_alone() {
+        for rpc in SCHEMAS.iter().filter_map(|schema| schema.rpcs.last()) {
+            assert!(rpc.path.ends_with(method(rpc.path).unwrap().name()), "{}", rpc.path);
+        }
+    }
 
     #[test]
     fn uses_api_field_names_and_includes_defaults() {

@@ -10,6 +10,7 @@
 pub mod output;
 
 pub mod args;
+pub mod call;
 pub mod connection;
 pub mod contexts;
 pub mod date;

@@ -13,8 +13,15 @@ pub struct Table(comfy_table::Table);
 impl Table {
     /// Appends a row.
     pub fn add_row(&mut self, cells: impl IntoIterator<Item = impl AsRef<str>>) {
-        let cells = cells.into_iter().map(|cell| sanitize(cell.as_ref()));
-        self.0.add_row(cells.collect::<Vec<String>>());
+        let mut row = Vec::new();
+        for cell in cells {
+            row.push(sanitize(cell.as_ref()));
+        }
+        self.push(row);
+    }
+
+    fn push(&mut self, row: Vec<String>) {
+        self.0.add_row(row);
     }
 }
 

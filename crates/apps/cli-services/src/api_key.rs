@@ -1,73 +1,77 @@
 //! `antiphon api-key`: manages the keys with which programs authenticate.
 
 use auth::v1;
-use cli_core::OutputFormat;
+use clap::builder::PossibleValuesParser;
+use clap::{Args, value_parser};
+use cli_core::args::ConnectionArgs;
 use cli_core::connection::CliConnection;
+use cli_core::date::{DAY_MS, format_timestamp};
 use cli_core::error::{CliError, Exit};
 use cli_core::table::{new_table, render_table};
-use cli_core::{date, json};
 
-use crate::args::{ApiKeyArgs, ApiKeyCommand, NameArgs};
+use crate::command::{Command, command, group, printed, standalone, with_args};
 
-const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+pub(crate) const COMMAND: Command =
+    group("api-key").about("Create, list and revoke API keys.").subcommands(&[
+        command("create", &standalone(create)),
+        LIST,
+        command("revoke", &with_args(revoke)),
+    ]);
 
-/// Runs `antiphon api-key`.
-pub async fn run(args: ApiKeyArgs) -> Result<Exit, CliError> {
-    match args.command {
-        ApiKeyCommand::Create { key, scopes, days } => {
-            let conn = CliConnection::from_args(&key.conn)?;
-            let request = v1::CreateApiKeyRequest {
-                name: key.name.clone(),
-                scopes,
-                ttl_ms: days.unwrap_or(0) * DAY_MS,
-                ..Default::default()
-            };
-            let created = conn.client.call(request).await?;
-            match conn.output {
-                OutputFormat::Json => json::print("CreateApiKeyResponse", &created)?,
-                OutputFormat::Table => {
-                    eprintln!("created API key {}; it is shown only once:", key.name);
-                    outln!("{}", created.key);
-                }
-            }
-        }
-        ApiKeyCommand::List(conn) => list(&CliConnection::from_args(&conn)?).await?,
-        ApiKeyCommand::Revoke(NameArgs { name, conn }) => {
-            let conn = CliConnection::from_args(&conn)?;
-            let request = v1::RevokeApiKeyRequest { name: name.clone(), ..Default::default() };
-            let revoked = conn.client.call(request).await?;
-            match conn.output {
-                OutputFormat::Json => json::print("RevokeApiKeyResponse", &revoked)?,
-                OutputFormat::Table => eprintln!("revoked API key {name}"),
-            }
-        }
-    }
-    Ok(Exit::Ok)
-}
+const LIST: Command =
+    command("list", &printed::<v1::ListApiKeysRequest>(print_list)).about("List the API keys.");
 
-async fn list(conn: &CliConnection) -> Result<(), CliError> {
-    let mut all = v1::ListApiKeysResponse::default();
-    loop {
-        let request = v1::ListApiKeysRequest { page_token: all.next_page_token };
-        let page = conn.client.call(request).await?;
-        all.keys.extend(page.keys);
-        all.next_page_token = page.next_page_token;
-        if all.next_page_token.is_empty() {
-            break;
-        }
-    }
-    if conn.output == OutputFormat::Json {
-        return json::print("ListApiKeysResponse", &all);
-    }
+fn print_list(all: v1::ListApiKeysResponse) {
     let mut table = new_table(&["NAME", "SCOPES", "CREATED", "CREATED BY", "EXPIRES"]);
     for key in all.keys {
         let expires = match key.expires_wall_ms {
             0 => "never".to_owned(),
-            wall_ms => date::format_timestamp(wall_ms),
+            wall_ms => format_timestamp(wall_ms),
         };
-        let created = date::format_timestamp(key.created_wall_ms);
+        let created = format_timestamp(key.created_wall_ms);
         table.add_row([key.name, key.scopes.join(","), created, key.created_by, expires]);
     }
     out!("{}", render_table(&table));
-    Ok(())
+}
+
+/// Create an API key and print it. It cannot be shown again.
+#[derive(Args)]
+struct CreateArgs {
+    /// Its name.
+    name: String,
+    #[command(flatten)]
+    conn: ConnectionArgs,
+    /// What the key may do. Can be repeated or comma-separated.
+    #[arg(long = "scope", value_name = "SCOPE", required = true, value_delimiter = ',', value_parser = PossibleValuesParser::new(auth::SCOPES))]
+    scopes: Vec<String>,
+    /// Number of days until the key expires. By default, it never expires.
+    #[arg(long, value_parser = value_parser!(u64).range(1..=3_650))]
+    days: Option<u64>,
+}
+
+async fn create(args: CreateArgs) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let request = v1::CreateApiKeyRequest {
+        name: args.name.clone(),
+        scopes: args.scopes,
+        ttl_ms: args.days.unwrap_or(0) * DAY_MS,
+        ..Default::default()
+    };
+    conn.show(request, |created| {
+        eprintln!("created API key {}; it is shown only once:", args.name);
+        outln!("{}", created.key);
+    })
+    .await
+}
+
+/// Revoke an API key and end its open streams.
+#[derive(Args)]
+struct RevokeArgs {
+    /// Its name.
+    name: String,
+}
+
+async fn revoke(conn: &CliConnection, args: RevokeArgs) -> Result<Exit, CliError> {
+    let done = format!("revoked API key {}", args.name);
+    conn.submit(v1::RevokeApiKeyRequest { name: args.name, ..Default::default() }, &done).await
 }

@@ -3,56 +3,68 @@
 use std::time::Duration;
 
 use assist::v1 as api;
-use cli_core::OutputFormat;
+use clap::{Args, ValueEnum};
 use cli_core::args::ConnectionArgs;
 use cli_core::connection::{CliConnection, Target};
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table};
+use cli_core::{OutputFormat, json};
 
-use crate::args::AssistArgs;
-use crate::args::assist::{
-    AssistCommand, AssistDraftArgs, AssistEndpointArgs, AssistFeature, AssistFeatureArgs,
-    AssistNameArgs,
-};
+use crate::command::{Command, command, group, printed, with_args};
 
 /// The time allowed for a call that waits for a model. It exceeds the server's own limit.
 const MODEL_CALL_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Runs `antiphon assist`.
-pub async fn run(args: AssistArgs) -> Result<Exit, CliError> {
-    match args.command {
-        AssistCommand::Show { conn } => show(&CliConnection::from_args(&conn)?).await?,
-        AssistCommand::SetEndpoint(args) => set_endpoint(*args).await?,
-        AssistCommand::RemoveEndpoint(args) => remove_endpoint(args).await?,
-        AssistCommand::Test(args) => test(args).await?,
-        AssistCommand::Enable(args) => set_features(args, true).await?,
-        AssistCommand::Disable(args) => set_features(args, false).await?,
-        AssistCommand::Suggest(args) => suggest(args).await?,
-        AssistCommand::Summarize(args) => summarize(args).await?,
-        AssistCommand::Translations { conversation, conn } => {
-            translations(&CliConnection::from_args(&conn)?, conversation).await?;
-        }
-    }
-    Ok(Exit::Ok)
-}
+pub(crate) const COMMAND: Command = group("assist")
+    .about("Configure language models, and use them to suggest, summarize and translate.")
+    .subcommands(&[
+        SHOW,
+        command("set-endpoint", &with_args(set_endpoint)),
+        command("remove-endpoint", &with_args(remove_endpoint)),
+        TEST,
+        ENABLE,
+        DISABLE,
+        SUGGEST,
+        SUMMARIZE,
+        command("translations", &with_args(translations)),
+    ]);
+
+const SHOW: Command = command("show", &printed::<api::GetAssistSettingsRequest>(print_settings))
+    .about("Show the model endpoints and the enabled features.");
+
+const ENABLE: Command =
+    command("enable", &with_args(async |conn, args| set_features(conn, args, true).await))
+        .about("Turn features of agent assist on.");
+
+const DISABLE: Command =
+    command("disable", &with_args(async |conn, args| set_features(conn, args, false).await))
+        .about("Turn features of agent assist off.");
+
+const SUGGEST: Command = command("suggest", &with_args(suggest))
+    .about("Draft a reply to a conversation, without sending it.")
+    .connects(connect_patiently);
+
+const SUMMARIZE: Command = command("summarize", &with_args(summarize))
+    .about("Summarize a conversation.")
+    .connects(connect_patiently);
+
+const TEST: Command = command("test", &with_args(test)).connects(connect_patiently);
 
 /// Creates a client that waits long enough for a model.
-fn connect_patiently(args: &ConnectionArgs) -> Result<client::Client, CliError> {
+fn connect_patiently(args: &ConnectionArgs) -> Result<CliConnection, CliError> {
     let target = Target::from_args(&args.nodes)?;
     let options = client::Options {
         call_budget: MODEL_CALL_TIMEOUT,
         attempt_timeout: MODEL_CALL_TIMEOUT,
         ..client::Options::default()
     };
-    target.connect_to(&target.addresses, options)
+    Ok(CliConnection {
+        client: target.connect_to(&target.addresses, options)?,
+        output: args.output,
+    })
 }
 
-async fn show(conn: &CliConnection) -> Result<(), CliError> {
-    let settings = conn.client.call(api::GetAssistSettingsRequest {}).await?;
-    if matches!(conn.output, OutputFormat::Json) {
-        return json::print("GetAssistSettingsResponse", &settings);
-    }
+fn print_settings(settings: api::GetAssistSettingsResponse) {
     let mut table = new_table(&["ENDPOINT", "URL", "CHAT", "EMBEDDINGS", "SITES", "SECRET"]);
     for endpoint in settings.endpoints {
         let sites = endpoint.sites.join(",");
@@ -75,15 +87,13 @@ async fn show(conn: &CliConnection) -> Result<(), CliError> {
     table.add_row(["summaries", state(features.summaries)]);
     table.add_row(["translation", state(features.translation)]);
     out!("{}", render_table(&table));
-    Ok(())
 }
 
 /// Reads the settings, applies `change`, stores them and shows the result.
 async fn update(
-    conn: &ConnectionArgs,
+    conn: &CliConnection,
     change: impl FnOnce(&mut api::SetAssistSettingsRequest) -> Result<(), CliError>,
-) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(conn)?;
+) -> Result<Exit, CliError> {
     let current = conn.client.call(api::GetAssistSettingsRequest {}).await?;
     let mut request = api::SetAssistSettingsRequest {
         request_id: String::new(),
@@ -93,11 +103,37 @@ async fn update(
     };
     change(&mut request)?;
     conn.client.call(request).await?;
-    show(&conn).await
+    conn.show(api::GetAssistSettingsRequest {}, print_settings).await
 }
 
-async fn set_endpoint(args: AssistEndpointArgs) -> Result<(), CliError> {
-    update(&args.conn, |settings| {
+/// Add a model endpoint, or change the given settings of one.
+#[derive(Args)]
+struct SetEndpointArgs {
+    /// Endpoint name.
+    name: String,
+    /// Base URL of an OpenAI-compatible API, usually ending in /v1.
+    #[arg(long)]
+    url: Option<String>,
+    /// Name of the secret that holds the API key. If empty, no key is sent.
+    #[arg(long, value_name = "NAME")]
+    secret: Option<String>,
+    /// Model for bots and agent assist.
+    #[arg(long, value_name = "MODEL")]
+    chat_model: Option<String>,
+    /// Model for semantic search.
+    #[arg(long, value_name = "MODEL")]
+    embedding_model: Option<String>,
+    /// Sites at which the endpoint processes data, separated by commas. If empty, it serves only
+    /// the accounts that have no residency.
+    #[arg(long, value_delimiter = ',')]
+    sites: Option<Vec<String>>,
+    /// Most tokens in any reply, or 0 for no limit.
+    #[arg(long, value_name = "TOKENS")]
+    reply_tokens_max: Option<u32>,
+}
+
+async fn set_endpoint(conn: &CliConnection, args: SetEndpointArgs) -> Result<Exit, CliError> {
+    update(conn, |settings| {
         let endpoints = &mut settings.endpoints;
         let known = endpoints.iter().position(|endpoint| endpoint.name == args.name);
         let old = known.map(|at| endpoints.remove(at)).unwrap_or_default();
@@ -118,8 +154,15 @@ async fn set_endpoint(args: AssistEndpointArgs) -> Result<(), CliError> {
     .await
 }
 
-async fn remove_endpoint(args: AssistNameArgs) -> Result<(), CliError> {
-    update(&args.conn, |settings| {
+/// Remove a model endpoint.
+#[derive(Args)]
+struct RemoveEndpointArgs {
+    /// Endpoint name.
+    name: String,
+}
+
+async fn remove_endpoint(conn: &CliConnection, args: RemoveEndpointArgs) -> Result<Exit, CliError> {
+    update(conn, |settings| {
         let Some(at) = settings.endpoints.iter().position(|endpoint| endpoint.name == args.name)
         else {
             let message = format!("the model endpoint {} does not exist", args.name);
@@ -132,8 +175,29 @@ async fn remove_endpoint(args: AssistNameArgs) -> Result<(), CliError> {
     .await
 }
 
-async fn set_features(args: AssistFeatureArgs, is_enabled: bool) -> Result<(), CliError> {
-    update(&args.conn, |settings| {
+#[derive(Clone, Copy, ValueEnum)]
+enum AssistFeature {
+    /// Suggested replies.
+    Suggestions,
+    /// Summaries for transfers and wrap-up.
+    Summaries,
+    /// Live translation.
+    Translation,
+}
+
+#[derive(Args)]
+struct FeatureArgs {
+    /// Features to change.
+    #[arg(required = true)]
+    features: Vec<AssistFeature>,
+}
+
+async fn set_features(
+    conn: &CliConnection,
+    args: FeatureArgs,
+    is_enabled: bool,
+) -> Result<Exit, CliError> {
+    update(conn, |settings| {
         let features = settings.features.get_or_insert_default();
         for feature in args.features {
             match feature {
@@ -147,11 +211,17 @@ async fn set_features(args: AssistFeatureArgs, is_enabled: bool) -> Result<(), C
     .await
 }
 
-async fn test(args: AssistNameArgs) -> Result<(), CliError> {
+/// Send a test request to each model of an endpoint.
+#[derive(Args)]
+struct TestArgs {
+    /// Endpoint name.
+    name: String,
+}
+
+async fn test(conn: &CliConnection, args: TestArgs) -> Result<(), CliError> {
     let name = args.name.clone();
-    let client = connect_patiently(&args.conn)?;
-    let tested = client.call(api::TestModelEndpointRequest { name }).await?;
-    if matches!(args.conn.output, OutputFormat::Json) {
+    let tested = conn.client.call(api::TestModelEndpointRequest { name }).await?;
+    if matches!(conn.output, OutputFormat::Json) {
         json::print("TestModelEndpointResponse", &tested)?;
     } else {
         let mut table = new_table(&["MODEL", "TIME", "RESULT"]);
@@ -178,52 +248,38 @@ fn print_draft(text: &str, is_truncated: bool) {
     }
 }
 
-async fn suggest(args: AssistDraftArgs) -> Result<(), CliError> {
+#[derive(Args)]
+struct DraftArgs {
+    /// Conversation ID.
+    conversation: String,
+    /// Language tag of the result. By default, it is in the customer's language.
+    #[arg(long)]
+    language: Option<String>,
+}
+
+async fn suggest(conn: &CliConnection, args: DraftArgs) -> Result<Exit, CliError> {
     let request = api::SuggestReplyRequest {
         conversation_id: args.conversation,
         language: args.language.unwrap_or_default(),
     };
-    let draft = connect_patiently(&args.conn)?.call(request).await?;
-    if matches!(args.conn.output, OutputFormat::Json) {
-        return json::print("SuggestReplyResponse", &draft);
-    }
-    print_draft(&draft.text, draft.truncated);
-    for source in draft.sources {
-        outln!("source: {}", source.url);
-    }
-    Ok(())
+    conn.show(request, |draft| {
+        print_draft(&draft.text, draft.truncated);
+        for source in draft.sources {
+            outln!("source: {}", source.url);
+        }
+    })
+    .await
 }
 
-async fn summarize(args: AssistDraftArgs) -> Result<(), CliError> {
+async fn summarize(conn: &CliConnection, args: DraftArgs) -> Result<Exit, CliError> {
     let request = api::SummarizeConversationRequest {
         conversation_id: args.conversation,
         language: args.language.unwrap_or_default(),
     };
-    let draft = connect_patiently(&args.conn)?.call(request).await?;
-    match args.conn.output {
-        OutputFormat::Json => json::print("SummarizeConversationResponse", &draft)?,
-        OutputFormat::Table => print_draft(&draft.text, draft.truncated),
-    }
-    Ok(())
+    conn.show(request, |draft| print_draft(&draft.text, draft.truncated)).await
 }
 
-async fn translations(conn: &CliConnection, conversation_id: String) -> Result<(), CliError> {
-    let mut all = api::ListTranslationsResponse::default();
-    loop {
-        let request = api::ListTranslationsRequest {
-            conversation_id: conversation_id.clone(),
-            page_token: all.next_page_token,
-        };
-        let mut page = conn.client.call(request).await?;
-        page.translations.splice(..0, all.translations);
-        all = page;
-        if all.next_page_token.is_empty() {
-            break;
-        }
-    }
-    if matches!(conn.output, OutputFormat::Json) {
-        return json::print("ListTranslationsResponse", &all);
-    }
+fn print_translations(all: api::ListTranslationsResponse) {
     let mut table = new_table(&["MESSAGE", "LANGUAGE", "TRANSLATION", "TYPED"]);
     for translation in all.translations {
         let message = match translation.sequence {
@@ -238,5 +294,19 @@ async fn translations(conn: &CliConnection, conversation_id: String) -> Result<(
         ]);
     }
     out!("{}", render_table(&table));
-    Ok(())
+}
+
+/// List the translations of a conversation, with what its agents typed.
+#[derive(Args)]
+struct TranslationsArgs {
+    /// Conversation ID.
+    conversation: String,
+}
+
+async fn translations(conn: &CliConnection, args: TranslationsArgs) -> Result<Exit, CliError> {
+    let request = api::ListTranslationsRequest {
+        conversation_id: args.conversation,
+        page_token: String::new(),
+    };
+    conn.show_all(request, print_translations).await
 }

@@ -1,42 +1,46 @@
 //! `antiphon attachment`: uploads and downloads the files of conversations, and sets their limits.
 
 use std::io::{Read as _, Write as _};
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use attachments::{SIZE_BYTES_MAX, v1 as api};
-use cli_core::OutputFormat;
-use cli_core::args::ConnectionArgs;
+use clap::{Args, value_parser};
+use cli_core::args::{ConnectionArgs, IdempotencyArgs};
 use cli_core::connection::{CliConnection, Target};
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
+use cli_core::{OutputFormat, json};
 use reqwest::Method;
 use serde_json::Value;
 
-use crate::args::{AttachmentArgs, AttachmentCommand, AttachmentSettingsArgs};
+use crate::command::{Command, command, group, standalone, with_args};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time allowed for a transfer. It exceeds the server's limit.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Runs `antiphon attachment`.
-pub async fn run(args: AttachmentArgs) -> Result<Exit, CliError> {
-    match args.command {
-        AttachmentCommand::Upload { conversation, file, conn } => {
-            upload(conversation, &file, &conn).await?
-        }
-        AttachmentCommand::Download { conversation, id, file, conn } => {
-            let request =
-                api::GetDownloadRequest { conversation_id: conversation, attachment_id: id };
-            download(request, &file, &conn).await?;
-        }
-        AttachmentCommand::Settings(args) => settings(args).await?,
-    }
-    Ok(Exit::Ok)
+pub(crate) const COMMAND: Command = group("attachment")
+    .about("Upload and download the files of conversations, and set their limits.")
+    .subcommands(&[
+        command("upload", &standalone(upload)),
+        command("download", &standalone(download)),
+        command("settings", &with_args(settings)),
+    ]);
+
+/// Store a file for use in a conversation's messages, and print its ID.
+#[derive(Args)]
+struct UploadArgs {
+    /// The conversation's ID.
+    conversation: String,
+    /// The file to upload.
+    file: PathBuf,
+    #[command(flatten)]
+    conn: ConnectionArgs,
 }
 
-async fn upload(conversation: String, file: &Path, conn: &ConnectionArgs) -> Result<(), CliError> {
+async fn upload(args: UploadArgs) -> Result<(), CliError> {
+    let file = &args.file;
     let mut bytes = Vec::new();
     std::fs::File::open(file)
         .and_then(|opened| opened.take(SIZE_BYTES_MAX + 1).read_to_end(&mut bytes))
@@ -47,33 +51,45 @@ async fn upload(conversation: String, file: &Path, conn: &ConnectionArgs) -> Res
     }
     let name = file.file_name().unwrap_or_default();
     let request = api::CreateUploadRequest {
-        conversation_id: conversation,
+        conversation_id: args.conversation,
         name: name.to_string_lossy().into_owned(),
         size_bytes: bytes.len() as u64,
     };
-    let target = Target::from_args(&conn.nodes)?;
+    let target = Target::from_args(&args.conn.nodes)?;
     let path = target.connect()?.call(request).await?.path;
     let response = transfer(&target, Method::PUT, &path, bytes).await?;
     let stored: Value = serde_json::from_slice(&response).context("the response is not JSON")?;
-    match conn.output {
+    match args.conn.output {
         OutputFormat::Json => out!("{stored:#}\n"),
         OutputFormat::Table => outln!("{}", stored["id"].as_str().unwrap_or_default()),
     }
     Ok(())
 }
 
-async fn download(
-    request: api::GetDownloadRequest,
-    file: &Path,
-    conn: &ConnectionArgs,
-) -> Result<(), CliError> {
-    let target = Target::from_args(&conn.nodes)?;
+/// Save a file of a conversation.
+#[derive(Args)]
+struct DownloadArgs {
+    /// The conversation's ID.
+    conversation: String,
+    /// The attachment's ID.
+    id: String,
+    /// The file to create. It must not exist.
+    file: PathBuf,
+    #[command(flatten)]
+    conn: ConnectionArgs,
+}
+
+async fn download(args: DownloadArgs) -> Result<(), CliError> {
+    let file = &args.file;
+    let request =
+        api::GetDownloadRequest { conversation_id: args.conversation, attachment_id: args.id };
+    let target = Target::from_args(&args.conn.nodes)?;
     let found = target.connect()?.call(request).await?;
     let bytes = transfer(&target, Method::GET, &found.path, Vec::new()).await?;
     std::fs::File::create_new(file)
         .and_then(|mut created| created.write_all(&bytes))
         .map_err(|error| CliError::unwritable(file, &error))?;
-    match conn.output {
+    match args.conn.output {
         OutputFormat::Json => json::print("GetDownloadResponse", &found)?,
         OutputFormat::Table => eprintln!("saved {} bytes to {}", bytes.len(), file.display()),
     }
@@ -141,8 +157,23 @@ fn http_client(target: &Target, is_tls: bool) -> reqwest::Result<reqwest::Client
     builder.build()
 }
 
-async fn settings(args: AttachmentSettingsArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+/// Show or change the limits for files.
+#[derive(Args)]
+struct SettingsArgs {
+    /// The size of the largest file, in MiB. 0 disables attachments.
+    #[arg(long, value_name = "MIB", value_parser = value_parser!(u64).range(..=25))]
+    size_mib: Option<u64>,
+    /// The allowed media types, separated by commas. They replace the current ones.
+    #[arg(long, value_name = "TYPES", value_delimiter = ',')]
+    types: Option<Vec<String>>,
+    /// How many days new files are kept.
+    #[arg(long, value_name = "DAYS")]
+    retention_days: Option<u32>,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+}
+
+async fn settings(conn: &CliConnection, args: SettingsArgs) -> Result<(), CliError> {
     let read = || conn.client.call(api::GetAttachmentSettingsRequest {});
     let mut current = read().await?;
     if args.size_mib.is_some() || args.types.is_some() || args.retention_days.is_some() {

@@ -5,36 +5,28 @@
 use std::collections::BTreeSet;
 
 use ::audit::v1::{AuditEntry, ListAuditEntriesRequest};
-use clap::{Args, Subcommand};
-use cli_core::OutputFormat;
-use cli_core::args::ConnectionArgs;
+use clap::{Args, value_parser};
 use cli_core::connection::CliConnection;
-use cli_core::date;
 use cli_core::error::{CliError, Exit};
 use cli_core::table::{new_table, or_dash, render_table};
+use cli_core::{OutputFormat, date};
 use serde_json::json;
+
+use crate::command::{Command, command, group, with_args};
 
 /// The number of entries in a table, unless `--limit` is given.
 const TABLE_ENTRIES_DEFAULT: u32 = 50;
 
-/// Arguments of `antiphon audit`.
-#[derive(Debug, Args)]
-pub struct AuditArgs {
-    #[command(subcommand)]
-    pub(crate) command: AuditCommand,
-}
+pub(crate) const COMMAND: Command = group("audit")
+    .about("Show or export the audit log: who signed in, and who changed or read what.")
+    .subcommands(&[command("list", &with_args(list))]);
 
-#[derive(Debug, Subcommand)]
-pub(crate) enum AuditCommand {
-    /// List audit entries, newest first.
-    ///
-    /// With --output json, prints one JSON object per line. Exits with code 3 if entries are
-    /// missing because a Raft group did not respond.
-    List(ListArgs),
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct ListArgs {
+/// List audit entries, newest first.
+///
+/// With --output json, prints one JSON object per line. Exits with code 3 if entries are
+/// missing because a Raft group did not respond.
+#[derive(Args)]
+struct ListArgs {
     /// Include only entries at or after this UTC time, such as 2026-12-19 or 2026-12-19T08:30.
     #[arg(long, value_name = "TIME", value_parser = date::parse_timestamp)]
     from: Option<u64>,
@@ -54,16 +46,11 @@ pub(crate) struct ListArgs {
     #[arg(long)]
     outcome: Option<String>,
     /// Maximum number of entries. By default, a table has 50 and JSON output has all.
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_parser = value_parser!(u32).range(1..))]
     limit: Option<u32>,
-    #[command(flatten)]
-    conn: ConnectionArgs,
 }
 
-/// Runs `antiphon audit`.
-pub async fn run(args: AuditArgs) -> Result<Exit, CliError> {
-    let AuditCommand::List(args) = args.command;
-    let conn = CliConnection::from_args(&args.conn)?;
+async fn list(conn: &CliConnection, args: ListArgs) -> Result<Exit, CliError> {
     let is_table = matches!(conn.output, OutputFormat::Table);
     let mut request = ListAuditEntriesRequest {
         from_ms: args.from.unwrap_or_default(),
@@ -84,7 +71,7 @@ pub async fn run(args: AuditArgs) -> Result<Exit, CliError> {
     let mut missing = BTreeSet::new();
     loop {
         let page = conn.client.call(request.clone()).await?;
-        missing.extend(page.missing_groups);
+        missing.extend(page.missing_cells);
         request.page_token = page.next_page_token;
         for entry in page.entries {
             request.page_size = request.page_size.saturating_sub(1);

@@ -3,67 +3,24 @@
 use std::time::Duration;
 
 use ::backup::v1::{self as api, BackupState, VerificationState};
-use cli_core::OutputFormat;
+use clap::{Args, value_parser};
+use cli_core::args::{IdempotencyArgs, parse_duration};
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
 use cli_core::table::{format_duration, new_table, or_dash, render_table};
 use cli_core::terminal::Terminal;
+use cli_core::{OutputFormat, json};
 use proto_api::v1::GetUpgradeRequest;
 
-use crate::args::{BackupConfigureArgs, ClusterBackupCommand, S3Args};
+use crate::command::{Command, command, with_args};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Runs one of the subcommands.
-pub async fn run(command: ClusterBackupCommand, terminal: Terminal) -> Result<Exit, CliError> {
-    match command {
-        ClusterBackupCommand::Configure(args) => configure(*args).await?,
-        ClusterBackupCommand::Create { full, adopt, no_wait, idempotency, conn } => {
-            let request = api::CreateBackupRequest {
-                request_id: idempotency.request_id,
-                full,
-                adopt_url: adopt.unwrap_or_default(),
-            };
-            return create(&CliConnection::from_args(&conn)?, request, no_wait).await;
-        }
-        ClusterBackupCommand::RotateKey { yes, idempotency, conn } => {
-            let conn = CliConnection::from_args(&conn)?;
-            let request_id = idempotency.request_id;
-            terminal.confirm("Replace the recovery key for all future backups?", yes)?;
-            let rotated = conn.client.call(api::RotateRecoveryKeyRequest { request_id }).await?;
-            match conn.output {
-                OutputFormat::Json => json::print("RotateRecoveryKeyResponse", &rotated)?,
-                OutputFormat::Table => outln!("{}", rotated.recovery_key),
-            }
-            eprintln!(
-                "store this key outside the cluster; its fingerprint is {}",
-                rotated.recovery_key_id
-            );
-            eprintln!("earlier backups still need the previous key");
-            eprintln!(
-                "warning: the previous key still opens the cluster key in those backups; if it may be \
-                 known to others, also run: antiphon key rotate"
-            );
-        }
-        ClusterBackupCommand::Resume { yes, conn } => {
-            let conn = CliConnection::from_args(&conn)?;
-            let question =
-                "Send pending replies and webhooks, and start fetching the channels' messages?";
-            terminal.confirm_if_interactive(question, yes)?;
-            let resumed = conn.client.call(api::ResumeOutboundRequest::default()).await?;
-            match conn.output {
-                OutputFormat::Json => json::print("ResumeOutboundResponse", &resumed)?,
-                OutputFormat::Table => {
-                    eprintln!("channels, webhooks and scheduled backups are running")
-                }
-            }
-            warn_about_absent_writers(&conn).await?;
-        }
-    }
-    Ok(Exit::Ok)
-}
+pub(crate) const CONFIGURE: Command = command("configure", &with_args(configure));
+pub(crate) const CREATE: Command = command("create", &with_args(create));
+pub(crate) const ROTATE_KEY: Command = command("rotate-key", &with_args(rotate_key));
+pub(crate) const RESUME: Command = command("resume", &with_args(resume));
 
 /// Warns about directories whose node has not become part of the restored cluster.
 async fn warn_about_absent_writers(conn: &CliConnection) -> Result<(), CliError> {
@@ -82,6 +39,20 @@ async fn warn_about_absent_writers(conn: &CliConnection) -> Result<(), CliError>
     Ok(())
 }
 
+/// How to reach an S3 service.
+#[derive(Debug, Clone, Args)]
+pub struct S3Args {
+    /// The URL of an S3-compatible service. Defaults to Amazon S3.
+    #[arg(long, value_name = "URL")]
+    pub endpoint: Option<String>,
+    /// The bucket's region. Defaults to `us-east-1`.
+    #[arg(long, value_name = "REGION")]
+    pub s3_region: Option<String>,
+    /// A PEM file with the CAs to trust for S3, in place of the system's.
+    #[arg(long, value_name = "FILE")]
+    pub s3_ca_file: Option<String>,
+}
+
 impl S3Args {
     /// Returns the destination at `url`, without credentials.
     pub fn destination(&self, url: &str) -> api::Destination {
@@ -95,8 +66,20 @@ impl S3Args {
     }
 }
 
+fn parse_interval_ms(text: &str) -> Result<u64, String> {
+    let seconds = match text.strip_suffix('d').map(str::parse::<u16>) {
+        _ if text == "off" => return Ok(0),
+        Some(Ok(days)) => u64::from(days) * 86_400,
+        _ => parse_duration(text)?.as_secs(),
+    };
+    match (60..=31 * 86_400).contains(&seconds) {
+        true => Ok(seconds * 1_000),
+        false => Err("must be `off`, or from 1m to 31d".to_owned()),
+    }
+}
+
 /// Overwrites the settings that the arguments specify.
-fn merge(settings: &mut api::BackupSettings, args: BackupConfigureArgs) -> Result<(), CliError> {
+fn merge(settings: &mut api::BackupSettings, args: ConfigureArgs) -> Result<(), CliError> {
     settings.interval_ms = args.every.unwrap_or(settings.interval_ms);
     settings.keep_last = args.keep_last.unwrap_or(settings.keep_last);
     settings.keep_daily = args.keep_daily.unwrap_or(settings.keep_daily);
@@ -127,8 +110,50 @@ fn merge(settings: &mut api::BackupSettings, args: BackupConfigureArgs) -> Resul
     Ok(())
 }
 
-async fn configure(args: BackupConfigureArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+/// Show or change the destinations, the schedule and the retention.
+#[derive(Args)]
+struct ConfigureArgs {
+    /// The destination: an absolute path on the nodes, or `s3://BUCKET/PREFIX`. This replaces the
+    /// current destination with all of its settings.
+    #[arg(long, value_name = "URL")]
+    to: Option<String>,
+    /// Set the destination of this cell only. With `--to ''`, the cell uses the main one again.
+    #[arg(long, value_name = "CELL", requires = "to")]
+    cell: Option<String>,
+    /// The only node that writes to the destination. For a directory, this defaults to the node that
+    /// the command connects to.
+    #[arg(long, value_name = "NODE", requires = "to")]
+    node: Option<String>,
+    /// Every node sees the same directory at this path, as with NFS.
+    #[arg(long, requires = "to", conflicts_with = "node")]
+    shared: bool,
+    /// Comma-separated sites whose jurisdiction the destination is in. A cell with a data residency
+    /// restriction needs this.
+    #[arg(long, value_name = "SITE", value_delimiter = ',', requires = "to")]
+    sites: Vec<String>,
+    #[command(flatten)]
+    s3: S3Args,
+    /// The S3 access key ID.
+    #[arg(long, value_name = "ID", requires = "to")]
+    access_key_id: Option<String>,
+    /// The name under which `antiphon secret set` has stored the S3 secret access key.
+    #[arg(long, value_name = "NAME", requires = "to")]
+    secret: Option<String>,
+    /// The time between scheduled backups, such as `15m`, `1h` or `7d`, or `off`.
+    #[arg(long, value_name = "DURATION", value_parser = parse_interval_ms)]
+    every: Option<u64>,
+    /// Keep this many of the latest complete backups.
+    #[arg(long, value_name = "COUNT", value_parser = value_parser!(u32).range(1..))]
+    keep_last: Option<u32>,
+    /// Also keep the last backup of this many days.
+    #[arg(long, value_name = "DAYS")]
+    keep_daily: Option<u32>,
+    /// Whether to encrypt all data with the recovery key.
+    #[arg(long, value_name = "BOOL")]
+    encrypt: Option<bool>,
+}
+
+async fn configure(conn: &CliConnection, args: ConfigureArgs) -> Result<(), CliError> {
     let read = || conn.client.call(api::GetBackupSettingsRequest {});
     let mut current = read().await?;
     let mut settings = current.settings.clone().unwrap_or_default();
@@ -222,13 +247,31 @@ async fn wait_for(conn: &CliConnection, backup_id: &str) -> Result<api::Backup, 
     }
 }
 
-async fn create(
-    conn: &CliConnection,
-    request: api::CreateBackupRequest,
+/// Back up the whole cluster while it serves, and print the backup's ID.
+#[derive(Args)]
+struct CreateArgs {
+    /// Upload all data again, instead of referring to what earlier backups have stored.
+    #[arg(long)]
+    full: bool,
+    /// Accept the destination at this URL although it lacks its mark, because its disk or bucket
+    /// was replaced on purpose.
+    #[arg(long, value_name = "URL")]
+    adopt: Option<String>,
+    /// Return as soon as the backup has started.
+    #[arg(long)]
     no_wait: bool,
-) -> Result<Exit, CliError> {
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+}
+
+async fn create(conn: &CliConnection, args: CreateArgs) -> Result<Exit, CliError> {
+    let request = api::CreateBackupRequest {
+        request_id: args.idempotency.request_id,
+        full: args.full,
+        adopt_url: args.adopt.unwrap_or_default(),
+    };
     let started = conn.client.call(request).await?;
-    let backup = match no_wait {
+    let backup = match args.no_wait {
         true => api::Backup {
             backup_id: started.backup_id,
             state: BackupState::Running.into(),
@@ -250,7 +293,7 @@ async fn create(
         OutputFormat::Json => json::print("Backup", &backup)?,
         OutputFormat::Table => outln!("{}", backup.backup_id),
     }
-    if !no_wait {
+    if !args.no_wait {
         eprint!("{}", parts_table(&backup));
     }
     Ok(exit_for_warning(&backup))
@@ -369,4 +412,47 @@ fn format_size(bytes: u64) -> String {
         Some(_) => (30, "GiB"),
     };
     format!("{:.1} {unit}", bytes as f64 / f64::from(1 << shift))
+}
+
+/// Replace the recovery key, and print the new one. Earlier backups still need the old key.
+#[derive(Args)]
+struct RotateKeyArgs {
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    yes: bool,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+}
+
+async fn rotate_key(conn: &CliConnection, args: RotateKeyArgs) -> Result<(), CliError> {
+    Terminal::detect().confirm("Replace the recovery key for all future backups?", args.yes)?;
+    let request_id = args.idempotency.request_id;
+    let rotated = conn.client.call(api::RotateRecoveryKeyRequest { request_id }).await?;
+    match conn.output {
+        OutputFormat::Json => json::print("RotateRecoveryKeyResponse", &rotated)?,
+        OutputFormat::Table => outln!("{}", rotated.recovery_key),
+    }
+    eprintln!("store this key outside the cluster; its fingerprint is {}", rotated.recovery_key_id);
+    eprintln!("earlier backups still need the previous key");
+    eprintln!(
+        "warning: the previous key still opens the cluster key in those backups; if it may be \
+         known to others, also run: antiphon key rotate"
+    );
+    Ok(())
+}
+
+/// Resume the channels, webhooks and scheduled backups of a restored cluster.
+#[derive(Args)]
+struct ResumeArgs {
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+async fn resume(conn: &CliConnection, args: ResumeArgs) -> Result<(), CliError> {
+    let question = "Send pending replies and webhooks, and start fetching the channels' messages?";
+    Terminal::detect().confirm_if_interactive(question, args.yes)?;
+    let done = "channels, webhooks and scheduled backups are running";
+    conn.submit(api::ResumeOutboundRequest::default(), done).await?;
+    warn_about_absent_writers(conn).await
 }

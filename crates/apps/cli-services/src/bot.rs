@@ -2,48 +2,51 @@
 
 mod chat;
 
+use std::time::Duration;
+
 use bots::v1 as api;
-use cli_core::OutputFormat;
+use clap::{Args, ValueEnum};
+use cli_core::args::{ConnectionArgs, parse_duration, parse_pair};
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table};
 use cli_core::terminal::Terminal;
+use cli_core::{OutputFormat, json};
 
-use crate::args::bot::{BotAccountArgs, BotArgs, BotCommand, BotKindArg, BotSetArgs};
+use crate::command::{Command, command, group, printed, standalone, with_args};
 
-/// Runs `antiphon bot`.
-pub async fn run(args: BotArgs) -> Result<Exit, CliError> {
-    match args.command {
-        BotCommand::List { conn } => list(&CliConnection::from_args(&conn)?).await?,
-        BotCommand::Show(bot) => show(&CliConnection::from_args(&bot.conn)?, &bot.account).await?,
-        BotCommand::Set(args) => set(*args).await?,
-        BotCommand::Enable(bot) => switch(&bot, true).await?,
-        BotCommand::Disable(bot) => switch(&bot, false).await?,
-        BotCommand::Delete { bot, yes } => {
-            let conn = CliConnection::from_args(&bot.conn)?;
-            let account = bot.account;
-            Terminal::detect().confirm(&format!("Delete the bot of {account}?"), yes)?;
-            let request =
-                api::DeleteBotRequest { request_id: String::new(), account: account.clone() };
-            let deleted = conn.client.call(request).await?;
-            match conn.output {
-                OutputFormat::Json => json::print("DeleteBotResponse", &deleted)?,
-                OutputFormat::Table => eprintln!("deleted the bot of {account}"),
-            }
-        }
-        BotCommand::Chat { bot, language, customer } => chat::run(bot, language, customer).await?,
-        BotCommand::HandOff { conversation, conn } => {
-            let conn = CliConnection::from_args(&conn)?;
-            let request = api::HandOffConversationRequest { conversation_id: conversation.clone() };
-            let done = conn.client.call(request).await?;
-            match conn.output {
-                OutputFormat::Json => json::print("HandOffConversationResponse", &done)?,
-                OutputFormat::Table => eprintln!("{conversation} has left its bot"),
-            }
-        }
-    }
-    Ok(Exit::Ok)
+pub(crate) const COMMAND: Command = group("bot")
+    .about("Configure the bot that answers first on a channel account.")
+    .subcommands(&[
+        LIST,
+        SHOW,
+        command("set", &with_args(set)),
+        ENABLE,
+        DISABLE,
+        command("delete", &standalone(delete)),
+        command("chat", &standalone(chat::run)),
+        command("hand-off", &with_args(hand_off)),
+    ]);
+
+const LIST: Command =
+    command("list", &printed::<api::ListBotsRequest>(print_list)).about("List the bots.");
+
+const SHOW: Command =
+    command("show", &with_args(async |conn, args: AccountArgs| show(conn, &args.account).await))
+        .about("Show a bot's settings.");
+
+const ENABLE: Command =
+    command("enable", &with_args(async |conn, args| switch(conn, args, true).await))
+        .about("Let a bot answer new conversations.");
+
+const DISABLE: Command =
+    command("disable", &with_args(async |conn, args| switch(conn, args, false).await))
+        .about("Stop a bot, and hand off its conversations.");
+
+#[derive(Args)]
+struct AccountArgs {
+    /// Channel account.
+    account: String,
 }
 
 fn kind_name(bot: &api::Bot) -> &'static str {
@@ -59,18 +62,13 @@ fn status(bot: &api::Bot) -> &'static str {
     if bot.enabled { "enabled" } else { "disabled" }
 }
 
-async fn list(conn: &CliConnection) -> Result<(), CliError> {
-    let listed = conn.client.call(api::ListBotsRequest {}).await?;
-    if matches!(conn.output, OutputFormat::Json) {
-        return json::print("ListBotsResponse", &listed);
-    }
+fn print_list(listed: api::ListBotsResponse) {
     let mut table = new_table(&["ACCOUNT", "KIND", "STATUS"]);
     for stored in listed.bots {
         let bot = stored.bot.unwrap_or_default();
         table.add_row([&stored.account, kind_name(&bot), status(&bot)]);
     }
     out!("{}", render_table(&table));
-    Ok(())
 }
 
 async fn find(conn: &CliConnection, account: &str) -> Result<Option<api::AccountBot>, CliError> {
@@ -143,24 +141,87 @@ async fn store(conn: &CliConnection, stored: api::AccountBot) -> Result<(), CliE
     show(conn, &stored.account).await
 }
 
-async fn switch(args: &BotAccountArgs, is_enabled: bool) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
-    let mut stored = get(&conn, &args.account).await?;
+async fn switch(conn: &CliConnection, args: AccountArgs, is_enabled: bool) -> Result<(), CliError> {
+    let mut stored = get(conn, &args.account).await?;
     stored.bot.get_or_insert_default().enabled = is_enabled;
-    store(&conn, stored).await
+    store(conn, stored).await
 }
 
-async fn set(args: BotSetArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.bot.conn)?;
-    let mut stored = find(&conn, &args.bot.account).await?.unwrap_or_default();
-    stored.account.clone_from(&args.bot.account);
+#[derive(Clone, Copy, ValueEnum)]
+enum BotKindArg {
+    /// Quotes public articles.
+    BuiltIn,
+    /// Lets a language model answer from public articles.
+    Llm,
+    /// Sends each turn to your service as a signed HTTP request.
+    Webhook,
+    /// Sends each turn to your gRPC service.
+    Grpc,
+}
+
+/// Create and enable a bot, or change the given settings of an existing one.
+#[derive(Args)]
+struct SetArgs {
+    /// What writes the answers.
+    #[arg(long)]
+    kind: Option<BotKindArg>,
+    /// Confidence from which the built-in bot answers. 0 selects the default of 75.
+    #[arg(long, value_name = "PERCENT")]
+    threshold: Option<u32>,
+    /// Whether customers can look up their orders in the CRM.
+    #[arg(long, value_name = "BOOL")]
+    order_lookup: Option<bool>,
+    /// Whether the bot keeps answering while the customer waits for an agent.
+    #[arg(long, value_name = "BOOL")]
+    answer_while_waiting: Option<bool>,
+    /// Whether a handoff outside opening hours creates a ticket instead of waiting in the queue.
+    #[arg(long, value_name = "BOOL")]
+    ticket_when_closed: Option<bool>,
+    /// Reply to a customer's greeting, for en, de, zh-Hans or zh-Hant. Repeatable.
+    #[arg(long, value_name = "LANGUAGE=TEXT", value_parser = parse_pair)]
+    greeting: Vec<(String, String)>,
+    /// Question that the greeting offers. Repeatable. Replaces that language's suggestions, and an
+    /// empty text removes them.
+    #[arg(long, value_name = "LANGUAGE=TEXT", value_parser = parse_pair)]
+    suggest: Vec<(String, String)>,
+    /// Field to collect before a handoff. FORMAT is text, email or phone. Repeatable.
+    #[arg(long, value_name = "NAME:FORMAT:LANGUAGE=QUESTION", value_parser = parse_pair)]
+    field: Vec<(String, String)>,
+    /// Field that is no longer collected. Repeatable.
+    #[arg(long, value_name = "NAME")]
+    remove_field: Vec<String>,
+    /// How long an answer may take, at most 4s.
+    #[arg(long, value_parser = parse_duration)]
+    timeout: Option<Duration>,
+    /// URL of a webhook bot, or address of a gRPC bot.
+    #[arg(long)]
+    url: Option<String>,
+    /// Name of the stored secret that signs the requests.
+    #[arg(long, value_name = "NAME")]
+    secret: Option<String>,
+    /// Further instructions for an LLM bot.
+    #[arg(long, value_name = "TEXT")]
+    instructions: Option<String>,
+    /// Most tokens in one reply of an LLM bot. 0 selects the default of 300.
+    #[arg(long, value_name = "N")]
+    reply_tokens: Option<u32>,
+    /// Most tokens that an LLM bot spends on a conversation. 0 selects the default of 20000.
+    #[arg(long, value_name = "N")]
+    conversation_tokens: Option<u32>,
+    /// Channel account.
+    account: String,
+}
+
+async fn set(conn: &CliConnection, args: SetArgs) -> Result<(), CliError> {
+    let mut stored = find(conn, &args.account).await?.unwrap_or_default();
+    stored.account.clone_from(&args.account);
     let bot = stored.bot.get_or_insert_default();
     bot.enabled |= stored.revision == 0;
     apply(args, bot)?;
-    store(&conn, stored).await
+    store(conn, stored).await
 }
 
-fn apply(args: BotSetArgs, bot: &mut api::Bot) -> Result<(), CliError> {
+fn apply(args: SetArgs, bot: &mut api::Bot) -> Result<(), CliError> {
     fn assign<T>(setting: &mut T, given: Option<T>) {
         if let Some(given) = given {
             *setting = given;
@@ -215,4 +276,36 @@ fn add_field(bot: &mut api::Bot, key: &str, question: String) -> Result<(), CliE
         field.questions.insert(language.to_owned(), question);
     }
     Ok(())
+}
+
+/// Delete a bot with its settings, and hand off its conversations.
+#[derive(Args)]
+struct DeleteArgs {
+    /// Channel account.
+    account: String,
+    #[command(flatten)]
+    conn: ConnectionArgs,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    yes: bool,
+}
+
+async fn delete(args: DeleteArgs) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let account = args.account;
+    Terminal::detect().confirm(&format!("Delete the bot of {account}?"), args.yes)?;
+    let done = format!("deleted the bot of {account}");
+    conn.submit(api::DeleteBotRequest { request_id: String::new(), account }, &done).await
+}
+
+/// Take a conversation from its bot, and put it into its queue.
+#[derive(Args)]
+struct HandOffArgs {
+    /// ID of the conversation.
+    conversation: String,
+}
+
+async fn hand_off(conn: &CliConnection, args: HandOffArgs) -> Result<Exit, CliError> {
+    let done = format!("{} has left its bot", args.conversation);
+    conn.submit(api::HandOffConversationRequest { conversation_id: args.conversation }, &done).await
 }

@@ -1,34 +1,32 @@
 //! `antiphon callback`: lists and requests callbacks, and sets what a channel account offers.
 
 use callbacks::v1 as api;
-use cli_core::OutputFormat;
+use clap::{ArgGroup, Args};
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
-use cli_core::error::{CliError, Exit};
-use cli_core::json;
+use cli_core::error::{CliError, Exit, exit_for_missing_cells};
 use cli_core::table::{new_table, or_dash, render_table};
+use cli_core::{OutputFormat, json};
 
-use crate::args::{CallbackArgs, CallbackCommand, CallbackRequestArgs, CallbackSettingsArgs};
+use crate::command::{Command, command, group, with_args};
 
-/// Runs `antiphon callback`.
-pub async fn run(args: CallbackArgs) -> Result<Exit, CliError> {
-    match args.command {
-        CallbackCommand::List { conn } => list(&CliConnection::from_args(&conn)?).await?,
-        CallbackCommand::Request(args) => request(*args).await?,
-        CallbackCommand::Settings(args) => settings(args).await?,
-    }
-    Ok(Exit::Ok)
-}
+pub(crate) const COMMAND: Command = group("callback")
+    .about("List and request callbacks, and set what customers are offered.")
+    .subcommands(&[
+        LIST,
+        command("request", &with_args(request)),
+        command("settings", &with_args(settings)),
+    ]);
 
-async fn list(conn: &CliConnection) -> Result<(), CliError> {
+const LIST: Command = command("list", &with_args(async |conn, ()| list(conn).await))
+    .about("List the callbacks whose conversations are still open, oldest first.");
+
+async fn list(conn: &CliConnection) -> Result<Exit, CliError> {
     let listed = conn.client.call(api::ListCallbacksRequest {}).await?;
-    if !listed.missing_cells.is_empty() {
-        let cells = listed.missing_cells.join(", ");
-        eprintln!("warning: the list omits the cells that did not respond: {cells}");
-    }
+    let exit = exit_for_missing_cells(&listed.missing_cells);
     if matches!(conn.output, OutputFormat::Json) {
         json::print("ListCallbacksResponse", &listed)?;
-        return Ok(());
+        return Ok(exit);
     }
     let mut table = new_table(&["CONVERSATION", "REQUESTED", "QUEUE", "NAME", "PHONE", "EMAIL"]);
     for callback in listed.callbacks {
@@ -42,11 +40,40 @@ async fn list(conn: &CliConnection) -> Result<(), CliError> {
         ]);
     }
     out!("{}", render_table(&table));
-    Ok(())
+    Ok(exit)
 }
 
-async fn request(args: CallbackRequestArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+/// Request a callback on behalf of a customer.
+#[derive(Args)]
+#[command(group(ArgGroup::new("contact").required(true).args(["phone", "email"])))]
+struct RequestArgs {
+    /// ID of the waiting conversation. Without it, a conversation is opened.
+    #[arg(required_unless_present_all = ["account", "customer", "text"])]
+    conversation: Option<String>,
+    /// Channel account of the new conversation.
+    #[arg(long, conflicts_with = "conversation")]
+    account: Option<String>,
+    /// Customer's ID on that account.
+    #[arg(long, conflicts_with = "conversation")]
+    customer: Option<String>,
+    /// Number to call, in international format.
+    #[arg(long)]
+    phone: Option<String>,
+    /// Email address to which replies are sent.
+    #[arg(long)]
+    email: Option<String>,
+    /// Customer's message.
+    #[arg(long)]
+    text: Option<String>,
+    /// Customer's name.
+    #[arg(long)]
+    name: Option<String>,
+    /// Language tag of the new conversation.
+    #[arg(long, conflicts_with = "conversation")]
+    language: Option<String>,
+}
+
+async fn request(conn: &CliConnection, args: RequestArgs) -> Result<Exit, CliError> {
     let request = api::RequestCallbackRequest {
         request_id: String::new(),
         conversation_id: args.conversation.unwrap_or_default(),
@@ -58,16 +85,23 @@ async fn request(args: CallbackRequestArgs) -> Result<(), CliError> {
         account: args.account.unwrap_or_default(),
         customer: args.customer.unwrap_or_default(),
     };
-    let accepted = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("RequestCallbackResponse", &accepted)?,
-        OutputFormat::Table => outln!("{}", accepted.conversation_id),
-    }
-    Ok(())
+    conn.show(request, |accepted| outln!("{}", accepted.conversation_id)).await
 }
 
-async fn settings(args: CallbackSettingsArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+/// Show or change what a channel account offers instead of waiting.
+#[derive(Args)]
+struct SettingsArgs {
+    /// Channel account.
+    account: String,
+    /// Whether customers may ask for a phone call.
+    #[arg(long, value_name = "BOOL")]
+    phone: Option<bool>,
+    /// Channel account that sends the replies to left messages. If empty, customers cannot leave one.
+    #[arg(long, value_name = "ACCOUNT")]
+    email_account: Option<String>,
+}
+
+async fn settings(conn: &CliConnection, args: SettingsArgs) -> Result<(), CliError> {
     let read = api::GetCallbackSettingsRequest { account: args.account.clone() };
     let mut found = conn.client.call(read.clone()).await?;
     if args.phone.is_some() || args.email_account.is_some() {

@@ -1,65 +1,78 @@
 //! `antiphon canned-reply`: manages the prepared texts that agents insert into replies.
 
-use cli_core::OutputFormat;
+use clap::Args;
+use cli_core::args::IdempotencyArgs;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
 use cli_core::table::{new_table, render_table, truncate};
 use desk::v1 as api;
 
-use crate::args::{CannedReplyArgs, CannedReplyCommand};
+use crate::command::{Command, command, group, printed, with_args};
 
 /// The maximum width of a reply's text in the table, in characters.
 const TEXT_WIDTH_MAX: usize = 72;
 
-/// Runs `antiphon canned-reply`.
-pub async fn run(args: CannedReplyArgs) -> Result<Exit, CliError> {
-    match args.command {
-        CannedReplyCommand::List { conn } => list(&CliConnection::from_args(&conn)?).await?,
-        CannedReplyCommand::Set { shortcut, text, personal, idempotency, conn } => {
-            let conn = CliConnection::from_args(&conn)?;
-            let reply = api::CannedReply { shortcut: shortcut.clone(), text, shared: !personal };
-            let request = api::SetCannedReplyRequest {
-                request_id: idempotency.request_id,
-                reply: Some(reply),
-            };
-            let stored = conn.client.call(request).await?;
-            match conn.output {
-                OutputFormat::Json => json::print("SetCannedReplyResponse", &stored)?,
-                OutputFormat::Table => eprintln!("saved /{shortcut}"),
-            }
-        }
-        CannedReplyCommand::Delete { shortcut, personal, idempotency, conn } => {
-            let conn = CliConnection::from_args(&conn)?;
-            let request = api::DeleteCannedReplyRequest {
-                request_id: idempotency.request_id,
-                shortcut: shortcut.clone(),
-                shared: !personal,
-            };
-            let deleted = conn.client.call(request).await?;
-            match conn.output {
-                OutputFormat::Json => json::print("DeleteCannedReplyResponse", &deleted)?,
-                OutputFormat::Table => eprintln!("deleted /{shortcut}"),
-            }
-        }
+pub(crate) const COMMAND: Command = group("canned-reply")
+    .about("Manage the prepared texts that agents insert into replies.")
+    .subcommands(&[LIST, command("set", &with_args(set)), command("delete", &with_args(delete))]);
+
+const LIST: Command = command("list", &printed::<api::ListCannedRepliesRequest>(print_list))
+    .about("List the shared replies and your personal ones.");
+
+fn print_list(listed: api::ListCannedRepliesResponse) {
+    if listed.replies.is_empty() {
+        return outln!("  no canned replies");
     }
-    Ok(Exit::Ok)
+    let mut table = new_table(&["SHORTCUT", "SCOPE", "TEXT"]);
+    for reply in &listed.replies {
+        let scope = if reply.shared { "shared" } else { "personal" };
+        let text = truncate(&reply.text, TEXT_WIDTH_MAX);
+        table.add_row([reply.shortcut.as_str(), scope, text.as_str()]);
+    }
+    out!("{}", render_table(&table));
 }
 
-async fn list(conn: &CliConnection) -> Result<(), CliError> {
-    let listed = conn.client.call(api::ListCannedRepliesRequest {}).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("ListCannedRepliesResponse", &listed)?,
-        OutputFormat::Table if listed.replies.is_empty() => outln!("  no canned replies"),
-        OutputFormat::Table => {
-            let mut table = new_table(&["SHORTCUT", "SCOPE", "TEXT"]);
-            for reply in &listed.replies {
-                let scope = if reply.shared { "shared" } else { "personal" };
-                let text = truncate(&reply.text, TEXT_WIDTH_MAX);
-                table.add_row([reply.shortcut.as_str(), scope, text.as_str()]);
-            }
-            out!("{}", render_table(&table));
-        }
-    }
-    Ok(())
+/// Create or replace a reply.
+#[derive(Args)]
+struct SetArgs {
+    /// The shortcut that agents type after `/`: letters, digits and hyphens.
+    shortcut: String,
+    /// The text. It can contain variables such as `{{customer.name}}`.
+    text: String,
+    /// Make it your personal reply instead of a shared one.
+    #[arg(long)]
+    personal: bool,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+}
+
+async fn set(conn: &CliConnection, args: SetArgs) -> Result<Exit, CliError> {
+    let done = format!("saved /{}", args.shortcut);
+    let reply =
+        api::CannedReply { shortcut: args.shortcut, text: args.text, shared: !args.personal };
+    let request =
+        api::SetCannedReplyRequest { request_id: args.idempotency.request_id, reply: Some(reply) };
+    conn.submit(request, &done).await
+}
+
+/// Delete a reply.
+#[derive(Args)]
+struct DeleteArgs {
+    /// The reply's shortcut.
+    shortcut: String,
+    /// Delete your personal reply instead of the shared one.
+    #[arg(long)]
+    personal: bool,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+}
+
+async fn delete(conn: &CliConnection, args: DeleteArgs) -> Result<Exit, CliError> {
+    let done = format!("deleted /{}", args.shortcut);
+    let request = api::DeleteCannedReplyRequest {
+        request_id: args.idempotency.request_id,
+        shortcut: args.shortcut,
+        shared: !args.personal,
+    };
+    conn.submit(request, &done).await
 }

@@ -4,35 +4,33 @@ mod rejected;
 mod set;
 
 use channels::v1::{self as api, ChannelHealth};
-use cli_core::OutputFormat;
+use clap::Args;
+use cli_core::args::{ConnectionArgs, parse_reason};
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
 use cli_core::table::{format_duration, new_table, or_dash, render_table};
 use cli_core::terminal::Terminal;
+use cli_core::{OutputFormat, json};
 
-use crate::args::{ChannelAccountArgs, ChannelArgs, ChannelCommand};
+use crate::command::{Command, command, group, printed, standalone, with_args};
 
-/// Runs `antiphon channel`.
-pub async fn run(args: ChannelArgs, terminal: Terminal) -> Result<Exit, CliError> {
-    match args.command {
-        ChannelCommand::List(conn) => list(&CliConnection::from_args(&conn)?, terminal).await?,
-        ChannelCommand::Show(ChannelAccountArgs { account, conn }) => {
-            show(&CliConnection::from_args(&conn)?, account, terminal).await?;
-        }
-        ChannelCommand::Set(args) => set::run(*args, terminal).await?,
-        ChannelCommand::Delete { target, yes } => delete(target, yes, terminal).await?,
-        ChannelCommand::Test { target, to } => return test(target, to).await,
-        ChannelCommand::Disable { target, reason } => set_enabled(target, false, reason).await?,
-        ChannelCommand::Enable(target) => set_enabled(target, true, None).await?,
-        ChannelCommand::Adapters { name, conn } => {
-            adapters(&CliConnection::from_args(&conn)?, name).await?;
-        }
-        ChannelCommand::Rejected(args) => return rejected::run(args).await,
-    }
-    Ok(Exit::Ok)
-}
+pub(crate) const COMMAND: Command = group("channel")
+    .about("Connect channel accounts to email and messengers, and check their health.")
+    .subcommands(&[
+        LIST,
+        command("show", &with_args(show)),
+        command("set", &standalone(set::run)),
+        command("delete", &standalone(delete)),
+        command("test", &standalone(test)),
+        command("disable", &standalone(disable)),
+        command("enable", &with_args(enable)),
+        command("adapters", &with_args(adapters)),
+        command("rejected", &with_args(rejected::run)),
+    ]);
+
+const LIST: Command = command("list", &printed::<api::ListChannelsRequest>(print_list))
+    .about("List the channel accounts with their adapters and health.");
 
 /// Returns a health as a colored word.
 pub(crate) fn health_label(health: ChannelHealth, terminal: Terminal) -> String {
@@ -42,26 +40,6 @@ pub(crate) fn health_label(health: ChannelHealth, terminal: Terminal) -> String 
         ChannelHealth::Degraded => terminal.warn("degraded"),
         ChannelHealth::Down => terminal.bad("down"),
         ChannelHealth::Disabled => terminal.warn("disabled"),
-    }
-}
-
-/// Prints the result of a change: the response as JSON, or `message` on stderr.
-pub(crate) fn confirm<M: prost::Message>(
-    conn: &CliConnection,
-    (name, response): (&str, &M),
-    message: &str,
-) -> Result<(), CliError> {
-    match conn.output {
-        OutputFormat::Json => json::print(name, response)?,
-        OutputFormat::Table => eprintln!("{message}"),
-    }
-    Ok(())
-}
-
-fn since(wall_ms: u64) -> String {
-    match wall_ms {
-        0 => or_dash(""),
-        _ => format_timestamp(wall_ms),
     }
 }
 
@@ -76,7 +54,7 @@ pub fn table<'a>(channels: impl Iterator<Item = &'a api::Channel>, terminal: Ter
             channel.account.clone(),
             or_dash(&channel.adapter),
             health_label(channel.health(), terminal),
-            since(channel.since_wall_ms),
+            format_timestamp(channel.since_wall_ms),
             or_dash(&channel.fallback_accounts.join(", ")),
             or_dash(&cli_core::table::truncate(&error, 60)),
         ]);
@@ -84,25 +62,17 @@ pub fn table<'a>(channels: impl Iterator<Item = &'a api::Channel>, terminal: Ter
     render_table(&table)
 }
 
-async fn list(conn: &CliConnection, terminal: Terminal) -> Result<(), CliError> {
-    let listed = conn.client.call(api::ListChannelsRequest {}).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("ListChannelsResponse", &listed)?,
-        OutputFormat::Table => out!("{}", table(listed.channels.iter(), terminal)),
-    }
-    Ok(())
+fn print_list(listed: api::ListChannelsResponse) {
+    out!("{}", table(listed.channels.iter(), Terminal::detect()));
 }
 
-async fn show(conn: &CliConnection, account: String, terminal: Terminal) -> Result<(), CliError> {
-    let found = conn.client.call(api::GetChannelRequest { account }).await?;
-    if conn.output == OutputFormat::Json {
-        return json::print("GetChannelResponse", &found);
-    }
+fn print_channel(found: api::GetChannelResponse) {
+    let terminal = Terminal::detect();
     let channel = found.channel.unwrap_or_default();
     let Some(settings) = found.settings else {
         let account = &channel.account;
         outln!("{account} has no adapter; try: antiphon channel set {account} --adapter NAME");
-        return Ok(());
+        return;
     };
     let mut table = new_table(&["SETTING", "VALUE"]);
     let mut row = |name: &str, value: &str| table.add_row([name.to_owned(), or_dash(value)]);
@@ -138,49 +108,53 @@ async fn show(conn: &CliConnection, account: String, terminal: Terminal) -> Resu
         sites.add_row([
             site.site.clone(),
             health_label(site.health(), terminal),
-            since(site.since_wall_ms),
+            format_timestamp(site.since_wall_ms),
             or_dash(&site.error),
         ]);
     }
     out!("{}\n{}", render_table(&table), render_table(&sites));
-    Ok(())
 }
 
-async fn delete(args: ChannelAccountArgs, yes: bool, terminal: Terminal) -> Result<(), CliError> {
+/// Disconnect an account from its adapter, and delete its secrets.
+#[derive(Args)]
+struct DeleteArgs {
+    /// Channel account.
+    account: String,
+    #[command(flatten)]
+    conn: ConnectionArgs,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    yes: bool,
+}
+
+async fn delete(args: DeleteArgs) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
     let account = args.account;
     let question = format!("Disconnect {account} and delete its secrets?");
-    terminal.confirm(&question, yes)?;
+    Terminal::detect().confirm(&question, args.yes)?;
     let message = format!("disconnected {account}");
     let request = api::DeleteChannelRequest { request_id: String::new(), account };
-    let done = conn.client.call(request).await?;
-    confirm(&conn, ("DeleteChannelResponse", &done), &message)
+    conn.submit(request, &message).await
 }
 
-async fn set_enabled(
-    args: ChannelAccountArgs,
-    enabled: bool,
-    reason: Option<String>,
-) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
-    let verb = if enabled { "enabled" } else { "disabled" };
-    let message = format!("{verb} {}", args.account);
-    let request = api::SetChannelEnabledRequest {
-        request_id: String::new(),
-        account: args.account,
-        enabled,
-        reason: reason.unwrap_or_default(),
-    };
-    let done = conn.client.call(request).await?;
-    confirm(&conn, ("SetChannelEnabledResponse", &done), &message)
+/// Probe an account's provider from every site. The exit code is 3 if anything fails.
+#[derive(Args)]
+struct TestArgs {
+    /// Channel account.
+    account: String,
+    #[command(flatten)]
+    conn: ConnectionArgs,
+    /// Also send a test message to this address.
+    #[arg(long, value_name = "ADDRESS")]
+    to: Option<String>,
 }
 
-async fn test(args: ChannelAccountArgs, to: Option<String>) -> Result<Exit, CliError> {
+async fn test(args: TestArgs) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
     let request = api::TestChannelRequest {
         request_id: String::new(),
         account: args.account,
-        address: to.unwrap_or_default(),
+        address: args.to.unwrap_or_default(),
     };
     let tested = conn.client.call(request).await?;
     if conn.output == OutputFormat::Json {
@@ -213,9 +187,16 @@ async fn test(args: ChannelAccountArgs, to: Option<String>) -> Result<Exit, CliE
     })
 }
 
-async fn adapters(conn: &CliConnection, name: Option<String>) -> Result<(), CliError> {
+/// List the adapters, or the options of one adapter.
+#[derive(Args)]
+struct AdaptersArgs {
+    /// Adapter whose options to list.
+    name: Option<String>,
+}
+
+async fn adapters(conn: &CliConnection, args: AdaptersArgs) -> Result<(), CliError> {
     let listed = conn.client.call(api::ListAdaptersRequest {}).await?;
-    let Some(name) = name else {
+    let Some(name) = args.name else {
         if conn.output == OutputFormat::Json {
             return json::print("ListAdaptersResponse", &listed);
         }
@@ -250,4 +231,56 @@ fn find_adapter(all: api::ListAdaptersResponse, name: &str) -> Result<api::Adapt
         CliError::usage(format!("there is no adapter named {name}"))
             .with_hint("antiphon channel adapters")
     })
+}
+
+/// Show an account's settings, webhook addresses and health at each site.
+#[derive(Args)]
+struct ShowArgs {
+    /// Channel account.
+    account: String,
+}
+
+async fn show(conn: &CliConnection, args: ShowArgs) -> Result<Exit, CliError> {
+    conn.show(api::GetChannelRequest { account: args.account }, print_channel).await
+}
+
+/// Stop sending and polling. The account's conversations fail over as if it were down.
+#[derive(Args)]
+struct DisableArgs {
+    /// Channel account.
+    account: String,
+    #[command(flatten)]
+    conn: ConnectionArgs,
+    /// Reason for the audit log.
+    #[arg(long, value_name = "TEXT", value_parser = parse_reason)]
+    reason: Option<String>,
+}
+
+async fn disable(args: DisableArgs) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let done = format!("disabled {}", args.account);
+    let request = api::SetChannelEnabledRequest {
+        request_id: String::new(),
+        account: args.account,
+        enabled: false,
+        reason: args.reason.unwrap_or_default(),
+    };
+    conn.submit(request, &done).await
+}
+
+/// Enable a disabled account.
+#[derive(Args)]
+struct EnableArgs {
+    /// Channel account.
+    account: String,
+}
+
+async fn enable(conn: &CliConnection, args: EnableArgs) -> Result<Exit, CliError> {
+    let done = format!("enabled {}", args.account);
+    let request = api::SetChannelEnabledRequest {
+        account: args.account,
+        enabled: true,
+        ..Default::default()
+    };
+    conn.submit(request, &done).await
 }

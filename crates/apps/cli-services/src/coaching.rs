@@ -1,19 +1,15 @@
 //! `antiphon coaching`: scorecards, training and load limits.
 
-use cli_core::OutputFormat;
-use cli_core::args::ConnectionArgs;
+use clap::{Args, ValueEnum};
+use cli_core::args::IdempotencyArgs;
 use cli_core::connection::CliConnection;
-use cli_core::date::format_timestamp;
+use cli_core::date::{format_timestamp, parse_timestamp};
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table, truncate};
+use cli_core::{OutputFormat, json};
 use coaching::v1::{self as api, TrainingState};
 
-use crate::args::CoachingArgs;
-use crate::args::coaching::{
-    CoachingAssignArgs, CoachingCommand, CoachingLimitsArgs, CoachingMonthArgs,
-    CoachingSettingsArgs, CoachingTrainingArgs,
-};
+use crate::command::{Command, command, group, printed, with_args};
 
 /// The name and the unit of each measure, in the order of `CoachingSettings::goals`.
 const MEASURES: [(&str, &str); 6] = [
@@ -25,33 +21,28 @@ const MEASURES: [(&str, &str); 6] = [
     ("adherence", "%"),
 ];
 
-/// Runs `antiphon coaching`.
-pub async fn run(args: CoachingArgs) -> Result<Exit, CliError> {
-    match args.command {
-        CoachingCommand::Scorecards { csv, month } => scorecards(month, csv).await?,
-        CoachingCommand::Board(args) => board(args).await?,
-        CoachingCommand::Settings(args) => settings(args).await?,
-        CoachingCommand::Training { agent, conn } => training(agent, &conn).await?,
-        CoachingCommand::Assign(args) => assign(args).await?,
-        CoachingCommand::Complete(args) => complete(args).await?,
-        CoachingCommand::Cancel(args) => cancel(args).await?,
-        CoachingCommand::Limits(conn) => limits(&conn).await?,
-        CoachingCommand::SetLimits(args) => set_limits(args).await?,
-    }
-    Ok(Exit::Ok)
-}
+pub(crate) const COMMAND: Command = group("coaching")
+    .about("Show agent scorecards, assign training and limit workloads.")
+    .subcommands(&[
+        command("scorecards", &with_args(scorecards)),
+        command("board", &with_args(board)),
+        command("settings", &with_args(settings)),
+        command("training", &with_args(training)),
+        command("assign", &with_args(assign)),
+        command("complete", &with_args(complete)),
+        command("cancel", &with_args(cancel)),
+        LIMITS,
+        command("set-limits", &with_args(set_limits)),
+    ]);
+
+const LIMITS: Command =
+    command("limits", &printed::<api::ListDevelopmentPlansRequest>(|all| print_plans(&all.plans)))
+        .about("List the agents' limits and earned skills.");
 
 fn count_or_dash(count: u32) -> String {
     match count {
         0 => "-".to_owned(),
         count => count.to_string(),
-    }
-}
-
-fn time_or_dash(wall_ms: u64) -> String {
-    match wall_ms {
-        0 => "-".to_owned(),
-        wall_ms => format_timestamp(wall_ms),
     }
 }
 
@@ -61,11 +52,11 @@ fn skill_list<'a>(skills: impl IntoIterator<Item = &'a api::TrainedSkill>) -> St
 }
 
 async fn read_month(
-    args: CoachingMonthArgs,
+    conn: &CliConnection,
+    month: Option<String>,
     csv: bool,
-) -> Result<(api::GetScorecardsResponse, OutputFormat), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
-    let month = args.month.unwrap_or_default();
+) -> Result<api::GetScorecardsResponse, CliError> {
+    let month = month.unwrap_or_default();
     let found = conn.client.call(api::GetScorecardsRequest { month, csv }).await?;
     if !found.missing_sites.is_empty() {
         let sites = found.missing_sites.join(", ");
@@ -74,15 +65,26 @@ async fn read_month(
     if found.has_sample {
         eprintln!("note: the figures include sample data");
     }
-    Ok((found, conn.output))
+    Ok(found)
 }
 
-async fn scorecards(args: CoachingMonthArgs, csv: bool) -> Result<(), CliError> {
-    let (found, output) = read_month(args, csv).await?;
-    if matches!(output, OutputFormat::Json) {
+/// Show the agents' scorecards for a month.
+#[derive(Args)]
+struct ScorecardsArgs {
+    /// Print CSV with each measure's value and points, for incentive pay.
+    #[arg(long)]
+    csv: bool,
+    /// Month, such as 2026-12. The default is the current one.
+    #[arg(long)]
+    month: Option<String>,
+}
+
+async fn scorecards(conn: &CliConnection, args: ScorecardsArgs) -> Result<(), CliError> {
+    let found = read_month(conn, args.month, args.csv).await?;
+    if matches!(conn.output, OutputFormat::Json) {
         return json::print("GetScorecardsResponse", &found);
     }
-    if csv {
+    if args.csv {
         out!("{}", found.csv);
         return Ok(());
     }
@@ -116,9 +118,17 @@ async fn scorecards(args: CoachingMonthArgs, csv: bool) -> Result<(), CliError> 
     Ok(())
 }
 
-async fn board(args: CoachingMonthArgs) -> Result<(), CliError> {
-    let (mut found, output) = read_month(args, false).await?;
-    if matches!(output, OutputFormat::Json) {
+/// Show the recognition board for a month.
+#[derive(Args)]
+struct BoardArgs {
+    /// Month, such as 2026-12. The default is the current one.
+    #[arg(long)]
+    month: Option<String>,
+}
+
+async fn board(conn: &CliConnection, args: BoardArgs) -> Result<(), CliError> {
+    let mut found = read_month(conn, args.month, false).await?;
+    if matches!(conn.output, OutputFormat::Json) {
         found.scorecards.clear();
         return json::print("GetScorecardsResponse", &found);
     }
@@ -130,8 +140,41 @@ async fn board(args: CoachingMonthArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-async fn settings(args: CoachingSettingsArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+/// The measures, in the order of `CoachingSettings::goals`.
+#[derive(Clone, Copy, ValueEnum)]
+enum ScorecardMeasure {
+    FirstReply,
+    HandleTime,
+    Resolution,
+    Csat,
+    Quality,
+    Adherence,
+}
+
+/// Show or change the scorecard's weights and targets.
+#[derive(Args)]
+struct SettingsArgs {
+    /// Measure whose weight or target to change.
+    #[arg(long)]
+    measure: Option<ScorecardMeasure>,
+    /// Weight relative to the other measures, from 0 to 100.
+    #[arg(long, requires = "measure")]
+    weight: Option<u32>,
+    /// Value that earns 100 points: seconds for the two times, and otherwise percent.
+    #[arg(long, requires = "measure")]
+    target: Option<f64>,
+    /// Conversations that an agent needs in a month to be ranked.
+    #[arg(long, value_name = "COUNT")]
+    ranked_from: Option<u32>,
+    /// Number of places on the recognition board.
+    #[arg(long, value_name = "COUNT")]
+    board_places: Option<u32>,
+    /// IANA time zone in which months start.
+    #[arg(long, value_name = "ZONE")]
+    time_zone: Option<String>,
+}
+
+async fn settings(conn: &CliConnection, args: SettingsArgs) -> Result<(), CliError> {
     let mut found = conn.client.call(api::GetCoachingSettingsRequest {}).await?;
     let old = found.settings.clone().unwrap_or_default();
     let mut goals = old.goals();
@@ -174,9 +217,7 @@ async fn settings(args: CoachingSettingsArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-fn print_training<'a>(
-    assignments: impl IntoIterator<Item = &'a api::TrainingAssignment>,
-) -> Result<(), CliError> {
+fn print_training(assignments: &[api::TrainingAssignment]) {
     let mut table = new_table(&["ID", "AGENT", "STATE", "MINUTES>", "DUE", "RAISES", "TITLE"]);
     for assignment in assignments {
         let state = match assignment.state() {
@@ -186,7 +227,7 @@ fn print_training<'a>(
             TrainingState::Canceled => "canceled",
             TrainingState::Unspecified => "-",
         };
-        let due = time_or_dash(assignment.due_wall_ms);
+        let due = format_timestamp(assignment.due_wall_ms);
         let raises = skill_list(&assignment.raises);
         let minutes = assignment.minutes.to_string();
         let title = truncate(&assignment.title, 60);
@@ -195,24 +236,53 @@ fn print_training<'a>(
         table.add_row(row);
     }
     out!("{}", render_table(&table));
-    Ok(())
 }
 
-async fn training(agent: Option<String>, conn: &ConnectionArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(conn)?;
-    let agent = agent.unwrap_or_default();
+/// List training assignments.
+#[derive(Args)]
+struct TrainingArgs {
+    /// Include only this agent.
+    #[arg(long)]
+    agent: Option<String>,
+}
+
+async fn training(conn: &CliConnection, args: TrainingArgs) -> Result<(), CliError> {
+    let agent = args.agent.unwrap_or_default();
     let listed = conn.client.call(api::ListTrainingRequest { agent }).await?;
     if listed.truncated {
         eprintln!("warning: the oldest assignments are omitted; add --agent");
     }
     match conn.output {
-        OutputFormat::Json => json::print("ListTrainingResponse", &listed),
+        OutputFormat::Json => json::print("ListTrainingResponse", &listed)?,
         OutputFormat::Table => print_training(&listed.assignments),
     }
+    Ok(())
 }
 
-async fn assign(args: CoachingAssignArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+/// Assign training to an agent.
+#[derive(Args)]
+struct AssignArgs {
+    /// Agent's ID.
+    agent: String,
+    /// What the agent is to learn.
+    title: String,
+    /// Time to schedule for it.
+    #[arg(long, default_value_t = 30)]
+    minutes: u32,
+    /// UTC time at which it is due, such as 2027-01-15.
+    #[arg(long, value_name = "TIME", value_parser = parse_timestamp)]
+    due: Option<u64>,
+    /// Skill that completing it raises.
+    #[arg(long, requires = "level")]
+    skill: Option<String>,
+    /// Level to which the skill is raised, from 1 to 5.
+    #[arg(long, requires = "skill")]
+    level: Option<u32>,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+}
+
+async fn assign(conn: &CliConnection, args: AssignArgs) -> Result<Exit, CliError> {
     let raises = args.skill.zip(args.level);
     let request = api::AssignTrainingRequest {
         request_id: args.idempotency.request_id,
@@ -222,69 +292,80 @@ async fn assign(args: CoachingAssignArgs) -> Result<(), CliError> {
         due_wall_ms: args.due.unwrap_or_default(),
         raises: raises.map(|(skill, level)| api::TrainedSkill { skill, level }),
     };
-    let assigned = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("AssignTrainingResponse", &assigned),
-        OutputFormat::Table => print_training(&assigned.assignment),
-    }
+    conn.show(request, |assigned| print_training(assigned.assignment.as_slice())).await
 }
 
-async fn complete(args: CoachingTrainingArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+/// Complete training, or confirm that an agent has completed it.
+#[derive(Args)]
+struct CompleteArgs {
+    /// ID of the training assignment.
+    id: String,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+}
+
+async fn complete(conn: &CliConnection, args: CompleteArgs) -> Result<Exit, CliError> {
     let request = api::CompleteTrainingRequest {
         request_id: args.idempotency.request_id,
         training_id: args.id,
     };
-    let completed = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("CompleteTrainingResponse", &completed),
-        OutputFormat::Table => print_training(&completed.assignment),
-    }
+    conn.show(request, |completed| print_training(completed.assignment.as_slice())).await
 }
 
-async fn cancel(args: CoachingTrainingArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+/// Cancel training.
+#[derive(Args)]
+struct CancelArgs {
+    /// ID of the training assignment.
+    id: String,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+}
+
+async fn cancel(conn: &CliConnection, args: CancelArgs) -> Result<Exit, CliError> {
     let request = api::CancelTrainingRequest {
         request_id: args.idempotency.request_id,
         training_id: args.id,
     };
-    let canceled = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("CancelTrainingResponse", &canceled)?,
-        OutputFormat::Table => eprintln!("canceled the training"),
-    }
-    Ok(())
+    conn.submit(request, "canceled the training").await
 }
 
-fn print_plans<'a>(
-    plans: impl IntoIterator<Item = &'a api::DevelopmentPlan>,
-) -> Result<(), CliError> {
+fn print_plans(plans: &[api::DevelopmentPlan]) {
     let mut table =
         new_table(&["AGENT", "AT ONCE>", "ONBOARDING UNTIL", "PER DAY>", "EARNED SKILLS"]);
     for plan in plans {
         table.add_row([
             plan.agent.clone(),
             count_or_dash(plan.concurrent_max),
-            time_or_dash(plan.onboarding_until_wall_ms),
+            format_timestamp(plan.onboarding_until_wall_ms),
             count_or_dash(plan.daily_max),
             skill_list(&plan.earned_skills),
         ]);
     }
     out!("{}", render_table(&table));
-    Ok(())
 }
 
-async fn limits(conn: &ConnectionArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(conn)?;
-    let listed = conn.client.call(api::ListDevelopmentPlansRequest {}).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("ListDevelopmentPlansResponse", &listed),
-        OutputFormat::Table => print_plans(&listed.plans),
-    }
+/// Change an agent's onboarding period, limits or earned skills.
+#[derive(Args)]
+struct SetLimitsArgs {
+    /// Agent's ID.
+    agent: String,
+    /// Most conversations at once, or 0 for no cap. It ends with the onboarding period.
+    #[arg(long, value_name = "COUNT")]
+    concurrent: Option<u32>,
+    /// Length of the onboarding period from now, or 0 for none.
+    #[arg(long, value_name = "DAYS")]
+    onboarding_days: Option<u32>,
+    /// Most conversations per local day, or 0 for no limit.
+    #[arg(long, value_name = "COUNT")]
+    daily: Option<u32>,
+    /// Earned skill to withdraw. May be repeated.
+    #[arg(long, value_name = "SKILL")]
+    withdraw_skill: Vec<String>,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
 }
 
-async fn set_limits(args: CoachingLimitsArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+async fn set_limits(conn: &CliConnection, args: SetLimitsArgs) -> Result<Exit, CliError> {
     let request = api::UpdateDevelopmentPlanRequest {
         request_id: args.idempotency.request_id,
         agent: args.agent,
@@ -293,9 +374,5 @@ async fn set_limits(args: CoachingLimitsArgs) -> Result<(), CliError> {
         daily_max: args.daily,
         withdraw_skills: args.withdraw_skill,
     };
-    let updated = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("UpdateDevelopmentPlanResponse", &updated),
-        OutputFormat::Table => print_plans(&updated.plan),
-    }
+    conn.show(request, |updated| print_plans(updated.plan.as_slice())).await
 }

@@ -6,58 +6,42 @@ mod import;
 
 use std::time::Duration;
 
-use cli_core::OutputFormat;
-use cli_core::args::ConnectionArgs;
+use clap::Args;
+use cli_core::args::{ConnectionArgs, IdempotencyArgs, parse_reason};
 use cli_core::connection::{CliConnection, Target};
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit, exit_for_missing_cells};
-use cli_core::json;
 use cli_core::labels::state_with_flags;
 use cli_core::table::{new_table, or_dash, render_table};
 use cli_core::terminal::Terminal;
+use cli_core::{OutputFormat, json};
 use client::{Client, Options};
 use customers::v1 as api;
-use proto_api::rpc::Rpc;
 
-use crate::args::{CustomerArgs, CustomerCommand, DetailsArgs, IdentityArg};
+use crate::command::{Command, command, group, standalone, with_args};
 
 /// The time allowed for a call. An import, an export or an erasure makes many round trips between
 /// sites.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Runs `antiphon customer`.
-pub async fn run(args: CustomerArgs, terminal: Terminal) -> Result<Exit, CliError> {
-    use CustomerCommand as C;
-    match args.command {
-        C::List { query, page_token, conn } => list(&connect(&conn)?, query, page_token).await,
-        C::Show { customer, conn } => show(&connect(&conn)?, &customer).await,
-        C::Create { identities, verified, details, idempotency, conn } => {
-            let identities = identities.into_iter().map(|given| identity(given, verified));
-            let request = api::CreateCustomerRequest {
-                request_id: idempotency.request_id,
-                details: Some(apply(details, api::CustomerDetails::default())),
-                identities: identities.collect(),
-            };
-            create(&connect(&conn)?, request).await
-        }
-        C::Update { customer, details, conn } => update(&connect(&conn)?, &customer, details).await,
-        C::Link { customer, identity: added, verified, conn } => {
-            link(&connect(&conn)?, &customer, identity(added, verified)).await
-        }
-        C::Unlink { identity, conn } => unlink(&connect(&conn)?, identity.0).await,
-        C::Verify { identity, code, conversation, conn } => {
-            verify(&connect(&conn)?, identity.0, code.zip(conversation)).await
-        }
-        C::Merge { customer, into, conn } => merge(&connect(&conn)?, &customer, &into).await,
-        C::Unmerge { id, conn } => unmerge(&connect(&conn)?, id).await,
-        C::Import { file, dry_run, conn } => import::run(&connect(&conn)?, &file, dry_run).await,
-        C::Export { customer, to, conn } => export::run(&conn, &customer, &to).await,
-        C::Erase { customer, reason, yes, conn } => {
-            erase(&connect(&conn)?, &customer, reason, (terminal, yes)).await
-        }
-        C::Crm(args) => crm::run(args).await,
-    }
-}
+pub(crate) const COMMAND: Command = group("customer")
+    .about("Manage customer profiles, and export or erase a customer's data.")
+    .subcommands(&[
+        command("list", &with_args(list)),
+        command("show", &with_args(show)),
+        command("create", &with_args(create)),
+        command("update", &with_args(update)),
+        command("link", &with_args(link)),
+        command("unlink", &with_args(unlink)),
+        command("verify", &with_args(verify)),
+        command("merge", &with_args(merge)),
+        command("unmerge", &with_args(unmerge)),
+        command("import", &with_args(import::run)),
+        command("export", &standalone(export::run)),
+        command("erase", &with_args(erase)),
+        command("crm", &with_args(crm::run)),
+    ])
+    .connects(connect);
 
 fn connect(args: &ConnectionArgs) -> Result<CliConnection, CliError> {
     let target = Target::from_args(&args.nodes)?;
@@ -70,6 +54,20 @@ fn connect(args: &ConnectionArgs) -> Result<CliConnection, CliError> {
         client: target.connect_to(&target.addresses, options)?,
         output: args.output,
     })
+}
+
+/// An identity that is written as `ACCOUNT:ADDRESS`.
+#[derive(Clone)]
+struct IdentityArg(api::IdentityKey);
+
+impl std::str::FromStr for IdentityArg {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let expected = "expected ACCOUNT:ADDRESS, such as mail-de:jo@example.com";
+        let (account, address) = text.split_once(':').ok_or(expected)?;
+        Ok(Self(api::IdentityKey { account: account.to_owned(), address: address.to_owned() }))
+    }
 }
 
 /// Returns the profile that a profile ID, an identity or a conversation ID names.
@@ -92,19 +90,41 @@ async fn owner_of(client: &Client, key: &api::IdentityKey) -> Result<String, Cli
     Ok(find(client, &identity).await?.customer_id)
 }
 
-/// Makes a call, and prints its response or the confirmation `done`.
-async fn submit<R: Rpc>(conn: &CliConnection, request: R, done: &str) -> Result<Exit, CliError> {
-    let response = conn.client.call(request).await?;
-    let method = R::PATH.rsplit('/').next().unwrap_or_default();
-    match conn.output {
-        OutputFormat::Json => json::print(&format!("{method}Response"), &response)?,
-        OutputFormat::Table => eprintln!("{done}"),
-    }
-    Ok(Exit::Ok)
-}
-
 fn identity(IdentityArg(key): IdentityArg, verified: bool) -> api::Identity {
     api::Identity { account: key.account, address: key.address, verified }
+}
+
+#[derive(Args)]
+struct DetailsArgs {
+    /// The customer's name.
+    #[arg(long)]
+    name: Option<String>,
+    /// The language tag, such as `zh`.
+    #[arg(long)]
+    language: Option<String>,
+    /// The country or region, such as `DE`.
+    #[arg(long)]
+    region: Option<String>,
+    /// The time zone, such as `Europe/Berlin`.
+    #[arg(long, value_name = "ZONE")]
+    time_zone: Option<String>,
+    /// The membership level.
+    #[arg(long)]
+    level: Option<String>,
+    /// Comma-separated tags, which replace the current ones.
+    #[arg(long, value_delimiter = ',')]
+    tags: Option<Vec<String>>,
+    /// A custom field. Can be repeated.
+    #[arg(long = "field", value_name = "NAME=VALUE", value_parser = parse_field)]
+    fields: Vec<(String, String)>,
+    /// The customer's ID in the CRM.
+    #[arg(long, value_name = "ID")]
+    external_id: Option<String>,
+}
+
+fn parse_field(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
 }
 
 fn apply(args: DetailsArgs, mut before: api::CustomerDetails) -> api::CustomerDetails {
@@ -130,14 +150,20 @@ fn identities(customer: &api::Customer) -> String {
     Vec::from_iter(customer.identities.iter().map(text)).join(", ")
 }
 
-async fn list(
-    conn: &CliConnection,
+/// Search profiles, or list those that changed most recently.
+#[derive(Args)]
+struct ListArgs {
+    /// The start of a word in the name, of an address, of the external ID or of a tag.
     query: Option<String>,
+    /// Continue from the token that the previous page printed.
+    #[arg(long, value_name = "TOKEN")]
     page_token: Option<String>,
-) -> Result<Exit, CliError> {
+}
+
+async fn list(conn: &CliConnection, args: ListArgs) -> Result<Exit, CliError> {
     let request = api::SearchCustomersRequest {
-        query: query.unwrap_or_default(),
-        page_token: page_token.unwrap_or_default(),
+        query: args.query.unwrap_or_default(),
+        page_token: args.page_token.unwrap_or_default(),
     };
     let found = conn.client.call(request).await?;
     match conn.output {
@@ -164,8 +190,15 @@ async fn list(
     Ok(exit_for_missing_cells(&found.missing_cells))
 }
 
-async fn show(conn: &CliConnection, customer: &str) -> Result<Exit, CliError> {
-    let customer = find(&conn.client, customer).await?;
+/// Show a profile with its conversations.
+#[derive(Args)]
+struct ShowArgs {
+    /// Profile ID, identity as `ACCOUNT:ADDRESS`, or conversation ID.
+    customer: String,
+}
+
+async fn show(conn: &CliConnection, args: ShowArgs) -> Result<Exit, CliError> {
+    let customer = find(&conn.client, &args.customer).await?;
     let customer_id = customer.customer_id.clone();
     let request = api::ListCustomerConversationsRequest { customer_id };
     let history = conn.client.call(request).await?;
@@ -217,62 +250,116 @@ fn print_profile(customer: &api::Customer) {
     }
 }
 
-async fn create(
-    conn: &CliConnection,
-    request: api::CreateCustomerRequest,
-) -> Result<Exit, CliError> {
-    let created = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("CreateCustomerResponse", &created)?,
-        OutputFormat::Table => outln!("{}", created.customer_id),
-    }
-    Ok(Exit::Ok)
+/// Create a profile and print its ID.
+#[derive(Args)]
+struct CreateArgs {
+    /// The customer's identities. The first one determines where the profile is stored.
+    #[arg(required = true, value_name = "ACCOUNT:ADDRESS")]
+    identities: Vec<IdentityArg>,
+    /// Vouch that the identities are one person, so that conversations can move between them.
+    #[arg(long)]
+    verified: bool,
+    #[command(flatten)]
+    details: DetailsArgs,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
 }
 
-async fn update(conn: &CliConnection, customer: &str, args: DetailsArgs) -> Result<Exit, CliError> {
-    let found = find(&conn.client, customer).await?;
+async fn create(conn: &CliConnection, args: CreateArgs) -> Result<Exit, CliError> {
+    let identities = args.identities.into_iter().map(|given| identity(given, args.verified));
+    let request = api::CreateCustomerRequest {
+        request_id: args.idempotency.request_id,
+        details: Some(apply(args.details, api::CustomerDetails::default())),
+        identities: identities.collect(),
+    };
+    conn.show(request, |created| outln!("{}", created.customer_id)).await
+}
+
+/// Change a profile's details. An empty value removes one.
+#[derive(Args)]
+struct UpdateArgs {
+    /// Profile ID, identity as `ACCOUNT:ADDRESS`, or conversation ID.
+    customer: String,
+    #[command(flatten)]
+    details: DetailsArgs,
+}
+
+async fn update(conn: &CliConnection, args: UpdateArgs) -> Result<Exit, CliError> {
+    let found = find(&conn.client, &args.customer).await?;
     let done = format!("updated {}", found.customer_id);
     let request = api::UpdateCustomerRequest {
         request_id: String::new(),
         customer_id: found.customer_id,
-        details: Some(apply(args, found.details.unwrap_or_default())),
+        details: Some(apply(args.details, found.details.unwrap_or_default())),
         revision: found.revision,
     };
-    submit(conn, request, &done).await
+    conn.submit(request, &done).await
 }
 
-async fn link(conn: &CliConnection, customer: &str, new: api::Identity) -> Result<Exit, CliError> {
+/// Add an identity to a profile.
+#[derive(Args)]
+struct LinkArgs {
+    /// Profile ID, identity as `ACCOUNT:ADDRESS`, or conversation ID.
+    customer: String,
+    /// The identity to add.
+    #[arg(value_name = "ACCOUNT:ADDRESS")]
+    identity: IdentityArg,
+    /// Vouch that the identity is this customer's, so that conversations can move to it.
+    #[arg(long)]
+    verified: bool,
+}
+
+async fn link(conn: &CliConnection, args: LinkArgs) -> Result<Exit, CliError> {
     let request = api::AddIdentityRequest {
         request_id: String::new(),
-        customer_id: find(&conn.client, customer).await?.customer_id,
-        identity: Some(new),
+        customer_id: find(&conn.client, &args.customer).await?.customer_id,
+        identity: Some(identity(args.identity, args.verified)),
     };
-    submit(conn, request, "added the identity").await
+    conn.submit(request, "added the identity").await
 }
 
-async fn unlink(conn: &CliConnection, key: api::IdentityKey) -> Result<Exit, CliError> {
+/// Remove an identity from a profile.
+#[derive(Args)]
+struct UnlinkArgs {
+    /// The identity to remove.
+    #[arg(value_name = "ACCOUNT:ADDRESS")]
+    identity: IdentityArg,
+}
+
+async fn unlink(conn: &CliConnection, args: UnlinkArgs) -> Result<Exit, CliError> {
     let request = api::RemoveIdentityRequest {
         request_id: String::new(),
-        customer_id: owner_of(&conn.client, &key).await?,
-        identity: Some(key),
+        customer_id: owner_of(&conn.client, &args.identity.0).await?,
+        identity: Some(args.identity.0),
     };
-    submit(conn, request, "removed the identity").await
+    conn.submit(request, "removed the identity").await
 }
 
-async fn verify(
-    conn: &CliConnection,
-    key: api::IdentityKey,
-    answer: Option<(String, String)>,
-) -> Result<Exit, CliError> {
+/// Send a one-time code to an identity, or confirm the code that the customer repeats.
+#[derive(Args)]
+struct VerifyArgs {
+    /// The identity to verify.
+    #[arg(value_name = "ACCOUNT:ADDRESS")]
+    identity: IdentityArg,
+    /// The code that the customer gave. Without it, a code is sent.
+    #[arg(long, requires = "conversation")]
+    code: Option<String>,
+    /// The conversation in which the customer gave the code.
+    #[arg(long, requires = "code", value_name = "ID")]
+    conversation: Option<String>,
+}
+
+async fn verify(conn: &CliConnection, args: VerifyArgs) -> Result<Exit, CliError> {
+    let key = args.identity.0;
     let customer_id = owner_of(&conn.client, &key).await?;
-    let Some((code, conversation_id)) = answer else {
+    let Some((code, conversation_id)) = args.code.zip(args.conversation) else {
         let request = api::SendVerificationCodeRequest {
             request_id: String::new(),
             customer_id,
             identity: Some(key),
         };
         let done = "sent a code; confirm it with --code CODE --conversation ID";
-        return submit(conn, request, done).await;
+        return conn.submit(request, done).await;
     };
     let request = api::ConfirmVerificationCodeRequest {
         request_id: String::new(),
@@ -281,44 +368,70 @@ async fn verify(
         code,
         conversation_id,
     };
-    submit(conn, request, "verified the identity").await
+    conn.submit(request, "verified the identity").await
 }
 
-async fn merge(conn: &CliConnection, customer: &str, into: &str) -> Result<Exit, CliError> {
-    let merged = find(&conn.client, customer).await?.customer_id;
+/// Merge one profile into another. This verifies no identity.
+#[derive(Args)]
+struct MergeArgs {
+    /// The profile to merge: its ID, an identity or a conversation ID.
+    customer: String,
+    /// The profile that remains.
+    #[arg(long, value_name = "CUSTOMER")]
+    into: String,
+}
+
+async fn merge(conn: &CliConnection, args: MergeArgs) -> Result<Exit, CliError> {
+    let merged = find(&conn.client, &args.customer).await?.customer_id;
     let done = format!("merged; to undo it: antiphon customer unmerge {merged}");
     let request = api::MergeCustomersRequest {
         request_id: String::new(),
-        customer_id: find(&conn.client, into).await?.customer_id,
+        customer_id: find(&conn.client, &args.into).await?.customer_id,
         merged_customer_id: merged,
     };
-    submit(conn, request, &done).await
+    conn.submit(request, &done).await
 }
 
-async fn unmerge(conn: &CliConnection, id: String) -> Result<Exit, CliError> {
+/// Restore a profile that was merged into another one.
+#[derive(Args)]
+struct UnmergeArgs {
+    /// The ID of the merged profile, which `customer show` lists.
+    id: String,
+}
+
+async fn unmerge(conn: &CliConnection, args: UnmergeArgs) -> Result<Exit, CliError> {
+    let id = args.id;
     if !id.starts_with("cus_") {
         let error = CliError::usage(format!("{id} is not the ID of a merged profile"));
         return Err(error.with_hint(format!("antiphon customer show {id}, which lists them")));
     }
     let done = format!("restored {id}");
     let request = api::UnmergeCustomerRequest { request_id: String::new(), merged_customer_id: id };
-    submit(conn, request, &done).await
+    conn.submit(request, &done).await
 }
 
-async fn erase(
-    conn: &CliConnection,
-    customer: &str,
+/// Delete a customer's profile, records and files, and hide their conversations permanently.
+#[derive(Args)]
+struct EraseArgs {
+    /// Profile ID, identity as `ACCOUNT:ADDRESS`, or conversation ID.
+    customer: String,
+    /// The reason for the audit log, such as a request number. Do not name the customer.
+    #[arg(long, value_parser = parse_reason)]
     reason: String,
-    (terminal, yes): (Terminal, bool),
-) -> Result<Exit, CliError> {
-    let found = find(&conn.client, customer).await?;
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    yes: bool,
+}
+
+async fn erase(conn: &CliConnection, args: EraseArgs) -> Result<Exit, CliError> {
+    let found = find(&conn.client, &args.customer).await?;
     let question = format!("Permanently erase all data of {}?", identities(&found));
-    terminal.confirm(&cli_core::output::sanitize(&question), yes)?;
+    Terminal::detect().confirm(&question, args.yes)?;
     let done = format!("erased {}", found.customer_id);
     let request = api::EraseCustomerRequest {
         request_id: String::new(),
         customer_id: found.customer_id,
-        reason,
+        reason: args.reason,
     };
-    submit(conn, request, &done).await
+    conn.submit(request, &done).await
 }

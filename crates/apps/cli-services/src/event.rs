@@ -2,21 +2,50 @@
 
 use std::time::Duration;
 
+use clap::{Args, value_parser};
 use cli_core::OutputFormat;
-use cli_core::args::ConnectionArgs;
+use cli_core::args::{AddrArgs, ConnectionArgs};
 use cli_core::connection::CliConnection;
-use cli_core::error::{self, CliError, Exit};
+use cli_core::error::{CliError, Exit, missing_cells_warning};
 use webhooks::v1::ListEventsRequest;
 
-use crate::args::{EventArgs, EventCommand};
+use crate::command::{Command, command, group, standalone};
 
 /// How long the server waits for an event, in milliseconds. It is well below the call timeout.
 const WAIT_MS: u32 = 2_000;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Runs `antiphon event`.
-pub async fn run(args: EventArgs) -> Result<Exit, CliError> {
-    let EventCommand::Tail { filter, from_start, limit, nodes } = args.command;
+pub(crate) const COMMAND: Command = group("event")
+    .about("Follow business events, such as conversations that open and close.")
+    .subcommands(&[command("tail", &standalone(tail))]);
+
+#[derive(Args)]
+pub(crate) struct EventTypeArgs {
+    /// Comma-separated event types, such as `conversation.closed` or `conversation.*`. Defaults to
+    /// every type except `message.created`, `message.unread` and `notice.created`.
+    #[arg(long = "type", value_delimiter = ',', value_name = "TYPE")]
+    pub(crate) types: Vec<String>,
+}
+
+/// Print events as they happen, as one CloudEvent in JSON per line.
+///
+/// The command continues across failovers, and warns if it has missed events.
+#[derive(Args)]
+struct TailArgs {
+    #[command(flatten)]
+    filter: EventTypeArgs,
+    /// Start with the oldest retained events instead of the next one.
+    #[arg(long)]
+    from_start: bool,
+    /// Exit after this many events.
+    #[arg(long, value_parser = value_parser!(u64).range(1..))]
+    limit: Option<u64>,
+    #[command(flatten)]
+    nodes: AddrArgs,
+}
+
+async fn tail(args: TailArgs) -> Result<Exit, CliError> {
+    let TailArgs { filter, from_start, limit, nodes } = args;
     let output = OutputFormat::Json;
     let conn = CliConnection::from_args(&ConnectionArgs { nodes, output })?;
     let mut request = ListEventsRequest {
@@ -44,8 +73,8 @@ pub async fn run(args: EventArgs) -> Result<Exit, CliError> {
                 missed => eprintln!("warning: missed {missed} events of {}", gap.group),
             }
         }
-        if page.missing_groups != missing
-            && let Some(line) = error::missing_cells_warning(&page.missing_groups)
+        if page.missing_cells != missing
+            && let Some(line) = missing_cells_warning(&page.missing_cells)
         {
             eprintln!("{line}");
         }
@@ -56,6 +85,6 @@ pub async fn run(args: EventArgs) -> Result<Exit, CliError> {
                 return Ok(Exit::Ok);
             }
         }
-        (request.cursor, missing) = (page.next_cursor, page.missing_groups);
+        (request.cursor, missing) = (page.next_cursor, page.missing_cells);
     }
 }

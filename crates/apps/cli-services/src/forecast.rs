@@ -1,59 +1,71 @@
 //! `antiphon forecast`: shows forecasts, changes their inputs, and runs the models offline.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use cli_core::OutputFormat;
+use clap::{Args, value_parser};
+use cli_core::args::ConnectionArgs;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table};
+use cli_core::{OutputFormat, json};
 use forecasting::v1 as api;
 
-use crate::args::ForecastArgs;
-use crate::args::forecast::{
-    CampaignArgs, ForecastCommand, ForecastTarget, OverrideArgs, StaffingArgs,
-};
+use crate::command::{Command, command, group, standalone};
 
-/// Runs `antiphon forecast`.
-pub async fn run(args: ForecastArgs) -> Result<Exit, CliError> {
-    match args.command {
-        ForecastCommand::Show { target, from, days } => return show(target, from, days).await,
-        ForecastCommand::Import { target, file, replace } => {
-            import(target, file.as_deref(), replace).await?
-        }
-        ForecastCommand::Settings { target, time_zone, reset, staffing } => {
-            let change = |settings: &mut api::ForecastSettings| {
-                let old = settings.staffing.filter(|_| !reset).unwrap_or_default();
-                settings.staffing = Some(assumptions(&staffing, old))
-                    .filter(|staffing| *staffing != <_>::default());
-                settings.time_zone = time_zone.unwrap_or(settings.time_zone.clone());
-            };
-            edit(target, false, change).await?;
-        }
-        ForecastCommand::Campaign(args) => campaign(args).await?,
-        ForecastCommand::Holiday { target, date, name, delete } => {
-            let change = |settings: &mut api::ForecastSettings| {
-                settings.holidays.retain(|old| old.date != date);
-                (settings.holidays).extend(name.map(|name| api::ForecastHoliday { date, name }));
-            };
-            edit(target, delete, change).await?;
-        }
-        ForecastCommand::Override(args) => set_override(args).await?,
-        ForecastCommand::Staffing { per_hour, staffing, output } => {
-            calculate(per_hour, &staffing, output)?
-        }
-        ForecastCommand::Evaluate { arrivals, holidays, output } => {
-            evaluate(&arrivals, holidays.as_deref(), output)?
-        }
-    }
-    Ok(Exit::Ok)
-}
+pub(crate) const COMMAND: Command = group("forecast")
+    .about("Forecast volume and handle time, and compute how many agents are needed.")
+    .subcommands(&[
+        command("show", &standalone(show)),
+        command("import", &standalone(import)),
+        command("settings", &standalone(settings)),
+        command("campaign", &standalone(campaign)),
+        command("holiday", &standalone(holiday)),
+        command("override", &standalone(set_override)),
+        command("staffing", &standalone(calculate)),
+        command("evaluate", &standalone(evaluate)),
+    ]);
 
 /// Returns a file's text, or nothing if there is no path.
 fn read(path: Option<&Path>) -> Result<String, CliError> {
     let read =
         |path| std::fs::read_to_string(path).map_err(|error| CliError::unreadable(path, &error));
     path.map_or(Ok(String::new()), read)
+}
+
+#[derive(Args)]
+struct ForecastTarget {
+    /// Queue.
+    queue: String,
+    #[command(flatten)]
+    conn: ConnectionArgs,
+}
+
+#[derive(Args)]
+struct StaffingArgs {
+    /// Queueing model. In Erlang A, customers abandon.
+    #[arg(long, value_parser = ["erlang-c", "erlang-a"])]
+    model: Option<String>,
+    /// Conversations that an agent handles at once. The default is 1.
+    #[arg(long, value_name = "NUMBER")]
+    concurrency: Option<f64>,
+    /// Scheduled time that is lost to unplanned absence. The default is 0.
+    #[arg(long, value_name = "PERCENT")]
+    shrinkage: Option<f64>,
+    /// Highest acceptable occupancy. The default is 90.
+    #[arg(long, value_name = "PERCENT")]
+    max_occupancy: Option<f64>,
+    /// Customers to answer in time. The default is the queue's target, or 80.
+    #[arg(long, value_name = "PERCENT")]
+    target: Option<f64>,
+    /// Time within which to answer them. The default is the queue's, or 20.
+    #[arg(long, value_name = "SECONDS")]
+    within: Option<f64>,
+    /// Mean patience, for Erlang A. The default is that of the queue's customer regions.
+    #[arg(long, value_name = "SECONDS")]
+    patience: Option<f64>,
+    /// Average handle time, where there is no history of it. The default is 300.
+    #[arg(long, value_name = "SECONDS")]
+    handle_time: Option<f64>,
 }
 
 fn assumptions(args: &StaffingArgs, old: api::StaffingSettings) -> api::StaffingSettings {
@@ -69,8 +81,22 @@ fn assumptions(args: &StaffingArgs, old: api::StaffingSettings) -> api::Staffing
     }
 }
 
-fn calculate(per_hour: f64, args: &StaffingArgs, output: OutputFormat) -> Result<(), CliError> {
-    let given = assumptions(args, api::StaffingSettings::default());
+/// Compute the agents required for a given load. Needs no cluster.
+#[derive(Args)]
+struct CalculateArgs {
+    /// Conversations per hour.
+    #[arg(long, value_name = "NUMBER")]
+    per_hour: f64,
+    #[command(flatten)]
+    staffing: StaffingArgs,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    output: OutputFormat,
+}
+
+async fn calculate(args: CalculateArgs) -> Result<(), CliError> {
+    let CalculateArgs { per_hour, staffing, output } = args;
+    let given = assumptions(&staffing, api::StaffingSettings::default());
     let model =
         forecasting::staffing_model(&given).map_err(|error| CliError::usage(error.message))?;
     let handle_s = given.handle_s.unwrap_or(forecasting::DEFAULT_HANDLE_S);
@@ -107,12 +133,23 @@ fn accuracy_text(accuracy: &api::ForecastAccuracy) -> String {
     )
 }
 
-fn evaluate(
-    arrivals: &Path,
-    holidays: Option<&Path>,
+/// Score the forecast on a file of past arrivals. Needs no cluster.
+#[derive(Args)]
+struct EvaluateArgs {
+    /// CSV file in either format of `import`, with more than 56 days.
+    #[arg(long, value_name = "FILE")]
+    arrivals: PathBuf,
+    /// CSV file with the header `date,name`.
+    #[arg(long, value_name = "FILE")]
+    holidays: Option<PathBuf>,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
     output: OutputFormat,
-) -> Result<(), CliError> {
-    let found = forecasting::evaluate(&read(Some(arrivals))?, &read(holidays)?);
+}
+
+async fn evaluate(args: EvaluateArgs) -> Result<(), CliError> {
+    let found =
+        forecasting::evaluate(&read(Some(&args.arrivals))?, &read(args.holidays.as_deref())?);
     let found = found.map_err(CliError::new)?;
     let json = serde_json::json!({
         "days": found.days,
@@ -121,14 +158,28 @@ fn evaluate(
         "interval_coverage": found.interval_coverage,
         "bias": found.bias,
     });
-    match output {
+    match args.output {
         OutputFormat::Json => outln!("{json:#}"),
         OutputFormat::Table => outln!("{}", accuracy_text(&found)),
     }
     Ok(())
 }
 
-async fn show(target: ForecastTarget, from: Option<String>, days: u32) -> Result<Exit, CliError> {
+/// Show a queue's forecast, its past accuracy and the agents that it requires.
+#[derive(Args)]
+struct ShowArgs {
+    #[command(flatten)]
+    target: ForecastTarget,
+    /// First day, in the queue's time zone. The default is today.
+    #[arg(long, value_name = "DATE")]
+    from: Option<String>,
+    /// Number of days. The table of a single day has every half hour.
+    #[arg(long, default_value_t = 7, value_parser = value_parser!(u32).range(1..=35))]
+    days: u32,
+}
+
+async fn show(args: ShowArgs) -> Result<Exit, CliError> {
+    let ShowArgs { target, from, days } = args;
     let conn = CliConnection::from_args(&target.conn)?;
     let request =
         api::GetForecastRequest { queue: target.queue, start_date: from.unwrap_or_default(), days };
@@ -205,29 +256,58 @@ fn print_forecast(found: &api::GetForecastResponse, is_detailed: bool) {
     }
 }
 
-async fn import(
+/// Import a queue's history from a CSV file.
+#[derive(Args)]
+struct ImportArgs {
+    #[command(flatten)]
     target: ForecastTarget,
-    file: Option<&Path>,
+    /// File with the header `time,contacts[,handle_seconds]` or `date,00:00,00:30,...`.
+    #[arg(required_unless_present = "replace")]
+    file: Option<PathBuf>,
+    /// Delete the earlier imports.
+    #[arg(long)]
     replace: bool,
-) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&target.conn)?;
+}
+
+async fn import(args: ImportArgs) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.target.conn)?;
     let request = api::ImportForecastHistoryRequest {
         request_id: String::new(),
-        queue: target.queue,
-        csv: read(file)?,
-        replace,
+        queue: args.target.queue,
+        csv: read(args.file.as_deref())?,
+        replace: args.replace,
     };
-    let done = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("ImportForecastHistoryResponse", &done)?,
-        OutputFormat::Table => outln!(
+    conn.show(request, |done| {
+        outln!(
             "days in the file: {}\nduplicate rows: {}\nimported days in all: {}",
             done.days,
             done.duplicate_rows,
             done.imported_days
-        ),
-    }
-    Ok(())
+        )
+    })
+    .await
+}
+
+/// Add, change or delete a campaign.
+#[derive(Args)]
+struct CampaignArgs {
+    #[command(flatten)]
+    target: ForecastTarget,
+    /// Name of the campaign.
+    name: String,
+    /// First day, such as 2027-02-06.
+    #[arg(long, value_name = "DATE", required_unless_present = "delete")]
+    from: Option<String>,
+    /// Last day. The default is the first.
+    #[arg(long, value_name = "DATE")]
+    to: Option<String>,
+    /// Change in volume, from -100 to 1000.
+    #[arg(long, value_name = "PERCENT", allow_negative_numbers = true)]
+    #[arg(required_unless_present = "delete")]
+    uplift: Option<f64>,
+    /// Delete the campaign.
+    #[arg(long, conflicts_with_all = ["from", "to", "uplift"])]
+    delete: bool,
 }
 
 async fn campaign(args: CampaignArgs) -> Result<(), CliError> {
@@ -241,6 +321,30 @@ async fn campaign(args: CampaignArgs) -> Result<(), CliError> {
         }));
     };
     edit(args.target, args.delete, change).await
+}
+
+/// Replace the forecast for a part of a day with your own figures.
+#[derive(Args)]
+struct OverrideArgs {
+    #[command(flatten)]
+    target: ForecastTarget,
+    /// Date, such as 2027-02-06.
+    date: String,
+    /// Start, on the hour or half hour.
+    #[arg(long, value_name = "TIME", default_value = "00:00")]
+    start: String,
+    /// End, on the hour or half hour. 00:00 is the end of the day.
+    #[arg(long, value_name = "TIME", default_value = "00:00")]
+    end: String,
+    /// Total number of conversations.
+    #[arg(long, value_name = "NUMBER", required_unless_present_any = ["handle_time", "delete"])]
+    contacts: Option<f64>,
+    /// Average handle time.
+    #[arg(long, value_name = "SECONDS")]
+    handle_time: Option<f64>,
+    /// Delete the override with this date and start.
+    #[arg(long, conflicts_with_all = ["contacts", "handle_time"])]
+    delete: bool,
 }
 
 async fn set_override(args: OverrideArgs) -> Result<(), CliError> {
@@ -328,4 +432,53 @@ fn print_settings(settings: &api::ForecastSettings) {
         table.add_row(["override", &format!("{period}: {values}")]);
     }
     out!("{}", render_table(&table));
+}
+
+/// Show a queue's settings, or change its time zone and staffing assumptions.
+#[derive(Args)]
+struct SettingsArgs {
+    #[command(flatten)]
+    target: ForecastTarget,
+    /// IANA time zone of the queue's days.
+    #[arg(long, value_name = "ZONE")]
+    time_zone: Option<String>,
+    /// Restore the default of each staffing assumption that is not given.
+    #[arg(long)]
+    reset: bool,
+    #[command(flatten)]
+    staffing: StaffingArgs,
+}
+
+async fn settings(args: SettingsArgs) -> Result<(), CliError> {
+    let change = |settings: &mut api::ForecastSettings| {
+        let old = settings.staffing.filter(|_| !args.reset).unwrap_or_default();
+        settings.staffing =
+            Some(assumptions(&args.staffing, old)).filter(|staffing| *staffing != <_>::default());
+        settings.time_zone = args.time_zone.unwrap_or(settings.time_zone.clone());
+    };
+    edit(args.target, false, change).await
+}
+
+/// Add, change or delete one of a queue's own holidays.
+#[derive(Args)]
+struct HolidayArgs {
+    #[command(flatten)]
+    target: ForecastTarget,
+    /// Date, such as 2027-02-06.
+    date: String,
+    /// Name. Holidays with the same name are expected to be alike.
+    #[arg(required_unless_present = "delete")]
+    name: Option<String>,
+    /// Delete the holiday.
+    #[arg(long, conflicts_with = "name")]
+    delete: bool,
+}
+
+async fn holiday(args: HolidayArgs) -> Result<(), CliError> {
+    let HolidayArgs { target, date, name, delete } = args;
+    let change = |settings: &mut api::ForecastSettings| {
+        settings.holidays.retain(|old| old.date != date);
+        settings.holidays.extend(name.map(|name| api::ForecastHoliday { date, name }));
+    };
+    edit(target, delete, change).await
 }

@@ -1,32 +1,21 @@
 //! `antiphon hotline`: configures how calls are distributed among the sites' PBXs.
 
 use ::hotline::v1 as api;
-use cli_core::OutputFormat;
+use clap::Args;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
 use cli_core::table::{format_number, new_table, or_dash, render_table};
 
-use crate::args::{HotlineArgs, HotlineCommand, HotlineSetArgs};
+use crate::command::{Command, command, group, printed, with_args};
 
-/// Runs `antiphon hotline`.
-pub async fn run(args: HotlineArgs) -> Result<Exit, CliError> {
-    match args.command {
-        HotlineCommand::List { conn } => list(&CliConnection::from_args(&conn)?).await?,
-        HotlineCommand::Set(args) => set(args).await?,
-        HotlineCommand::Delete { account, conn } => {
-            delete(&CliConnection::from_args(&conn)?, &account).await?;
-        }
-    }
-    Ok(Exit::Ok)
-}
+pub(crate) const COMMAND: Command = group("hotline")
+    .about("Distribute phone calls among the sites' PBXs.")
+    .subcommands(&[LIST, command("set", &with_args(set)), command("delete", &with_args(delete))]);
 
-async fn list(conn: &CliConnection) -> Result<(), CliError> {
-    let listed = conn.client.call(api::ListHotlinesRequest {}).await?;
-    if matches!(conn.output, OutputFormat::Json) {
-        json::print("ListHotlinesResponse", &listed)?;
-        return Ok(());
-    }
+const LIST: Command = command("list", &printed::<api::ListHotlinesRequest>(print_list))
+    .about("List the hotlines, with the state of each PBX as the responding node sees it.");
+
+fn print_list(listed: api::ListHotlinesResponse) {
     let is_probing = !listed.sip_address.is_empty();
     if !is_probing {
         eprintln!("warning: this node has no listen.sip, so it takes no calls and probes no PBX");
@@ -62,11 +51,41 @@ async fn list(conn: &CliConnection) -> Result<(), CliError> {
         }
     }
     out!("{}", render_table(&table));
-    Ok(())
 }
 
-async fn set(args: HotlineSetArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+/// Create or change a hotline. Settings that are not given stay as they are.
+#[derive(Args)]
+struct SetArgs {
+    /// Channel account.
+    account: String,
+    /// Dialed number, as in the request URI, such as `+498001234567`.
+    #[arg(long)]
+    number: Option<String>,
+    /// Comma-separated IP addresses or CIDR ranges that may send calls. Replaces the current list.
+    #[arg(long = "source", value_name = "CIDR", value_delimiter = ',')]
+    sources: Option<Vec<String>>,
+    /// A PBX as `SITE,URI,WEIGHT` or `SITE,URI,WEIGHT,QUEUE`, such as `fra,sip:support@10.1.0.5,3`.
+    /// The queue's opening hours apply to it. Can be repeated, and replaces the current list.
+    #[arg(long = "pbx", value_name = "PBX", value_parser = parse_pbx)]
+    targets: Option<Vec<api::HotlineTarget>>,
+}
+
+fn parse_pbx(text: &str) -> Result<api::HotlineTarget, String> {
+    let parts = Vec::from_iter(text.split(','));
+    let (site, uri, weight, queue) = match parts[..] {
+        [site, uri, weight] => (site, uri, weight, ""),
+        [site, uri, weight, queue] => (site, uri, weight, queue),
+        _ => return Err("expected SITE,URI,WEIGHT or SITE,URI,WEIGHT,QUEUE".to_owned()),
+    };
+    Ok(api::HotlineTarget {
+        site: site.to_owned(),
+        uri: uri.to_owned(),
+        weight: weight.parse().map_err(|_| "the weight is not a number")?,
+        queue: queue.to_owned(),
+    })
+}
+
+async fn set(conn: &CliConnection, args: SetArgs) -> Result<Exit, CliError> {
     let account = args.account;
     let listed = conn.client.call(api::ListHotlinesRequest {}).await?;
     let current = listed.hotlines.into_iter().find(|hotline| hotline.account == account);
@@ -82,21 +101,18 @@ async fn set(args: HotlineSetArgs) -> Result<(), CliError> {
         }),
         revision: current.revision,
     };
-    let stored = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("SetHotlineResponse", &stored)?,
-        OutputFormat::Table => eprintln!("updated the hotline of {account}"),
-    }
-    Ok(())
+    conn.submit(request, &format!("updated the hotline of {account}")).await
 }
 
-async fn delete(conn: &CliConnection, account: &str) -> Result<(), CliError> {
-    let request =
-        api::DeleteHotlineRequest { request_id: String::new(), account: account.to_owned() };
-    let deleted = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("DeleteHotlineResponse", &deleted)?,
-        OutputFormat::Table => eprintln!("deleted the hotline of {account}"),
-    }
-    Ok(())
+/// Delete a hotline.
+#[derive(Args)]
+struct DeleteArgs {
+    /// Channel account.
+    account: String,
+}
+
+async fn delete(conn: &CliConnection, args: DeleteArgs) -> Result<Exit, CliError> {
+    let done = format!("deleted the hotline of {}", args.account);
+    let request = api::DeleteHotlineRequest { request_id: String::new(), account: args.account };
+    conn.submit(request, &done).await
 }

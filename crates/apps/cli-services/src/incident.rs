@@ -1,94 +1,60 @@
 //! `antiphon incident`: opens, changes and reviews incidents.
 
-use cli_core::OutputFormat;
+use clap::{Args, ValueEnum};
+use cli_core::args::{ConnectionArgs, IdempotencyArgs};
 use cli_core::connection::CliConnection;
-use cli_core::date::format_timestamp;
+use cli_core::date::{format_timestamp, parse_timestamp};
 use cli_core::error::{CliError, Exit, exit_for_missing_cells};
-use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table};
 use cli_core::terminal::Terminal;
+use cli_core::{OutputFormat, json};
 use incidents::v1 as api;
 use proto_api::rpc::Rpc;
+use service_kit::locales::languages;
 
-use crate::args::{
-    IncidentArgs, IncidentCommand, IncidentDetailsArgs, IncidentKindArg, IncidentReadArgs,
-    IncidentWriteArgs, SeverityArg,
-};
+use crate::command::{Command, command, group, standalone, with_args};
 
-const LANGUAGES: [&str; 4] = ["en", "de", "zh-Hans", "zh-Hant"];
+pub(crate) const COMMAND: Command =
+    group("incident").about("Open, resolve and review incidents.").subcommands(&[
+        command("list", &with_args(list)),
+        command("show", &with_args(show)),
+        command("open", &with_args(open)),
+        command("update", &standalone(update)),
+        command("note", &standalone(note)),
+        command("script", &standalone(propose)),
+        command("approve", &standalone(approve)),
+        command("resolve", &standalone(resolve)),
+        command("customers", &with_args(customers)),
+        command("follow-up", &standalone(follow_up)),
+        command("review", &with_args(review)),
+    ]);
 
-/// Runs `antiphon incident`.
-pub async fn run(args: IncidentArgs, terminal: Terminal) -> Result<Exit, CliError> {
-    match args.command {
-        IncidentCommand::List { all, conn } => list(&CliConnection::from_args(&conn)?, all).await,
-        IncidentCommand::Show(args) => show(args).await,
-        IncidentCommand::Open { title, details, idempotency, conn } => {
-            open(&CliConnection::from_args(&conn)?, idempotency.request_id, title, *details).await
-        }
-        IncidentCommand::Update { target, title, no_notice, details } => {
-            update(target, (title, no_notice), *details).await
-        }
-        IncidentCommand::Note { target, text } => {
-            let request = |request_id, incident_id| api::AddIncidentNoteRequest {
-                request_id,
-                incident_id,
-                text,
-            };
-            change(target, request, "added the note").await
-        }
-        IncidentCommand::Script { target, text } => propose(target, &text).await,
-        IncidentCommand::Approve { target, version } => {
-            let request = |request_id, incident_id| api::ApproveScriptRequest {
-                request_id,
-                incident_id,
-                version,
-            };
-            change(target, request, "pinned the script").await
-        }
-        IncidentCommand::Resolve { target, resolution } => {
-            let request = |request_id, incident_id| api::ResolveIncidentRequest {
-                request_id,
-                incident_id,
-                resolution: resolution.unwrap_or_default(),
-            };
-            change(target, request, "resolved").await
-        }
-        IncidentCommand::Customers(args) => customers(args).await,
-        IncidentCommand::FollowUp { target, text, compensation, yes } => {
-            terminal.confirm(&format!("Write to the customers of {}?", target.id), yes)?;
-            follow_up(target, &text, compensation.unwrap_or_default()).await
-        }
-        IncidentCommand::Review(args) => review(args).await,
-    }
-}
-
-/// Prints the response of the RPC `R` as JSON.
-fn print_response<R: Rpc>(response: &R::Response) -> Result<(), CliError> {
-    let method = R::PATH.rsplit('/').next().unwrap_or_default();
-    json::print(&format!("{method}Response"), response)
+#[derive(Args)]
+pub(crate) struct IncidentTarget {
+    /// Incident ID, such as INC-12.
+    id: String,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+    #[command(flatten)]
+    conn: ConnectionArgs,
 }
 
 /// Sends the request that `build` makes from the request ID and the incident's ID.
 pub(crate) async fn change<R: Rpc>(
-    target: IncidentWriteArgs,
+    target: IncidentTarget,
     build: impl FnOnce(String, String) -> R,
     outcome: &str,
 ) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(&target.conn)?;
     let request = build(target.idempotency.request_id, target.id.clone());
-    let response = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => print_response::<R>(&response)?,
-        OutputFormat::Table => eprintln!("{}: {outcome}", target.id),
-    }
-    Ok(Exit::Ok)
+    conn.submit(request, &format!("{}: {outcome}", target.id)).await
 }
 
 /// Splits `de=Text` into its language and its text. Any other argument is English.
 fn by_language(arguments: &[String]) -> impl Iterator<Item = (String, String)> {
     arguments.iter().map(|argument| {
         let parts = argument.split_once('=');
-        let parts = parts.filter(|(language, _)| LANGUAGES.contains(language));
+        let parts = parts.filter(|(language, _)| languages().contains(language));
         let (language, text) = parts.unwrap_or(("en", argument));
         (language.to_owned(), text.to_owned())
     })
@@ -96,16 +62,16 @@ fn by_language(arguments: &[String]) -> impl Iterator<Item = (String, String)> {
 
 /// Parses a text for [`by_language`]. A prefix that looks like a language must be a supported one,
 /// because customers would otherwise see it as part of the English text.
-pub(crate) fn parse_text(argument: &str) -> Result<String, String> {
+fn parse_text(argument: &str) -> Result<String, String> {
     let is_tag = |prefix: &str| {
         let (language, rest) = prefix.split_once(['-', '_']).unwrap_or((prefix, ""));
         let is_letters = |part: &str| part.bytes().all(|byte| byte.is_ascii_alphabetic());
         language.len() == 2 && is_letters(language) && is_letters(rest)
     };
     match argument.split_once('=') {
-        Some((prefix, _)) if is_tag(prefix) && !LANGUAGES.contains(&prefix) => Err(format!(
+        Some((prefix, _)) if is_tag(prefix) && !languages().contains(&prefix) => Err(format!(
             "the language must be one of {}; for an English text, start with en=",
-            LANGUAGES.join(", ")
+            languages().join(", ")
         )),
         _ => Ok(argument.to_owned()),
     }
@@ -115,6 +81,71 @@ fn set<T>(field: &mut T, value: Option<T>) {
     if let Some(value) = value {
         *field = value;
     }
+}
+
+#[derive(Args)]
+struct IncidentDetailsArgs {
+    /// The cause. A new incident defaults to technical-fault.
+    #[arg(long)]
+    kind: Option<IncidentKindArg>,
+    /// The severity. A new incident defaults to major.
+    #[arg(long)]
+    severity: Option<SeverityArg>,
+    /// The internal description.
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
+    /// The sites in scope. Without sites, accounts and queues, everything is in scope.
+    #[arg(long, value_delimiter = ',', value_name = "SITE")]
+    sites: Option<Vec<String>>,
+    /// The channel accounts in scope.
+    #[arg(long, value_delimiter = ',', value_name = "ACCOUNT")]
+    accounts: Option<Vec<String>>,
+    /// The queues in scope.
+    #[arg(long, value_delimiter = ',', value_name = "QUEUE")]
+    queues: Option<Vec<String>>,
+    /// The users on the response team. Defaults to all supervisors and admins.
+    #[arg(long, value_delimiter = ',', value_name = "USER")]
+    responders: Option<Vec<String>>,
+    /// The notice for customers, in English or as LANGUAGE=TEXT. Repeat for each language.
+    #[arg(long, value_name = "TEXT", value_parser = parse_text)]
+    notice: Vec<String>,
+    /// What customers can do meanwhile, in English or as LANGUAGE=TEXT.
+    #[arg(long, value_name = "TEXT", value_parser = parse_text)]
+    workaround: Vec<String>,
+    /// The expected recovery time in UTC, such as 2026-12-19T08:30.
+    #[arg(long, value_parser = parse_timestamp, value_name = "TIME")]
+    recovery: Option<u64>,
+    /// A phone number to show in the notice.
+    #[arg(long, value_name = "NUMBER")]
+    hotline: Option<String>,
+    /// A SIP URI to which the hotlines in scope redirect their calls.
+    #[arg(long, value_name = "URI")]
+    announcement: Option<String>,
+    /// When the incident opens, in UTC. Defaults to now.
+    #[arg(long, value_parser = parse_timestamp, value_name = "TIME")]
+    starts: Option<u64>,
+    /// When the incident resolves by itself, in UTC.
+    #[arg(long, value_parser = parse_timestamp, value_name = "TIME")]
+    ends: Option<u64>,
+    /// The playbook to apply while the incident is open.
+    #[arg(long, value_name = "NAME")]
+    playbook: Option<String>,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum IncidentKindArg {
+    TechnicalFault,
+    ComplaintWave,
+    PrCrisis,
+    NaturalDisaster,
+    PlannedPeak,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum SeverityArg {
+    Minor,
+    Major,
+    Critical,
 }
 
 /// Overwrites the details that the arguments specify. An empty argument clears a list or a text.
@@ -164,40 +195,58 @@ fn merge(details: &mut api::IncidentDetails, args: IncidentDetailsArgs) {
     }
 }
 
-async fn open(
-    conn: &CliConnection,
-    request_id: String,
+/// Open or schedule an incident, and print its ID. An agent's call only reports it.
+#[derive(Args)]
+struct OpenArgs {
+    /// The internal title. Customers never see it.
     title: String,
-    args: IncidentDetailsArgs,
-) -> Result<Exit, CliError> {
+    #[command(flatten)]
+    details: IncidentDetailsArgs,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+}
+
+async fn open(conn: &CliConnection, args: OpenArgs) -> Result<Exit, CliError> {
     let mut details = api::IncidentDetails {
-        title,
+        title: args.title,
         kind: api::IncidentKind::TechnicalFault.into(),
         severity: api::Severity::Major.into(),
         ..Default::default()
     };
-    merge(&mut details, args);
-    let request = api::OpenIncidentRequest { request_id, details: Some(details) };
-    let opened = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("OpenIncidentResponse", &opened)?,
-        OutputFormat::Table => outln!("{}", opened.incident_id),
-    }
-    Ok(Exit::Ok)
+    merge(&mut details, args.details);
+    let request = api::OpenIncidentRequest {
+        request_id: args.idempotency.request_id,
+        details: Some(details),
+    };
+    conn.show(request, |opened| outln!("{}", opened.incident_id)).await
 }
 
-async fn update(
-    target: IncidentWriteArgs,
-    (title, no_notice): (Option<String>, bool),
-    args: IncidentDetailsArgs,
-) -> Result<Exit, CliError> {
+/// Change an incident, and confirm it if it was only reported.
+///
+/// Details that you do not specify stay the same.
+#[derive(Args)]
+struct UpdateArgs {
+    #[command(flatten)]
+    target: IncidentTarget,
+    /// The internal title.
+    #[arg(long, value_name = "TEXT")]
+    title: Option<String>,
+    /// Stop showing a notice to customers.
+    #[arg(long)]
+    no_notice: bool,
+    #[command(flatten)]
+    details: IncidentDetailsArgs,
+}
+
+async fn update(args: UpdateArgs) -> Result<Exit, CliError> {
+    let UpdateArgs { target, title, no_notice, details: given } = args;
     let conn = CliConnection::from_args(&target.conn)?;
     let incident_id = target.id.clone();
     let found = conn.client.call(api::GetIncidentRequest { incident_id });
     let incident = found.await?.incident.unwrap_or_default();
     let mut details = incident.details.unwrap_or_default();
     set(&mut details.title, title);
-    merge(&mut details, args);
+    merge(&mut details, given);
     details.notice.take_if(|_| no_notice);
     let request = |request_id, incident_id| api::UpdateIncidentRequest {
         request_id,
@@ -208,27 +257,47 @@ async fn update(
     change(target, request, "updated").await
 }
 
-async fn propose(target: IncidentWriteArgs, texts: &[String]) -> Result<Exit, CliError> {
-    let conn = CliConnection::from_args(&target.conn)?;
-    let request = api::ProposeScriptRequest {
-        request_id: target.idempotency.request_id,
-        incident_id: target.id,
-        texts: by_language(texts).collect(),
-    };
-    let proposed = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("ProposeScriptResponse", &proposed)?,
-        OutputFormat::Table => outln!("{}", proposed.version),
-    }
-    Ok(Exit::Ok)
+/// Propose a new version of the script for agents, and print its number.
+#[derive(Args)]
+struct ScriptArgs {
+    #[command(flatten)]
+    target: IncidentTarget,
+    /// The script, in English or as LANGUAGE=TEXT. Repeat for each language.
+    #[arg(long, required = true, value_name = "TEXT", value_parser = parse_text)]
+    text: Vec<String>,
 }
 
-async fn follow_up(
-    target: IncidentWriteArgs,
-    texts: &[String],
-    compensation: String,
-) -> Result<Exit, CliError> {
-    let texts = by_language(texts).collect();
+async fn propose(args: ScriptArgs) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.target.conn)?;
+    let request = api::ProposeScriptRequest {
+        request_id: args.target.idempotency.request_id,
+        incident_id: args.target.id,
+        texts: by_language(&args.text).collect(),
+    };
+    conn.show(request, |proposed| outln!("{}", proposed.version)).await
+}
+
+/// Send one message to each affected customer of a resolved incident.
+#[derive(Args)]
+struct FollowUpArgs {
+    #[command(flatten)]
+    target: IncidentTarget,
+    /// The message, in English or as LANGUAGE=TEXT. Repeat for each language.
+    #[arg(long, required = true, value_name = "TEXT", value_parser = parse_text)]
+    text: Vec<String>,
+    /// The compensation to record for each customer.
+    #[arg(long, value_name = "TEXT")]
+    compensation: Option<String>,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    yes: bool,
+}
+
+async fn follow_up(args: FollowUpArgs) -> Result<Exit, CliError> {
+    let FollowUpArgs { target, text, compensation, yes } = args;
+    Terminal::detect().confirm(&format!("Write to the customers of {}?", target.id), yes)?;
+    let compensation = compensation.unwrap_or_default();
+    let texts = by_language(&text).collect();
     let request = |request_id, incident_id| api::SendFollowUpRequest {
         request_id,
         incident_id,
@@ -263,24 +332,21 @@ fn incident_table(incidents: &[api::Incident]) -> String {
     render_table(&table)
 }
 
-async fn list(conn: &CliConnection, all: bool) -> Result<Exit, CliError> {
-    let mut listed = api::ListIncidentsResponse::default();
-    loop {
-        let request =
-            api::ListIncidentsRequest { active_only: !all, page_token: listed.next_page_token };
-        let page = conn.client.call(request).await?;
-        listed.incidents.extend(page.incidents);
-        listed.next_page_token = page.next_page_token;
-        if listed.next_page_token.is_empty() {
-            break;
-        }
-    }
-    match conn.output {
-        OutputFormat::Json => json::print("ListIncidentsResponse", &listed)?,
-        OutputFormat::Table if listed.incidents.is_empty() => outln!("  no incidents"),
-        OutputFormat::Table => out!("{}", incident_table(&listed.incidents)),
-    }
-    Ok(Exit::Ok)
+/// List the incidents that are not resolved.
+#[derive(Args)]
+struct ListArgs {
+    /// Also list the resolved incidents.
+    #[arg(long)]
+    all: bool,
+}
+
+async fn list(conn: &CliConnection, args: ListArgs) -> Result<Exit, CliError> {
+    let request = api::ListIncidentsRequest { active_only: !args.all, page_token: String::new() };
+    conn.show_all(request, |listed| match listed.incidents.is_empty() {
+        true => outln!("  no incidents"),
+        false => out!("{}", incident_table(&listed.incidents)),
+    })
+    .await
 }
 
 fn detail_table(incident: &api::Incident, scripts: &[api::Script]) -> String {
@@ -309,34 +375,43 @@ fn detail_table(incident: &api::Incident, scripts: &[api::Script]) -> String {
         all.push((format!("script {}{mark}", script.version), &script.texts));
     }
     for (name, texts) in all {
-        for language in LANGUAGES {
+        for language in languages() {
             add(&format!("{name} ({language})"), texts.get(language).map_or("", String::as_str));
         }
     }
     render_table(&table)
 }
 
-async fn show(args: IncidentReadArgs) -> Result<Exit, CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
-    let incident_id = args.id;
-    let found = conn.client.call(api::GetIncidentRequest { incident_id }).await?;
-    if matches!(conn.output, OutputFormat::Json) {
-        json::print("GetIncidentResponse", &found)?;
-        return Ok(Exit::Ok);
-    }
-    let incident = found.incident.unwrap_or_default();
-    out!("{}\n", incident_table(std::slice::from_ref(&incident)));
-    out!("{}\n", detail_table(&incident, &found.scripts));
-    let mut table = new_table(&["TIME (UTC)", "BY", "EVENT", "DETAILS"]);
-    for entry in found.timeline {
-        table.add_row([format_timestamp(entry.wall_ms), entry.by, entry.kind, entry.text]);
-    }
-    out!("{}", render_table(&table));
-    Ok(Exit::Ok)
+/// Show an incident with its scripts and timeline.
+#[derive(Args)]
+struct ShowArgs {
+    /// Incident ID, such as INC-12.
+    id: String,
 }
 
-async fn customers(args: IncidentReadArgs) -> Result<Exit, CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+async fn show(conn: &CliConnection, args: ShowArgs) -> Result<Exit, CliError> {
+    let incident_id = args.id;
+    conn.show(api::GetIncidentRequest { incident_id }, |found| {
+        let incident = found.incident.unwrap_or_default();
+        out!("{}\n", incident_table(std::slice::from_ref(&incident)));
+        out!("{}\n", detail_table(&incident, &found.scripts));
+        let mut table = new_table(&["TIME (UTC)", "BY", "EVENT", "DETAILS"]);
+        for entry in found.timeline {
+            table.add_row([format_timestamp(entry.wall_ms), entry.by, entry.kind, entry.text]);
+        }
+        out!("{}", render_table(&table));
+    })
+    .await
+}
+
+/// List the affected customers. JSON output has one customer per line.
+#[derive(Args)]
+struct CustomersArgs {
+    /// Incident ID, such as INC-12.
+    id: String,
+}
+
+async fn customers(conn: &CliConnection, args: CustomersArgs) -> Result<Exit, CliError> {
     let mut request =
         api::ListAffectedCustomersRequest { incident_id: args.id, page_token: String::new() };
     let mut table =
@@ -369,15 +444,72 @@ async fn customers(args: IncidentReadArgs) -> Result<Exit, CliError> {
     Ok(exit_for_missing_cells(&missing))
 }
 
-async fn review(args: IncidentReadArgs) -> Result<Exit, CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
-    let incident_id = args.id;
-    let review = conn.client.call(api::GetIncidentReviewRequest { incident_id }).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("GetIncidentReviewResponse", &review)?,
-        OutputFormat::Table => out!("{}", review.markdown),
-    }
-    Ok(exit_for_missing_cells(&review.missing_cells))
+/// Print a review with the impact and the timeline, as Markdown.
+#[derive(Args)]
+struct ReviewArgs {
+    /// Incident ID, such as INC-12.
+    id: String,
+}
+
+async fn review(conn: &CliConnection, args: ReviewArgs) -> Result<Exit, CliError> {
+    let request = api::GetIncidentReviewRequest { incident_id: args.id };
+    conn.show(request, |review| out!("{}", review.markdown)).await
+}
+
+/// Add a note to the timeline.
+#[derive(Args)]
+struct NoteArgs {
+    #[command(flatten)]
+    target: IncidentTarget,
+    /// The note.
+    text: String,
+}
+
+async fn note(args: NoteArgs) -> Result<Exit, CliError> {
+    let request = |request_id, incident_id| api::AddIncidentNoteRequest {
+        request_id,
+        incident_id,
+        text: args.text,
+    };
+    change(args.target, request, "added the note").await
+}
+
+/// Pin a version of the script on the desks in scope.
+#[derive(Args)]
+struct ApproveArgs {
+    #[command(flatten)]
+    target: IncidentTarget,
+    /// The version of the script.
+    #[arg(id = "script_version", value_name = "VERSION")]
+    version: u32,
+}
+
+async fn approve(args: ApproveArgs) -> Result<Exit, CliError> {
+    let request = |request_id, incident_id| api::ApproveScriptRequest {
+        request_id,
+        incident_id,
+        version: args.version,
+    };
+    change(args.target, request, "pinned the script").await
+}
+
+/// End an incident, and undo its playbook.
+#[derive(Args)]
+struct ResolveArgs {
+    #[command(flatten)]
+    target: IncidentTarget,
+    /// What was done.
+    #[arg(long, value_name = "TEXT")]
+    resolution: Option<String>,
+}
+
+async fn resolve(args: ResolveArgs) -> Result<Exit, CliError> {
+    let request = |request_id, incident_id| api::ResolveIncidentRequest {
+        request_id,
+        incident_id,
+        resolution: args.resolution.unwrap_or_default(),
+    };
+    change(args.target, request, "resolved").await
 }
 
 #[cfg(test)]

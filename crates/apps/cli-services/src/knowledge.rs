@@ -2,49 +2,63 @@
 
 mod files;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use cli_core::OutputFormat;
+use clap::{Args, ValueEnum, value_parser};
 use cli_core::args::ConnectionArgs;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
-use cli_core::error::{CliError, Exit, exit_for_missing_cells, missing_cells_warning};
-use cli_core::json;
+use cli_core::error::{CliError, Exit};
 use cli_core::table::{new_table, or_dash, render_table, truncate};
 use cli_core::terminal::Terminal;
+use cli_core::{OutputFormat, json};
 use client::Client;
 use knowledge::v1::{self as api, ArticleAction as Action, ArticleState};
 
-use crate::args::knowledge::{
-    ArticleArgs, ArticleStateArg, KnowledgeArgs, KnowledgeCommand as Command,
-    KnowledgeEvaluateArgs, KnowledgeListArgs, KnowledgeSearchArgs,
-};
+use crate::command::{Command, command, group, printed, standalone, with_args};
 
+const PAGE_SIZE: u32 = 500;
 const TITLE_WIDTH: usize = 48;
 
-/// Runs `antiphon knowledge`.
-pub async fn run(args: KnowledgeArgs) -> Result<Exit, CliError> {
-    match args.command {
-        Command::List(args) => list(args).await?,
-        Command::Show { article, at_version, conn } => {
-            show(&article, at_version.unwrap_or(0), &conn).await?
-        }
-        Command::History { article, conn } => history(&article, &conn).await?,
-        Command::Search(args) => search(args).await?,
-        Command::Save(args) => files::save(args).await?,
-        Command::Submit(target) => change(target, Action::Submit, None).await?,
-        Command::Return { target, note } => change(target, Action::Return, note).await?,
-        Command::Publish(target) => change(target, Action::Publish, None).await?,
-        Command::Unpublish(target) => change(target, Action::Unpublish, None).await?,
-        Command::Discard(target) => change(target, Action::Discard, None).await?,
-        Command::Delete { target, yes } => delete(target, yes).await?,
-        Command::Import(args) => files::import(args).await?,
-        Command::Export { folder, conn } => files::export(&folder, &conn).await?,
-        Command::FailedSearches { conn } => return failed_searches(&conn).await,
-        Command::Evaluate(args) => evaluate(&args)?,
-    }
-    Ok(Exit::Ok)
-}
+pub(crate) const COMMAND: Command = group("knowledge")
+    .about("Write, publish, search, import and evaluate knowledge base articles.")
+    .subcommands(&[
+        command("list", &with_args(list)),
+        command("show", &with_args(show)),
+        command("history", &with_args(history)),
+        command("search", &with_args(search)),
+        command("save", &with_args(files::save)),
+        SUBMIT,
+        command("return", &standalone(return_draft)),
+        PUBLISH,
+        UNPUBLISH,
+        DISCARD,
+        command("delete", &standalone(delete)),
+        command("import", &with_args(files::import)),
+        command("export", &with_args(files::export)),
+        FAILED_SEARCHES,
+        command("evaluate", &standalone(evaluate)),
+    ]);
+
+const SUBMIT: Command =
+    command("submit", &standalone(async |args| change(args, Action::Submit, None).await))
+        .about("Ask for a review of a draft.");
+
+const PUBLISH: Command =
+    command("publish", &standalone(async |args| change(args, Action::Publish, None).await))
+        .about("Publish a draft as a new version.");
+
+const UNPUBLISH: Command =
+    command("unpublish", &standalone(async |args| change(args, Action::Unpublish, None).await))
+        .about("Withdraw the published version, and keep the article as a draft.");
+
+const DISCARD: Command =
+    command("discard", &standalone(async |args| change(args, Action::Discard, None).await))
+        .about("Delete the draft of a published article.");
+
+const FAILED_SEARCHES: Command =
+    command("failed-searches", &printed::<api::ListFailedSearchesRequest>(print_failed_searches))
+        .about("List what customers searched for without finding an answer.");
 
 async fn get(client: &Client, id: &str, version: u32) -> Result<api::GetArticleResponse, CliError> {
     let request = api::GetArticleRequest { article_id: id.to_owned(), version };
@@ -52,11 +66,8 @@ async fn get(client: &Client, id: &str, version: u32) -> Result<api::GetArticleR
 }
 
 /// Returns all pages of a list as one.
-async fn list_all(
-    client: &Client,
-    mut request: api::ListArticlesRequest,
-) -> Result<api::ListArticlesResponse, CliError> {
-    request.page_size = 500;
+async fn list_all(client: &Client) -> Result<api::ListArticlesResponse, CliError> {
+    let mut request = api::ListArticlesRequest { page_size: PAGE_SIZE, ..Default::default() };
     let mut all = client.call(request.clone()).await?;
     while !all.next_page_token.is_empty() {
         request.page_token = all.next_page_token;
@@ -90,8 +101,28 @@ fn summary(article: &api::Article) -> String {
     format!("{id}: {}, revision {revision}", state(article))
 }
 
-async fn list(args: KnowledgeListArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+#[derive(Clone, Copy, ValueEnum)]
+enum ArticleStateArg {
+    Draft,
+    InReview,
+    Published,
+}
+
+/// List articles and drafts.
+#[derive(Args)]
+struct ListArgs {
+    /// Only articles whose newest content is in this state.
+    #[arg(long, value_enum)]
+    state: Option<ArticleStateArg>,
+    /// Only articles with this language tag.
+    #[arg(long)]
+    language: Option<String>,
+    /// Only articles of this category.
+    #[arg(long)]
+    category: Option<String>,
+}
+
+async fn list(conn: &CliConnection, args: ListArgs) -> Result<Exit, CliError> {
     let wanted = match args.state {
         None => ArticleState::Unspecified,
         Some(ArticleStateArg::Draft) => ArticleState::Draft,
@@ -102,12 +133,13 @@ async fn list(args: KnowledgeListArgs) -> Result<(), CliError> {
         state: wanted.into(),
         language: args.language.unwrap_or_default(),
         category: args.category.unwrap_or_default(),
+        page_size: PAGE_SIZE,
         ..Default::default()
     };
-    let listed = list_all(&conn.client, request).await?;
-    if matches!(conn.output, OutputFormat::Json) {
-        return json::print("ListArticlesResponse", &listed);
-    }
+    conn.show_all(request, print_list).await
+}
+
+fn print_list(listed: api::ListArticlesResponse) {
     let mut table = new_table(&["ID", "TITLE", "CATEGORY", "VISIBILITY", "STATE", "VOTES"]);
     for article in &listed.articles {
         table.add_row([
@@ -120,12 +152,21 @@ async fn list(args: KnowledgeListArgs) -> Result<(), CliError> {
         ]);
     }
     out!("{}", render_table(&table));
-    Ok(())
 }
 
-async fn show(id: &str, version: u32, conn: &ConnectionArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(conn)?;
-    let found = get(&conn.client, id, version).await?;
+/// Print an article as a Markdown file.
+#[derive(Args)]
+struct ShowArgs {
+    /// ID of the article, such as lost-baggage.en.
+    article: String,
+    /// Version to print, instead of the newest content.
+    #[arg(long, value_name = "NUMBER")]
+    at_version: Option<u32>,
+}
+
+async fn show(conn: &CliConnection, args: ShowArgs) -> Result<(), CliError> {
+    let version = args.at_version.unwrap_or(0);
+    let found = get(&conn.client, &args.article, version).await?;
     if matches!(conn.output, OutputFormat::Json) {
         return json::print("GetArticleResponse", &found);
     }
@@ -138,50 +179,77 @@ async fn show(id: &str, version: u32, conn: &ConnectionArgs) -> Result<(), CliEr
     Ok(())
 }
 
-async fn history(id: &str, conn: &ConnectionArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(conn)?;
-    let found = get(&conn.client, id, 0).await?;
-    if matches!(conn.output, OutputFormat::Json) {
-        return json::print("GetArticleResponse", &found);
-    }
-    let mut table = new_table(&["VERSION", "PUBLISHED", "AUTHOR", "PUBLISHER", "TITLE"]);
-    for version in found.versions {
-        table.add_row([
-            version.version.to_string(),
-            format_timestamp(version.published_wall_ms),
-            version.author_display_name,
-            version.publisher_display_name,
-            truncate(&version.title, TITLE_WIDTH),
-        ]);
-    }
-    out!("{}", render_table(&table));
-    Ok(())
+/// List an article's published versions.
+#[derive(Args)]
+struct HistoryArgs {
+    /// ID of the article.
+    article: String,
 }
 
-async fn search(args: KnowledgeSearchArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+async fn history(conn: &CliConnection, args: HistoryArgs) -> Result<Exit, CliError> {
+    let request = api::GetArticleRequest { article_id: args.article, version: 0 };
+    conn.show(request, |found| {
+        let mut table = new_table(&["VERSION", "PUBLISHED", "AUTHOR", "PUBLISHER", "TITLE"]);
+        for version in found.versions {
+            table.add_row([
+                version.version.to_string(),
+                format_timestamp(version.published_wall_ms),
+                version.author_display_name,
+                version.publisher_display_name,
+                truncate(&version.title, TITLE_WIDTH),
+            ]);
+        }
+        out!("{}", render_table(&table));
+    })
+    .await
+}
+
+/// Search the published articles, including internal ones.
+#[derive(Args)]
+struct SearchArgs {
+    /// Question or keywords.
+    #[arg(required = true)]
+    query: Vec<String>,
+    /// Language tag to prefer among translations.
+    #[arg(long)]
+    language: Option<String>,
+    /// Maximum number of results, up to 20.
+    #[arg(long, default_value_t = 5)]
+    limit: u32,
+}
+
+async fn search(conn: &CliConnection, args: SearchArgs) -> Result<Exit, CliError> {
     let request = api::SearchArticlesRequest {
         query: args.query.join(" "),
         language: args.language.unwrap_or_default(),
         limit: args.limit,
         conversation_id: String::new(),
     };
-    let found = conn.client.call(request).await?;
-    if matches!(conn.output, OutputFormat::Json) {
-        return json::print("SearchArticlesResponse", &found);
-    }
-    let mut table = new_table(&["ID", "CONFIDENCE", "VISIBILITY", "TITLE"]);
-    for hit in found.hits {
-        let article = hit.article.unwrap_or_default();
-        table.add_row([
-            article.article_id.clone(),
-            format!("{}%", hit.confidence_percent),
-            visibility(&article),
-            truncate(&article.title, TITLE_WIDTH),
-        ]);
-    }
-    out!("{}", render_table(&table));
-    Ok(())
+    conn.show(request, |found| {
+        let mut table = new_table(&["ID", "CONFIDENCE", "VISIBILITY", "TITLE"]);
+        for hit in found.hits {
+            let article = hit.article.unwrap_or_default();
+            table.add_row([
+                article.article_id.clone(),
+                format!("{}%", hit.confidence_percent),
+                visibility(&article),
+                truncate(&article.title, TITLE_WIDTH),
+            ]);
+        }
+        out!("{}", render_table(&table));
+    })
+    .await
+}
+
+#[derive(Args)]
+struct ArticleArgs {
+    /// ID of the article, such as lost-baggage.en.
+    article: String,
+    /// Fail unless the article still has this revision.
+    #[arg(long)]
+    revision: Option<u64>,
+    #[command(flatten)]
+    conn: ConnectionArgs,
 }
 
 /// Returns the revision that the user gave, or else the current one.
@@ -193,7 +261,11 @@ async fn revision(client: &Client, target: &ArticleArgs) -> Result<u64, CliError
     Ok(found.article.unwrap_or_default().revision)
 }
 
-async fn change(target: ArticleArgs, action: Action, note: Option<String>) -> Result<(), CliError> {
+async fn change(
+    target: ArticleArgs,
+    action: Action,
+    note: Option<String>,
+) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(&target.conn)?;
     let request = api::ChangeArticleRequest {
         request_id: String::new(),
@@ -202,15 +274,21 @@ async fn change(target: ArticleArgs, action: Action, note: Option<String>) -> Re
         action: action.into(),
         note: note.unwrap_or_default(),
     };
-    let changed = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("ChangeArticleResponse", &changed)?,
-        OutputFormat::Table => outln!("{}", summary(&changed.article.unwrap_or_default())),
-    }
-    Ok(())
+    conn.show(request, |changed| outln!("{}", summary(&changed.article.unwrap_or_default()))).await
 }
 
-async fn delete(target: ArticleArgs, yes: bool) -> Result<(), CliError> {
+/// Delete an article with its history and its votes.
+#[derive(Args)]
+struct DeleteArgs {
+    #[command(flatten)]
+    target: ArticleArgs,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+}
+
+async fn delete(args: DeleteArgs) -> Result<Exit, CliError> {
+    let DeleteArgs { target, yes } = args;
     let conn = CliConnection::from_args(&target.conn)?;
     let id = &target.article;
     let request = api::DeleteArticleRequest {
@@ -219,20 +297,10 @@ async fn delete(target: ArticleArgs, yes: bool) -> Result<(), CliError> {
         revision: revision(&conn.client, &target).await?,
     };
     Terminal::detect().confirm(&format!("Delete {id} with its history?"), yes)?;
-    let deleted = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("DeleteArticleResponse", &deleted)?,
-        OutputFormat::Table => outln!("Deleted {id}."),
-    }
-    Ok(())
+    conn.show(request, |_| outln!("Deleted {id}.")).await
 }
 
-async fn failed_searches(conn: &ConnectionArgs) -> Result<Exit, CliError> {
-    let conn = CliConnection::from_args(conn)?;
-    let listed = conn.client.call(api::ListFailedSearchesRequest {}).await?;
-    if let Some(warning) = missing_cells_warning(&listed.missing_cells) {
-        eprintln!("{warning}");
-    }
+fn print_failed_searches(listed: api::ListFailedSearchesResponse) {
     let mut table = new_table(&["COUNT", "LAST", "LANGUAGE", "QUERY"]);
     for failed in &listed.searches {
         table.add_row([
@@ -242,11 +310,7 @@ async fn failed_searches(conn: &ConnectionArgs) -> Result<Exit, CliError> {
             failed.query.clone(),
         ]);
     }
-    match conn.output {
-        OutputFormat::Json => json::print("ListFailedSearchesResponse", &listed)?,
-        OutputFormat::Table => out!("{}", render_table(&table)),
-    }
-    Ok(exit_for_missing_cells(&listed.missing_cells))
+    out!("{}", render_table(&table));
 }
 
 /// Reads pairs of a category and a question.
@@ -260,7 +324,25 @@ fn labeled_questions(file: &Path) -> Result<Vec<(String, String)>, CliError> {
     Err(CliError::usage(format!("{} {problem}", file.display())))
 }
 
-fn evaluate(args: &KnowledgeEvaluateArgs) -> Result<(), CliError> {
+/// Measure the ranking on labeled questions, without a cluster.
+#[derive(Args)]
+struct EvaluateArgs {
+    /// CSV file with the columns text,category. Each category becomes an article with these sample
+    /// questions.
+    #[arg(long, value_name = "FILE")]
+    train: PathBuf,
+    /// CSV file with the same columns, whose questions are searched for.
+    #[arg(long, value_name = "FILE")]
+    test: PathBuf,
+    /// Use only the first N questions of each category. An article has at most 250.
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    phrases: Option<u32>,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    output: OutputFormat,
+}
+
+async fn evaluate(args: EvaluateArgs) -> Result<(), CliError> {
     let train = labeled_questions(&args.train)?;
     let test = labeled_questions(&args.test)?;
     let phrases = args.phrases.map_or(usize::MAX, |count| count as usize);
@@ -298,4 +380,18 @@ fn evaluate(args: &KnowledgeEvaluateArgs) -> Result<(), CliError> {
     }
     out!("{}", render_table(&table));
     Ok(())
+}
+
+/// Return a draft that is in review to its author.
+#[derive(Args)]
+struct ReturnArgs {
+    #[command(flatten)]
+    target: ArticleArgs,
+    /// What the author should change.
+    #[arg(long)]
+    note: Option<String>,
+}
+
+async fn return_draft(args: ReturnArgs) -> Result<Exit, CliError> {
+    change(args.target, Action::Return, args.note).await
 }

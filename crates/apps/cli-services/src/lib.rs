@@ -1,42 +1,120 @@
 //! The `antiphon` commands that call the APIs of the service crates.
 //!
-//! [`args`] defines their flags, and each command has a module with a `run` function. `cli` adds them
-//! to the command tree. This crate does not depend on `server`, so the two compile in parallel.
+//! Each service has a module with its commands, as `command.rs` describes. The sections below list
+//! them, and `cli` puts each section into its command tree as a [`Parsed`]. This crate does not
+//! depend on `server`, so the two compile in parallel.
 
 #[macro_use]
 extern crate cli_core;
 
-pub mod api_key;
-pub mod args;
-pub mod assist;
-pub mod attachment;
-pub mod audit;
+mod api_key;
+mod assist;
+mod attachment;
+mod audit;
 pub mod backup;
-pub mod bot;
-pub mod callback;
-pub mod canned_reply;
+mod bot;
+mod callback;
+mod canned_reply;
 pub mod channel;
-pub mod coaching;
-pub mod customer;
-pub mod delivery;
-pub mod event;
-pub mod forecast;
-pub mod hotline;
-pub mod incident;
-pub mod intraday;
-pub mod knowledge;
-pub mod playbook;
-pub mod quality;
-pub mod region;
-pub mod report;
-pub mod schedule;
-pub mod search;
-pub mod secret;
-pub mod survey;
-pub mod tag;
-pub mod team_chat;
-pub mod ticket;
-pub mod user;
-pub mod wallboard;
-pub mod webhook;
-pub mod widget;
+mod coaching;
+mod command;
+mod customer;
+mod delivery;
+mod event;
+mod forecast;
+mod hotline;
+mod incident;
+mod intraday;
+mod key;
+mod knowledge;
+mod playbook;
+mod quality;
+mod region;
+mod report;
+mod schedule;
+mod search;
+mod secret;
+mod survey;
+mod tag;
+mod team_chat;
+mod ticket;
+mod user;
+mod wallboard;
+mod webhook;
+mod widget;
+
+pub use self::command::{Command, Parsed, Section};
+
+/// Defines a [`Section`] for each `Name: [commands];` entry.
+macro_rules! sections {
+    ($($(#[$doc:meta])* $name:ident: $commands:expr;)*) => {
+        $(
+            $(#[$doc])*
+            pub struct $name;
+
+            impl Section for $name {
+                fn commands() -> &'static [Command] {
+                    // A constant's programs would be compiled in the crate that uses it.
+                    static COMMANDS: &[Command] = &$commands;
+                    COMMANDS
+                }
+            }
+        )*
+    };
+}
+
+sections! {
+    /// The command for the cluster key.
+    Key: [key::COMMAND];
+    /// The commands for users, API keys and secrets.
+    Credentials: [user::COMMAND, api_key::COMMAND, secret::COMMAND];
+    /// The command for the wallboard.
+    Wallboard: [wallboard::COMMAND];
+    /// The commands for workforce management.
+    Workforce: [
+        forecast::COMMAND,
+        region::COMMAND,
+        schedule::COMMAND,
+        intraday::COMMAND,
+        quality::COMMAND,
+        coaching::COMMAND,
+    ];
+    /// The commands for customer care.
+    CustomerCare: [
+        customer::COMMAND,
+        ticket::COMMAND,
+        knowledge::COMMAND,
+        bot::COMMAND,
+        assist::COMMAND,
+        survey::COMMAND,
+        search::COMMAND,
+        canned_reply::COMMAND,
+        attachment::COMMAND,
+        team_chat::COMMAND,
+    ];
+    /// The commands for incidents.
+    Incidents: [incident::COMMAND, playbook::COMMAND];
+    /// The commands that connect customers and other systems.
+    Integrations: [
+        widget::COMMAND,
+        channel::COMMAND,
+        hotline::COMMAND,
+        callback::COMMAND,
+        webhook::COMMAND,
+        event::COMMAND,
+    ];
+    /// The commands for reports and the audit log.
+    Reports: [report::COMMAND, audit::COMMAND];
+    /// The subcommands of `antiphon backup` that always call a cluster.
+    Backups: [backup::CONFIGURE, backup::CREATE, backup::ROTATE_KEY, backup::RESUME];
+    /// The subcommands of `antiphon conversation` that annotate it.
+    Annotations: [tag::NOTE, tag::TAG];
+    /// The subcommands of `antiphon conversation` that concern its channel.
+    Delivery: [
+        delivery::DELIVERY,
+        delivery::MOVE,
+        delivery::START,
+        delivery::RESUME_LINK,
+        delivery::TEMPLATE,
+    ];
+}

@@ -1,48 +1,69 @@
 //! `antiphon playbook`: prepares playbooks and applies them to incidents.
 
-use cli_core::OutputFormat;
+use clap::Args;
+use cli_core::args::IdempotencyArgs;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table};
 use incidents::v1 as api;
 
-use crate::args::{IncidentWriteArgs, PlaybookArgs, PlaybookCommand, PlaybookSetArgs};
-use crate::incident;
+use crate::command::{Command, command, group, printed, standalone, with_args};
+use crate::incident::{IncidentTarget, change};
 
-/// Runs `antiphon playbook`.
-pub async fn run(args: PlaybookArgs) -> Result<Exit, CliError> {
-    match args.command {
-        PlaybookCommand::List { conn } => list(&CliConnection::from_args(&conn)?).await,
-        PlaybookCommand::Set(args) => set(args).await,
-        PlaybookCommand::Apply { name, target } => {
-            apply(target, name, "applying the playbook").await
-        }
-        PlaybookCommand::Undo(target) => apply(target, String::new(), "undoing the playbook").await,
-        PlaybookCommand::Remove { name, idempotency, conn } => {
-            let conn = CliConnection::from_args(&conn)?;
-            let request = api::DeletePlaybookRequest {
-                request_id: idempotency.request_id,
-                name: name.clone(),
-            };
-            let removed = conn.client.call(request).await?;
-            match conn.output {
-                OutputFormat::Json => json::print("DeletePlaybookResponse", &removed)?,
-                OutputFormat::Table => eprintln!("removed {name}"),
-            }
-            Ok(Exit::Ok)
-        }
-    }
-}
+pub(crate) const COMMAND: Command =
+    group("playbook").about("Prepare measures for incidents, and apply them.").subcommands(&[
+        LIST,
+        command("set", &with_args(set)),
+        command("apply", &standalone(apply)),
+        UNDO,
+        command("remove", &with_args(remove)),
+    ]);
 
-async fn apply(target: IncidentWriteArgs, name: String, outcome: &str) -> Result<Exit, CliError> {
+const LIST: Command =
+    command("list", &printed::<api::ListPlaybooksRequest>(print_list)).about("List the playbooks.");
+
+const UNDO: Command = command(
+    "undo",
+    &standalone(async |target| switch(target, String::new(), "undoing the playbook").await),
+)
+.about("Undo the playbook of an incident that stays open.");
+
+async fn switch(target: IncidentTarget, name: String, outcome: &str) -> Result<Exit, CliError> {
     let request =
         |request_id, incident_id| api::ApplyPlaybookRequest { request_id, incident_id, name };
-    incident::change(target, request, outcome).await
+    change(target, request, outcome).await
 }
 
-async fn set(args: PlaybookSetArgs) -> Result<Exit, CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+/// Create or replace a playbook.
+#[derive(Args)]
+struct SetArgs {
+    /// Playbook name.
+    name: String,
+    /// What the playbook is for.
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
+    /// Admit pools to queues, such as travel-en=reserve,back-office. Can be repeated.
+    #[arg(long, value_parser = parse_reinforcement, value_name = "QUEUES=POOLS")]
+    reinforce: Vec<api::Reinforcement>,
+    /// The queues to pause.
+    #[arg(long, value_delimiter = ',', value_name = "QUEUE")]
+    pause: Vec<String>,
+    /// Suggest a callback in the widgets in scope.
+    #[arg(long)]
+    offer_callbacks: bool,
+    /// Ask the customers in scope to come back later.
+    #[arg(long)]
+    return_later: bool,
+}
+
+fn parse_reinforcement(text: &str) -> Result<api::Reinforcement, String> {
+    let parts = text.split_once('=');
+    let (queues, pools) = parts.ok_or("expected QUEUES=POOLS, such as travel-en=reserve")?;
+    let list = |names: &str| names.split(',').map(str::to_owned).collect();
+    Ok(api::Reinforcement { queues: list(queues), pools: list(pools) })
+}
+
+async fn set(conn: &CliConnection, args: SetArgs) -> Result<Exit, CliError> {
     let all = conn.client.call(api::ListPlaybooksRequest {}).await?;
     let current = all.playbooks.iter().find(|playbook| playbook.name == args.name);
     let request = api::SetPlaybookRequest {
@@ -57,19 +78,17 @@ async fn set(args: PlaybookSetArgs) -> Result<Exit, CliError> {
             revision: current.map_or(0, |current| current.revision),
         }),
     };
-    let stored = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("SetPlaybookResponse", &stored)?,
-        OutputFormat::Table => eprintln!("saved {}", args.name),
-    }
-    Ok(Exit::Ok)
+    conn.submit(request, &format!("saved {}", args.name)).await
 }
 
-fn playbook_table(playbooks: Vec<api::Playbook>) -> String {
+fn print_list(listed: api::ListPlaybooksResponse) {
+    if listed.playbooks.is_empty() {
+        return outln!("  no playbooks");
+    }
     let mut table =
         new_table(&["PLAYBOOK", "REINFORCE", "PAUSE", "CALLBACKS", "RETURN LATER", "DESCRIPTION"]);
     let flag = |is_set: bool| if is_set { "yes" } else { "no" }.to_owned();
-    for playbook in playbooks {
+    for playbook in listed.playbooks {
         let describe = |reinforcement: &api::Reinforcement| {
             format!("{}={}", reinforcement.queues.join(","), reinforcement.pools.join(","))
         };
@@ -83,15 +102,34 @@ fn playbook_table(playbooks: Vec<api::Playbook>) -> String {
             playbook.description,
         ]);
     }
-    render_table(&table)
+    out!("{}", render_table(&table));
 }
 
-async fn list(conn: &CliConnection) -> Result<Exit, CliError> {
-    let listed = conn.client.call(api::ListPlaybooksRequest {}).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("ListPlaybooksResponse", &listed)?,
-        OutputFormat::Table if listed.playbooks.is_empty() => outln!("  no playbooks"),
-        OutputFormat::Table => out!("{}", playbook_table(listed.playbooks)),
-    }
-    Ok(Exit::Ok)
+/// Apply a playbook to an open incident, in place of any other.
+#[derive(Args)]
+struct ApplyArgs {
+    /// Playbook name.
+    name: String,
+    #[command(flatten)]
+    target: IncidentTarget,
+}
+
+async fn apply(args: ApplyArgs) -> Result<Exit, CliError> {
+    switch(args.target, args.name, "applying the playbook").await
+}
+
+/// Delete a playbook.
+#[derive(Args)]
+struct RemoveArgs {
+    /// Playbook name.
+    name: String,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+}
+
+async fn remove(conn: &CliConnection, args: RemoveArgs) -> Result<Exit, CliError> {
+    let done = format!("removed {}", args.name);
+    let request =
+        api::DeletePlaybookRequest { request_id: args.idempotency.request_id, name: args.name };
+    conn.submit(request, &done).await
 }

@@ -1,65 +1,44 @@
 //! `antiphon quality`: selects, scores and appeals reviews, and changes the forms and the rules.
 
-use std::path::Path;
+use std::path::PathBuf;
 
-use cli_core::OutputFormat;
+use clap::{Args, ValueEnum};
+use cli_core::args::IdempotencyArgs;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table};
+use cli_core::{OutputFormat, json};
 use quality::v1::{self as api, ReviewAnswer};
 
-use crate::args::QualityArgs;
-use crate::args::quality::{
-    AnswerArg, QualityCommand, ReviewListArgs, ReviewScoreArgs, ReviewTarget,
-};
+use crate::command::{Command, command, group, with_args};
 
-/// Runs `antiphon quality`.
-pub async fn run(args: QualityArgs) -> Result<Exit, CliError> {
-    match *args.command {
-        QualityCommand::List(args) => list(args).await?,
-        QualityCommand::Show { id, conn } => show(&CliConnection::from_args(&conn)?, id).await?,
-        QualityCommand::Create { calibration, target } => {
-            let (conn, conversation_id, request_id) = connect(target)?;
-            let request = api::CreateReviewRequest { request_id, conversation_id, calibration };
-            show(&conn, conn.client.call(request).await?.review_id).await?;
-        }
-        QualityCommand::Score(args) => score(args).await?,
-        QualityCommand::Acknowledge(target) => respond(target, None).await?,
-        QualityCommand::Appeal { reason, target } => respond(target, Some(reason)).await?,
-        QualityCommand::Close(target) => {
-            let (conn, id, request_id) = connect(target)?;
-            let request = api::CloseReviewRequest {
-                request_id,
-                review_id: id.clone(),
-                revision: read(&conn, &id).await?.revision,
-            };
-            conn.client.call(request).await?;
-            show(&conn, id).await?;
-        }
-        QualityCommand::Train { title, minutes, target } => {
-            let (conn, id, request_id) = connect(target)?;
-            let request = api::AssignReviewTrainingRequest {
-                request_id,
-                review_id: id.clone(),
-                title,
-                minutes,
-            };
-            conn.client.call(request).await?;
-            show(&conn, id).await?;
-        }
-        QualityCommand::Settings { file, conn } => {
-            settings(&CliConnection::from_args(&conn)?, file.as_deref()).await?;
-        }
-    }
-    Ok(Exit::Ok)
-}
+pub(crate) const COMMAND: Command =
+    group("quality").about("Review conversations with scorecard forms.").subcommands(&[
+        command("list", &with_args(list)),
+        command("show", &with_args(async |conn, args: ShowArgs| show(conn, args.id).await)),
+        command("create", &with_args(create)),
+        command("score", &with_args(score)),
+        ACKNOWLEDGE,
+        command("appeal", &with_args(appeal)),
+        CLOSE,
+        command("train", &with_args(train)),
+        command("settings", &with_args(settings)),
+    ]);
 
-/// Returns the connection, the review's ID and the request ID.
-fn connect(target: ReviewTarget) -> Result<(CliConnection, String, String), CliError> {
-    let conn = CliConnection::from_args(&target.conn)?;
-    Ok((conn, target.id, target.idempotency.request_id))
+const ACKNOWLEDGE: Command =
+    command("acknowledge", &with_args(async |conn, target| respond(conn, target, None).await))
+        .about("Accept a review of your own conversation.");
+
+const CLOSE: Command =
+    command("close", &with_args(close)).about("Dismiss a pending review, or end a calibration.");
+
+#[derive(Args)]
+struct ReviewTarget {
+    /// Review ID: the conversation's ID, followed by -calibration for a calibration.
+    id: String,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
 }
 
 async fn read(conn: &CliConnection, id: &str) -> Result<api::QualityReview, CliError> {
@@ -78,8 +57,24 @@ fn percent(share: Option<f64>) -> String {
     share.map_or_else(|| "-".to_owned(), |share| format!("{:.0}%", 100.0 * share))
 }
 
-async fn list(args: ReviewListArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+/// List reviews, newest first.
+#[derive(Args)]
+struct ListArgs {
+    /// Include only reviews in this state.
+    #[arg(long, value_parser = ["pending", "submitted", "acknowledged", "appealed", "decided", "closed"])]
+    state: Option<String>,
+    /// Include only this agent.
+    #[arg(long)]
+    agent: Option<String>,
+    /// List calibrations instead.
+    #[arg(long)]
+    calibration: bool,
+    /// Continue after the page that printed this token.
+    #[arg(long, value_name = "TOKEN")]
+    page_token: Option<String>,
+}
+
+async fn list(conn: &CliConnection, args: ListArgs) -> Result<Exit, CliError> {
     let state = args.state.unwrap_or_default().to_uppercase();
     let state = api::ReviewState::from_str_name(&format!("REVIEW_STATE_{state}"));
     let request = api::ListReviewsRequest {
@@ -88,14 +83,10 @@ async fn list(args: ReviewListArgs) -> Result<(), CliError> {
         calibration: args.calibration,
         page_token: args.page_token.unwrap_or_default(),
     };
-    let listed = conn.client.call(request).await?;
-    if !listed.missing_sites.is_empty() {
-        let sites = listed.missing_sites.join(", ");
-        eprintln!("warning: the result omits the sites that did not respond: {sites}");
-    }
-    if matches!(conn.output, OutputFormat::Json) {
-        return json::print("ListReviewsResponse", &listed);
-    }
+    conn.show(request, print_list).await
+}
+
+fn print_list(listed: api::ListReviewsResponse) {
     let mut table = new_table(&["ID", "SELECTED", "AGENT", "QUEUE", "REASON", "STATE", "SCORE>"]);
     for review in &listed.reviews {
         table.add_row([
@@ -112,11 +103,17 @@ async fn list(args: ReviewListArgs) -> Result<(), CliError> {
     if !listed.next_page_token.is_empty() {
         eprintln!("more follow; add --page-token {}", listed.next_page_token);
     }
-    Ok(())
+}
+
+/// Show a review with its answers and comments.
+#[derive(Args)]
+struct ShowArgs {
+    /// Review ID.
+    id: String,
 }
 
 async fn show(conn: &CliConnection, review_id: String) -> Result<(), CliError> {
-    let found = (conn.client.call(api::GetReviewRequest { review_id })).await?;
+    let found = conn.client.call(api::GetReviewRequest { review_id }).await?;
     if matches!(conn.output, OutputFormat::Json) {
         return json::print("GetReviewResponse", &found);
     }
@@ -158,9 +155,46 @@ async fn show(conn: &CliConnection, review_id: String) -> Result<(), CliError> {
     Ok(())
 }
 
-async fn score(args: ReviewScoreArgs) -> Result<(), CliError> {
-    let (conn, id, request_id) = connect(args.target)?;
-    let current = read(&conn, &id).await?;
+#[derive(Clone, Copy, ValueEnum)]
+enum AnswerArg {
+    Yes,
+    Partly,
+    No,
+    Na,
+}
+
+/// Score a review or a calibration, or decide an appeal.
+#[derive(Args)]
+struct ScoreArgs {
+    /// One answer for each question, separated by commas. "na" means not applicable.
+    #[arg(long, required = true, value_delimiter = ',')]
+    answers: Vec<AnswerArg>,
+    /// Overall feedback. The decision on an appeal requires it.
+    #[arg(long)]
+    summary: Option<String>,
+    /// Comment on the message with this sequence number. Can be repeated.
+    #[arg(long, value_name = "SEQUENCE:TEXT", value_parser = parse_comment)]
+    comment: Vec<api::ReviewComment>,
+    /// Save without submitting.
+    #[arg(long)]
+    draft: bool,
+    /// Revision that `show` printed. Required to replace a draft.
+    #[arg(long)]
+    revision: Option<u64>,
+    #[command(flatten)]
+    target: ReviewTarget,
+}
+
+fn parse_comment(text: &str) -> Result<api::ReviewComment, &'static str> {
+    let parts = text.split_once(':');
+    let parts = parts.and_then(|(sequence, text)| Some((sequence.parse().ok()?, text.to_owned())));
+    let (sequence, text) = parts.ok_or("expected a sequence number, a colon and the comment")?;
+    Ok(api::ReviewComment { sequence, text })
+}
+
+async fn score(conn: &CliConnection, args: ScoreArgs) -> Result<(), CliError> {
+    let id = args.target.id;
+    let current = read(conn, &id).await?;
     let has_draft = current.reason() != api::ReviewReason::Calibration
         && (current.evaluations.iter()).any(|evaluation| evaluation.submitted_wall_ms == 0);
     if has_draft && args.revision.is_none() {
@@ -175,7 +209,7 @@ async fn score(args: ReviewScoreArgs) -> Result<(), CliError> {
         AnswerArg::Na => ReviewAnswer::NotApplicable,
     };
     let request = api::ScoreReviewRequest {
-        request_id,
+        request_id: args.target.idempotency.request_id,
         review_id: id.clone(),
         revision: args.revision.unwrap_or(current.revision),
         answers: args.answers.iter().map(answer).map(i32::from).collect(),
@@ -184,25 +218,101 @@ async fn score(args: ReviewScoreArgs) -> Result<(), CliError> {
         draft: args.draft,
     };
     conn.client.call(request).await?;
-    show(&conn, id).await
+    show(conn, id).await
 }
 
-async fn respond(target: ReviewTarget, appeal: Option<String>) -> Result<(), CliError> {
-    let (conn, id, request_id) = connect(target)?;
-    let request = api::RespondToReviewRequest { request_id, review_id: id.clone(), appeal };
+async fn respond(
+    conn: &CliConnection,
+    target: ReviewTarget,
+    appeal: Option<String>,
+) -> Result<(), CliError> {
+    let request_id = target.idempotency.request_id;
+    let request = api::RespondToReviewRequest { request_id, review_id: target.id.clone(), appeal };
     conn.client.call(request).await?;
-    show(&conn, id).await
+    show(conn, target.id).await
 }
 
-async fn settings(conn: &CliConnection, file: Option<&Path>) -> Result<(), CliError> {
-    if let Some(file) = file {
-        let text = std::fs::read(file).map_err(|error| CliError::unreadable(file, &error))?;
-        let invalid = |error| CliError::usage(format!("{} is not JSON: {error}", file.display()));
-        let value = serde_json::from_slice(&text).map_err(invalid)?;
+/// Print the forms and the sampling rules as JSON, or replace them.
+#[derive(Args)]
+struct SettingsArgs {
+    /// Replace the settings with this edited copy of the output.
+    #[arg(long)]
+    file: Option<PathBuf>,
+}
+
+async fn settings(conn: &CliConnection, args: SettingsArgs) -> Result<(), CliError> {
+    if let Some(file) = &args.file {
         let request: api::SetQualitySettingsRequest =
-            json::parse("antiphon.quality.v1.SetQualitySettingsRequest", value)?;
+            json::parse("antiphon.quality.v1.SetQualitySettingsRequest", json::read(file)?)?;
         conn.client.call(request).await?;
     }
     let found = conn.client.call(api::GetQualitySettingsRequest {}).await?;
     json::print("GetQualitySettingsResponse", &found)
+}
+
+/// Appeal a review of your own conversation.
+#[derive(Args)]
+struct AppealArgs {
+    /// Why the review is wrong.
+    #[arg(long)]
+    reason: String,
+    #[command(flatten)]
+    target: ReviewTarget,
+}
+
+async fn appeal(conn: &CliConnection, args: AppealArgs) -> Result<(), CliError> {
+    respond(conn, args.target, Some(args.reason)).await
+}
+
+/// Select an ended conversation for review. ID is the conversation's.
+#[derive(Args)]
+struct CreateArgs {
+    /// Start a calibration, which several reviewers score independently.
+    #[arg(long)]
+    calibration: bool,
+    #[command(flatten)]
+    target: ReviewTarget,
+}
+
+async fn create(conn: &CliConnection, args: CreateArgs) -> Result<(), CliError> {
+    let request = api::CreateReviewRequest {
+        request_id: args.target.idempotency.request_id,
+        conversation_id: args.target.id,
+        calibration: args.calibration,
+    };
+    show(conn, conn.client.call(request).await?.review_id).await
+}
+
+/// Assign training to the agent of a submitted review.
+#[derive(Args)]
+struct TrainArgs {
+    /// What the agent is to learn.
+    #[arg(long)]
+    title: String,
+    /// Time to schedule for the training.
+    #[arg(long, default_value_t = 30)]
+    minutes: u32,
+    #[command(flatten)]
+    target: ReviewTarget,
+}
+
+async fn train(conn: &CliConnection, args: TrainArgs) -> Result<(), CliError> {
+    let request = api::AssignReviewTrainingRequest {
+        request_id: args.target.idempotency.request_id,
+        review_id: args.target.id.clone(),
+        title: args.title,
+        minutes: args.minutes,
+    };
+    conn.client.call(request).await?;
+    show(conn, args.target.id).await
+}
+
+async fn close(conn: &CliConnection, target: ReviewTarget) -> Result<(), CliError> {
+    let request = api::CloseReviewRequest {
+        request_id: target.idempotency.request_id,
+        review_id: target.id.clone(),
+        revision: read(conn, &target.id).await?.revision,
+    };
+    conn.client.call(request).await?;
+    show(conn, target.id).await
 }

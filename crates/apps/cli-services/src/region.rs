@@ -1,39 +1,29 @@
 //! `antiphon region`: lists customer regions, estimates their patience and changes their profiles.
 
-use cli_core::OutputFormat;
+use clap::Args;
+use cli_core::args::parse_pair;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table};
+use cli_core::{OutputFormat, json};
 use customer_regions::v1 as api;
 
-use crate::args::RegionArgs;
-use crate::args::region::{RegionCommand, RegionProfileArgs};
+use crate::command::{Command, command, group, with_args};
 
-/// Runs `antiphon region`.
-pub async fn run(args: RegionArgs) -> Result<Exit, CliError> {
-    match args.command {
-        RegionCommand::List(conn) => list(&CliConnection::from_args(&conn)?).await?,
-        RegionCommand::Estimate(conn) => {
-            let conn = CliConnection::from_args(&conn)?;
-            let request = api::EstimatePatienceRequest::default();
-            conn.client.call(request).await?;
-            list(&conn).await?;
-        }
-        RegionCommand::Profile(args) => profile(&args).await?,
-        RegionCommand::Delete { region, conn } => {
-            let conn = CliConnection::from_args(&conn)?;
-            let request_id = String::new();
-            let request = api::DeleteRegionProfileRequest { request_id, region };
-            let deleted = conn.client.call(request).await?;
-            match conn.output {
-                OutputFormat::Json => json::print("DeleteRegionProfileResponse", &deleted)?,
-                OutputFormat::Table => eprintln!("deleted the profile"),
-            }
-        }
-    }
-    Ok(Exit::Ok)
-}
+pub(crate) const COMMAND: Command = group("region")
+    .about("Describe customer regions, and show how patient their customers are.")
+    .subcommands(&[
+        LIST,
+        ESTIMATE,
+        command("profile", &with_args(profile)),
+        command("delete", &with_args(delete)),
+    ]);
+
+const LIST: Command = command("list", &with_args(async |conn, ()| list(conn).await))
+    .about("List the customer regions with their patience and waiting times.");
+
+const ESTIMATE: Command = command("estimate", &with_args(async |conn, ()| estimate(conn).await))
+    .about("Estimate each region's patience from the last 28 days, and list the regions.");
 
 /// Formats the target, the wait before the holding message and the wait before a callback.
 fn times(region: &api::CustomerRegion) -> [String; 3] {
@@ -91,6 +81,11 @@ async fn list(conn: &CliConnection) -> Result<(), CliError> {
     Ok(())
 }
 
+async fn estimate(conn: &CliConnection) -> Result<(), CliError> {
+    conn.client.call(api::EstimatePatienceRequest::default()).await?;
+    list(conn).await
+}
+
 async fn find(conn: &CliConnection, region: &str) -> Result<api::CustomerRegion, CliError> {
     let listed = conn.client.call(api::ListRegionsRequest {}).await?;
     let found = listed.regions.into_iter().find(|candidate| candidate.region == region);
@@ -101,7 +96,7 @@ async fn find(conn: &CliConnection, region: &str) -> Result<api::CustomerRegion,
 }
 
 /// Applies the flags to a profile.
-fn edited(mut profile: api::RegionProfile, args: &RegionProfileArgs) -> api::RegionProfile {
+fn edited(mut profile: api::RegionProfile, args: &ProfileArgs) -> api::RegionProfile {
     profile.name = args.name.clone().unwrap_or(profile.name);
     profile.time_zone = args.time_zone.clone().unwrap_or(profile.time_zone);
     profile.form_of_address = args.form_of_address.clone().unwrap_or(profile.form_of_address);
@@ -133,10 +128,46 @@ fn edited(mut profile: api::RegionProfile, args: &RegionProfileArgs) -> api::Reg
     profile
 }
 
-async fn profile(args: &RegionProfileArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
-    let mut found = find(&conn, &args.region).await?;
-    let new = found.profile.clone().map(|old| edited(old, args));
+/// Show or change a region's profile.
+#[derive(Args)]
+struct ProfileArgs {
+    /// ID of the region's site.
+    region: String,
+    /// Name that agents see.
+    #[arg(long)]
+    name: Option<String>,
+    /// IANA time zone of the customers, such as Europe/Berlin.
+    #[arg(long, value_name = "ZONE")]
+    time_zone: Option<String>,
+    /// How agents should address the customers.
+    #[arg(long, value_name = "TEXT")]
+    form_of_address: Option<String>,
+    /// Add a holiday, or remove it with an empty name. Can be repeated.
+    #[arg(long, value_name = "DATE=NAME", value_parser = parse_pair)]
+    holiday: Vec<(String, String)>,
+    /// Set the holding message in a language, or remove it with an empty text. Can be repeated.
+    #[arg(long, value_name = "LANGUAGE=TEXT", value_parser = parse_pair)]
+    holding_message: Vec<(String, String)>,
+    /// Whether to post the holding message to customers who wait.
+    #[arg(long, value_name = "BOOL")]
+    post_holding_message: Option<bool>,
+    /// Whether to suggest a callback to customers who wait.
+    #[arg(long, value_name = "BOOL")]
+    suggest_callback: Option<bool>,
+    /// Time within which customers should be answered. 0 derives it from their patience.
+    #[arg(long, value_name = "SECONDS")]
+    answer_within: Option<u32>,
+    /// Wait before the holding message. 0 derives it from the customers' patience.
+    #[arg(long, value_name = "SECONDS")]
+    holding_after: Option<u32>,
+    /// Wait before a callback is suggested. 0 derives it from the customers' patience.
+    #[arg(long, value_name = "SECONDS")]
+    callback_after: Option<u32>,
+}
+
+async fn profile(conn: &CliConnection, args: ProfileArgs) -> Result<(), CliError> {
+    let mut found = find(conn, &args.region).await?;
+    let new = found.profile.clone().map(|old| edited(old, &args));
     if new != found.profile {
         let request = api::SetRegionProfileRequest {
             request_id: String::new(),
@@ -145,7 +176,7 @@ async fn profile(args: &RegionProfileArgs) -> Result<(), CliError> {
             revision: found.revision,
         };
         conn.client.call(request).await?;
-        found = find(&conn, &args.region).await?;
+        found = find(conn, &args.region).await?;
     }
     if matches!(conn.output, OutputFormat::Json) {
         return json::print("CustomerRegion", &found);
@@ -169,4 +200,17 @@ async fn profile(args: &RegionProfileArgs) -> Result<(), CliError> {
     }
     out!("{}", render_table(&table));
     Ok(())
+}
+
+/// Delete a region's profile.
+#[derive(Args)]
+struct DeleteArgs {
+    /// ID of the region's site.
+    region: String,
+}
+
+async fn delete(conn: &CliConnection, args: DeleteArgs) -> Result<Exit, CliError> {
+    let request =
+        api::DeleteRegionProfileRequest { request_id: String::new(), region: args.region };
+    conn.submit(request, "deleted the profile").await
 }

@@ -2,56 +2,123 @@
 //!
 //! For real-time statistics, see `wallboard`.
 
-use cli_core::OutputFormat;
-use cli_core::args::ConnectionArgs;
+use clap::{Args, ValueEnum, value_parser};
+use cli_core::args::{AddrArgs, IdempotencyArgs};
 use cli_core::connection::{CliConnection, connect};
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
 use cli_core::prefix::{self, ResolveMode};
 use cli_core::table::{new_table, or_dash, render_table};
+use cli_core::{OutputFormat, json};
 use reporting::format_value;
 use reporting::v1 as api;
 
-use crate::args::HistoricalReportArgs;
-use crate::args::report::{
-    ReportByArg, ReportCommand, ReportOutput, ReportPeriodArgs, ReportRowsArgs, ReportScopeArgs,
-    ReportSelectionArgs, ReportSubscribeArgs, SampleAction,
-};
+use crate::command::{Command, command, printed, standalone, with_args};
 
-/// Runs `antiphon report`.
-pub async fn run(mut args: HistoricalReportArgs) -> Result<Exit, CliError> {
-    match args.command.take() {
-        None => return report(args).await,
-        Some(ReportCommand::Topics(selection)) => return topics(selection).await,
-        Some(ReportCommand::Conversations { measure, limit, page_token, selection }) => {
-            let request = api::DrillDownReportRequest {
-                query: Some(query(selection.period, selection.scope)),
-                measure,
-                hour_of_week: None,
-                page_size: limit,
-                page_token: page_token.unwrap_or_default(),
-            };
-            return conversations(request, &selection.conn).await;
-        }
-        Some(ReportCommand::Measures(conn)) => measures(&conn).await?,
-        Some(ReportCommand::Subscriptions(conn)) => subscriptions(&conn).await?,
-        Some(ReportCommand::Subscribe(args)) => subscribe(args).await?,
-        Some(ReportCommand::Unsubscribe { name, idempotency, conn }) => {
-            let conn = CliConnection::from_args(&conn)?;
-            let request_id = idempotency.request_id;
-            let request = api::DeleteReportSubscriptionRequest { request_id, name };
-            let done = conn.client.call(request).await?;
-            match conn.output {
-                OutputFormat::Json => json::print("DeleteReportSubscriptionResponse", &done)?,
-                OutputFormat::Table => outln!("deleted the subscription"),
-            }
-        }
-        Some(ReportCommand::Sample { action, idempotency, conn }) => {
-            sample(action, idempotency.request_id, &conn).await?
-        }
-    }
-    Ok(Exit::Ok)
+pub(crate) const COMMAND: Command = command("report", &standalone(report))
+    .about(
+        "Show historical reports about conversations, tickets and agents, or send them by \
+         email.\n\n\
+         A conversation counts once it has ended, toward the interval in which it was opened.",
+    )
+    .subcommands(&[
+        MEASURES,
+        command("topics", &with_args(topics)),
+        command("conversations", &with_args(conversations)),
+        SUBSCRIPTIONS,
+        command("subscribe", &with_args(subscribe)),
+        command("unsubscribe", &with_args(unsubscribe)),
+        command("sample", &with_args(sample)),
+    ]);
+
+const MEASURES: Command =
+    command("measures", &printed::<api::ListReportMeasuresRequest>(print_measures))
+        .about("List the measures with their definitions.");
+
+const SUBSCRIPTIONS: Command =
+    command("subscriptions", &printed::<api::ListReportSubscriptionsRequest>(print_subscriptions))
+        .about("List the reports that are sent by email.");
+
+/// The values are those of `ReportGrouping`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum ReportByArg {
+    /// No grouping.
+    None,
+    /// The last queue.
+    Queue,
+    /// The last agent's site, or the customer region if no agent answered.
+    Site,
+    /// The last agent.
+    Agent,
+    /// The last agent's team.
+    Team,
+    /// The channel.
+    Channel,
+    /// The first topic.
+    Topic,
+    /// The disposition.
+    Disposition,
+    /// The site of the customer's channel account.
+    Region,
+}
+
+/// The values are those of `ReportInterval`.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum ReportIntervalArg {
+    /// 15 minutes.
+    #[value(name = "15m")]
+    QuarterHour = 1,
+    /// An hour.
+    Hour,
+    /// A calendar day.
+    Day,
+    /// A week from Monday.
+    Week,
+    /// A calendar month.
+    Month,
+    /// Each hour of the week, summed over the period.
+    HourOfWeek,
+}
+
+#[derive(Args)]
+struct ReportRowsArgs {
+    /// What to group by.
+    #[arg(long, value_enum, default_value = "queue")]
+    by: ReportByArg,
+    /// Divide the period into intervals.
+    #[arg(long, value_enum)]
+    interval: Option<ReportIntervalArg>,
+}
+
+#[derive(Default, Args)]
+struct ReportPeriodArgs {
+    /// Number of days to include, ending with the last day.
+    #[arg(long, default_value_t = 7, value_parser = value_parser!(u32).range(1..=400))]
+    days: u32,
+    /// First day to include, such as 2026-12-19.
+    #[arg(long, value_name = "DATE", conflicts_with = "days")]
+    from: Option<String>,
+    /// Last day to include. Defaults to today.
+    #[arg(long, value_name = "DATE")]
+    to: Option<String>,
+}
+
+#[derive(Args)]
+struct ReportScopeArgs {
+    /// IANA time zone of the days and the intervals, such as Europe/Berlin.
+    #[arg(long, default_value = "UTC", value_name = "ZONE")]
+    time_zone: String,
+    /// Include only these values of a grouping, such as queue=travel-en,travel-zh. Can be repeated.
+    #[arg(long, value_name = "BY=VALUES", value_parser = parse_filter)]
+    filter: Vec<(ReportByArg, String)>,
+}
+
+fn parse_filter(text: &str) -> Result<(ReportByArg, String), String> {
+    let parsed = text.split_once('=').and_then(|(by, values)| {
+        let by = ReportByArg::from_str(by, false).ok()?;
+        (by != ReportByArg::None).then(|| (by, values.to_owned()))
+    });
+    parsed.ok_or_else(|| "expected a value of --by and names, such as queue=travel-en".to_owned())
 }
 
 fn query(period: ReportPeriodArgs, scope: ReportScopeArgs) -> api::ReportQuery {
@@ -103,7 +170,48 @@ async fn resolve_name(conn: &CliConnection, by: ReportByArg, name: String) -> St
     found.unwrap_or(name)
 }
 
-async fn report(args: HistoricalReportArgs) -> Result<Exit, CliError> {
+#[derive(Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+enum ReportOutput {
+    /// Human-readable text.
+    #[default]
+    Table,
+    /// CSV for spreadsheets, with all measures.
+    Csv,
+    /// JSON for scripts, with the field names of the API.
+    Json,
+}
+
+#[derive(Args)]
+#[command(args_conflicts_with_subcommands = true)]
+struct ReportArgs {
+    #[command(flatten)]
+    rows: ReportRowsArgs,
+    /// Show one row per day for this value of --by, such as one queue or agent.
+    #[arg(long)]
+    name: Option<String>,
+    #[command(flatten)]
+    period: ReportPeriodArgs,
+    #[command(flatten)]
+    scope: ReportScopeArgs,
+    /// Measures to show in the table, or `all`. See `antiphon report measures`.
+    #[arg(
+        long,
+        value_delimiter = ',',
+        value_name = "IDS",
+        default_value = "offered,answered,abandoned,service_level,asa,aht,fcr,occupancy,csat"
+    )]
+    measures: Vec<String>,
+    /// Add the previous period's values to the table or the JSON.
+    #[arg(long)]
+    compare: bool,
+    #[command(flatten)]
+    nodes: AddrArgs,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    output: ReportOutput,
+}
+
+async fn report(args: ReportArgs) -> Result<Exit, CliError> {
     let conn = CliConnection { client: connect(&args.nodes)?, output: OutputFormat::Table };
     let mut query = with_rows(query(args.period, args.scope), &args.rows);
     if let Some(name) = args.name {
@@ -123,7 +231,7 @@ async fn report(args: HistoricalReportArgs) -> Result<Exit, CliError> {
         out!("{}", found.csv);
         return Ok(conclude(&found.missing_sites, &found.gaps, found.has_sample));
     }
-    let found = (conn.client.call(api::RunReportRequest { query, compare })).await?;
+    let found = conn.client.call(api::RunReportRequest { query, compare }).await?;
     if args.output == ReportOutput::Json {
         json::print("RunReportResponse", &found)?;
     } else {
@@ -188,24 +296,26 @@ fn table(
     render_table(&table)
 }
 
-async fn measures(conn: &ConnectionArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(conn)?;
-    let found = conn.client.call(api::ListReportMeasuresRequest {}).await?;
-    if matches!(conn.output, OutputFormat::Json) {
-        return json::print("ListReportMeasuresResponse", &found);
-    }
+fn print_measures(found: api::ListReportMeasuresResponse) {
     let mut table = new_table(&["ID", "DEFINITION"]);
     for measure in found.measures {
         table.add_row([measure.id, measure.definition]);
     }
     out!("{}", render_table(&table));
-    Ok(())
 }
 
-async fn topics(args: ReportSelectionArgs) -> Result<Exit, CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+/// List the topics that grew the most since the previous period.
+#[derive(Args)]
+struct TopicsArgs {
+    #[command(flatten)]
+    period: ReportPeriodArgs,
+    #[command(flatten)]
+    scope: ReportScopeArgs,
+}
+
+async fn topics(conn: &CliConnection, args: TopicsArgs) -> Result<Exit, CliError> {
     let query = Some(query(args.period, args.scope));
-    let found = (conn.client.call(api::ListRisingTopicsRequest { query })).await?;
+    let found = conn.client.call(api::ListRisingTopicsRequest { query }).await?;
     if matches!(conn.output, OutputFormat::Json) {
         json::print("ListRisingTopicsResponse", &found)?;
     } else {
@@ -220,11 +330,31 @@ async fn topics(args: ReportSelectionArgs) -> Result<Exit, CliError> {
     Ok(conclude(&found.missing_sites, &found.gaps, found.has_sample))
 }
 
-async fn conversations(
-    request: api::DrillDownReportRequest,
-    conn: &ConnectionArgs,
-) -> Result<Exit, CliError> {
-    let conn = CliConnection::from_args(conn)?;
+/// List the conversations or tickets behind a number, newest first.
+#[derive(Args)]
+struct ConversationsArgs {
+    /// ID of the measure, such as `abandoned`.
+    measure: String,
+    /// Maximum number of results.
+    #[arg(long, default_value_t = 50, value_parser = value_parser!(u32).range(1..=200))]
+    limit: u32,
+    /// Continue after the page that printed this token.
+    #[arg(long, value_name = "TOKEN")]
+    page_token: Option<String>,
+    #[command(flatten)]
+    period: ReportPeriodArgs,
+    #[command(flatten)]
+    scope: ReportScopeArgs,
+}
+
+async fn conversations(conn: &CliConnection, args: ConversationsArgs) -> Result<Exit, CliError> {
+    let request = api::DrillDownReportRequest {
+        query: Some(query(args.period, args.scope)),
+        measure: args.measure,
+        hour_of_week: None,
+        page_size: args.limit,
+        page_token: args.page_token.unwrap_or_default(),
+    };
     let found = conn.client.call(request).await?;
     let has_sample = found.conversations.iter().any(|conversation| conversation.is_sample);
     if matches!(conn.output, OutputFormat::Json) {
@@ -259,12 +389,7 @@ async fn conversations(
     Ok(conclude(&found.missing_sites, &found.gaps, has_sample))
 }
 
-async fn subscriptions(conn: &ConnectionArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(conn)?;
-    let found = (conn.client.call(api::ListReportSubscriptionsRequest {})).await?;
-    if matches!(conn.output, OutputFormat::Json) {
-        return json::print("ListReportSubscriptionsResponse", &found);
-    }
+fn print_subscriptions(found: api::ListReportSubscriptionsResponse) {
     let mut table = new_table(&["NAME", "EVERY", "NEXT", "RECIPIENTS", "LAST ERROR"]);
     for subscription in &found.subscriptions {
         let every = subscription.period().as_str_name().rsplit('_').next();
@@ -277,11 +402,45 @@ async fn subscriptions(conn: &ConnectionArgs) -> Result<(), CliError> {
         ]);
     }
     out!("{}", render_table(&table));
-    Ok(())
 }
 
-async fn subscribe(args: ReportSubscribeArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+/// The values are those of `ReportInterval`.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum ReportEveryArg {
+    /// After each day.
+    Day = 3,
+    /// On Mondays.
+    Week,
+    /// On the first day of each month.
+    Month,
+}
+
+/// Send a report by email after each day, week or month.
+#[derive(Args)]
+struct SubscribeArgs {
+    /// Name of the subscription. An existing one with this name is replaced.
+    name: String,
+    /// The period that each email covers.
+    #[arg(long, value_enum)]
+    every: ReportEveryArg,
+    /// Local hour at which to send.
+    #[arg(long, default_value_t = 7, value_parser = value_parser!(u32).range(0..=23))]
+    hour: u32,
+    /// Email channel account that sends the report.
+    #[arg(long)]
+    account: String,
+    /// Email address to send to. Can be repeated.
+    #[arg(long, required = true, value_name = "ADDRESS")]
+    recipient: Vec<String>,
+    #[command(flatten)]
+    rows: ReportRowsArgs,
+    #[command(flatten)]
+    scope: ReportScopeArgs,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+}
+
+async fn subscribe(conn: &CliConnection, args: SubscribeArgs) -> Result<Exit, CliError> {
     let query = query(ReportPeriodArgs::default(), args.scope);
     let request = api::SetReportSubscriptionRequest {
         request_id: args.idempotency.request_id,
@@ -295,49 +454,66 @@ async fn subscribe(args: ReportSubscribeArgs) -> Result<(), CliError> {
             ..Default::default()
         }),
     };
-    let done = conn.client.call(request).await?;
-    if matches!(conn.output, OutputFormat::Json) {
-        return json::print("SetReportSubscriptionResponse", &done);
-    }
-    let next = format_timestamp(done.subscription.unwrap_or_default().next_wall_ms);
-    outln!("subscribed; the first email is due at {next}");
-    Ok(())
+    conn.show(request, |done| {
+        let next = format_timestamp(done.subscription.unwrap_or_default().next_wall_ms);
+        outln!("subscribed; the first email is due at {next}");
+    })
+    .await
 }
 
-async fn sample(
+#[derive(Clone, Copy, ValueEnum)]
+enum SampleAction {
+    /// Replace the sample history with nine weeks that end now.
+    Create,
+    /// Delete the sample history, and keep the real history.
+    Delete,
+}
+
+/// Create or delete generated history, which every report that includes it marks as sample data.
+#[derive(Args)]
+struct SampleArgs {
+    /// What to do.
+    #[arg(value_enum)]
     action: SampleAction,
-    request_id: String,
-    conn: &ConnectionArgs,
-) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(conn)?;
-    let is_json = matches!(conn.output, OutputFormat::Json);
-    match action {
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+}
+
+async fn sample(conn: &CliConnection, args: SampleArgs) -> Result<Exit, CliError> {
+    let request_id = args.idempotency.request_id;
+    match args.action {
         SampleAction::Create => {
             let request = api::CreateSampleHistoryRequest { request_id, days: 0 };
-            let done = conn.client.call(request).await?;
-            match is_json {
-                true => json::print("CreateSampleHistoryResponse", &done)?,
-                false => outln!("created {} sample conversations", done.conversations),
-            }
+            conn.show(request, |done| outln!("created {} sample conversations", done.conversations))
+                .await
         }
         SampleAction::Delete => {
             let request = api::DeleteSampleHistoryRequest { request_id };
-            let done = conn.client.call(request).await?;
-            match is_json {
-                true => json::print("DeleteSampleHistoryResponse", &done)?,
-                false => outln!("deleted the sample history"),
-            }
+            conn.show(request, |_| outln!("deleted the sample history")).await
         }
     }
-    Ok(())
+}
+
+/// Stop sending a report by email.
+#[derive(Args)]
+struct UnsubscribeArgs {
+    /// Name of the subscription.
+    name: String,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+}
+
+async fn unsubscribe(conn: &CliConnection, args: UnsubscribeArgs) -> Result<Exit, CliError> {
+    let request = api::DeleteReportSubscriptionRequest {
+        request_id: args.idempotency.request_id,
+        name: args.name,
+    };
+    conn.show(request, |_| outln!("deleted the subscription")).await
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::ValueEnum;
-
     use super::*;
-    use crate::args::report::{ReportEveryArg, ReportIntervalArg};
 
     #[test]
     fn arguments_have_the_numbers_of_the_api() {

@@ -1,60 +1,59 @@
 //! `antiphon schedule`: generates, edits and publishes weekly schedules.
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use cli_core::OutputFormat;
+use clap::{Args, value_parser};
 use cli_core::connection::CliConnection;
-use cli_core::error::{CliError, Exit};
-use cli_core::json;
+use cli_core::error::CliError;
 use cli_core::table::{new_table, pluralize, render_table};
-use jiff::civil::Date;
+use cli_core::{OutputFormat, json};
+use jiff::civil::{Date, Time};
 use jiff::{Span, Timestamp};
 use workforce::v1::{self as api, ScheduleFixKind, ScheduleGenerationState as State};
 
-use crate::args::ScheduleArgs;
-use crate::args::schedule::{ScheduleCommand, ScheduleSetArgs, ScheduleWeekArgs};
+use crate::command::{Command, command, group, with_args};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of gaps that the table shows.
 const GAPS_SHOWN: usize = 10;
 
-/// Runs `antiphon schedule`.
-pub async fn run(args: ScheduleArgs) -> Result<Exit, CliError> {
-    match args.command {
-        ScheduleCommand::Show(week) => {
-            let (conn, found) = read(&week).await?;
-            show(&conn, &found)?;
-        }
-        ScheduleCommand::Generate { time_limit, week } => generate(&week, time_limit).await?,
-        ScheduleCommand::Set(args) => set(args).await?,
-        ScheduleCommand::Copy { from, week } => copy(week, from).await?,
-        ScheduleCommand::Publish { accept_violations, week } => {
-            publish(week, accept_violations).await?
-        }
-        ScheduleCommand::Settings { file, conn } => {
-            settings(&CliConnection::from_args(&conn)?, file.as_deref()).await?;
-        }
-    }
-    Ok(Exit::Ok)
-}
+pub(crate) const COMMAND: Command =
+    group("schedule").about("Generate, edit and publish schedules.").subcommands(&[
+        SHOW,
+        command("generate", &with_args(generate)),
+        command("set", &with_args(set)),
+        command("copy", &with_args(copy)),
+        command("publish", &with_args(publish)),
+        command("settings", &with_args(settings)),
+    ]);
+
+const SHOW: Command =
+    command("show", &with_args(async |conn, week| show(conn, &read(conn, &week).await?)))
+        .about("Show a week's draft, with its gaps and rule violations.");
 
 fn monday(date: Date) -> String {
     let days = Span::new().days(date.weekday().to_monday_zero_offset());
     date.saturating_sub(days).to_string()
 }
 
-async fn read(
-    args: &ScheduleWeekArgs,
-) -> Result<(CliConnection, api::GetScheduleResponse), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+#[derive(Args)]
+struct WeekArgs {
+    /// Any date in the week, such as 2027-01-18. [default: today]
+    #[arg(long, value_name = "DATE")]
+    week: Option<Date>,
+    /// Include only the agents of this site.
+    #[arg(long)]
+    site: Option<String>,
+}
+
+async fn read(conn: &CliConnection, args: &WeekArgs) -> Result<api::GetScheduleResponse, CliError> {
     let request = api::GetScheduleRequest {
         week: args.week.map(monday).unwrap_or_default(),
         site: args.site.clone().unwrap_or_default(),
         queue: String::new(),
     };
-    let found = conn.client.call(request).await?;
-    Ok((conn, found))
+    Ok(conn.client.call(request).await?)
 }
 
 /// Formats an instant in a time zone with a `strftime` format.
@@ -147,17 +146,27 @@ fn warn(violations: &[api::ScheduleViolation]) {
     }
 }
 
-async fn generate(args: &ScheduleWeekArgs, time_limit_seconds: u32) -> Result<(), CliError> {
-    let (conn, found) = read(args).await?;
+/// Replace a week's draft at all sites with a generated one, and show it.
+#[derive(Args)]
+struct GenerateArgs {
+    /// Time after which the solver returns its best plan.
+    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = value_parser!(u32).range(1..=300))]
+    time_limit: u32,
+    #[command(flatten)]
+    week: WeekArgs,
+}
+
+async fn generate(conn: &CliConnection, args: GenerateArgs) -> Result<(), CliError> {
+    let found = read(conn, &args.week).await?;
     let request = api::GenerateScheduleRequest {
         request_id: String::new(),
         week: found.week.clone(),
-        time_limit_seconds,
+        time_limit_seconds: args.time_limit,
     };
     conn.client.call(request).await?;
     let poll = api::GetScheduleRequest {
         week: found.week,
-        site: args.site.clone().unwrap_or_default(),
+        site: args.week.site.unwrap_or_default(),
         queue: String::new(),
     };
     loop {
@@ -167,7 +176,7 @@ async fn generate(args: &ScheduleWeekArgs, time_limit_seconds: u32) -> Result<()
         match job.state() {
             State::Running => continue,
             State::Failed => return Err(CliError::new(job.error)),
-            State::Succeeded | State::Unspecified => show(&conn, &found)?,
+            State::Succeeded | State::Unspecified => show(conn, &found)?,
         }
         if job.timed_out {
             eprintln!("note: the time limit ended the search; a longer one may give a better plan");
@@ -180,9 +189,28 @@ async fn generate(args: &ScheduleWeekArgs, time_limit_seconds: u32) -> Result<()
     }
 }
 
-async fn set(args: ScheduleSetArgs) -> Result<(), CliError> {
-    let week = ScheduleWeekArgs { week: Some(args.date), site: None, conn: args.conn };
-    let (conn, found) = read(&week).await?;
+/// Replace an agent's shift on one day of the draft.
+#[derive(Args)]
+struct SetArgs {
+    /// Agent's ID.
+    agent: String,
+    /// Local date on which the shift starts, such as 2027-01-20.
+    date: Date,
+    /// Shift's template, such as early. Without one, the day becomes a rest day.
+    template: Option<String>,
+    /// Local start, such as 08:30. [default: the template's]
+    #[arg(long, value_name = "TIME", requires = "template")]
+    start: Option<Time>,
+    /// Overtime after the shift.
+    #[arg(long, value_name = "MINUTES", requires = "template")]
+    overtime: Option<u32>,
+    /// Put the agent on call instead of on duty.
+    #[arg(long, requires = "template", conflicts_with = "overtime")]
+    reserve: bool,
+}
+
+async fn set(conn: &CliConnection, args: SetArgs) -> Result<(), CliError> {
+    let found = read(conn, &WeekArgs { week: Some(args.date), site: None }).await?;
     let row = found.rows.iter().find(|row| row.agent == args.agent);
     let minutes = |hour: i8, minute: i8| {
         u32::from(hour.unsigned_abs()) * 60 + u32::from(minute.unsigned_abs())
@@ -207,13 +235,24 @@ async fn set(args: ScheduleSetArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-async fn copy(args: ScheduleWeekArgs, from: Option<Date>) -> Result<(), CliError> {
-    let (conn, found) = read(&args).await?;
+/// Replace a week's draft with another week's shifts.
+#[derive(Args)]
+struct CopyArgs {
+    /// Any date in the week to copy. The week itself discards its unpublished changes.
+    /// [default: the previous week]
+    #[arg(long, value_name = "DATE")]
+    from: Option<Date>,
+    #[command(flatten)]
+    week: WeekArgs,
+}
+
+async fn copy(conn: &CliConnection, args: CopyArgs) -> Result<(), CliError> {
+    let found = read(conn, &args.week).await?;
     let request = api::CopyScheduleRequest {
         request_id: String::new(),
         week: found.week,
-        from_week: from.map(monday).unwrap_or_default(),
-        site: args.site.unwrap_or_default(),
+        from_week: args.from.map(monday).unwrap_or_default(),
+        site: args.week.site.unwrap_or_default(),
     };
     let copied = conn.client.call(request).await?;
     let agents = pluralize(copied.agents.into(), "agent", "agents");
@@ -224,14 +263,24 @@ async fn copy(args: ScheduleWeekArgs, from: Option<Date>) -> Result<(), CliError
     Ok(())
 }
 
-async fn publish(args: ScheduleWeekArgs, accept_violations: bool) -> Result<(), CliError> {
-    let (conn, found) = read(&args).await?;
+/// Publish a week's draft to agents and to routing.
+#[derive(Args)]
+struct PublishArgs {
+    /// Publish although working-time rules are broken.
+    #[arg(long)]
+    accept_violations: bool,
+    #[command(flatten)]
+    week: WeekArgs,
+}
+
+async fn publish(conn: &CliConnection, args: PublishArgs) -> Result<(), CliError> {
+    let found = read(conn, &args.week).await?;
     let request = api::PublishScheduleRequest {
         request_id: String::new(),
         week: found.week.clone(),
-        site: args.site.unwrap_or_default(),
+        site: args.week.site.unwrap_or_default(),
         revision: found.revision,
-        accept_violations,
+        accept_violations: args.accept_violations,
     };
     let published = conn.client.call(request).await?;
     let agents = pluralize(published.agents.into(), "agent", "agents");
@@ -242,13 +291,18 @@ async fn publish(args: ScheduleWeekArgs, accept_violations: bool) -> Result<(), 
     Ok(())
 }
 
-async fn settings(conn: &CliConnection, file: Option<&Path>) -> Result<(), CliError> {
-    if let Some(file) = file {
-        let text = std::fs::read(file).map_err(|error| CliError::unreadable(file, &error))?;
-        let invalid = |error| CliError::usage(format!("{} is not JSON: {error}", file.display()));
-        let value = serde_json::from_slice(&text).map_err(invalid)?;
+/// Print the templates, rules and contracts as JSON, or replace them.
+#[derive(Args)]
+struct SettingsArgs {
+    /// File with the edited output of this command.
+    #[arg(long, value_name = "FILE")]
+    file: Option<PathBuf>,
+}
+
+async fn settings(conn: &CliConnection, args: SettingsArgs) -> Result<(), CliError> {
+    if let Some(file) = &args.file {
         let request: api::SetScheduleSettingsRequest =
-            json::parse("antiphon.workforce.v1.SetScheduleSettingsRequest", value)?;
+            json::parse("antiphon.workforce.v1.SetScheduleSettingsRequest", json::read(file)?)?;
         conn.client.call(request).await?;
     }
     let found = conn.client.call(api::GetScheduleSettingsRequest {}).await?;

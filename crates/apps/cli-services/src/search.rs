@@ -1,31 +1,39 @@
 //! `antiphon search`: finds conversations by their text.
 
 use ::search::v1 as api;
-use cli_core::OutputFormat;
+use clap::{Args, value_parser};
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
-use cli_core::error::{CliError, Exit};
-use cli_core::json;
+use cli_core::error::{CliError, Exit, exit_for_missing_cells};
 use cli_core::table::{new_table, or_dash, render_table};
+use cli_core::{OutputFormat, json};
 
-use crate::args::SearchArgs;
+use crate::command::{Command, command, with_args};
 
-/// Runs `antiphon search`.
-pub async fn run(args: SearchArgs) -> Result<Exit, CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+pub(crate) const COMMAND: Command = command("search", &with_args(search));
+
+/// Search the text of conversations.
+#[derive(Args)]
+struct SearchArgs {
+    /// Words that a conversation's messages, notes or customer name must all contain.
+    #[arg(required = true, value_name = "WORD")]
+    words: Vec<String>,
+    /// Maximum number of conversations.
+    #[arg(long, default_value_t = 20, value_parser = value_parser!(u32).range(1..=50))]
+    limit: u32,
+}
+
+async fn search(conn: &CliConnection, args: SearchArgs) -> Result<Exit, CliError> {
     let request = api::SearchTranscriptsRequest { query: args.words.join(" "), limit: args.limit };
     let found = conn.client.call(request).await?;
-    if !found.missing_cells.is_empty() {
-        let cells = found.missing_cells.join(", ");
-        eprintln!("warning: these cells are unreachable or still being indexed: {cells}");
-    }
+    let exit = exit_for_missing_cells(&found.missing_cells);
     if matches!(conn.output, OutputFormat::Json) {
         json::print("SearchTranscriptsResponse", &found)?;
-        return Ok(Exit::Ok);
+        return Ok(exit);
     }
     if found.matches.is_empty() {
         eprintln!("No conversation matches.");
-        return Ok(Exit::Ok);
+        return Ok(exit);
     }
     let mut table = new_table(&["CONVERSATION", "OPENED", "CUSTOMER", "QUEUE", "TEXT"]);
     for hit in found.matches {
@@ -40,5 +48,5 @@ pub async fn run(args: SearchArgs) -> Result<Exit, CliError> {
         ]);
     }
     out!("{}", render_table(&table));
-    Ok(Exit::Ok)
+    Ok(exit)
 }

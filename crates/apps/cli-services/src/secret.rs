@@ -3,48 +3,25 @@
 use std::io::{IsTerminal as _, Read as _};
 
 use auth::v1;
-use cli_core::OutputFormat;
+use clap::Args;
 use cli_core::connection::CliConnection;
+use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
 use cli_core::table::{new_table, render_table};
-use cli_core::{date, json};
 
-use crate::args::{NameArgs, SecretArgs, SecretCommand};
+use crate::command::{Command, command, group, printed, with_args};
 use crate::user;
 
 /// How much of stdin is read. It exceeds the server's limit, so a longer value is refused there
 /// instead of being truncated here.
 const READ_BYTES_MAX: u64 = 128 * 1024;
 
-/// Runs `antiphon secret`.
-pub async fn run(args: SecretArgs) -> Result<Exit, CliError> {
-    match args.command {
-        SecretCommand::Set(NameArgs { name, conn }) => {
-            let conn = CliConnection::from_args(&conn)?;
-            let request = v1::SetSecretRequest {
-                name: name.clone(),
-                value: read_value()?,
-                ..Default::default()
-            };
-            let stored = conn.client.call(request).await?;
-            match conn.output {
-                OutputFormat::Json => json::print("SetSecretResponse", &stored)?,
-                OutputFormat::Table => eprintln!("stored secret {name}"),
-            }
-        }
-        SecretCommand::List(conn) => list(&CliConnection::from_args(&conn)?).await?,
-        SecretCommand::Delete(NameArgs { name, conn }) => {
-            let conn = CliConnection::from_args(&conn)?;
-            let request = v1::DeleteSecretRequest { name: name.clone(), ..Default::default() };
-            let deleted = conn.client.call(request).await?;
-            match conn.output {
-                OutputFormat::Json => json::print("DeleteSecretResponse", &deleted)?,
-                OutputFormat::Table => eprintln!("deleted secret {name}"),
-            }
-        }
-    }
-    Ok(Exit::Ok)
-}
+pub(crate) const COMMAND: Command = group("secret")
+    .about("Set, list and delete write-only secrets.")
+    .subcommands(&[command("set", &with_args(set)), LIST, command("delete", &with_args(delete))]);
+
+const LIST: Command = command("list", &printed::<v1::ListSecretsRequest>(print_list))
+    .about("List the names of the secrets. Values cannot be read back.");
 
 fn read_value() -> Result<String, CliError> {
     if std::io::stdin().is_terminal() {
@@ -56,24 +33,36 @@ fn read_value() -> Result<String, CliError> {
     Ok(value.unwrap_or(&text).to_owned())
 }
 
-async fn list(conn: &CliConnection) -> Result<(), CliError> {
-    let mut all = v1::ListSecretsResponse::default();
-    loop {
-        let request = v1::ListSecretsRequest { page_token: all.next_page_token };
-        let page = conn.client.call(request).await?;
-        all.secrets.extend(page.secrets);
-        all.next_page_token = page.next_page_token;
-        if all.next_page_token.is_empty() {
-            break;
-        }
-    }
-    if conn.output == OutputFormat::Json {
-        return json::print("ListSecretsResponse", &all);
-    }
+fn print_list(all: v1::ListSecretsResponse) {
     let mut table = new_table(&["NAME", "UPDATED"]);
     for secret in all.secrets {
-        table.add_row([secret.name, date::format_timestamp(secret.updated_wall_ms)]);
+        table.add_row([secret.name, format_timestamp(secret.updated_wall_ms)]);
     }
     out!("{}", render_table(&table));
-    Ok(())
+}
+
+/// Create or replace a secret. Reads the value from standard input, without a final line break.
+#[derive(Args)]
+struct SetArgs {
+    /// Its name.
+    name: String,
+}
+
+async fn set(conn: &CliConnection, args: SetArgs) -> Result<Exit, CliError> {
+    let done = format!("stored secret {}", args.name);
+    let request =
+        v1::SetSecretRequest { name: args.name, value: read_value()?, ..Default::default() };
+    conn.submit(request, &done).await
+}
+
+/// Delete a secret.
+#[derive(Args)]
+struct DeleteArgs {
+    /// Its name.
+    name: String,
+}
+
+async fn delete(conn: &CliConnection, args: DeleteArgs) -> Result<Exit, CliError> {
+    let done = format!("deleted secret {}", args.name);
+    conn.submit(v1::DeleteSecretRequest { name: args.name, ..Default::default() }, &done).await
 }

@@ -1,30 +1,56 @@
 //! `antiphon survey`: lists, summarizes and answers surveys, and changes their settings.
 
-use cli_core::OutputFormat;
+use clap::{ArgGroup, Args, value_parser};
+use cli_core::args::IdempotencyArgs;
 use cli_core::connection::CliConnection;
-use cli_core::date::format_timestamp;
-use cli_core::error::{CliError, Exit};
-use cli_core::json;
+use cli_core::date::{format_timestamp, parse_timestamp};
+use cli_core::error::{CliError, Exit, exit_for_missing_cells};
 use cli_core::table::{new_table, or_dash, render_table, truncate};
+use cli_core::{OutputFormat, json};
 use surveys::v1 as api;
 
-use crate::args::SurveyArgs;
-use crate::args::survey::{SurveyAnswerArgs, SurveyCommand, SurveyFilterArgs, SurveySettingsArgs};
+use crate::command::{Command, command, group, with_args};
 
-/// Runs `antiphon survey`.
-pub async fn run(args: SurveyArgs) -> Result<Exit, CliError> {
-    match args.command {
-        SurveyCommand::List { limit, page_token, filter } => {
-            list(filter, limit, page_token.unwrap_or_default()).await?
-        }
-        SurveyCommand::Summary(filter) => summary(filter).await?,
-        SurveyCommand::Answer(args) => answer(args).await?,
-        SurveyCommand::Settings(args) => settings(args).await?,
-    }
-    Ok(Exit::Ok)
+pub(crate) const COMMAND: Command =
+    group("survey").about("Configure satisfaction surveys and read their answers.").subcommands(&[
+        command("list", &with_args(list)),
+        SUMMARY,
+        command("answer", &with_args(answer)),
+        command("settings", &with_args(settings)),
+    ]);
+
+const SUMMARY: Command = command("summary", &with_args(summary))
+    .about("Show the average and the distribution of each score.");
+
+#[derive(Args)]
+struct FilterArgs {
+    /// Include only surveys answered at or after this UTC time, such as 2026-12-19.
+    #[arg(long, value_name = "TIME", value_parser = parse_timestamp)]
+    from: Option<u64>,
+    /// Include only surveys answered before this UTC time.
+    #[arg(long, value_name = "TIME", value_parser = parse_timestamp)]
+    to: Option<u64>,
+    /// Include only this channel account.
+    #[arg(long)]
+    account: Option<String>,
+    /// Include only this queue.
+    #[arg(long)]
+    queue: Option<String>,
+    /// Include only this agent.
+    #[arg(long)]
+    agent: Option<String>,
+    /// Include only these overall scores, such as 1,2.
+    #[arg(long, value_delimiter = ',', value_parser = value_parser!(u32).range(1..=5))]
+    score: Vec<u32>,
+    /// Include only surveys with a comment.
+    #[arg(long)]
+    commented: bool,
+    /// Include only the survey of this conversation or ticket.
+    #[arg(long)]
+    id: Option<String>,
 }
 
-fn filter(args: SurveyFilterArgs) -> Option<api::SurveyFilter> {
+fn filter(args: FilterArgs) -> Option<api::SurveyFilter> {
     Some(api::SurveyFilter {
         from_wall_ms: args.from.unwrap_or_default(),
         to_wall_ms: args.to.unwrap_or_default(),
@@ -37,20 +63,30 @@ fn filter(args: SurveyFilterArgs) -> Option<api::SurveyFilter> {
     })
 }
 
-fn warn_of_missing(cells: &[String]) {
-    if !cells.is_empty() {
-        let cells = cells.join(", ");
-        eprintln!("warning: the result omits the cells that did not respond: {cells}");
-    }
+/// List the answered surveys, newest first.
+#[derive(Args)]
+struct ListArgs {
+    /// Maximum number of surveys.
+    #[arg(long, default_value_t = 50, value_parser = value_parser!(u32).range(1..=200))]
+    limit: u32,
+    /// Continue after the page that printed this token.
+    #[arg(long, value_name = "TOKEN")]
+    page_token: Option<String>,
+    #[command(flatten)]
+    filter: FilterArgs,
 }
 
-async fn list(args: SurveyFilterArgs, page_size: u32, page_token: String) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
-    let request = api::ListSurveysRequest { filter: filter(args), page_size, page_token };
+async fn list(conn: &CliConnection, args: ListArgs) -> Result<Exit, CliError> {
+    let request = api::ListSurveysRequest {
+        filter: filter(args.filter),
+        page_size: args.limit,
+        page_token: args.page_token.unwrap_or_default(),
+    };
     let listed = conn.client.call(request).await?;
-    warn_of_missing(&listed.missing_cells);
+    let exit = exit_for_missing_cells(&listed.missing_cells);
     if matches!(conn.output, OutputFormat::Json) {
-        return json::print("ListSurveysResponse", &listed);
+        json::print("ListSurveysResponse", &listed)?;
+        return Ok(exit);
     }
     let mut table = new_table(&[
         "ID",
@@ -81,19 +117,19 @@ async fn list(args: SurveyFilterArgs, page_size: u32, page_token: String) -> Res
     if !listed.next_page_token.is_empty() {
         eprintln!("more follow; add --page-token {}", listed.next_page_token);
     }
-    Ok(())
+    Ok(exit)
 }
 
-async fn summary(args: SurveyFilterArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+async fn summary(conn: &CliConnection, args: FilterArgs) -> Result<Exit, CliError> {
     let filter = filter(args);
-    let found = (conn.client.call(api::SummarizeSurveysRequest { filter })).await?;
-    warn_of_missing(&found.missing_cells);
+    let found = conn.client.call(api::SummarizeSurveysRequest { filter }).await?;
+    let exit = exit_for_missing_cells(&found.missing_cells);
     if found.truncated {
         eprintln!("warning: the oldest surveys are not counted; choose a shorter period");
     }
     if matches!(conn.output, OutputFormat::Json) {
-        return json::print("SummarizeSurveysResponse", &found);
+        json::print("SummarizeSurveysResponse", &found)?;
+        return Ok(exit);
     }
     let mut table = new_table(&["QUESTION", "AVERAGE>", "1>", "2>", "3>", "4>", "5>"]);
     for (name, scores) in [
@@ -113,11 +149,35 @@ async fn summary(args: SurveyFilterArgs) -> Result<(), CliError> {
     out!("{}", render_table(&table));
     outln!("answered: {}", found.answered);
     outln!("follow-ups: {}", found.follow_ups);
-    Ok(())
+    Ok(exit)
 }
 
-async fn answer(args: SurveyAnswerArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+/// Answer a survey on behalf of its customer.
+#[derive(Args)]
+#[command(group(ArgGroup::new("answers").required(true).multiple(true)))]
+struct AnswerArgs {
+    /// ID of the ended conversation or the resolved ticket.
+    id: String,
+    /// Overall satisfaction, from 1 to 5.
+    #[arg(long, group = "answers", value_parser = value_parser!(u32).range(1..=5))]
+    score: Option<u32>,
+    /// How quickly the customer was helped, from 1 to 5.
+    #[arg(long, group = "answers", value_parser = value_parser!(u32).range(1..=5))]
+    speed: Option<u32>,
+    /// How well the request was resolved, from 1 to 5.
+    #[arg(long, group = "answers", value_parser = value_parser!(u32).range(1..=5))]
+    resolution: Option<u32>,
+    /// How friendly the service was, from 1 to 5.
+    #[arg(long, group = "answers", value_parser = value_parser!(u32).range(1..=5))]
+    attitude: Option<u32>,
+    /// Customer's comment.
+    #[arg(long, group = "answers")]
+    comment: Option<String>,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+}
+
+async fn answer(conn: &CliConnection, args: AnswerArgs) -> Result<Exit, CliError> {
     let request = api::AnswerSurveyRequest {
         request_id: args.idempotency.request_id,
         survey_id: args.id,
@@ -129,16 +189,26 @@ async fn answer(args: SurveyAnswerArgs) -> Result<(), CliError> {
             comment: args.comment.unwrap_or_default(),
         }),
     };
-    let stored = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("AnswerSurveyResponse", &stored)?,
-        OutputFormat::Table => eprintln!("stored the answers"),
-    }
-    Ok(())
+    conn.submit(request, "stored the answers").await
 }
 
-async fn settings(args: SurveySettingsArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+/// Show or change how a channel account surveys its customers.
+#[derive(Args)]
+struct SettingsArgs {
+    /// Channel account.
+    account: String,
+    /// Whether to send a link after a conversation or a ticket. The account must have an adapter.
+    #[arg(long, value_name = "BOOL")]
+    invitations: Option<bool>,
+    /// Minimum time between two invitations to one customer.
+    #[arg(long, value_name = "HOURS")]
+    invitation_interval_hours: Option<u32>,
+    /// Highest overall score that creates a follow-up ticket: 1 to 3, or 0 for none.
+    #[arg(long, value_name = "SCORE")]
+    follow_up_score_max: Option<u32>,
+}
+
+async fn settings(conn: &CliConnection, args: SettingsArgs) -> Result<(), CliError> {
     let read = api::GetSurveySettingsRequest { account: args.account.clone() };
     let mut found = conn.client.call(read.clone()).await?;
     let old = found.settings.unwrap_or_default();

@@ -1,18 +1,35 @@
 //! `antiphon conversation tag` and `note`: change and print a conversation's tags and late notes.
 
-use cli_core::OutputFormat;
+use clap::Args;
+use cli_core::args::IdempotencyArgs;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
 use cli_core::output::sanitize;
+use cli_core::{OutputFormat, json};
 use desk::v1 as api;
 
-use crate::args::{NoteArgs, TagArgs};
+use crate::command::{Command, command, with_args};
 
-/// Runs `antiphon conversation tag`.
-pub async fn run(args: TagArgs) -> Result<Exit, CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+pub(crate) const TAG: Command = command("tag", &with_args(tag));
+pub(crate) const NOTE: Command = command("note", &with_args(note));
+
+/// Add or remove tags, and print the tags of a conversation.
+#[derive(Args)]
+struct TagArgs {
+    /// Conversation ID.
+    id: String,
+    /// A tag to add. Repeatable.
+    #[arg(long, value_name = "TAG")]
+    add: Vec<String>,
+    /// A tag to remove. Repeatable.
+    #[arg(long, value_name = "TAG")]
+    remove: Vec<String>,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+}
+
+async fn tag(conn: &CliConnection, args: TagArgs) -> Result<Exit, CliError> {
     let tagged = if args.add.is_empty() && args.remove.is_empty() {
         let request = api::GetAnnotationsRequest { conversation_id: args.id };
         let tags = conn.client.call(request).await?.tags;
@@ -38,9 +55,18 @@ pub async fn run(args: TagArgs) -> Result<Exit, CliError> {
     Ok(Exit::Ok)
 }
 
-/// Runs `antiphon conversation note`.
-pub async fn note(args: NoteArgs) -> Result<Exit, CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+/// Add a note to an ended or archived conversation, and print the notes that were added that way.
+#[derive(Args)]
+struct NoteArgs {
+    /// Conversation ID.
+    id: String,
+    /// The note to add. Without it, the notes are only printed.
+    text: Option<String>,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+}
+
+async fn note(conn: &CliConnection, args: NoteArgs) -> Result<Exit, CliError> {
     if let Some(text) = args.text {
         let request = api::AddLateNoteRequest {
             request_id: args.idempotency.request_id,

@@ -4,71 +4,62 @@ mod read;
 #[cfg(test)]
 mod wording_test;
 
-use std::path::Path;
+use std::path::PathBuf;
 
-use cli_core::OutputFormat;
+use clap::{ArgGroup, Args, ValueEnum};
+use cli_core::args::{ConnectionArgs, IdempotencyArgs};
 use cli_core::connection::CliConnection;
+use cli_core::date::parse_timestamp;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
+use cli_core::{OutputFormat, json};
 use proto_api::rpc::Rpc;
 use tickets::v1 as api;
 
-use crate::args::TicketArgs;
-use crate::args::ticket::{
-    ChangeArgs, CreateArgs, DecisionArgs, Target, TicketCommand, UpdateArgs,
-};
+use crate::command::{Command, command, group, printed, standalone, with_args};
 
-/// Runs `antiphon ticket`.
-pub async fn run(args: TicketArgs) -> Result<Exit, CliError> {
-    use TicketCommand as C;
-    match *args.command {
-        C::List(args) => read::list(args).await,
-        C::Show { id, conn } => read::show(&CliConnection::from_args(&conn)?, id).await,
-        C::Views(conn) => read::views(&CliConnection::from_args(&conn)?).await,
-        C::Notifications(conn) => read::notifications(&CliConnection::from_args(&conn)?).await,
-        C::Settings { apply, conn } => {
-            settings(&CliConnection::from_args(&conn)?, apply.as_deref()).await
-        }
-        C::Create(args) => create(args).await,
-        C::Update(args) => update(args).await,
-        C::Approve(args) => decide(args, true).await,
-        C::Reject(args) => decide(args, false).await,
-        C::Comment { target, text, public } => comment(target, new_comment(text, public)).await,
-        C::Escalate { target, reason, supervisor } => {
-            let request = |request_id, ticket_id| api::EscalateTicketRequest {
-                request_id,
-                ticket_id,
-                to_supervisor: supervisor,
-                reason,
-            };
-            change(target, request, |_| "escalated".to_owned()).await
-        }
-        C::Report { target, note } => {
-            let request =
-                |request_id, ticket_id| api::ReportProblemRequest { request_id, ticket_id, note };
-            change(target, request, |_| "reported".to_owned()).await
-        }
-        C::Compensate { target, amount_minor, reason } => {
-            compensate(target, amount_minor, reason).await
-        }
-        C::FollowUp { target, at, note, user } => {
-            follow_up(target, at, note, user.unwrap_or_default()).await
-        }
-        C::CancelFollowUp { target, number } => {
-            let request = |request_id, ticket_id| api::CancelFollowUpRequest {
-                request_id,
-                ticket_id,
-                number,
-            };
-            change(target, request, |_| format!("canceled follow-up {number}")).await
-        }
-    }
-}
+pub(crate) const COMMAND: Command = group("ticket")
+    .about("Create, find and work on tickets, and set how they are dispatched.")
+    .subcommands(&[
+        command("list", &with_args(read::list)),
+        command("show", &with_args(read::show)),
+        command("create", &with_args(create)),
+        command("update", &with_args(update)),
+        command("comment", &standalone(comment)),
+        command("escalate", &standalone(escalate)),
+        command("report", &standalone(report)),
+        command("compensate", &standalone(compensate)),
+        APPROVE,
+        REJECT,
+        command("follow-up", &standalone(follow_up)),
+        command("cancel-follow-up", &standalone(cancel_follow_up)),
+        VIEWS,
+        NOTIFICATIONS,
+        command("settings", &with_args(settings)),
+    ]);
 
-/// Prints the response of the RPC `R` as JSON.
-fn print<R: Rpc>(response: &R::Response) -> Result<(), CliError> {
-    let method = R::PATH.rsplit('/').next().unwrap_or_default();
-    json::print(&format!("antiphon.tickets.v1.{method}Response"), response)
+const APPROVE: Command = command("approve", &standalone(async |args| decide(args, true).await))
+    .about("Approve a compensation that another person has requested.");
+
+const REJECT: Command = command("reject", &standalone(async |args| decide(args, false).await))
+    .about("Reject a compensation that another person has requested.");
+
+const VIEWS: Command = command("views", &printed::<api::ListTicketViewsRequest>(read::print_views))
+    .about("List your views with their counts.");
+
+const NOTIFICATIONS: Command = command(
+    "notifications",
+    &printed::<api::ListTicketNotificationsRequest>(read::print_notifications),
+)
+.about("List your notifications.");
+
+#[derive(Args)]
+struct Target {
+    /// ID of the ticket.
+    id: String,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+    #[command(flatten)]
+    conn: ConnectionArgs,
 }
 
 /// Sends the request that `build` makes from the request ID and the ticket's ID.
@@ -79,29 +70,50 @@ async fn change<R: Rpc>(
 ) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(&target.conn)?;
     let request = build(target.idempotency.request_id, target.id.clone());
-    let response = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => print::<R>(&response)?,
-        OutputFormat::Table => eprintln!("{}: {}", target.id, outcome(response)),
-    }
-    Ok(Exit::Ok)
+    conn.show(request, |response| eprintln!("{}: {}", target.id, outcome(response))).await
 }
 
 fn new_comment(text: String, public: bool) -> api::NewComment {
     api::NewComment { text, public, attachment_ids: Vec::new() }
 }
 
-async fn comment(target: Target, comment: api::NewComment) -> Result<Exit, CliError> {
+/// Add a comment. It is internal unless you pass --public.
+#[derive(Args)]
+struct CommentArgs {
+    #[command(flatten)]
+    target: Target,
+    /// The text. In an internal comment, @NAME notifies a colleague.
+    text: String,
+    /// Show and send the comment to the customer.
+    #[arg(long)]
+    public: bool,
+}
+
+async fn comment(args: CommentArgs) -> Result<Exit, CliError> {
     let request = |request_id, ticket_id| api::UpdateTicketRequest {
         request_id,
         ticket_id,
-        comment: Some(comment),
+        comment: Some(new_comment(args.text, args.public)),
         ..Default::default()
     };
-    change(target, request, |_| "added the comment".to_owned()).await
+    change(args.target, request, |_| "added the comment".to_owned()).await
 }
 
-async fn compensate(target: Target, amount_minor: u64, reason: String) -> Result<Exit, CliError> {
+/// Record a compensation. Above the limit, it needs a supervisor's approval.
+#[derive(Args)]
+struct CompensateArgs {
+    #[command(flatten)]
+    target: Target,
+    /// The amount in the currency's minor unit, such as cents.
+    #[arg(long, value_name = "NUMBER")]
+    amount_minor: u64,
+    /// What is given and why.
+    #[arg(long)]
+    reason: String,
+}
+
+async fn compensate(args: CompensateArgs) -> Result<Exit, CliError> {
+    let CompensateArgs { target, amount_minor, reason } = args;
     let request = |request_id, ticket_id| api::RequestCompensationRequest {
         request_id,
         ticket_id,
@@ -121,6 +133,17 @@ async fn compensate(target: Target, amount_minor: u64, reason: String) -> Result
     change(target, request, outcome).await
 }
 
+#[derive(Args)]
+struct DecisionArgs {
+    #[command(flatten)]
+    target: Target,
+    /// The compensation's number.
+    number: u32,
+    /// A note for the timeline.
+    #[arg(long)]
+    note: Option<String>,
+}
+
 async fn decide(args: DecisionArgs, approve: bool) -> Result<Exit, CliError> {
     let number = args.number;
     let note = args.note.unwrap_or_default();
@@ -135,24 +158,96 @@ async fn decide(args: DecisionArgs, approve: bool) -> Result<Exit, CliError> {
     change(args.target, request, |_| format!("{verb} compensation {number}")).await
 }
 
-async fn follow_up(
+/// Schedule a contact with the customer.
+#[derive(Args)]
+struct FollowUpArgs {
+    #[command(flatten)]
     target: Target,
-    due_wall_ms: u64,
+    /// When it is due, in UTC, such as 2027-01-31T09:00.
+    #[arg(long, value_name = "TIME", value_parser = parse_timestamp)]
+    at: u64,
+    /// What the contact is about.
+    #[arg(long)]
     note: String,
-    user: String,
-) -> Result<Exit, CliError> {
+    /// The staff user who makes the contact. Defaults to the assignee.
+    #[arg(long)]
+    user: Option<String>,
+}
+
+async fn follow_up(args: FollowUpArgs) -> Result<Exit, CliError> {
     let request = |request_id, ticket_id| api::ScheduleFollowUpRequest {
         request_id,
         ticket_id,
-        due_wall_ms,
-        user,
-        note,
+        due_wall_ms: args.at,
+        user: args.user.unwrap_or_default(),
+        note: args.note,
     };
     let outcome = |response: api::ScheduleFollowUpResponse| {
         let number = response.ticket.map_or(0, |ticket| ticket.follow_ups.len());
         format!("scheduled follow-up {number}")
     };
-    change(target, request, outcome).await
+    change(args.target, request, outcome).await
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum StatusArg {
+    New = 1,
+    Open,
+    Pending,
+    Resolved,
+    Closed,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum PriorityArg {
+    Low = 1,
+    Normal,
+    High,
+    Urgent,
+}
+
+#[derive(Args)]
+struct ChangeArgs {
+    /// The status.
+    #[arg(long, value_enum)]
+    status: Option<StatusArg>,
+    /// The priority.
+    #[arg(long, value_enum)]
+    priority: Option<PriorityArg>,
+    /// Key of the type.
+    #[arg(long = "type", value_name = "KEY")]
+    kind: Option<String>,
+    /// Key of the department.
+    #[arg(long, value_name = "KEY")]
+    department: Option<String>,
+    /// The assignee, or "" for none.
+    #[arg(long, value_name = "USER")]
+    assignee: Option<String>,
+    /// A tag to add. Repeat for more.
+    #[arg(long)]
+    tag: Vec<String>,
+    /// A custom field to set. Repeat for more.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_field)]
+    field: Vec<(String, String)>,
+    /// The customer's level.
+    #[arg(long)]
+    level: Option<String>,
+    /// The problem to link, or "" for none.
+    #[arg(long, value_name = "ID")]
+    link_problem: Option<String>,
+    /// A comment to add.
+    #[arg(long, value_name = "TEXT")]
+    comment: Option<String>,
+    /// Show and send the comment to the customer.
+    #[arg(long, requires = "comment")]
+    public: bool,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+}
+
+fn parse_field(text: &str) -> Result<(String, String), &'static str> {
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
+    Ok((key.to_owned(), value.to_owned()))
 }
 
 fn changes(args: ChangeArgs) -> (api::TicketChanges, Option<api::NewComment>) {
@@ -171,8 +266,41 @@ fn changes(args: ChangeArgs) -> (api::TicketChanges, Option<api::NewComment>) {
     (changes, args.comment.map(|text| new_comment(text, args.public)))
 }
 
-async fn create(args: CreateArgs) -> Result<Exit, CliError> {
-    let conn = CliConnection::from_args(&args.changes.conn)?;
+/// Create a ticket, a sub-task or a problem, and print its ID.
+#[derive(Args)]
+#[command(group(ArgGroup::new("origin").required(true).args(["conversation", "account", "parent", "problem"])))]
+struct CreateArgs {
+    /// The subject. The customer sees it.
+    subject: String,
+    /// The conversation that provides the customer.
+    #[arg(long, value_name = "ID")]
+    conversation: Option<String>,
+    /// Channel account of a customer without a conversation.
+    #[arg(long, requires = "customer")]
+    account: Option<String>,
+    /// Customer's ID on that account.
+    #[arg(long, requires = "account")]
+    customer: Option<String>,
+    /// Create a sub-task of this ticket.
+    #[arg(long, value_name = "ID")]
+    parent: Option<String>,
+    /// Create a problem, to which tickets can be linked.
+    #[arg(long)]
+    problem: bool,
+    /// Customer's name.
+    #[arg(long)]
+    name: Option<String>,
+    /// Customer's language tag.
+    #[arg(long)]
+    language: Option<String>,
+    /// Hide the ticket from the customer.
+    #[arg(long)]
+    internal: bool,
+    #[command(flatten)]
+    changes: ChangeArgs,
+}
+
+async fn create(conn: &CliConnection, args: CreateArgs) -> Result<Exit, CliError> {
     let request_id = args.changes.idempotency.request_id.clone();
     let (changes, description) = changes(args.changes);
     let request = api::CreateTicketRequest {
@@ -189,16 +317,32 @@ async fn create(args: CreateArgs) -> Result<Exit, CliError> {
         language: args.language.unwrap_or_default(),
         internal: args.internal,
     };
-    let created = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => print::<api::CreateTicketRequest>(&created)?,
-        OutputFormat::Table => outln!("{}", created.ticket.unwrap_or_default().ticket_id),
-    }
-    Ok(Exit::Ok)
+    conn.show(request, |created| outln!("{}", created.ticket.unwrap_or_default().ticket_id)).await
 }
 
-async fn update(args: UpdateArgs) -> Result<Exit, CliError> {
-    let conn = CliConnection::from_args(&args.changes.conn)?;
+/// Change up to 100 tickets.
+#[derive(Args)]
+struct UpdateArgs {
+    /// IDs of the tickets.
+    #[arg(required = true, value_name = "ID")]
+    ids: Vec<String>,
+    /// Fail unless the ticket has this revision. Defaults to the current one.
+    #[arg(long)]
+    revision: Option<u64>,
+    /// The subject.
+    #[arg(long, value_name = "TEXT")]
+    subject: Option<String>,
+    /// A tag to remove. Repeat for more.
+    #[arg(long, value_name = "TAG")]
+    untag: Vec<String>,
+    /// A conversation to link.
+    #[arg(long, value_name = "ID")]
+    link_conversation: Option<String>,
+    #[command(flatten)]
+    changes: ChangeArgs,
+}
+
+async fn update(conn: &CliConnection, args: UpdateArgs) -> Result<Exit, CliError> {
     let request_id = args.changes.idempotency.request_id.clone();
     let (mut changes, comment) = changes(args.changes);
     (changes.subject, changes.remove_tags) = (args.subject, args.untag);
@@ -218,17 +362,12 @@ async fn update(args: UpdateArgs) -> Result<Exit, CliError> {
     let changes = Some(changes);
     let [only] = &tickets[..] else {
         let request = api::BulkUpdateTicketsRequest { request_id, tickets, changes, comment };
-        return bulk_update(&conn, request).await;
+        return bulk_update(conn, request).await;
     };
     let ticket_id = only.ticket_id.clone();
     let revision = only.revision;
     let request = api::UpdateTicketRequest { request_id, ticket_id, revision, changes, comment };
-    let response = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => print::<api::UpdateTicketRequest>(&response)?,
-        OutputFormat::Table => eprintln!("{}: updated", only.ticket_id),
-    }
-    Ok(Exit::Ok)
+    conn.submit(request, &format!("{}: updated", only.ticket_id)).await
 }
 
 async fn bulk_update(
@@ -237,7 +376,7 @@ async fn bulk_update(
 ) -> Result<Exit, CliError> {
     let response = conn.client.call(request).await?;
     match conn.output {
-        OutputFormat::Json => print::<api::BulkUpdateTicketsRequest>(&response)?,
+        OutputFormat::Json => json::print("BulkUpdateTicketsResponse", &response)?,
         OutputFormat::Table => eprintln!("tickets updated: {}", response.updated),
     }
     bulk_error(&response).map_or(Ok(Exit::Ok), Err)
@@ -264,13 +403,18 @@ fn bulk_error(response: &api::BulkUpdateTicketsResponse) -> Option<CliError> {
     Some(CliError::new(message).with_reason(&first.reason).with_hint(hint))
 }
 
-async fn settings(conn: &CliConnection, file: Option<&Path>) -> Result<Exit, CliError> {
-    if let Some(file) = file {
-        let text = std::fs::read(file).map_err(|error| CliError::unreadable(file, &error))?;
-        let invalid = |error| CliError::usage(format!("{} is not JSON: {error}", file.display()));
-        let value = serde_json::from_slice(&text).map_err(invalid)?;
+/// Print the settings and their revision as JSON, or replace them.
+#[derive(Args)]
+struct SettingsArgs {
+    /// A file with this command's earlier output, after you have edited it.
+    #[arg(long, value_name = "FILE")]
+    apply: Option<PathBuf>,
+}
+
+async fn settings(conn: &CliConnection, args: SettingsArgs) -> Result<Exit, CliError> {
+    if let Some(file) = &args.apply {
         let request: api::SetTicketSettingsRequest =
-            json::parse("antiphon.tickets.v1.SetTicketSettingsRequest", value)?;
+            json::parse("antiphon.tickets.v1.SetTicketSettingsRequest", json::read(file)?)?;
         conn.client.call(request).await?;
     }
     let found = conn.client.call(api::GetTicketSettingsRequest {}).await?;
@@ -278,4 +422,62 @@ async fn settings(conn: &CliConnection, file: Option<&Path>) -> Result<Exit, Cli
     let revision = found.revision.to_string();
     out!("{:#}\n", serde_json::json!({ "revision": revision, "settings": settings }));
     Ok(Exit::Ok)
+}
+
+/// Raise a ticket to the next tier, or to the supervisors.
+#[derive(Args)]
+struct EscalateArgs {
+    #[command(flatten)]
+    target: Target,
+    /// Why it is escalated.
+    #[arg(long)]
+    reason: String,
+    /// Escalate to the supervisors instead of the next tier.
+    #[arg(long)]
+    supervisor: bool,
+}
+
+async fn escalate(args: EscalateArgs) -> Result<Exit, CliError> {
+    let request = |request_id, ticket_id| api::EscalateTicketRequest {
+        request_id,
+        ticket_id,
+        to_supervisor: args.supervisor,
+        reason: args.reason,
+    };
+    change(args.target, request, |_| "escalated".to_owned()).await
+}
+
+/// Report a problem to the product team.
+#[derive(Args)]
+struct ReportArgs {
+    #[command(flatten)]
+    target: Target,
+    /// A note for the product team.
+    #[arg(long, default_value = "", hide_default_value = true)]
+    note: String,
+}
+
+async fn report(args: ReportArgs) -> Result<Exit, CliError> {
+    let request = |request_id, ticket_id| api::ReportProblemRequest {
+        request_id,
+        ticket_id,
+        note: args.note,
+    };
+    change(args.target, request, |_| "reported".to_owned()).await
+}
+
+/// Cancel a follow-up that is not due yet.
+#[derive(Args)]
+struct CancelFollowUpArgs {
+    #[command(flatten)]
+    target: Target,
+    /// The follow-up's number.
+    number: u32,
+}
+
+async fn cancel_follow_up(args: CancelFollowUpArgs) -> Result<Exit, CliError> {
+    let number = args.number;
+    let request =
+        |request_id, ticket_id| api::CancelFollowUpRequest { request_id, ticket_id, number };
+    change(args.target, request, |_| format!("canceled follow-up {number}")).await
 }

@@ -5,55 +5,124 @@
 use std::io::IsTerminal as _;
 
 use auth::v1;
-use cli_core::OutputFormat;
+use clap::{Args, ValueEnum};
 use cli_core::args::ConnectionArgs;
 use cli_core::connection::CliConnection;
+use cli_core::contexts::Token;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table};
+use cli_core::{OutputFormat, json};
 use client::api::Role;
 
-use crate::args::{
-    NameArgs, PasswordArgs, RightsArgs, RoleArg, TotpCommand, UserAddArgs, UserArgs, UserCommand,
-};
+use crate::command::{Command, command, group, printed, standalone, with_args};
 
-/// Runs `antiphon user`.
-pub async fn run(args: UserArgs) -> Result<Exit, CliError> {
-    match args.command {
-        UserCommand::Add(args) => add(args).await?,
-        UserCommand::List(conn) => list(&conn).await?,
-        UserCommand::Disable(NameArgs { name, conn }) => {
-            let conn = CliConnection::from_args(&conn)?;
-            let request = v1::DisableUserRequest { name, ..Default::default() };
-            report(&conn, conn.client.call(request).await?.user, "disabled", None)?;
-        }
-        UserCommand::Enable(NameArgs { name, conn }) => {
-            let conn = CliConnection::from_args(&conn)?;
-            let request = v1::EnableUserRequest { name, ..Default::default() };
-            report(&conn, conn.client.call(request).await?.user, "enabled", None)?;
-        }
-        UserCommand::SetRole { user, rights } => set_role(user, rights).await?,
-        UserCommand::ResetPassword { user, password } => reset_password(user, &password).await?,
-        UserCommand::ChangePassword(conn) => change_password(&conn).await?,
-        UserCommand::Totp(TotpCommand::Enroll(conn)) => enroll_totp(&conn).await?,
-        UserCommand::Totp(TotpCommand::Reset(NameArgs { name, conn })) => {
-            let conn = CliConnection::from_args(&conn)?;
-            let request = v1::ResetTotpRequest { name, ..Default::default() };
-            let user = conn.client.call(request).await?.user;
-            report(&conn, user, "removed the second factor of", None)?;
-        }
-    }
-    Ok(Exit::Ok)
+pub(crate) const COMMAND: Command = group("user")
+    .about("Manage staff users, their passwords and their second factors.")
+    .subcommands(&[
+        command("add", &standalone(add)),
+        LIST,
+        command("disable", &with_args(disable)),
+        command("enable", &with_args(enable)),
+        command("set-role", &standalone(set_role)),
+        command("reset-password", &standalone(reset_password)),
+        CHANGE_PASSWORD,
+        TOTP,
+    ]);
+
+const LIST: Command =
+    command("list", &printed::<v1::ListUsersRequest>(print_list)).about("List the users.");
+
+const CHANGE_PASSWORD: Command =
+    command("change-password", &with_args(async |conn, ()| change_password(conn).await)).about(
+        "Change your own password and revoke your other tokens.\n\n\
+         Without a terminal, reads the current and the new password from two lines of standard \
+         input.",
+    );
+
+const TOTP: Command = group("totp")
+    .about("Manage the second factor: time-based one-time passwords (TOTP).")
+    .subcommands(&[ENROLL, command("reset", &with_args(reset_totp))]);
+
+const ENROLL: Command = command("enroll", &with_args(async |conn, ()| enroll_totp(conn).await))
+    .about(
+        "Add an authenticator app to your own account.\n\n\
+         Asks for your password, prints a secret for the app, and asks for the app's first \
+         code.",
+    );
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum RoleArg {
+    /// Handles conversations.
+    Agent,
+    /// Monitors and manages queues, agents and conversations.
+    Supervisor,
+    /// May do everything.
+    Admin,
 }
 
-async fn add(args: UserAddArgs) -> Result<(), CliError> {
+/// What a user may do.
+#[derive(Args)]
+struct RightsArgs {
+    /// The user's role.
+    #[arg(long, value_enum)]
+    role: RoleArg,
+    /// Agent in the routing configuration that the user works as. For the agent role, defaults to
+    /// the user name.
+    #[arg(long)]
+    agent: Option<String>,
+    /// Limit a supervisor to this site. Can be repeated.
+    #[arg(long = "site", value_name = "SITE")]
+    sites: Vec<String>,
+    /// Limit a supervisor to this queue. Can be repeated.
+    #[arg(long = "queue", value_name = "QUEUE")]
+    queues: Vec<String>,
+}
+
+/// Where a new password comes from.
+#[derive(Args)]
+struct PasswordArgs {
+    /// Read the password from the first line of standard input.
+    #[arg(long)]
+    password_stdin: bool,
+    /// Generate a password and print it once.
+    #[arg(long, conflicts_with = "password_stdin")]
+    generate_password: bool,
+}
+
+fn parse_token(text: &str) -> Result<Token, std::convert::Infallible> {
+    Ok(Token(text.to_owned()))
+}
+
+/// Add a user who signs in with a password.
+///
+/// Prompts for the password. Without a terminal or --password-stdin, generates one and prints it
+/// once.
+#[derive(Args)]
+struct AddArgs {
+    /// Its name.
+    name: String,
+    #[command(flatten)]
+    conn: ConnectionArgs,
+    #[command(flatten)]
+    rights: RightsArgs,
+    #[command(flatten)]
+    password: PasswordArgs,
+    /// Name for display.
+    #[arg(long, value_name = "TEXT")]
+    display_name: Option<String>,
+    /// Create the first admin with the token that `antiphon init` printed. Needs no sign-in.
+    #[arg(long, value_name = "TOKEN", value_parser = parse_token, conflicts_with_all = ["agent", "sites", "queues"])]
+    setup_token: Option<Token>,
+}
+
+async fn add(args: AddArgs) -> Result<(), CliError> {
     if args.setup_token.is_some() && args.rights.role != RoleArg::Admin {
         return Err(CliError::usage("--setup-token creates an admin")
             .with_hint("the same command with --role admin"));
     }
-    let conn = CliConnection::from_args(&args.user.conn)?;
+    let conn = CliConnection::from_args(&args.conn)?;
     let (password, generated) = new_password(&args.password)?;
-    let name = args.user.name;
+    let name = args.name;
     let display_name = args.display_name.unwrap_or_default();
     let user = match args.setup_token {
         Some(token) => {
@@ -83,21 +152,7 @@ async fn add(args: UserAddArgs) -> Result<(), CliError> {
     report(&conn, user, "added", generated)
 }
 
-async fn list(args: &ConnectionArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(args)?;
-    let mut all = v1::ListUsersResponse::default();
-    loop {
-        let request = v1::ListUsersRequest { page_token: all.next_page_token };
-        let page = conn.client.call(request).await?;
-        all.users.extend(page.users);
-        all.next_page_token = page.next_page_token;
-        if all.next_page_token.is_empty() {
-            break;
-        }
-    }
-    if conn.output == OutputFormat::Json {
-        return json::print("ListUsersResponse", &all);
-    }
+fn print_list(all: v1::ListUsersResponse) {
     let mut table = new_table(&["NAME", "ROLE", "AGENT", "SITES", "QUEUES", "SIGN-IN", "STATE"]);
     for user in &all.users {
         let method = match (user.sso, user.totp) {
@@ -116,47 +171,61 @@ async fn list(args: &ConnectionArgs) -> Result<(), CliError> {
         ]);
     }
     out!("{}", render_table(&table));
-    Ok(())
 }
 
-async fn set_role(user: NameArgs, rights: RightsArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&user.conn)?;
+/// Replace a user's role, agent and limits.
+#[derive(Args)]
+struct SetRoleArgs {
+    /// Its name.
+    name: String,
+    #[command(flatten)]
+    conn: ConnectionArgs,
+    #[command(flatten)]
+    rights: RightsArgs,
+}
+
+async fn set_role(args: SetRoleArgs) -> Result<(), CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
     let request = v1::SetUserRoleRequest {
-        name: user.name,
-        role: role(rights.role).into(),
-        agent: rights.agent.unwrap_or_default(),
-        sites: rights.sites,
-        queues: rights.queues,
+        name: args.name,
+        role: role(args.rights.role).into(),
+        agent: args.rights.agent.unwrap_or_default(),
+        sites: args.rights.sites,
+        queues: args.rights.queues,
         ..Default::default()
     };
     report(&conn, conn.client.call(request).await?.user, "set the role of", None)
 }
 
-async fn reset_password(user: NameArgs, source: &PasswordArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&user.conn)?;
-    let (password, generated) = new_password(source)?;
-    let request = v1::ResetPasswordRequest { name: user.name, password, ..Default::default() };
+/// Set a user's password and revoke their tokens.
+#[derive(Args)]
+struct ResetPasswordArgs {
+    /// Its name.
+    name: String,
+    #[command(flatten)]
+    conn: ConnectionArgs,
+    #[command(flatten)]
+    password: PasswordArgs,
+}
+
+async fn reset_password(args: ResetPasswordArgs) -> Result<(), CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let (password, generated) = new_password(&args.password)?;
+    let request = v1::ResetPasswordRequest { name: args.name, password, ..Default::default() };
     let user = conn.client.call(request).await?.user;
     report(&conn, user, "reset the password of", generated)
 }
 
-async fn change_password(args: &ConnectionArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(args)?;
+async fn change_password(conn: &CliConnection) -> Result<Exit, CliError> {
     let request = v1::ChangePasswordRequest {
         current_password: read_hidden("Current password: ")?,
         new_password: read_new_password()?,
         ..Default::default()
     };
-    let changed = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("ChangePasswordResponse", &changed)?,
-        OutputFormat::Table => eprintln!("changed your password and revoked your other tokens"),
-    }
-    Ok(())
+    conn.submit(request, "changed your password and revoked your other tokens").await
 }
 
-async fn enroll_totp(args: &ConnectionArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(args)?;
+async fn enroll_totp(conn: &CliConnection) -> Result<(), CliError> {
     let request =
         v1::EnrollTotpRequest { password: read_hidden("Password: ")?, ..Default::default() };
     let enrollment = conn.client.call(request).await?;
@@ -240,4 +309,40 @@ fn read_line() -> Result<String, CliError> {
     let mut line = String::new();
     std::io::stdin().read_line(&mut line)?;
     Ok(line.trim_end_matches(['\r', '\n']).to_owned())
+}
+
+/// Disable a user, revoke their tokens and end their open streams.
+#[derive(Args)]
+struct DisableArgs {
+    /// Its name.
+    name: String,
+}
+
+async fn disable(conn: &CliConnection, args: DisableArgs) -> Result<(), CliError> {
+    let request = v1::DisableUserRequest { name: args.name, ..Default::default() };
+    report(conn, conn.client.call(request).await?.user, "disabled", None)
+}
+
+/// Let a disabled user sign in again.
+#[derive(Args)]
+struct EnableArgs {
+    /// Its name.
+    name: String,
+}
+
+async fn enable(conn: &CliConnection, args: EnableArgs) -> Result<(), CliError> {
+    let request = v1::EnableUserRequest { name: args.name, ..Default::default() };
+    report(conn, conn.client.call(request).await?.user, "enabled", None)
+}
+
+/// Remove a user's second factor and revoke their tokens.
+#[derive(Args)]
+struct ResetArgs {
+    /// Its name.
+    name: String,
+}
+
+async fn reset_totp(conn: &CliConnection, args: ResetArgs) -> Result<(), CliError> {
+    let request = v1::ResetTotpRequest { name: args.name, ..Default::default() };
+    report(conn, conn.client.call(request).await?.user, "removed the second factor of", None)
 }

@@ -1,34 +1,23 @@
 //! `antiphon wallboard`: shows the key figures and alerts, and sets the alert thresholds.
 
 use ::wallboard::v1::{self as api, AlertKind};
-use cli_core::OutputFormat;
+use clap::Args;
 use cli_core::connection::CliConnection;
-use cli_core::error::{CliError, Exit, exit_for_missing_cells};
-use cli_core::json;
+use cli_core::error::{CliError, Exit};
 use cli_core::table::{format_clock, format_percent, new_table, render_table};
+use cli_core::{OutputFormat, json};
 
-use crate::args::{ThresholdsArgs, WallboardArgs, WallboardCommand};
+use crate::command::{Command, command, group, printed, with_args};
 
-/// Runs `antiphon wallboard`.
-pub async fn run(args: WallboardArgs) -> Result<Exit, CliError> {
-    match args.command {
-        WallboardCommand::Show { conn } => show(&CliConnection::from_args(&conn)?).await,
-        WallboardCommand::Thresholds(args) => thresholds(&args).await,
-    }
-}
+pub(crate) const COMMAND: Command = group("wallboard")
+    .about("Show the key figures and alerts, and set the alert thresholds.")
+    .subcommands(&[SHOW, command("thresholds", &with_args(thresholds))]);
 
-async fn show(conn: &CliConnection) -> Result<Exit, CliError> {
-    let board = conn.client.call(api::GetWallboardRequest {}).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("GetWallboardResponse", &board)?,
-        OutputFormat::Table => out!("{}", render(&board)),
-    }
-    if board.ratings_partial && board.missing_cells.is_empty() {
-        eprintln!("warning: a cell has no leader, so CSAT and overflow are incomplete");
-        return Ok(Exit::Degraded);
-    }
-    Ok(exit_for_missing_cells(&board.missing_cells))
-}
+const SHOW: Command = command(
+    "show",
+    &printed::<api::GetWallboardRequest>(|board| out!("{}", render(&board))),
+)
+.about("Show the key figures by site and queue, the overflow between sites and the active alerts.");
 
 fn render(board: &api::GetWallboardResponse) -> String {
     let mut figures = new_table(&[
@@ -112,18 +101,58 @@ fn format_score(hundredths: u64) -> String {
     }
 }
 
-async fn thresholds(args: &ThresholdsArgs) -> Result<Exit, CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+/// Show the alert thresholds, or change those that are given. A value of 0 turns an alert off.
+#[derive(Args)]
+struct ThresholdsArgs {
+    /// Most conversations that may wait in one queue.
+    #[arg(long, value_name = "COUNT")]
+    waiting: Option<u32>,
+    /// Longest acceptable wait.
+    #[arg(long, value_name = "SECONDS")]
+    longest_wait: Option<u32>,
+    /// Service level target of the whole contact center. Each queue has its own target in the
+    /// routing configuration.
+    #[arg(long, value_name = "PERCENT", value_parser = parse_hundredths)]
+    service_level: Option<u32>,
+    /// Highest acceptable average speed of answer.
+    #[arg(long, value_name = "SECONDS")]
+    asa: Option<u32>,
+    /// Highest acceptable abandonment.
+    #[arg(long, value_name = "PERCENT", value_parser = parse_hundredths)]
+    abandonment: Option<u32>,
+    /// Highest acceptable occupancy of a site.
+    #[arg(long, value_name = "PERCENT", value_parser = parse_hundredths)]
+    occupancy: Option<u32>,
+    /// Lowest acceptable average rating, such as 4.2.
+    #[arg(long, value_name = "SCORE", value_parser = parse_hundredths)]
+    csat: Option<u32>,
+    /// How far ahead a rising wait is projected toward its limit.
+    #[arg(long, value_name = "SECONDS")]
+    drift_horizon: Option<u32>,
+    /// Fewest conversations or ratings for which a rate or an average raises an alert.
+    #[arg(long, value_name = "COUNT")]
+    sample_size: Option<u32>,
+}
+
+/// Parses a number from 0 to 100, such as `4.5`, into hundredths.
+fn parse_hundredths(text: &str) -> Result<u32, String> {
+    let number = text.parse::<f64>().ok();
+    let number = number.filter(|number| (0.0..=100.0).contains(number));
+    let hundredths = number.map(|number| (number * 100.0).round() as u32);
+    hundredths.ok_or_else(|| format!("`{text}` is not a number from 0 to 100"))
+}
+
+async fn thresholds(conn: &CliConnection, args: ThresholdsArgs) -> Result<Exit, CliError> {
     let mut current = conn.client.call(api::GetThresholdsRequest {}).await?;
-    let new = changed(current.thresholds.unwrap_or_default(), args);
+    let new = changed(current.thresholds.unwrap_or_default(), &args);
     if Some(new) != current.thresholds {
         let request = api::SetThresholdsRequest {
             request_id: String::new(),
             thresholds: Some(new),
-            expected_version: current.version,
+            revision: current.revision,
         };
-        current.version = conn.client.call(request).await?.version;
-        current.thresholds = Some(new);
+        conn.client.call(request).await?;
+        current = conn.client.call(api::GetThresholdsRequest {}).await?;
     }
     match conn.output {
         OutputFormat::Json => json::print("GetThresholdsResponse", &current)?,

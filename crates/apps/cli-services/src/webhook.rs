@@ -2,88 +2,72 @@
 
 use std::time::Duration;
 
-use cli_core::OutputFormat;
+use clap::Args;
+use cli_core::args::IdempotencyArgs;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit, exit_for_missing_cells};
-use cli_core::json;
 use cli_core::table::{format_number, new_table, render_table};
 use cli_core::terminal::Terminal;
+use cli_core::{OutputFormat, json};
 use tokio::time::Instant;
 use webhooks::v1 as api;
 
-use crate::args::{WebhookAddArgs, WebhookArgs, WebhookCommand};
+use crate::command::{Command, command, group, printed, with_args};
+use crate::event::EventTypeArgs;
 
 /// How long a replay waits for the endpoint's backlog to shrink before it gives up.
 const REPLAY_STALL_MAX: Duration = Duration::from_secs(30);
 const REPLAY_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Runs `antiphon webhook`.
-pub async fn run(args: WebhookArgs, terminal: Terminal) -> Result<Exit, CliError> {
-    match args.command {
-        WebhookCommand::Add(args) => add(args).await,
-        WebhookCommand::List { conn } => list(&CliConnection::from_args(&conn)?).await,
-        WebhookCommand::Test { id, conn } => test(&CliConnection::from_args(&conn)?, id).await,
-        WebhookCommand::Failures { id, conn } => {
-            failures(&CliConnection::from_args(&conn)?, id).await
-        }
-        WebhookCommand::Replay { id, event, conn } => {
-            let request = api::ReplayDeliveriesRequest {
-                request_id: String::new(),
-                webhook_id: id,
-                event_id: event.unwrap_or_default(),
-            };
-            replay(&CliConnection::from_args(&conn)?, request).await
-        }
-        WebhookCommand::Remove { id, yes, idempotency, conn } => {
-            let conn = CliConnection::from_args(&conn)?;
-            terminal.confirm(&format!("Remove {id} and discard its deliveries?"), yes)?;
-            let request = api::RemoveWebhookRequest {
-                request_id: idempotency.request_id,
-                webhook_id: id.clone(),
-            };
-            let removed = conn.client.call(request).await?;
-            match conn.output {
-                OutputFormat::Json => json::print("RemoveWebhookResponse", &removed)?,
-                OutputFormat::Table => eprintln!("removed {id}"),
-            }
-            Ok(Exit::Ok)
-        }
-    }
+pub(crate) const COMMAND: Command = group("webhook")
+    .about("Manage the webhooks that send business events to other systems.")
+    .subcommands(&[
+        command("add", &with_args(add)),
+        LIST,
+        command("test", &with_args(test)),
+        command("failures", &with_args(failures)),
+        command("replay", &with_args(replay)),
+        command("remove", &with_args(remove)),
+    ]);
+
+const LIST: Command = command("list", &printed::<api::ListWebhooksRequest>(print_list))
+    .about("List webhooks with their numbers of pending and failed deliveries.");
+
+/// Add a webhook and print its signing secret, which is shown only once.
+#[derive(Args)]
+struct AddArgs {
+    /// The http or https URL that receives the events.
+    url: String,
+    #[command(flatten)]
+    filter: EventTypeArgs,
+    /// What the webhook is for. Listings show this and the host, but not the rest of the URL.
+    #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
+    description: String,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
 }
 
-async fn add(args: WebhookAddArgs) -> Result<Exit, CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+async fn add(conn: &CliConnection, args: AddArgs) -> Result<Exit, CliError> {
     let request = api::AddWebhookRequest {
         request_id: args.idempotency.request_id,
         url: args.url,
         event_types: args.filter.types,
         description: args.description,
     };
-    let added = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("AddWebhookResponse", &added)?,
-        OutputFormat::Table => {
-            let id = added.webhook.unwrap_or_default().webhook_id;
-            eprintln!("added {id}; its signing secret is shown only once:");
-            outln!("{}", added.secret);
-            eprintln!("try: antiphon webhook test {id}");
-        }
-    }
-    Ok(Exit::Ok)
+    conn.show(request, |added| {
+        let id = added.webhook.unwrap_or_default().webhook_id;
+        eprintln!("added {id}; its signing secret is shown only once:");
+        outln!("{}", added.secret);
+        eprintln!("try: antiphon webhook test {id}");
+    })
+    .await
 }
 
-async fn list(conn: &CliConnection) -> Result<Exit, CliError> {
-    let listed = conn.client.call(api::ListWebhooksRequest {}).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("ListWebhooksResponse", &listed)?,
-        OutputFormat::Table if listed.webhooks.is_empty() => outln!("  no webhooks"),
-        OutputFormat::Table => out!("{}", webhook_table(&listed.webhooks)),
+fn print_list(listed: api::ListWebhooksResponse) {
+    if listed.webhooks.is_empty() {
+        return outln!("  no webhooks");
     }
-    Ok(exit_for_missing_cells(&listed.missing_groups))
-}
-
-fn webhook_table(webhooks: &[api::WebhookStatus]) -> String {
     let format_count = |count: Option<api::DeliveryCount>| {
         let count = count.unwrap_or_default();
         format_number(count.count.into()) + if count.more { "+" } else { "" }
@@ -97,8 +81,8 @@ fn webhook_table(webhooks: &[api::WebhookStatus]) -> String {
         "DESCRIPTION",
         "LAST ERROR",
     ]);
-    for status in webhooks {
-        let webhook = status.webhook.clone().unwrap_or_default();
+    for status in listed.webhooks {
+        let webhook = status.webhook.unwrap_or_default();
         let types = match webhook.event_types.is_empty() {
             true => "default".to_owned(),
             false => webhook.event_types.join(","),
@@ -110,14 +94,21 @@ fn webhook_table(webhooks: &[api::WebhookStatus]) -> String {
             format_count(status.pending),
             format_count(status.failed),
             webhook.description,
-            status.last_error.clone(),
+            status.last_error,
         ]);
     }
-    render_table(&table)
+    out!("{}", render_table(&table));
 }
 
-async fn test(conn: &CliConnection, webhook_id: String) -> Result<Exit, CliError> {
-    let request = api::TestWebhookRequest { webhook_id };
+/// Send a `webhook.test` event. Exits with code 1 if the endpoint does not accept it.
+#[derive(Args)]
+struct TestArgs {
+    /// Webhook ID.
+    id: String,
+}
+
+async fn test(conn: &CliConnection, args: TestArgs) -> Result<Exit, CliError> {
+    let request = api::TestWebhookRequest { webhook_id: args.id };
     let tested = conn.client.call(request).await?;
     match conn.output {
         OutputFormat::Json => json::print("TestWebhookResponse", &tested)?,
@@ -133,9 +124,16 @@ async fn test(conn: &CliConnection, webhook_id: String) -> Result<Exit, CliError
     Err(CliError::new(message).with_hint("the same command, after checking the endpoint's log"))
 }
 
-async fn failures(conn: &CliConnection, webhook_id: String) -> Result<Exit, CliError> {
+/// List the deliveries that are no longer retried. JSON output has one delivery per line.
+#[derive(Args)]
+struct FailuresArgs {
+    /// Webhook ID.
+    id: String,
+}
+
+async fn failures(conn: &CliConnection, args: FailuresArgs) -> Result<Exit, CliError> {
     let mut request = api::ListFailedDeliveriesRequest {
-        webhook_id,
+        webhook_id: args.id,
         page_size: 1_000,
         page_token: String::new(),
     };
@@ -144,7 +142,7 @@ async fn failures(conn: &CliConnection, webhook_id: String) -> Result<Exit, CliE
     loop {
         let page = conn.client.call(request.clone()).await?;
         deliveries.extend(page.deliveries);
-        missing.extend(page.missing_groups);
+        missing.extend(page.missing_cells);
         if page.next_page_token.is_empty() {
             break;
         }
@@ -177,11 +175,23 @@ async fn failures(conn: &CliConnection, webhook_id: String) -> Result<Exit, CliE
     Ok(exit_for_missing_cells(&missing))
 }
 
+/// Send failed deliveries again.
+#[derive(Args)]
+struct ReplayArgs {
+    /// Webhook ID.
+    id: String,
+    /// Replay only this event. Defaults to all failed deliveries.
+    #[arg(long, value_name = "EVENT_ID")]
+    event: Option<String>,
+}
+
 /// Replays batches until none remain, or until the endpoint stops accepting them.
-async fn replay(
-    conn: &CliConnection,
-    request: api::ReplayDeliveriesRequest,
-) -> Result<Exit, CliError> {
+async fn replay(conn: &CliConnection, args: ReplayArgs) -> Result<Exit, CliError> {
+    let request = api::ReplayDeliveriesRequest {
+        request_id: String::new(),
+        webhook_id: args.id,
+        event_id: args.event.unwrap_or_default(),
+    };
     let mut replayed = 0_u32;
     let mut progressed = Instant::now();
     let last = loop {
@@ -207,5 +217,26 @@ async fn replay(
         );
         return Ok(Exit::Degraded);
     }
-    Ok(exit_for_missing_cells(&total.missing_groups))
+    Ok(exit_for_missing_cells(&total.missing_cells))
+}
+
+/// Remove a webhook and discard its pending and failed deliveries.
+#[derive(Args)]
+struct RemoveArgs {
+    /// Webhook ID.
+    id: String,
+    /// Skip the confirmation prompt.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    idempotency: IdempotencyArgs,
+}
+
+async fn remove(conn: &CliConnection, args: RemoveArgs) -> Result<Exit, CliError> {
+    let id = args.id;
+    Terminal::detect().confirm(&format!("Remove {id} and discard its deliveries?"), args.yes)?;
+    let done = format!("removed {id}");
+    let request =
+        api::RemoveWebhookRequest { request_id: args.idempotency.request_id, webhook_id: id };
+    conn.submit(request, &done).await
 }

@@ -1,41 +1,36 @@
 //! `antiphon widget`: configures the chat widget of a channel account.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ::widget::v1 as api;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use clap::Args;
 use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
 use cli_core::table::{new_table, render_table};
 use web_console::v1::GetConsoleInfoRequest;
 
-use crate::args::{WidgetArgs, WidgetCommand, WidgetSetArgs};
+use crate::command::{Command, command, group, with_args};
 
-/// Runs `antiphon widget`.
-pub async fn run(args: WidgetArgs) -> Result<Exit, CliError> {
-    match args.command {
-        WidgetCommand::Show { account, conn } => {
-            show(&CliConnection::from_args(&conn)?, account).await?;
-        }
-        WidgetCommand::Set(args) => set(*args).await?,
-        WidgetCommand::Embed { account, conn } => {
-            embed(&CliConnection::from_args(&conn)?, account).await?;
-        }
-    }
-    Ok(Exit::Ok)
+pub(crate) const COMMAND: Command =
+    group("widget").about("Configure the chat widget of a channel account.").subcommands(&[
+        command("show", &with_args(show)),
+        command("set", &with_args(set)),
+        command("embed", &with_args(embed)),
+    ]);
+
+/// Show a widget's settings.
+#[derive(Args)]
+struct ShowArgs {
+    /// Channel account.
+    account: String,
 }
 
-async fn show(conn: &CliConnection, account: String) -> Result<(), CliError> {
-    let request = api::GetWidgetSettingsRequest { account };
-    let found = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("GetWidgetSettingsResponse", &found)?,
-        OutputFormat::Table => out!("{}", settings_table(found.settings.unwrap_or_default())),
-    }
-    Ok(())
+async fn show(conn: &CliConnection, args: ShowArgs) -> Result<Exit, CliError> {
+    let request = api::GetWidgetSettingsRequest { account: args.account };
+    conn.show(request, |found| out!("{}", settings_table(found.settings.unwrap_or_default()))).await
 }
 
 fn settings_table(settings: api::WidgetSettings) -> String {
@@ -61,13 +56,53 @@ fn settings_table(settings: api::WidgetSettings) -> String {
     render_table(&table)
 }
 
-async fn set(args: WidgetSetArgs) -> Result<(), CliError> {
+/// Change a widget's settings. Settings that are not given stay as they are.
+#[derive(Args)]
+struct SetArgs {
+    /// Channel account.
+    account: String,
+    /// Whether the widget is served.
+    #[arg(long, value_name = "BOOL")]
+    enabled: Option<bool>,
+    /// Comma-separated origins whose pages may embed the widget, such as
+    /// `https://www.example.com`. An empty value removes them all.
+    #[arg(long, value_delimiter = ',', value_name = "ORIGIN")]
+    origins: Option<Vec<String>>,
+    /// Accent color, such as `#3355ff`. An empty value selects the default.
+    #[arg(long, value_name = "COLOR")]
+    accent: Option<String>,
+    /// PNG, JPEG or WebP image of at most 48 KiB.
+    #[arg(long, value_name = "FILE")]
+    logo: Option<PathBuf>,
+    /// Remove the logo.
+    #[arg(long, conflicts_with = "logo")]
+    no_logo: bool,
+    /// Whether the pre-chat form asks for a name.
+    #[arg(long, value_name = "BOOL")]
+    ask_name: Option<bool>,
+    /// Whether the pre-chat form asks for an email address.
+    #[arg(long, value_name = "BOOL")]
+    ask_email: Option<bool>,
+    /// Language of the texts that this command sets.
+    #[arg(long, default_value = "en", value_parser = service_kit::locales::languages())]
+    language: String,
+    /// Heading, normally the company's name.
+    #[arg(long, value_name = "TEXT")]
+    title: Option<String>,
+    /// Welcome text.
+    #[arg(long, value_name = "TEXT")]
+    greeting: Option<String>,
+    /// Text that is shown outside opening hours.
+    #[arg(long, value_name = "TEXT")]
+    closed: Option<String>,
+}
+
+async fn set(conn: &CliConnection, args: SetArgs) -> Result<Exit, CliError> {
     fn replace<T>(setting: &mut T, given: Option<T>) {
         if let Some(value) = given {
             *setting = value;
         }
     }
-    let conn = CliConnection::from_args(&args.conn)?;
     let logo = args.logo.as_deref().map(data_url).transpose()?;
     let account = args.account;
     let read = api::GetWidgetSettingsRequest { account: account.clone() };
@@ -93,12 +128,7 @@ async fn set(args: WidgetSetArgs) -> Result<(), CliError> {
         settings: Some(settings),
         revision: current.revision,
     };
-    let stored = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("SetWidgetSettingsResponse", &stored)?,
-        OutputFormat::Table => eprintln!("updated the widget of {account}, which is {state}"),
-    }
-    Ok(())
+    conn.submit(request, &format!("updated the widget of {account}, which is {state}")).await
 }
 
 /// Reads an image, and returns it as a `data:` URL.
@@ -116,14 +146,21 @@ fn data_url(file: &Path) -> Result<String, CliError> {
     Ok(format!("data:image/{kind};base64,{}", STANDARD.encode(image)))
 }
 
-async fn embed(conn: &CliConnection, account: String) -> Result<(), CliError> {
-    let request = api::GetWidgetRequest { account: account.clone() };
+/// Print the HTML tag that adds the widget to a web page.
+#[derive(Args)]
+struct EmbedArgs {
+    /// Channel account.
+    account: String,
+}
+
+async fn embed(conn: &CliConnection, args: EmbedArgs) -> Result<(), CliError> {
+    let request = api::GetWidgetRequest { account: args.account.clone() };
     let site = conn.client.call(request).await?.site;
     let endpoints = conn.client.call(GetConsoleInfoRequest {}).await?.endpoints;
     let home = endpoints.iter().find(|endpoint| endpoint.site == site);
     let endpoint = home.or(endpoints.first());
     let endpoint = endpoint.ok_or_else(|| CliError::new("no node has a public URL"))?;
-    let account = account.replace('&', "&amp;").replace('"', "&quot;");
+    let account = args.account.replace('&', "&amp;").replace('"', "&quot;");
     let html = format!(
         r#"<script src="{}/widget.js" data-account="{account}" async></script>"#,
         endpoint.url

@@ -1,8 +1,8 @@
 //! Command-line argument definitions.
 //!
 //! The doc comments in this module and its submodules are the `--help` text and the source of the
-//! man pages. The arguments of the services' commands are in `cli_services::args`, and the shared
-//! ones are in `cli_core::args`. The node configuration file is defined in `server::config`.
+//! man pages. The services' commands are in `cli_services`, and the shared arguments are in
+//! `cli_core::args`. The node configuration file is defined in `server::config`.
 
 mod agent;
 mod backup;
@@ -19,13 +19,10 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use cli_core::OutputFormat;
 use cli_core::args::{ConnectionArgs, parse_duration};
-use cli_services::args::{
-    ApiKeyArgs, AssistArgs, AttachmentArgs, BotArgs, CallbackArgs, CannedReplyArgs, ChannelArgs,
-    CustomerArgs, DeliveryCommand, EventArgs, HotlineArgs, IncidentArgs, KnowledgeArgs,
-    PlaybookArgs, SecretArgs, SurveyArgs, TagArgs, TeamChatArgs, TicketArgs, UserArgs,
-    WallboardArgs, WebhookArgs, WidgetArgs,
+use cli_services::{
+    Annotations, Credentials, CustomerCare, Delivery, Incidents, Integrations, Key, Parsed,
+    Reports, Wallboard, Workforce,
 };
-use cli_services::audit::AuditArgs;
 
 pub use self::backup::{
     BackupArgs, BackupCommand, BootstrapSecretArgs, RestoreArgs, SecretFormat, SourceArgs,
@@ -38,7 +35,7 @@ pub use cluster::{
     ProfileArgs, ProfileCommand, ResumeArgs, SiteCommand, SiteReplaceArgs, SitesArgs, SpoolArgs,
     SpoolCommand, SpoolDropArgs,
 };
-pub use keys::{AdminTokenArgs, JoinTokenArgs, KeyArgs, KeyCommand, TokenArgs, TokenCommand};
+pub use keys::{AdminTokenArgs, JoinTokenArgs, TokenArgs, TokenCommand};
 pub use login::{ContextArgs, ContextCommand, LoginArgs, LogoutArgs, WhoamiArgs};
 pub use replay::{ReplayArgs, ReplaySpeed};
 pub use routing::{
@@ -99,8 +96,8 @@ pub enum Command {
     Upgrade(UpgradeArgs),
     /// Change the timing profile, which sets how quickly a failed leader is replaced.
     Profile(ProfileArgs),
-    /// Rotate the cluster key.
-    Key(KeyArgs),
+    #[command(flatten)]
+    Key(Parsed<Key>),
     /// Force a new single-node cluster after a majority of sites is permanently lost.
     ///
     /// This is a last resort. Without --accept-data-loss, the command only shows what this node's
@@ -116,12 +113,8 @@ pub enum Command {
     Whoami(WhoamiArgs),
     /// List, select and remove contexts: saved cluster addresses and sessions.
     Context(ContextArgs),
-    /// Manage staff users, their passwords and their second factors.
-    User(UserArgs),
-    /// Create, list and revoke API keys.
-    ApiKey(ApiKeyArgs),
-    /// Set, list and delete write-only secrets.
-    Secret(SecretArgs),
+    #[command(flatten)]
+    Credentials(Parsed<Credentials>),
     /// Show the health of the cluster, its sites and its queues.
     ///
     /// Exits with code 3 if the cluster is degraded, recovering or down.
@@ -137,48 +130,20 @@ pub enum Command {
     Routing(RoutingConfigArgs),
     /// Evaluate the classifier that predicts the intent of customer messages.
     Intents(IntentsArgs),
-    /// Show the key figures and alerts, and set the alert thresholds.
-    Wallboard(WallboardArgs),
+    #[command(flatten)]
+    Wallboard(Parsed<Wallboard>),
     /// List, pause and resume queues.
     Queue(QueueArgs),
     /// Monitor agents and change their status or assignment.
     Agent(AgentArgs),
     /// Show agent shifts and which reserve agents can be called in.
     Shift(ShiftArgs),
-    /// Forecast volume and handle time, and compute how many agents are needed.
-    Forecast(cli_services::args::ForecastArgs),
-    /// Describe customer regions, and show how patient their customers are.
-    Region(cli_services::args::RegionArgs),
-    /// Generate, edit and publish schedules.
-    Schedule(cli_services::args::ScheduleArgs),
-    /// Handle time off, swaps, overtime and reserves, and show adherence.
-    Intraday(cli_services::args::IntradayArgs),
-    /// Review conversations with scorecard forms.
-    Quality(cli_services::args::QualityArgs),
-    /// Show agent scorecards, assign training and limit workloads.
-    Coaching(cli_services::args::CoachingArgs),
+    #[command(flatten)]
+    Workforce(Parsed<Workforce>),
     /// Inspect, search, transfer and close conversations.
     Conversation(ConversationArgs),
-    /// Manage customer profiles, and export or erase a customer's data.
-    Customer(CustomerArgs),
-    /// Create, find and work on tickets, and set how they are dispatched.
-    Ticket(TicketArgs),
-    /// Write, publish, search, import and evaluate knowledge base articles.
-    Knowledge(KnowledgeArgs),
-    /// Configure the bot that answers first on a channel account.
-    Bot(BotArgs),
-    /// Configure language models, and use them to suggest, summarize and translate.
-    Assist(AssistArgs),
-    /// Configure satisfaction surveys and read their answers.
-    Survey(SurveyArgs),
-    /// Search the text of conversations.
-    Search(cli_services::args::SearchArgs),
-    /// Manage the prepared texts that agents insert into replies.
-    CannedReply(CannedReplyArgs),
-    /// Upload and download the files of conversations, and set their limits.
-    Attachment(AttachmentArgs),
-    /// Read and post messages between staff.
-    TeamChat(TeamChatArgs),
+    #[command(flatten)]
+    CustomerCare(Parsed<CustomerCare>),
     /// List, drain, resume and replace sites.
     Site(SitesArgs),
     /// List, drain, resume, remove and replace nodes.
@@ -189,26 +154,14 @@ pub enum Command {
     Layout(LayoutArgs),
     /// Run a failover drill and measure its impact.
     Drill(DrillArgs),
-    /// Open, resolve and review incidents.
-    Incident(IncidentArgs),
-    /// Prepare measures for incidents, and apply them.
-    Playbook(PlaybookArgs),
+    #[command(flatten)]
+    Incidents(Parsed<Incidents>),
     /// Inspect cell replicas and recover a cell that has stopped.
     Cell(CellArgs),
     /// Replay recorded conversations through a cluster and verify the stored transcripts.
     Replay(ReplayArgs),
-    /// Configure the chat widget of a channel account.
-    Widget(WidgetArgs),
-    /// Connect channel accounts to email and messengers, and check their health.
-    Channel(ChannelArgs),
-    /// Distribute phone calls among the sites' PBXs.
-    Hotline(HotlineArgs),
-    /// List and request callbacks, and set what customers are offered.
-    Callback(CallbackArgs),
-    /// Manage the webhooks that send business events to other systems.
-    Webhook(WebhookArgs),
-    /// Follow business events, such as conversations that open and close.
-    Event(EventArgs),
+    #[command(flatten)]
+    Integrations(Parsed<Integrations>),
     /// Show, validate and reload node configuration.
     Config(ConfigArgs),
     /// Show or change the log level of a running node.
@@ -218,12 +171,8 @@ pub enum Command {
     /// Replays a past period through the real ACD with the same customers, agents, accept delays
     /// and handle times. Reads a node's Raft log and journal, or a backup, and changes nothing.
     Whatif(WhatifArgs),
-    /// Show historical reports about conversations, tickets and agents, or send them by email.
-    ///
-    /// A conversation counts once it has ended, toward the interval in which it was opened.
-    Report(cli_services::args::HistoricalReportArgs),
-    /// Show or export the audit log: who signed in, and who changed or read what.
-    Audit(AuditArgs),
+    #[command(flatten)]
+    Reports(Parsed<Reports>),
     /// Collect diagnostics from the whole cluster into one file.
     ///
     /// The bundle contains the cluster status, the routing configuration, and each node's
@@ -507,10 +456,8 @@ pub enum ConversationCommand {
     },
     /// Search the archive of ended conversations, newest first.
     Search(SearchArgs),
-    /// Add a note to an ended or archived conversation, and print the notes that were added that way.
-    Note(cli_services::args::NoteArgs),
-    /// Add or remove tags, and print the tags of a conversation.
-    Tag(TagArgs),
+    #[command(flatten)]
+    Annotations(Parsed<Annotations>),
     /// Show the state, routing decisions and transcript of an open or archived conversation.
     Show {
         /// Conversation ID or unique prefix.
@@ -552,7 +499,7 @@ pub enum ConversationCommand {
     #[command(visible_alias = "end")]
     Close(ConversationActionArgs),
     #[command(flatten)]
-    Channel(DeliveryCommand),
+    Delivery(Parsed<Delivery>),
 }
 
 /// Filters for `antiphon conversation search`.

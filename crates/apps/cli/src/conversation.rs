@@ -20,7 +20,6 @@ use cli_core::table::{
 };
 use cli_core::terminal::Terminal;
 use cli_core::{date, json};
-use cli_services::{delivery, tag};
 use client::api::{self, ConversationState};
 
 use crate::args::{ConversationArgs, ConversationCommand, StateArg};
@@ -54,9 +53,8 @@ pub async fn run(args: ConversationArgs, terminal: Terminal) -> Result<Exit, Cli
             list(&conn, request).await
         }
         ConversationCommand::Search(args) => crate::archive::search(args).await,
-        ConversationCommand::Channel(command) => delivery::run(command, terminal).await,
-        ConversationCommand::Note(args) => tag::note(args).await,
-        ConversationCommand::Tag(args) => tag::run(args).await,
+        ConversationCommand::Annotations(command) => command.run().await,
+        ConversationCommand::Delivery(command) => command.run().await,
         ConversationCommand::Show { id, conn } => {
             let conn = CliConnection::from_args(&conn)?;
             let id = prefix::conversation(&conn, id, ResolveMode::Read).await?;

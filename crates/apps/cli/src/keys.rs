@@ -1,13 +1,12 @@
-//! `antiphon token join` and `antiphon key rotate`.
+//! `antiphon token join`.
 
 use std::path::Path;
 
 use cli_core::OutputFormat;
-use cli_core::args::ConnectionArgs;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::{date, json};
-use cluster_keys::v1::{CreateJoinTokenRequest, CreateJoinTokenResponse, RotateKeyRequest};
+use cluster_keys::v1::{CreateJoinTokenRequest, CreateJoinTokenResponse};
 use platform::real::Threads;
 use server::JoinTokens;
 
@@ -55,23 +54,5 @@ fn print_token(args: &JoinTokenArgs, created: &CreateJoinTokenResponse) -> Resul
         "next, on the new machine: antiphon join HOST:PORT --site {} --token TOKEN",
         args.site
     );
-    Ok(Exit::Ok)
-}
-
-/// Replaces the cluster key.
-pub async fn rotate(args: &ConnectionArgs) -> Result<Exit, CliError> {
-    let conn = CliConnection::from_args(args)?;
-    let request_id = conn.client.request_id();
-    let rotated = conn.client.call(RotateKeyRequest { request_id }).await?;
-    if conn.output == OutputFormat::Json {
-        json::print("RotateKeyResponse", &rotated)?;
-        return Ok(Exit::Ok);
-    }
-    outln!("cluster key {} is active", rotated.key_id);
-    if !rotated.pending_nodes.is_empty() {
-        let nodes = rotated.pending_nodes.join(", ");
-        outln!("these nodes will fetch it when they return: {nodes}");
-    }
-    eprintln!("all sessions have ended; sign in again with antiphon login");
     Ok(Exit::Ok)
 }

@@ -50,10 +50,6 @@ use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::stdio;
 use cli_core::terminal::Terminal;
-use cli_services::{
-    api_key, attachment, audit, callback, canned_reply, channel, customer, event, hotline,
-    incident, playbook, secret, team_chat, user, wallboard, webhook, widget,
-};
 
 use crate::args::{Cli, Command, ConfigCommand};
 
@@ -124,7 +120,7 @@ fn run(cli: Cli, terminal: Terminal) -> Result<Exit, CliError> {
             args::TokenCommand::Admin(args) => local::admin_token(&args),
         },
         Command::BootstrapSecret(args) => local::bootstrap_secret(&args),
-        Command::Backup(args) => local::backup(args.command, terminal),
+        Command::Backup(args) => local::backup(args.command),
         Command::Recover(args) => local::recover(&args),
         Command::Preflight(args) => local::check(args, terminal),
         Command::Verify(args) if args.data.is_some() => verify::run_on_directory(&args, terminal),
@@ -160,9 +156,6 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Logout(args) => login::logout(args).await,
         Command::Whoami(args) => login::whoami(args).await,
         Command::Context(args) => context::run(args),
-        Command::User(args) => user::run(args).await,
-        Command::ApiKey(args) => api_key::run(args).await,
-        Command::Secret(args) => secret::run(args).await,
         Command::Routing(args) => routing::run(args, terminal).await,
         Command::Intents(args) => intents::run(args).await,
         Command::Verify(args) => verify::run(&args, terminal).await,
@@ -175,50 +168,21 @@ async fn run_client_command(command: Command, terminal: Terminal) -> Result<Exit
         Command::Spool(args) => spool::run(args, terminal).await,
         Command::Layout(args) => layout::run(args, terminal).await,
         Command::Drill(args) => drill::run(args, terminal).await,
-        Command::Incident(args) => incident::run(args, terminal).await,
-        Command::Playbook(args) => playbook::run(args).await,
         Command::Cell(args) => cell::run(args, terminal).await,
         Command::Replay(args) => replay::run(args, terminal).await,
-        Command::Attachment(args) => attachment::run(args).await,
-        Command::Customer(args) => customer::run(args, terminal).await,
-        Command::CannedReply(args) => canned_reply::run(args).await,
-        Command::TeamChat(args) => team_chat::run(args).await,
-        Command::Wallboard(args) => wallboard::run(args).await,
-        Command::Widget(args) => widget::run(args).await,
-        Command::Channel(args) => channel::run(args, terminal).await,
-        Command::Hotline(args) => hotline::run(args).await,
-        Command::Callback(args) => callback::run(args).await,
-        Command::Webhook(args) => webhook::run(args, terminal).await,
-        Command::Event(args) => event::run(args).await,
         Command::Log(args) => log::run(args).await,
-        Command::Audit(args) => audit::run(args).await,
         Command::SupportBundle(args) => support_bundle::run(args).await,
-        Command::Key(args) => match args.command {
-            args::KeyCommand::Rotate(args) => keys::rotate(&args).await,
-        },
         Command::Profile(args) => profile::run(args.command).await,
         Command::Upgrade(args) => upgrade::run(args.command, terminal).await,
         Command::Version(args) => version(&args),
-        other => run_service_command(other).await,
-    }
-}
-
-/// Runs a command of the services for customer care, workforce management and reports.
-async fn run_service_command(command: Command) -> Result<Exit, CliError> {
-    match command {
-        Command::Ticket(args) => cli_services::ticket::run(args).await,
-        Command::Knowledge(args) => cli_services::knowledge::run(args).await,
-        Command::Bot(args) => cli_services::bot::run(args).await,
-        Command::Assist(args) => cli_services::assist::run(args).await,
-        Command::Survey(args) => cli_services::survey::run(args).await,
-        Command::Search(args) => cli_services::search::run(args).await,
-        Command::Forecast(args) => cli_services::forecast::run(args).await,
-        Command::Region(args) => cli_services::region::run(args).await,
-        Command::Schedule(args) => cli_services::schedule::run(args).await,
-        Command::Intraday(args) => cli_services::intraday::run(args).await,
-        Command::Quality(args) => cli_services::quality::run(args).await,
-        Command::Coaching(args) => cli_services::coaching::run(args).await,
-        Command::Report(args) => cli_services::report::run(args).await,
+        Command::Key(command) => command.run().await,
+        Command::Credentials(command) => command.run().await,
+        Command::Wallboard(command) => command.run().await,
+        Command::Workforce(command) => command.run().await,
+        Command::CustomerCare(command) => command.run().await,
+        Command::Incidents(command) => command.run().await,
+        Command::Integrations(command) => command.run().await,
+        Command::Reports(command) => command.run().await,
         _ => Err(CliError::new("this command does not connect to a cluster")),
     }
 }

@@ -15,10 +15,8 @@ use toml_edit::{Array, ArrayOfTables, DocumentMut, InlineTable, Item, Table, Val
 
 use crate::v1::{ConfigEdit, EditRoutingConfigRequest, EditRoutingConfigResponse};
 
-const EDITS_MAX: usize = 256;
 /// Maximum size in bytes of the paths and values of all edits together.
 const EDITS_BYTES_MAX: usize = limits::ROUTING_CONFIG_BYTES_MAX;
-const PATH_SEGMENTS_MAX: usize = 8;
 /// New tables that are nested more deeply than this are inline.
 const HEADER_DEPTH_MAX: usize = 2;
 const VALUE_FIELD: &str = "edits.value_json";
@@ -27,11 +25,6 @@ const VALUE_FIELD: &str = "edits.value_json";
 pub(crate) fn edit(
     request: &EditRoutingConfigRequest,
 ) -> Result<EditRoutingConfigResponse, Refusal> {
-    validate::max_bytes("toml", &request.toml, limits::ROUTING_CONFIG_BYTES_MAX)?;
-    if request.edits.len() > EDITS_MAX {
-        let problem = format!("has more than {EDITS_MAX} entries");
-        return Err(field_invalid("edits", problem));
-    }
     let edits = request.edits.iter();
     let texts = edits.flat_map(|edit| edit.path.iter().chain([&edit.value_json]));
     if texts.map(String::len).sum::<usize>() > EDITS_BYTES_MAX {
@@ -66,11 +59,7 @@ fn parse(field: &str, text: &str) -> Result<DocumentMut, Refusal> {
 }
 
 fn apply(root: &mut Item, edit: &ConfigEdit) -> Result<(), Refusal> {
-    let split = edit.path.split_last();
-    let Some((key, parents)) = split.filter(|_| edit.path.len() <= PATH_SEGMENTS_MAX) else {
-        let problem = format!("must have 1 to {PATH_SEGMENTS_MAX} segments");
-        return Err(field_invalid("edits.path", problem));
-    };
+    let Some((key, parents)) = edit.path.split_last() else { return Ok(()) };
     let json = match edit.value_json.as_str() {
         "" => Json::Null,
         text => serde_json::from_str(text)

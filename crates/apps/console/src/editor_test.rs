@@ -1,5 +1,6 @@
 //! Tests for editing a routing configuration.
 
+use proto_api::rpc::Rpc as _;
 use proto_api::v1::{ErrorReason, Refusal};
 
 use crate::editor::edit;
@@ -29,7 +30,9 @@ fn edited(toml: &str, path: &str, value_json: &str) -> Result<String, Refusal> {
         value_json: value_json.to_owned(),
     }];
     let toml = toml.to_owned();
-    edit(&EditRoutingConfigRequest { toml, edits }).map(|response| response.toml)
+    let request = EditRoutingConfigRequest { toml, edits };
+    request.check_limits(requests::field_limits::check)?;
+    edit(&request).map(|response| response.toml)
 }
 
 #[test]

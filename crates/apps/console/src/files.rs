@@ -1,4 +1,4 @@
-//! Returns the files under `ui/` as HTTP responses, with revalidation and compression.
+//! Returns the files under `ui/` and the texts as HTTP responses, with revalidation and compression.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -12,6 +12,8 @@ use flate2::write::GzEncoder;
 use parking_lot::Mutex;
 use rust_embed::{EmbeddedFile, RustEmbed};
 
+use crate::texts::Texts;
+
 const HTML: &str = "text/html; charset=utf-8";
 const PNG: &str = "image/png";
 
@@ -19,24 +21,55 @@ const PNG: &str = "image/png";
 #[folder = "ui/"]
 struct Ui;
 
+/// A file's content, and a number that changes with it.
+struct File {
+    version: u128,
+    data: Bytes,
+}
+
+impl From<EmbeddedFile> for File {
+    fn from(file: EmbeddedFile) -> Self {
+        let version = version_of([&file]);
+        let data = match file.data {
+            Cow::Borrowed(embedded) => Bytes::from_static(embedded),
+            Cow::Owned(read) => Bytes::from(read),
+        };
+        Self { version, data }
+    }
+}
+
+/// Content that is derived from files, with their version, by path.
+#[derive(Default)]
+struct Cache(Mutex<BTreeMap<String, (u128, Bytes)>>);
+
+impl Cache {
+    fn get(&self, path: &str, version: u128, make: &dyn Fn() -> Option<Vec<u8>>) -> Option<Bytes> {
+        let cached = self.0.lock().get(path).cloned();
+        if let Some((_, data)) = cached.filter(|(known, _)| *known == version) {
+            return Some(data);
+        }
+        let data = Bytes::from(make()?);
+        self.0.lock().insert(path.to_owned(), (version, data.clone()));
+        Some(data)
+    }
+}
+
 /// The files of the pages.
 #[derive(Default)]
 pub(crate) struct Files {
-    /// The SHA-256 hash and the compressed content of each file that was requested, by path.
-    compressed: Mutex<BTreeMap<String, ([u8; 32], Bytes)>>,
+    texts: Cache,
+    compressed: Cache,
 }
 
 impl Files {
-    /// Returns a script, style sheet or image. `path` may come from a client. HTML files are
+    /// Returns a script, style sheet, image or texts. `path` may come from a client. HTML files are
     /// excluded, because they must not be served without their security headers.
     pub(crate) fn asset(&self, path: &str, request: &HeaderMap) -> Response {
-        let found = asset_type(path).and_then(|kind| Some((kind, Ui::get(path)?)));
+        let found = asset_type(path).and_then(|kind| Some((kind, self.find(path)?)));
         let Some((content_type, file)) = found else {
             return not_found();
         };
-        let hash = file.metadata.sha256_hash();
-        let hex: String = hash[..16].iter().map(|byte| format!("{byte:02x}")).collect();
-        let tag = format!("\"{hex}\"");
+        let tag = format!("\"{:032x}\"", file.version);
         let is_current =
             list(request, header::IF_NONE_MATCH).any(|known| known.trim_start_matches("W/") == tag);
         let response = match is_current {
@@ -50,46 +83,50 @@ impl Files {
     /// Returns an HTML file. It has no ETag, because its security headers can change without it.
     pub(crate) fn page(&self, path: &str, request: &HeaderMap) -> Response {
         match Ui::get(path) {
-            Some(file) => (COMMON, self.content(path, file, HTML, request)).into_response(),
+            Some(file) => (COMMON, self.content(path, file.into(), HTML, request)).into_response(),
             None => not_found(),
         }
+    }
+
+    fn find(&self, path: &str) -> Option<File> {
+        let Some(name) = path.strip_prefix("locales/") else {
+            return Ui::get(path).map(File::from);
+        };
+        let texts = Texts::find(name)?;
+        let version = version_of(texts.sources());
+        let data = self.texts.get(path, version, &|| Some(texts.to_json()))?;
+        Some(File { version, data })
     }
 
     fn content(
         &self,
         path: &str,
-        file: EmbeddedFile,
+        file: File,
         content_type: &'static str,
         request: &HeaderMap,
     ) -> Response {
         let headers = [(header::CONTENT_TYPE, HeaderValue::from_static(content_type))];
         if content_type != PNG
             && accepts_gzip(request)
-            && let Some(compressed) = self.gzip(path, &file)
+            && let Some(compressed) = self.compressed.get(path, file.version, &|| gzip(&file.data))
         {
             let encoding = [(header::CONTENT_ENCODING, "gzip")];
             return (headers, encoding, compressed).into_response();
         }
-        let body = match file.data {
-            Cow::Borrowed(embedded) => Bytes::from_static(embedded),
-            Cow::Owned(read) => Bytes::from(read),
-        };
-        (headers, body).into_response()
+        (headers, file.data).into_response()
     }
+}
 
-    fn gzip(&self, path: &str, file: &EmbeddedFile) -> Option<Bytes> {
-        let hash = file.metadata.sha256_hash();
-        let cached = self.compressed.lock().get(path).cloned();
-        if let Some((_, compressed)) = cached.filter(|(known, _)| *known == hash) {
-            return Some(compressed);
-        }
-        let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
-        encoder.write_all(&file.data).ok()?;
-        let compressed = Bytes::from(encoder.finish().ok()?);
-        let entry = (hash, compressed.clone());
-        self.compressed.lock().insert(path.to_owned(), entry);
-        Some(compressed)
-    }
+/// Returns a number that changes whenever one of the files does.
+fn version_of<'a>(files: impl IntoIterator<Item = &'a EmbeddedFile>) -> u128 {
+    let bytes = files.into_iter().flat_map(|file| file.metadata.sha256_hash());
+    bytes.fold(0, |version: u128, byte| version.wrapping_mul(257).wrapping_add(byte.into()))
+}
+
+fn gzip(data: &[u8]) -> Option<Vec<u8>> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    encoder.write_all(data).ok()?;
+    encoder.finish().ok()
 }
 
 /// The headers of every file.

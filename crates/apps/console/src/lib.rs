@@ -6,6 +6,7 @@
 //! | Module | Contents |
 //! | --- | --- |
 //! | `routes`, `files` | The HTTP routes, their security headers, and the files that they return. |
+//! | `texts` | The parts of the translation catalogs that the pages load. |
 //! | `origins` | The public URLs of the nodes, and the browser origins that may call the API. |
 //! | `editor` | `ConfigEditorService`. |
 //!
@@ -20,10 +21,12 @@ mod editor_test;
 mod files;
 mod origins;
 mod routes;
+mod texts;
+#[cfg(test)]
+mod texts_test;
 
 use std::sync::Arc;
 
-use requests::methods::Handlers;
 use service_kit::{Registry, ServiceContext};
 use topology::ControlState;
 use types::ids::SiteId;
@@ -31,16 +34,7 @@ use widget::Widgets;
 
 pub use routes::add_routes;
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.console.v1.rs"));
-}
-
-#[allow(clippy::all, reason = "generated code")]
-mod stored {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.console.store.v1.rs"));
-}
+service_kit::include_messages!("antiphon.console", stored);
 
 /// The node that serves the console.
 pub struct LocalNode {
@@ -80,24 +74,20 @@ pub fn register(
         widgets,
         files: files::Files::default(),
     });
-    registry.methods.add_schema(&v1::SCHEMA);
-    let handlers = Handlers::new(&[declare]);
-    registry.methods.add_local(handlers, console.clone());
+    registry.serve(&v1::SCHEMA, &[declare], console.clone());
     let publishing = origins::publish(console.clone());
     context.env.edge.spawn("public URL", publishing).detach();
     console
 }
 
-fn declare(handlers: &mut Handlers<Arc<Console>>) {
-    handlers.add::<v1::GetConsoleInfoRequest>(|console, _, _| {
-        Box::pin(async move { Ok(console.info()) })
-    });
-    handlers.add::<v1::EditRoutingConfigRequest>(|console, request, _| {
+service_kit::declare_handlers!(|console: &Arc<Console>, request, call| {
+    v1::GetConsoleInfoRequest => Ok(console.info()),
+    v1::EditRoutingConfigRequest => {
         let request = request.clone();
         let compute = &console.context.env.compute;
-        Box::pin(compute.run(move || editor::edit(&request)))
-    });
-}
+        compute.run(move || editor::edit(&request)).await
+    },
+});
 
 impl Console {
     fn info(&self) -> v1::GetConsoleInfoResponse {
@@ -123,7 +113,7 @@ impl Console {
                 && state.cluster.is_some()
                 && auth::needs_first_admin(&self.context.store.local_control()),
             dev,
-            wall_ms: self.context.env.clock.now_ms(),
+            wall_ms: self.context.now_ms(),
         }
     }
 }

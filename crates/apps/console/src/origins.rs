@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto_api::v1::Refusal;
-use service_kit::{CONTROL_GROUP, Entity, Transaction};
+use service_kit::{CONTROL_GROUP, Entity as _, Transaction};
 use topology::state::NodeRecord;
 use types::ids::NodeId;
 
@@ -19,14 +19,11 @@ use crate::stored::PublicUrl;
 /// The delays between attempts to publish the URL double from the first value to the second.
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(8));
 
-impl Entity for PublicUrl {
-    const KIND: &'static str = "public_url";
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        self.node_id.to_string()
-    }
-}
+service_kit::entity!(|url| PublicUrl {
+    kind: "public_url",
+    reserved: true,
+    id: url.node_id.to_string(),
+});
 
 impl Console {
     /// Returns true if a page from `origin` may call the API with a request that is sent to `host`.

@@ -8,11 +8,12 @@ use bytes::Bytes;
 use cell_handlers::CellLocator as _;
 use cells::shard_map::ControlShardMap;
 use control_state::ControlStateWatch;
+use engine_requests::acd_refusal;
 use forward::Forwarder;
 use ports::{CallResult, NodeAdmin};
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{RefusalExt as _, acd_refusal, internal, refusal};
+use requests::errors::{RefusalExt as _, internal, refusal};
 use requests::limits::RETRY_BUSY_MS;
 use service_kit::{
     ClusterNode, ClusterView, Link, PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers,

@@ -1,6 +1,7 @@
 //! Generates `docs/reference/api.md` and `errors.md` from the protobuf descriptors.
 
 use prost_reflect::{DescriptorPool, EnumDescriptor, FieldDescriptor, FileDescriptor, Kind};
+use proto_api::field_limit::FieldOptions;
 use proto_api::v1::{ErrorReason, Role};
 use public_schemas::SCHEMAS;
 use testkit::reference::{assert_page, table_cell};
@@ -102,7 +103,10 @@ fn field_row(field: &FieldDescriptor) -> String {
         (kind, Some(oneof)) => format!("{} (oneof `{}`)", type_name(kind), oneof.name()),
         (kind, None) => type_name(kind),
     };
-    let about = table_cell(&comment(&field.parent_file(), field.path()));
+    let mut about = table_cell(&comment(&field.parent_file(), field.path()));
+    if let Some(limit) = field.options().transcode_to::<FieldOptions>().unwrap().limit {
+        about += &format!(" {}", limit.describe(field.is_list() || field.is_map()));
+    }
     format!("| `{}` | {kind} | {about} |\n", field.name())
 }
 

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use api::Edge;
+use bootstrap::NodeError;
 use cluster_keys::KeyHost;
 use control_state::RoutingConfigWatch;
 use ports::{AuditLog, Authenticator, CallResult};
@@ -36,7 +37,7 @@ pub(crate) async fn start(
     context: &ServiceContext,
     (keys, replicas): (Arc<dyn KeyHost>, Arc<LocalReplicas>),
     (node, routing_config): (LocalNode, RoutingConfigWatch),
-) -> io::Result<Services> {
+) -> Result<Services, NodeError> {
     let mut registry = Registry::default();
     let audit = audit::register(context, &mut registry).await?;
     let (host, name) = (keys.clone(), context.node_name.clone());
@@ -82,6 +83,7 @@ pub(crate) async fn start(
     coaching::register(context, &mut registry);
     search::register(context, &mut registry, replicas);
     incidents::register(context, &mut registry, staff);
+    registry.check_links().map_err(NodeError::MissingLink)?;
     Ok(Services {
         methods: registry.methods,
         api: context.api.clone(),

@@ -17,6 +17,7 @@ pub mod index;
 mod lock;
 pub mod mailbox;
 mod network;
+mod opaque;
 pub mod panics;
 mod peer;
 mod preamble;
@@ -38,6 +39,7 @@ pub use disk::{Commit, CreateMode, Disk, DiskFile, DiskLock, DiskQueue, OpenFile
 pub use executor::{AbortOnDrop, Executor, Task, TaskError};
 pub use lock::YieldingRwLock;
 pub use network::{BoxConn, Conn, Listener, Network};
+pub use opaque::Opaque;
 pub use peer::{PeerIdentity, PeerSecurity, PublicKey, secure_dialed};
 pub use preamble::{ConnPurpose, PREAMBLE_BYTES, PreambleError};
 pub use random::Random;

@@ -37,6 +37,15 @@ pub trait RecordStore: Send + Sync + 'static {
 
     /// Returns this node's replica of the group. Every node has one of the control group.
     fn replica(&self, group: u32) -> Option<Arc<dyn RecordReplica>>;
+
+    /// Encodes a transaction for `ForwardCall.attached_txn`.
+    fn encode_txn(&self, txn: &Txn) -> Vec<u8>;
+
+    /// Decodes a `ForwardCall.attached_txn`.
+    ///
+    /// # Errors
+    /// Returns `INTERNAL` if the bytes are not a transaction.
+    fn decode_txn(&self, bytes: &[u8]) -> Result<Txn, Refusal>;
 }
 
 /// This node's replica of a group's record store.

@@ -26,7 +26,7 @@ use openraft::errors::{
     RaftError,
 };
 use openraft::{ChangeMembers, Instant as _, RaftMetrics, ReadPolicy};
-use platform::AbortOnDrop;
+use platform::{AbortOnDrop, Opaque};
 use ports::{
     Committed, FollowerStatus, Group, GroupStatus, Halt, Leadership, ProposeError, ReadError,
     StateMachine, TransferLeadershipError,
@@ -621,19 +621,19 @@ fn followers(
 
 /// A handle to a group on this node whose state machine is `M`. Cheap to clone.
 pub struct GroupHandle<M> {
-    running: Arc<RunningGroup>,
+    running: Opaque<Arc<RunningGroup>>,
     machine: PhantomData<fn() -> M>,
 }
 
 impl<M> GroupHandle<M> {
     fn new(running: Arc<RunningGroup>) -> Self {
-        Self { running, machine: PhantomData }
+        Self { running: Opaque::new(running), machine: PhantomData }
     }
 }
 
 impl<M> Clone for GroupHandle<M> {
     fn clone(&self) -> Self {
-        Self::new(Arc::clone(&self.running))
+        Self { running: self.running.clone(), machine: PhantomData }
     }
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use records::Txn;
 use serde::Serialize;
 use types::buckets::OwnedBuckets;
+pub use types::ids::ASSIGNMENT_SKILLS_MAX;
 use types::ids::{
     AccountId, AgentId, Body, CellId, CellTime, ConversationId, CustomerKey, DeviceId, LanguageId,
     LogIndex, MachineVersion, OfferId, OwnerEpoch, QueueId, RequestId, RoutingConfigVersion,
@@ -809,9 +810,6 @@ pub struct Assign {
     /// The reason to record, at most 1 KiB.
     pub reason: String,
 }
-
-/// Maximum number of skill levels that one reassignment may change.
-pub const ASSIGNMENT_SKILLS_MAX: usize = 16;
 
 /// An agent's team, pool and skills, where they differ from the routing configuration. Languages,
 /// site, capacity and outsourcer status cannot be overridden.

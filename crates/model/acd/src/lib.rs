@@ -39,7 +39,7 @@ pub mod explain;
 pub mod indexes;
 pub mod invariants;
 pub mod routing_classes;
-pub mod service_level;
+pub use types::service_level;
 pub mod shards;
 pub mod snapshot_records;
 pub mod staffing;

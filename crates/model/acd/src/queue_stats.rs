@@ -15,6 +15,7 @@ use types::ids::{
     StaffId,
 };
 use types::routing_config::QueueConfig;
+pub use types::service_level::Totals;
 
 /// Length in seconds of the window over which the share of expired offers is measured.
 pub const SPIKE_WINDOW_S: u64 = 60;
@@ -151,66 +152,6 @@ pub struct RecentSlice {
 impl RecentSlice {
     fn is_recent(&self, present: u64) -> bool {
         present.saturating_sub(self.slice) < RECENT_SLICES
-    }
-}
-
-/// A queue's counters over its lifetime or a shorter period. Durations are totals in milliseconds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Totals {
-    /// Conversations that entered the queue.
-    pub entered: u64,
-    /// Conversations that an agent accepted.
-    pub answered: u64,
-    /// Conversations accepted within the service level threshold.
-    pub answered_in: u64,
-    /// Conversations abandoned while waiting, including short abandons.
-    pub abandoned: u64,
-    /// Conversations abandoned within the service level threshold.
-    pub abandoned_in: u64,
-    /// Conversations abandoned before the channel's short-abandon threshold.
-    pub abandoned_short: u64,
-    /// Conversations that returned to the queue after being accepted.
-    pub requeued: u64,
-    /// Conversations transferred to another queue or agent.
-    pub transferred: u64,
-    /// Conversations that ended after an agent had worked on them.
-    pub handled: u64,
-    /// The total queue time of answered conversations.
-    pub answer_wait_ms: u64,
-    /// The longest queue time of an answered conversation.
-    pub answer_wait_ms_max: u64,
-    /// The total queue time of abandoned conversations.
-    pub abandon_wait_ms: u64,
-    /// The total handle time, including wrap-up.
-    pub handle_ms: u64,
-    /// The total wrap-up time.
-    pub wrap_up_ms: u64,
-    /// Conversations in which an agent has sent a message.
-    pub first_responses: u64,
-    /// The total time from opening to the agent's first message.
-    pub first_response_ms: u64,
-    /// Offers made.
-    pub offers: u64,
-    /// Offers that expired.
-    pub offers_expired: u64,
-    /// Offers declined.
-    pub offers_declined: u64,
-    /// Offers rescinded.
-    pub offers_rescinded: u64,
-    /// Offers canceled because the customer left.
-    pub offers_cancelled: u64,
-    /// Ratings given.
-    pub ratings: u64,
-    /// The sum of the rating scores.
-    pub rating_sum: u64,
-}
-
-impl Totals {
-    /// Returns the number of times that an agent finished, transferred or lost a conversation.
-    /// Dividing `handle_ms` by this gives the average handle time (AHT).
-    pub fn worked_on(&self) -> u64 {
-        let handed_on = self.transferred.saturating_add(self.requeued);
-        self.handled.saturating_add(handed_on)
     }
 }
 

@@ -294,35 +294,3 @@ impl State {
         timers.min().unwrap_or(default_ms)
     }
 }
-
-impl Totals {
-    /// Returns the sum of two sets of counters.
-    #[must_use]
-    pub fn plus(&self, other: &Self) -> Self {
-        Self {
-            entered: self.entered + other.entered,
-            answered: self.answered + other.answered,
-            answered_in: self.answered_in + other.answered_in,
-            abandoned: self.abandoned + other.abandoned,
-            abandoned_in: self.abandoned_in + other.abandoned_in,
-            abandoned_short: self.abandoned_short + other.abandoned_short,
-            requeued: self.requeued + other.requeued,
-            transferred: self.transferred + other.transferred,
-            handled: self.handled + other.handled,
-            answer_wait_ms: self.answer_wait_ms.saturating_add(other.answer_wait_ms),
-            answer_wait_ms_max: self.answer_wait_ms_max.max(other.answer_wait_ms_max),
-            abandon_wait_ms: self.abandon_wait_ms.saturating_add(other.abandon_wait_ms),
-            handle_ms: self.handle_ms.saturating_add(other.handle_ms),
-            wrap_up_ms: self.wrap_up_ms.saturating_add(other.wrap_up_ms),
-            first_responses: self.first_responses + other.first_responses,
-            first_response_ms: self.first_response_ms.saturating_add(other.first_response_ms),
-            offers: self.offers + other.offers,
-            offers_expired: self.offers_expired + other.offers_expired,
-            offers_declined: self.offers_declined + other.offers_declined,
-            offers_rescinded: self.offers_rescinded + other.offers_rescinded,
-            offers_cancelled: self.offers_cancelled + other.offers_cancelled,
-            ratings: self.ratings + other.ratings,
-            rating_sum: self.rating_sum + other.rating_sum,
-        }
-    }
-}

@@ -55,6 +55,16 @@ impl OpeningState {
 }
 
 impl Hours {
+    /// Parses the `time_zone` and `open` keys of a schedule in a routing configuration.
+    ///
+    /// # Errors
+    /// Returns the invalid key and a description of the problem.
+    pub fn from_config(time_zone: &str, open: &[String]) -> Result<Self, (&'static str, String)> {
+        let zone = Zone::named(time_zone).map_err(|unknown| ("time_zone", unknown.to_string()))?;
+        let hours = Self::parse(zone, open.iter().map(String::as_str));
+        hours.map_err(|wrong| ("open", wrong.to_string()))
+    }
+
     /// Parses opening hours in `zone`. Each string is one rule: days followed by times.
     ///
     /// Days are a comma-separated list of weekdays (`mon` to `sun`), weekday ranges (`mon-fri`),

@@ -15,6 +15,10 @@ pub const NAME_BYTES_MAX: usize = 128;
 pub const CUSTOMER_BYTES_MAX: usize = 254;
 /// Maximum length of a request ID, in bytes. AIP-155 recommends a UUID, which has 36 characters.
 pub const REQUEST_ID_BYTES_MAX: usize = 36;
+/// Maximum length of a system notice, in bytes.
+pub const NOTICE_BYTES_MAX: usize = 4_096;
+/// Maximum number of skill levels that one reassignment may change.
+pub const ASSIGNMENT_SKILLS_MAX: usize = 16;
 
 /// The reason why a string is not a valid ID.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

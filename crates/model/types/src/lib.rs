@@ -12,4 +12,5 @@ pub mod expression;
 pub mod fingerprint;
 pub mod ids;
 pub mod routing_config;
+pub mod service_level;
 pub mod version;

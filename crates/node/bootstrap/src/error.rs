@@ -198,6 +198,9 @@ pub enum NodeError {
     /// An I/O operation failed.
     #[error("I/O error: {0}")]
     Disk(#[from] io::Error),
+    /// A service uses a link that no other service provides.
+    #[error("{0}")]
+    MissingLink(String),
     /// The gRPC services could not be built.
     #[error(transparent)]
     Routes(Box<dyn std::error::Error + Send + Sync>),
@@ -246,9 +249,11 @@ impl NodeError {
                 _ => "IO_FAILED",
             },
             Self::Log(_) | Self::Snapshots(_) => "IO_FAILED",
-            Self::Replica(_) | Self::Group(_) | Self::Members(_) | Self::Routes(_) => {
-                "START_FAILED"
-            }
+            Self::Replica(_)
+            | Self::Group(_)
+            | Self::Members(_)
+            | Self::MissingLink(_)
+            | Self::Routes(_) => "START_FAILED",
         }
     }
 

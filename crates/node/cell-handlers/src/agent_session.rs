@@ -15,6 +15,7 @@ use acd::refusal::Refusal as Domain;
 use acd::reply::{CommandResult, LoggedIn};
 use acd::transcript::Author as By;
 use actors::{AgentStreamEvent, AgentSubscription, CellActionError, CellHandle, IndicatorSender};
+use engine_requests::{acd_refusal as refused_by_domain, action_error};
 use futures::{FutureExt, StreamExt, stream};
 use ports::{OpenedStream, StreamResponse};
 use proto_api::v1::agent_session_request::Request;
@@ -26,7 +27,7 @@ use proto_api::v1::{
 use proto_internal::raft::v1::{
     RemoteAgentSessionRequest, RemoteWork, forward_stream_request, forward_stream_response,
 };
-use requests::errors::{acd_refusal as refused_by_domain, action_error, internal};
+use requests::errors::internal;
 use requests::validate;
 use types::ids::{AgentId, CellId, ConversationId, NodeId, Sequence, Session};
 

@@ -14,6 +14,7 @@ use proto_api::v1::{
 };
 use requests::errors::{archive_unreachable, field_invalid};
 use requests::methods::Handlers;
+use requests::staff_scope::StaffScope;
 use requests::{limits, normalize};
 use types::ids::{AccountId, CustomerKey};
 use types::routing_config::CustomerAttribute;
@@ -22,7 +23,6 @@ use super::LeaderHandler;
 use super::page_token::{PageCursor, limit_page_bytes};
 use crate::convert;
 use crate::lists::scope_of;
-use crate::staff_scope::StaffScope;
 
 /// Declares the archive reads, which the edge sends to every cell.
 pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
@@ -46,7 +46,7 @@ impl LeaderHandler {
         let config = self.adopted_config();
         let wanted = |found: &Conversation| {
             (request.include_synthetic || !found.synthetic)
-                && scope.covers(config.as_deref(), found)
+                && scope.covers_parts(config.as_deref(), convert::scope_parts(found))
         };
         self.list_ended(query(request)?, wanted).await
     }

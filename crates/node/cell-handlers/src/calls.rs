@@ -8,10 +8,11 @@ use std::ops::ControlFlow;
 use acd::command::{Command, Open};
 use acd::reply::{CommandResult, Sent};
 use actors::IndicatorSender;
+use engine_requests::action_error;
 use proto_api::v1::*;
 use proto_internal::raft::v1::{AgentActionRequest, AgentActionResponse, ForwardCall};
 use requests::customer_access::CustomerAccess;
-use requests::errors::{action_error, internal};
+use requests::errors::internal;
 use requests::methods::{Handlers, Target};
 use requests::validate;
 use types::ids::{AgentId, NodeId, Sequence};
@@ -218,7 +219,7 @@ impl LeaderHandler {
         let (time_zone, skip_bot) = (request.time_zone.clone(), request.skip_bot);
         let mut open = Open { cleared_by_cell, ..convert::open(request, &call.site)? };
         let admitted = self.handle.shed_open(&open);
-        admitted.map_err(|error| requests::errors::action_error(&error))?;
+        admitted.map_err(|error| engine_requests::action_error(&error))?;
         self.handle.view().with(|cell, _| {
             if let Some(config) = cell.state().routing_config() {
                 convert::normalize_attributes(&mut open, config);

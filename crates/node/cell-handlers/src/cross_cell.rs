@@ -9,6 +9,7 @@ use acd::command::Command;
 use acd::cross_cell::{PRESENCE_QUERY_MAX, RemoteAgentSession, SharedWork};
 use acd::reply::CommandResult;
 use codec::cell::cross_cell;
+use engine_requests::action_error;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::{
     AgentPresenceRequest, AgentPresenceResponse, CellLoad, CellLoadRequest, CellLoadResponse,
@@ -20,7 +21,7 @@ use proto_internal::store::v1::{
     HandOverAgents, ReleaseReservation, RemoteAgentPresence, ReserveAgent, ReserveReply,
     TakeOverRegion,
 };
-use requests::errors::{action_error, internal, not_leader};
+use requests::errors::{internal, not_leader};
 use requests::methods::Handlers;
 use router::CATEGORIES_PER_REQUEST_MAX;
 use types::ids::{CellId, ChannelId, QueueId, Session};

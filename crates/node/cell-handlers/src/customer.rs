@@ -16,6 +16,7 @@ use acd::transcript::{Author as By, Item};
 use actors::{
     CellHandle, ConversationStreamEvent, ConversationSubscription, IndicatorSender, StreamEndReason,
 };
+use engine_requests::{acd_refusal as refused_by_domain, action_error};
 use futures::{FutureExt, StreamExt};
 use ports::{OpenedStream, StreamResponse};
 use proto_api::v1::stream_conversation_request::Request;
@@ -27,8 +28,7 @@ use proto_api::v1::{
 };
 use proto_internal::raft::v1::{forward_stream_request, forward_stream_response};
 use requests::errors::{
-    acd_refusal as refused_by_domain, action_error, for_customer, internal, not_leader,
-    outcome_unknown, quorum_lost, slow_consumer,
+    for_customer, internal, not_leader, outcome_unknown, quorum_lost, slow_consumer,
 };
 use types::ids::{AgentId, ConversationId, NodeId, Sequence};
 

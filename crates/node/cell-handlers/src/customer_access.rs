@@ -8,9 +8,10 @@ use std::sync::Arc;
 
 use acd::conversation::Conversation;
 use acd::refusal::Refusal as Domain;
+use engine_requests::acd_refusal;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use requests::customer_access::CustomerAccess;
-use requests::errors::{acd_refusal, permission_denied};
+use requests::errors::permission_denied;
 use requests::validate;
 use types::ids::{AccountId, ConversationId};
 use types::routing_config::RoutingConfig;

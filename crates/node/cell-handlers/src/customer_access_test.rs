@@ -1,9 +1,9 @@
 //! Tests in which one visitor attacks another, and of what a visitor sees of the staff.
 
+use engine_requests::acd_refusal;
 use proto_api::v1::agent_session_response::Response as AgentResponse;
 use proto_api::v1::stream_conversation_response::Response as CustomerResponse;
 use proto_api::v1::*;
-use requests::errors::acd_refusal;
 use requests::validate;
 
 use super::test_cell::TestCell;

@@ -10,9 +10,10 @@ use acd::refusal::Refusal as Domain;
 use acd::reply::CommandResult;
 use actors::CellActionError;
 use codec::cell::cross_cell::{agent_target, agent_target_to_wire};
+use engine_requests::{acd_refusal as refused_by_domain, action_error};
 use proto_api::v1::{GetAgentRequest, Refusal};
 use proto_internal::raft::v1::{CheckTransferTargetRequest, CheckTransferTargetResponse};
-use requests::errors::{acd_refusal as refused_by_domain, action_error, internal};
+use requests::errors::internal;
 use types::ids::{AgentId, CellId, ConversationId, Session};
 
 use super::LeaderHandler;

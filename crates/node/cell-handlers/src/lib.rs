@@ -34,7 +34,6 @@ mod routing_hook;
 mod session_view;
 mod site_transfer;
 mod staff_access;
-mod staff_scope;
 mod stats_source;
 mod stream_driver;
 mod transcript;
@@ -43,6 +42,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use actors::CellHandle;
+use engine_requests::record_calls::Attachment;
 use platform::trace::{ActiveSpan, SpanKind, TraceContext};
 use ports::{CallResult, IntakeHook, LeaderClient, OpenedStream};
 use proto_api::v1::{Refusal, agent_session_request, stream_conversation_request};
@@ -50,7 +50,6 @@ use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest, forward_stream
 use requests::errors::{internal, outcome_unknown, stream_protocol};
 use requests::limits;
 use requests::methods::Handlers;
-use requests::record_calls::Attachment;
 use tokio::time::timeout;
 use tracing::Instrument;
 use types::ids::{CellId, NodeId};
@@ -68,7 +67,6 @@ pub use page_token::PageCursor;
 pub(crate) use queue_position::QueuePositions;
 pub use queue_position::{EWT_PREDICTIONS, EwtAccuracy};
 pub use staff_access::{AuditLogSlot, actor_name, acts_as_self};
-pub use staff_scope::StaffScope;
 pub use stats_source::{LocalStats, StatsSource};
 
 /// The unary methods that run on a cell's leader.

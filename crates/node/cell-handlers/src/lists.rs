@@ -10,12 +10,14 @@ use acd::State;
 use acd::conversation::{Conversation, Phase};
 use acd::refusal::Refusal as Domain;
 use actors::archive_key;
+use engine_requests::{acd_refusal as refused_by_domain, action_error};
 use mutants::mutant;
 use ports::{ArchiveCursor, ArchiveFilter, ArchiveQuery};
 use proto_api::v1::*;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{acd_refusal as refused_by_domain, action_error, field_invalid};
+use requests::errors::field_invalid;
 use requests::methods::{Handlers, Target};
+use requests::staff_scope::StaffScope;
 use requests::{limits, normalize, validate};
 use types::ids::{AccountId, AgentId, ConversationId, CustomerKey, LogIndex, QueueId};
 use types::routing_config::RoutingConfig;
@@ -24,7 +26,6 @@ use super::LeaderHandler;
 use super::page_token::{PageCursor, limit_page_bytes};
 use crate::convert::{self, StateAt};
 use crate::staff_access::{handles, missing};
-use crate::staff_scope::StaffScope;
 
 /// Declares the reads. The edge sends those without a route to several cells and merges the results.
 pub(super) fn declare(handlers: &mut Handlers<LeaderHandler>) {
@@ -440,7 +441,7 @@ impl ConversationFilter {
         let customer = self.customer.as_ref();
         state_fits
             && customer.is_none_or(|it| found.account == it.0 && found.customer == it.1)
-            && self.scope.covers(self.config.as_deref(), found)
+            && self.scope.covers_parts(self.config.as_deref(), convert::scope_parts(found))
             && self.queue.as_ref().is_none_or(|queue| found.queue == *queue)
             && self
                 .agent

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use acd::command::{CUSTOMERS_MAX, Command, GiveAgents, Open, TakeRegion};
 use codec::cell::migration;
+use engine_requests::acd_refusal as refused_by_domain;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, OpenRequest, OpenResponse, Refusal};
@@ -18,7 +19,7 @@ use proto_internal::raft::v1::{
     ForwardCall, HandOverAgentsResponse, HandOverRegionRequest, HandOverRegionResponse,
     TakeOverRegionResponse,
 };
-use requests::errors::{RefusalExt as _, acd_refusal as refused_by_domain, internal, refusal};
+use requests::errors::{RefusalExt as _, internal, refusal};
 use requests::limits;
 use tokio::time::{sleep, timeout};
 use topology::home::AgentPlacement;

@@ -2,12 +2,13 @@
 
 use acd::command::Command;
 use acd::reply::CommandResult;
+use engine_requests::action_error;
+use engine_requests::record_calls::{answer_query, requested_txn};
 use proto_api::v1::Refusal;
 use proto_internal::store::v1::{CommitTxnRequest, CommitTxnResponse, QueryRecordsRequest};
 use records::Records;
-use requests::errors::{action_error, internal};
+use requests::errors::internal;
 use requests::methods::Handlers;
-use requests::record_calls::{answer_query, requested_txn};
 
 use super::LeaderHandler;
 

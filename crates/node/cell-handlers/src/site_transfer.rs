@@ -10,13 +10,12 @@ use acd::conversation::Conversation;
 use acd::refusal::Refusal as Domain;
 use acd::reply::CommandResult;
 use acd::transcript::ItemKind;
+use engine_requests::acd_refusal;
 use proto_api::v1::agent_session_request::Request;
 use proto_api::v1::transfer_conversation_request::Target;
 use proto_api::v1::{ErrorReason, Refusal, TransferConversationRequest};
 use proto_internal::raft::v1::{FindAvailableAgentRequest, FindAvailableAgentResponse};
-use requests::errors::{
-    RefusalExt as _, acd_refusal, field_invalid, internal, no_routing_config, refusal,
-};
+use requests::errors::{RefusalExt as _, field_invalid, internal, no_routing_config, refusal};
 use requests::methods::Handlers;
 use requests::validate;
 use types::ids::{AgentId, CellId, ChannelId, ConversationId, QueueId};

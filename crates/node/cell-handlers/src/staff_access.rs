@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 use acd::conversation::{Conversation, Phase};
 use acd::refusal::Refusal as Domain;
 use acd::transcript::ItemKind;
+use engine_requests::acd_refusal;
 use ports::{AuditEvent, AuditLog};
 use proto_api::rpc::Rpc;
 use proto_api::v1::agent_session_request::Request as Action;
@@ -16,7 +17,8 @@ use proto_api::v1::supervisor_service_transfer_conversation_request::Target;
 use proto_api::v1::*;
 use proto_internal::raft::v1::{AgentActionRequest, ForwardCall};
 use records::Key;
-use requests::errors::{acd_refusal, message_malformed, not_leader};
+use requests::errors::{message_malformed, not_leader};
+use requests::staff_scope::StaffScope;
 use requests::{CONVERSATION_GRANT, conversation_grant_id, validate};
 use tokio::sync::SetOnce;
 use types::ids::{AgentId, ConversationId, NAME_BYTES_MAX};
@@ -24,7 +26,6 @@ use types::routing_config::RoutingConfig;
 
 use super::LeaderHandler;
 use crate::convert;
-use crate::staff_scope::StaffScope;
 
 /// The node's audit log, which is set once it has started. The cells start first. The reference is
 /// weak because the audit log writes to the cells.
@@ -178,7 +179,7 @@ impl LeaderHandler {
         };
         if let Some(id) = &named.conversation {
             let found = self.find(validate::conversation(id)?).await?;
-            if !scope.covers(self.adopted_config().as_deref(), &found) {
+            if !scope.covers_parts(self.adopted_config().as_deref(), convert::scope_parts(&found)) {
                 return Err(missing(found.id));
             }
         }
@@ -221,8 +222,10 @@ impl LeaderHandler {
             Role::Agent => self.serves_same_customer(principal, conversation),
             Role::Supervisor => {
                 let scope = StaffScope::of(Some(principal));
-                scope.covers(self.adopted_config().as_deref(), conversation)
-                    || self.serves_same_customer(principal, conversation)
+                scope.covers_parts(
+                    self.adopted_config().as_deref(),
+                    convert::scope_parts(conversation),
+                ) || self.serves_same_customer(principal, conversation)
             }
             Role::Customer | Role::Unspecified => false,
         };
@@ -289,7 +292,9 @@ impl LeaderHandler {
         let scope = StaffScope::of(Some(principal));
         let supervises = match principal.role() {
             Role::Admin | Role::Integration => true,
-            Role::Supervisor => scope.covers(self.adopted_config().as_deref(), found),
+            Role::Supervisor => {
+                scope.covers_parts(self.adopted_config().as_deref(), convert::scope_parts(found))
+            }
             Role::Agent | Role::Customer | Role::Unspecified => false,
         };
         let is_allowed = supervises || self.has_grant(principal, found.id);
@@ -325,7 +330,9 @@ impl LeaderHandler {
             of.routing_decisions.retain(|decision| {
                 let id = validate::conversation(&decision.conversation_id).ok();
                 let found = id.and_then(|id| cell.state().conversation(id));
-                found.is_some_and(|found| scope.covers(config.as_deref(), found))
+                found.is_some_and(|found| {
+                    scope.covers_parts(config.as_deref(), convert::scope_parts(found))
+                })
             });
         });
     }

@@ -3,13 +3,13 @@
 //! Reads are linearizable and fall back to the archive.
 
 use acd::conversation::Conversation;
+use engine_requests::acd_refusal;
 use proto_api::v1::{
     GetTranscriptRequest, GetTranscriptResponse, InternalNote, Refusal,
     SupervisorServiceGetTranscriptRequest, SupervisorServiceGetTranscriptResponse, TranscriptItem,
 };
 use proto_internal::raft::v1::ForwardCall;
 use requests::customer_access::CustomerAccess;
-use requests::errors::acd_refusal;
 use requests::methods::{Handlers, Target};
 use requests::{limits, validate};
 use types::ids::Sequence;

@@ -32,7 +32,7 @@ use forward::connected_edges::ConnectedEdges;
 use forward::{Forwarder, millis};
 use futures::future::join_all;
 use parking_lot::RwLock;
-use platform::{Env, Task};
+use platform::{Env, Opaque, Task};
 use ports::{Group, GroupStatus, IntakeHook, LeaderClient as _};
 use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::{ArchiveView, GroupView, MemberView, Refusal};
@@ -63,7 +63,7 @@ const ADOPTION_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Manages the cell replicas on this node. Cheap to clone.
 #[derive(Clone)]
 pub struct CellHost {
-    shared: Arc<Shared>,
+    shared: Opaque<Arc<Shared>>,
 }
 
 struct Shared {
@@ -144,7 +144,7 @@ impl CellHost {
 
     /// Creates a manager without replicas. [`Self::watch_control_state`] starts them.
     pub fn new(deps: CellHostDeps) -> Self {
-        Self { shared: Arc::new(Shared { deps, cells: RwLock::default() }) }
+        Self { shared: Opaque::new(Arc::new(Shared { deps, cells: RwLock::default() })) }
     }
 
     /// Returns the external intake hook, if one is configured.
@@ -303,8 +303,8 @@ impl CellHost {
         let deps = &self.shared.deps;
         let cells = Arc::downgrade(&self.shared);
         let archives = move || {
-            let cells = cells.upgrade().map(|shared| Self { shared }.all_including_former());
-            let cells = cells.unwrap_or_default();
+            let host = cells.upgrade().map(|shared| Self { shared: Opaque::new(shared) });
+            let cells = host.map(|host| host.all_including_former()).unwrap_or_default();
             cells.iter().map(|cell| cell.archive.clone()).collect()
         };
         ArchiveMaintenance::start(deps.archive.clone(), archives);

@@ -80,6 +80,14 @@ impl RecordStore for ClusterRecords {
         let cell = self.cells.voting_replica(CellId(group))?;
         Some(Arc::new(CellReplica(cell.view.clone())))
     }
+
+    fn encode_txn(&self, txn: &Txn) -> Vec<u8> {
+        codec::records::encode_txn(txn)
+    }
+
+    fn decode_txn(&self, bytes: &[u8]) -> Result<Txn, Refusal> {
+        codec::records::decode_txn(bytes).map_err(|error| internal(error.to_string()))
+    }
 }
 
 struct CellReplica(ReplicaView);

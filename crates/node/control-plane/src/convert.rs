@@ -104,9 +104,7 @@ pub(super) fn drained_view(drained: &DrainRecord) -> DrainedView {
 /// Converts a failed control command to the refusal returned to the caller.
 pub(super) fn control_error(error: &ControlError) -> Refusal {
     match error {
-        ControlError::Refused(ControlRefusal::Txn(error)) => {
-            requests::record_calls::txn_refusal(error)
-        }
+        ControlError::Refused(ControlRefusal::Txn(error)) => requests::errors::txn_refusal(error),
         ControlError::Refused(refused) => control_refusal(refused),
         ControlError::Outdated(outdated) => refusal(R::ClusterDegraded, outdated.to_string())
             .with("problem", outdated)

@@ -14,7 +14,7 @@ pub(super) fn encode_entry(entry: &ControlEntry) -> Bytes {
 
 /// Parses a routing configuration, or returns its validation errors.
 pub(super) fn parse_routing_config(text: &str) -> Result<RoutingConfig, Vec<ValidationError>> {
-    requests::config_diff::parse(text)
+    engine_requests::config_diff::parse(text)
 }
 
 /// Parses a routing configuration and also checks its data residency rules against the sites where
@@ -23,7 +23,9 @@ pub(super) fn parse_with_placement(
     text: &str,
     state: &ControlState,
 ) -> Result<RoutingConfig, Vec<ValidationError>> {
-    requests::config_diff::parse_with_placement(text, |config| state.residency_violations(config))
+    engine_requests::config_diff::parse_with_placement(text, |config| {
+        state.residency_violations(config)
+    })
 }
 
 /// Returns the text that was applied as a version. A version without a text is rendered.

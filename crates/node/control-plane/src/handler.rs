@@ -8,6 +8,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use cells::CellHost;
+use engine_requests::record_calls::Attachment;
 use ports::{CallResult, LeaderClient, OpenedStream, ReadError};
 use proto_api::v1::*;
 use proto_internal::raft::v1::{
@@ -16,7 +17,6 @@ use proto_internal::raft::v1::{
 };
 use requests::errors::{self, RefusalExt as _, refusal};
 use requests::methods::{Handlers, Target};
-use requests::record_calls::Attachment;
 use requests::{limits, validate};
 use tokio::time::Instant;
 use topology::ControlCommand;

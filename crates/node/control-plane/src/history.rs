@@ -95,7 +95,7 @@ pub(super) fn changes(
 ) -> Vec<String> {
     let text_differs = before.is_some_and(|before| *before.source != *text);
     let before = before.map(|before| &*before.config);
-    requests::config_diff::summarize_edit(before, config, text_differs)
+    engine_requests::config_diff::summarize_edit(before, config, text_differs)
 }
 
 fn versions(state: &ControlState) -> Vec<RoutingConfigVersion> {

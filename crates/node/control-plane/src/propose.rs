@@ -7,9 +7,9 @@
 use std::sync::Arc;
 
 use control_state::ControlStateWatch;
+use engine_requests::record_calls::Attachment;
 use platform::Env;
 use ports::{Group, ProposeError};
-use requests::record_calls::Attachment;
 use topology::reply::{ControlOutcome, ControlReply};
 use topology::version::UpgradeRequired;
 use topology::{ControlCommand, ControlEntry, ControlRefusal};

@@ -1,11 +1,11 @@
 //! Serves the control group's record store to the services of any node.
 
+use engine_requests::record_calls::{answer_query, requested_txn};
 use proto_api::v1::Refusal;
 use proto_internal::store::v1::{CommitTxnRequest, CommitTxnResponse, QueryRecordsRequest};
 use records::Records;
 use requests::errors::internal;
 use requests::methods::Handlers;
-use requests::record_calls::{answer_query, requested_txn};
 use topology::{ControlCommand, ControlOutcome};
 
 use super::convert::control_error;

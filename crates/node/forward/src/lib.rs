@@ -43,7 +43,7 @@ use std::time::Duration;
 use control_state::ControlStateWatch;
 use mutants::mutant;
 use parking_lot::{Mutex, RwLock};
-use platform::Env;
+use platform::{Env, Opaque};
 use ports::{CallResult, LeaderClient, Leadership, OpenedStream};
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::{ForwardCall, ForwardStreamRequest};
@@ -88,7 +88,7 @@ const RETRY_TIME_MIN: Duration = RETRY_DELAY.saturating_mul(3);
 /// Forwards calls and streams to the leader of a Raft group. Cheap to clone.
 #[derive(Clone)]
 pub struct Forwarder {
-    shared: Arc<ForwarderShared>,
+    shared: Opaque<ForwarderShared>,
 }
 
 struct ForwarderShared {
@@ -133,7 +133,7 @@ impl Forwarder {
             links: Mutex::default(),
             unknown_callers: Mutex::default(),
         };
-        Self { shared: Arc::new(shared) }
+        Self { shared: Opaque::new(shared) }
     }
 
     /// Registers the local handler of a group, which serves requests whenever this node is the

@@ -4,7 +4,6 @@
 //! clients never need to parse messages. A retry hint means that the request may be retried with
 //! the same request ID; the `client` crate does this automatically.
 
-mod actions;
 mod codes;
 mod customer;
 
@@ -12,13 +11,14 @@ use std::time::Duration;
 
 use mutants::mutant;
 use proto_api::v1::{ErrorReason, Refusal};
+use records::TxnError;
 use tonic::Status;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic_types::{ErrorDetails, StatusExt};
+use types::ids::{ConversationId, OfferId};
 
 use crate::limits;
 
-pub use actions::{acd_refusal, action_error};
 pub use codes::code;
 pub use customer::for_customer;
 
@@ -107,6 +107,17 @@ pub fn not_found(kind: &str, id: &str) -> Refusal {
     refusal(ErrorReason::NotFound, format!("{kind} {id} does not exist"))
         .with("kind", kind)
         .with("id", id)
+}
+
+/// Returns `CONVERSATION_NOT_FOUND`.
+pub fn conversation_not_found(id: ConversationId) -> Refusal {
+    refusal(ErrorReason::ConversationNotFound, format!("conversation {id} does not exist"))
+        .with("conversation", id)
+}
+
+/// Returns `OFFER_NOT_FOUND`.
+pub fn offer_not_found(id: OfferId) -> Refusal {
+    refusal(ErrorReason::OfferNotFound, format!("offer {id} does not exist")).with("offer", id)
 }
 
 /// Returns `ALREADY_EXISTS` for the resource of type `kind`, such as `user`, with this ID.
@@ -288,6 +299,26 @@ pub fn slow_consumer() -> Refusal {
     .retry(limits::RETRY_BUSY_MS)
 }
 
+/// Converts the failure of an attached transaction into the refusal of the action that carried it.
+pub fn txn_refusal(error: &TxnError) -> Refusal {
+    match error {
+        TxnError::PreconditionFailed { .. } => {
+            let message = "another request changed the same records; retry after a short delay";
+            refusal(ErrorReason::Conflict, message).retry(limits::RETRY_BUSY_MS)
+        }
+        TxnError::QuotaExceeded { limit } => {
+            let message = format!("{error}; delete records or raise the quota in [records]");
+            refusal(ErrorReason::RecordQuotaExceeded, message).with("limitBytes", limit)
+        }
+        TxnError::TooLarge { bytes, limit } => {
+            refusal(ErrorReason::MessageTooLarge, error.to_string())
+                .with("bytes", bytes)
+                .with("limitBytes", limit)
+        }
+        TxnError::InvalidKey => internal(error.to_string()),
+    }
+}
+
 /// Logs a server bug and returns `INTERNAL`. The message is sent to the client, so it must not
 /// contain personal data.
 pub fn internal(what: impl Into<String>) -> Refusal {
@@ -338,8 +369,6 @@ pub fn forming(group: &str) -> Refusal {
         .retry(limits::RETRY_FORMING_MS)
 }
 
-#[cfg(test)]
-mod acd_refusals_test;
 #[cfg(test)]
 mod errors_test;
 

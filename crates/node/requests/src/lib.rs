@@ -2,24 +2,26 @@
 //!
 //! - [`methods`] is the method table: the target and the handler of each unary RPC.
 //! - [`normalize`] gives each customer ID and tag a single spelling.
-//! - [`validate`] checks the fields of a request without reading any state.
+//! - [`field_limits`] enforces the limits that the `.proto` files declare.
+//! - [`validate`] has the other checks of a request's fields that read no state.
 //! - [`errors`] maps every refusal and failure to a stable reason and a gRPC status.
 //! - [`limits`] defines the size limits, timeouts and retry hints.
-//! - [`config_diff`] parses and compares routing configurations.
 //! - [`metrics`] counts, times and traces each RPC.
 
 pub mod bot_records;
-pub mod config_diff;
 pub mod customer_access;
 pub mod customer_records;
 #[cfg(test)]
 mod enum_values_test;
 pub mod errors;
+pub mod field_limits;
+#[cfg(test)]
+mod field_limits_test;
 pub mod limits;
 pub mod methods;
 pub mod metrics;
 pub mod normalize;
-pub mod record_calls;
+pub mod staff_scope;
 pub mod validate;
 
 /// The Raft group ID of the control group.

@@ -19,7 +19,7 @@ use proto_internal::raft::v1::ForwardCall;
 use types::ids::{CellId, ConversationId};
 
 use crate::errors::{internal, message_malformed};
-use crate::validate;
+use crate::{field_limits, validate};
 
 /// The place to which the edge forwards a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,6 +67,9 @@ pub type Handler<C, R> = for<'a> fn(
 /// unknown and repeated fields, so only validated bytes travel between nodes.
 pub type ErasedRoute = Arc<dyn Fn(&ForwardCall) -> Result<(Target, Bytes), Refusal> + Send + Sync>;
 
+/// A [`Handler`] that calls [`decode`] and [`respond`] itself, and so needs no second future.
+pub type EncodedHandler<C> = for<'a> fn(&'a C, &'a ForwardCall) -> BoxFuture<'a, CallResult>;
+
 type ErasedHandler<C> =
     Box<dyn for<'a> Fn(&'a C, &'a ForwardCall) -> BoxFuture<'a, CallResult> + Send + Sync>;
 
@@ -99,25 +102,29 @@ impl<C: Send + Sync + 'static> Handlers<C> {
             let request = decode(call)?;
             Ok((route(&request)?, encode(&request)))
         });
-        self.insert(Some(route), handler);
+        self.insert(R::PATH, R::READ_ONLY, Some(route), erase(handler));
     }
 
     /// Declares a method without a route. It either runs on the edge, or is called by other
     /// handlers and nodes, which choose the target themselves.
     pub fn add<R: Rpc>(&mut self, handler: Handler<C, R>) {
-        self.insert(None, handler);
+        self.insert(R::PATH, R::READ_ONLY, None, erase(handler));
     }
 
-    fn insert<R: Rpc>(&mut self, route: Option<ErasedRoute>, handler: Handler<C, R>) {
-        let handler: ErasedHandler<C> = Box::new(move |context, call| {
-            Box::pin(async move {
-                let request = decode::<R>(call)?;
-                Ok(encode(&handler(context, &request, call).await?))
-            })
-        });
-        let entry = Entry { read_only: R::READ_ONLY, route, handler };
-        let previous = self.0.insert(R::PATH, entry);
-        assert!(previous.is_none(), "{} is declared twice", R::PATH);
+    /// Like [`Self::add`], for the method with this path and [`Rpc::READ_ONLY`].
+    pub fn add_encoded(&mut self, path: &'static str, read_only: bool, handler: EncodedHandler<C>) {
+        self.insert(path, read_only, None, Box::new(handler));
+    }
+
+    fn insert(
+        &mut self,
+        path: &'static str,
+        read_only: bool,
+        route: Option<ErasedRoute>,
+        handler: ErasedHandler<C>,
+    ) {
+        let previous = self.0.insert(path, Entry { read_only, route, handler });
+        assert!(previous.is_none(), "{path} is declared twice");
     }
 
     /// Returns true if the method with this path is declared.
@@ -129,8 +136,9 @@ impl<C: Send + Sync + 'static> Handlers<C> {
     ///
     /// # Errors
     ///
-    /// Returns the handler's refusal, `MESSAGE_MALFORMED` if the request cannot be decoded, or
-    /// `INTERNAL` if the method is not declared here.
+    /// Returns the handler's refusal, `MESSAGE_MALFORMED` if the request cannot be decoded,
+    /// `FIELD_INVALID` if a field breaks its `limit` option, or `INTERNAL` if the method is not
+    /// declared here.
     pub fn call<'a>(&self, context: &'a C, call: &'a ForwardCall) -> BoxFuture<'a, CallResult> {
         match self.0.get(call.method.as_str()) {
             Some(entry) => (entry.handler)(context, call),
@@ -142,8 +150,38 @@ impl<C: Send + Sync + 'static> Handlers<C> {
     }
 }
 
-fn decode<R: Rpc>(call: &ForwardCall) -> Result<R, Refusal> {
-    call.request().ok_or_else(message_malformed)
+/// Wraps a handler in the decoding and encoding of its messages. This is compiled once for each RPC,
+/// so anything that does not need the types belongs in [`Handlers::call`].
+fn erase<C: Send + Sync + 'static, R: Rpc>(handler: Handler<C, R>) -> ErasedHandler<C> {
+    Box::new(move |context, call| {
+        Box::pin(async move {
+            let request = decode::<R>(call)?;
+            respond::<R>(handler(context, &request, call).await)
+        })
+    })
+}
+
+/// Encodes the result of a handler.
+///
+/// # Errors
+///
+/// Returns the handler's refusal.
+pub fn respond<R: Rpc>(result: Result<R::Response, Refusal>) -> CallResult {
+    match result {
+        Ok(response) => Ok(encode(&response)),
+        Err(refused) => Err(refused),
+    }
+}
+
+/// Decodes a call's request, and checks the limits that its `.proto` file declares.
+///
+/// # Errors
+///
+/// Returns `MESSAGE_MALFORMED` if the payload is not an `R`, or `FIELD_INVALID`.
+pub fn decode<R: Rpc>(call: &ForwardCall) -> Result<R, Refusal> {
+    let request: R = call.request().ok_or_else(message_malformed)?;
+    request.check_limits(field_limits::check)?;
+    Ok(request)
 }
 
 /// [`Handlers`] together with their context.

@@ -7,7 +7,6 @@ mod actions;
 mod customer;
 pub mod supervisor;
 
-use acd::refusal::Refusal as Domain;
 use proto_api::v1::{Attachment, GetReportRequest, Refusal, ReportDimension};
 use text::is_blank;
 use types::ids::{
@@ -15,8 +14,10 @@ use types::ids::{
 };
 
 use crate::CONTROL_GROUP;
-use crate::errors::acd_refusal as refused_by_domain;
-use crate::errors::{RefusalExt, field_invalid, message_empty, message_too_large};
+use crate::errors::{
+    RefusalExt, conversation_not_found, field_invalid, message_empty, message_too_large,
+    offer_not_found,
+};
 use crate::limits;
 
 pub use actions::{action, action_fields, target_cell, unary_action};
@@ -54,8 +55,7 @@ pub fn conversation(text: &str) -> Result<ConversationId, Refusal> {
     let id: ConversationId =
         text.parse().map_err(|error: IdError| field_invalid("conversation_id", error))?;
     if id.cell.0 == CONTROL_GROUP {
-        let refused = Domain::ConversationNotFound { conversation: id };
-        return Err(refused_by_domain(&refused));
+        return Err(conversation_not_found(id));
     }
     Ok(id)
 }
@@ -65,7 +65,7 @@ pub fn conversation(text: &str) -> Result<ConversationId, Refusal> {
 pub fn offer(text: &str) -> Result<OfferId, Refusal> {
     let id: OfferId = text.parse().map_err(|error: IdError| field_invalid("offer_id", error))?;
     if id.cell.0 == CONTROL_GROUP {
-        return Err(refused_by_domain(&Domain::OfferNotFound { offer: id }));
+        return Err(offer_not_found(id));
     }
     Ok(id)
 }

@@ -487,7 +487,7 @@ fn spooled_refusal(site: &str) -> Refusal {
 
 fn id_reused(request_id: &str) -> Refusal {
     match requests::validate::parse_request_id(request_id) {
-        Ok(request_id) => errors::acd_refusal(&Refused::RequestIdReused { request_id }),
+        Ok(request_id) => engine_requests::acd_refusal(&Refused::RequestIdReused { request_id }),
         Err(refusal) => refusal,
     }
 }

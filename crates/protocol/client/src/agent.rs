@@ -5,9 +5,7 @@
 
 use std::sync::Arc;
 
-use grpc::api::v1::agent_service_client::AgentServiceClient;
 use proto_api::v1 as api;
-use tonic::transport::Channel;
 
 use crate::agent_session::{AgentLogin, AgentSession};
 use crate::call::ClientCore;
@@ -30,7 +28,7 @@ impl Agent {
         AgentSession::start(self.core.clone(), login)
     }
 
-    calls! { AgentServiceClient<Channel>;
+    calls! {
         /// Logs the agent in, or joins and resumes an existing session from another device.
         log_in(api::LogInRequest) -> api::LogInResponse, Changes;
         /// Ends the agent's session, or removes one device from it.

@@ -12,8 +12,11 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+use prost::bytes::Bytes;
 use proto_api::v1::ErrorReason;
 use tokio::time::{Instant, sleep};
+use tonic::codegen::http::uri::PathAndQuery;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
@@ -50,6 +53,9 @@ pub(crate) struct ClientCore {
 /// The metadata key under which a `SPOOLED` error names the endpoint that returned it.
 pub(crate) const ENDPOINT_METADATA_KEY: &str = "endpoint";
 
+/// Maximum size of a response in bytes. The largest is a report with many rows.
+const RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
+
 /// The name of the W3C Trace Context header.
 const TRACEPARENT: &str = "traceparent";
 /// The value of a `traceparent` header.
@@ -66,6 +72,17 @@ pub(crate) enum CallEffect {
     /// The call changes state but has no request ID, so the result of a retry reveals nothing about
     /// earlier attempts.
     ChangesWithoutId,
+}
+
+impl CallEffect {
+    /// Returns the effect of an RPC according to its schema.
+    pub(crate) fn of(read_only: bool, has_request_id: bool) -> Self {
+        match (read_only, has_request_id) {
+            (true, _) => Self::Reads,
+            (false, true) => Self::Changes,
+            (false, false) => Self::ChangesWithoutId,
+        }
+    }
 }
 
 /// How long a healthy cluster may take to respond to a call.
@@ -163,25 +180,29 @@ impl ClientCore {
         }
     }
 
-    /// Sends `request` using `invoke`, and retries until it succeeds, fails permanently or exceeds
-    /// the policy's limits.
-    pub(crate) async fn call<Q, A, F, Fut>(
+    /// Sends an encoded request to the RPC at `path`, and retries until it succeeds, fails permanently
+    /// or exceeds the policy's limits.
+    pub(crate) fn call(
         &self,
         policy: CallPolicy,
-        request: Q,
-        mut invoke: F,
-    ) -> Result<A, CallError>
-    where
-        Q: Clone,
-        F: FnMut(Channel, Request<Q>) -> Fut,
-        Fut: Future<Output = Result<Response<A>, Status>>,
-    {
+        path: &'static str,
+        request: Bytes,
+    ) -> BoxFuture<'_, Result<Bytes, CallError>> {
+        Box::pin(self.call_with_retries(policy, path, request))
+    }
+
+    async fn call_with_retries(
+        &self,
+        policy: CallPolicy,
+        path: &'static str,
+        request: Bytes,
+    ) -> Result<Bytes, CallError> {
         self.pool.hedges.record_call();
         let mut retry_state = RetryState::new(self, policy);
         let mut start_attempt = move |lease: ConnectionLease, time_limit: Duration| {
             let mut outgoing = self.request(request.clone());
             outgoing.set_timeout(time_limit);
-            let answer = invoke(lease.channel.clone(), outgoing);
+            let answer = send(lease.channel.clone(), path, outgoing);
             CallAttempt::new(lease, time_limit, answer)
         };
         loop {
@@ -283,6 +304,18 @@ impl ClientCore {
             false => self.pool.mark_healthy(lease),
         }
     }
+}
+
+/// Makes one attempt of a call.
+async fn send(
+    channel: Channel,
+    path: &'static str,
+    request: Request<Bytes>,
+) -> Result<Response<Bytes>, Status> {
+    let mut stub = tonic::client::Grpc::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+    let not_ready = |error| Status::unknown(format!("Service was not ready: {error}"));
+    stub.ready().await.map_err(not_ready)?;
+    stub.unary(request, PathAndQuery::from_static(path), grpc::codec::RawBytes).await
 }
 
 /// The retry state of one call.

@@ -6,16 +6,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use grpc::api::v1::conversation_service_client::ConversationServiceClient;
 use proto_api::v1::{self as api, ErrorReason};
 use tokio::time::Instant;
-use tonic::transport::Channel;
 
 use crate::call::{CallEffect, CallPolicy, ClientCore};
 use crate::conversation_stream::{Conversation, StreamStart};
-use crate::error::{CallError, CallErrorKind};
+use crate::error::{CallError, CallErrorKind, REQUEST_ID};
 use crate::transcript::{CustomerTranscript, PAGE_ITEMS, PAGES_MAX, check_no_gap, too_many_pages};
-use crate::unary::calls;
+use crate::unary::{self, calls};
 
 /// Client for customer operations, such as opening a conversation and sending messages.
 #[derive(Clone)]
@@ -45,7 +43,7 @@ impl Customer {
         &self,
         mut request: api::OpenRequest,
     ) -> Result<api::OpenResponse, CallError> {
-        let id = crate::unary::ensure_request_id(&mut request, &self.core);
+        let id = unary::ensure_request_id(&mut request, &self.core);
         let budget = self.core.options.call_budget;
         let until = Instant::now() + budget;
         if let Some(first) = self.core.spooled_openings.predecessor(&request) {
@@ -79,6 +77,7 @@ impl Customer {
                     "the customer's earlier message must be delivered first and is still pending: {}",
                     error.message
                 ),
+                metadata: error.metadata.into_iter().filter(|(key, _)| key != REQUEST_ID).collect(),
                 ..error
             }),
             _ => Ok(()),
@@ -91,15 +90,12 @@ impl Customer {
         budget: Duration,
     ) -> Result<api::OpenResponse, CallError> {
         let policy = CallPolicy { budget, ..self.core.policy(CallEffect::Changes) };
-        let pending_call = self.core.call(policy, request.clone(), |channel, request| async move {
-            ConversationServiceClient::new(channel).open(request).await
-        });
-        let answer = pending_call.await;
+        let answer = unary::call(&self.core, policy, request.clone()).await;
         self.core.spooled_openings.record_outcome(request, answer.as_ref().err());
         answer
     }
 
-    calls! { ConversationServiceClient<Channel>;
+    calls! {
         /// Sends one message. To keep several messages in order, use [`Conversation::send`].
         send(api::SendRequest) -> api::SendResponse, Changes;
         /// Sends a typing indicator or read receipt for the customer.

@@ -61,6 +61,9 @@ mod unary;
 
 use std::sync::Arc;
 
+use prost::bytes::Bytes;
+use proto_api::rpc::Rpc;
+
 pub use agent::Agent;
 pub use agent_session::{
     ActionError, AgentLogin, AgentSession, AgentSessionEvent, AgentSessionHandle,
@@ -80,7 +83,7 @@ pub use proto_api::v1 as api;
 pub use supervisor::{StatsWatcher, Supervisor};
 pub use transcript::{CustomerTranscript, Transcript};
 
-use crate::call::ClientCore;
+use crate::call::{CallEffect, ClientCore};
 
 /// A client for one cluster. It knows several endpoints and uses one at a time.
 ///
@@ -155,8 +158,24 @@ impl Client {
 
     /// Calls any unary RPC, with the same retries and failover as the typed methods. An empty
     /// request ID is generated.
-    pub async fn call<R: proto_api::rpc::Rpc>(&self, request: R) -> Result<R::Response, CallError> {
-        unary::call(&self.core, request).await
+    pub async fn call<R: Rpc>(&self, mut request: R) -> Result<R::Response, CallError> {
+        let effect = CallEffect::of(R::READ_ONLY, request.request_id_mut().is_some());
+        unary::call(&self.core, self.core.policy(effect), request).await
+    }
+
+    /// Like [`Self::call`], for programs that build requests from the schemas at run time. `path` is
+    /// the RPC's gRPC path. If the request has a `request_id` field, the caller sets it, for example
+    /// to [`Self::request_id`], and passes the same ID here.
+    pub async fn call_encoded(
+        &self,
+        path: &'static str,
+        read_only: bool,
+        request_id: Option<String>,
+        request: Bytes,
+    ) -> Result<Bytes, CallError> {
+        let policy = self.core.policy(CallEffect::of(read_only, request_id.is_some()));
+        let response = self.core.call(policy, path, request).await;
+        response.map_err(|error| error.with_request_id(request_id))
     }
 
     /// Generates a new request ID, which is a random UUID.
@@ -169,6 +188,6 @@ impl Client {
     pub fn addresses(&self) -> Vec<String> {
         let scheme = self.core.pool.scheme_prefix();
         let addresses = self.core.pool.addresses().into_iter();
-        addresses.map(|it| format!("{scheme}{it}")).collect()
+        addresses.map(|address| format!("{scheme}{address}")).collect()
     }
 }

@@ -6,13 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use grpc::api::v1::cluster_service_client::ClusterServiceClient;
 use proto_api::v1 as api;
-use tonic::transport::Channel;
 
 use crate::call::{CallEffect, CallPolicy, ClientCore, ExpectedLatency};
 use crate::error::CallError;
-use crate::unary::{calls, ensure_request_id};
+use crate::unary::{self, calls};
 
 /// Attempt timeout for applying a routing configuration. Every reachable cell adopts it before the
 /// call returns, and the server ends the call after 10 s.
@@ -22,14 +20,9 @@ const APPLY_BUDGET: Duration = Duration::from_secs(40);
 /// Total time budget for skipping a log entry that halts a cell's replicas. Finding the leader may
 /// take several elections, and replicas must rebuild their state.
 const SKIP_BUDGET: Duration = Duration::from_secs(30);
-/// Maximum size of the response to applying a routing configuration. The configuration itself is at
-/// most 1 MiB of text.
-const CONFIG_RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Timeout for fetching a support bundle. A node that forwards the request waits 8 s for the target
 /// node.
 const SUPPORT_BUNDLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum size of a support bundle response: 4 MiB for one node's part, plus framing.
-const SUPPORT_BUNDLE_BYTES_MAX: usize = 5 * 1024 * 1024;
 
 /// Client for cluster administration.
 #[derive(Clone)]
@@ -42,7 +35,7 @@ impl Operator {
         Self { core }
     }
 
-    calls! { ClusterServiceClient<Channel>;
+    calls! {
         /// Returns a status summary of the whole cluster.
         get_status(api::GetStatusRequest) -> api::GetStatusResponse, Reads;
         /// Returns the active routing configuration, or an earlier version.
@@ -103,28 +96,15 @@ impl Operator {
             attempt_timeout: SUPPORT_BUNDLE_TIMEOUT.max(self.core.options.attempt_timeout),
             attempts: self.core.options.attempts,
         };
-        self.core
-            .call(policy, request, |channel, request| async move {
-                ClusterServiceClient::new(channel)
-                    .max_decoding_message_size(SUPPORT_BUNDLE_BYTES_MAX)
-                    .get_support_bundle(request)
-                    .await
-            })
-            .await
+        unary::call(&self.core, policy, request).await
     }
 
     /// Reverts the routing configuration to the content of an earlier version.
     pub async fn revert_routing_config(
         &self,
-        mut request: api::RevertRoutingConfigRequest,
+        request: api::RevertRoutingConfigRequest,
     ) -> Result<api::RevertRoutingConfigResponse, CallError> {
-        let id = ensure_request_id(&mut request, &self.core);
-        self.core
-            .call(self.apply_policy(), request, |channel, request| async move {
-                ClusterServiceClient::new(channel).revert_routing_config(request).await
-            })
-            .await
-            .map_err(|error| error.with_request_id(id))
+        unary::call(&self.core, self.apply_policy(), request).await
     }
 
     fn apply_policy(&self) -> CallPolicy {
@@ -149,27 +129,14 @@ impl Operator {
             attempt_timeout: APPLY_ATTEMPT_TIMEOUT.max(self.core.options.attempt_timeout),
             attempts: self.core.options.attempts,
         };
-        self.core
-            .call(policy, request, |channel, request| async move {
-                ClusterServiceClient::new(channel).skip_entry(request).await
-            })
-            .await
+        unary::call(&self.core, policy, request).await
     }
 
     /// Applies a routing configuration.
     pub async fn apply_routing_config(
         &self,
-        mut request: api::ApplyRoutingConfigRequest,
+        request: api::ApplyRoutingConfigRequest,
     ) -> Result<api::ApplyRoutingConfigResponse, CallError> {
-        let id = ensure_request_id(&mut request, &self.core);
-        self.core
-            .call(self.apply_policy(), request, |channel, request| async move {
-                ClusterServiceClient::new(channel)
-                    .max_decoding_message_size(CONFIG_RESPONSE_BYTES_MAX)
-                    .apply_routing_config(request)
-                    .await
-            })
-            .await
-            .map_err(|error| error.with_request_id(id))
+        unary::call(&self.core, self.apply_policy(), request).await
     }
 }

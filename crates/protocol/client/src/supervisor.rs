@@ -10,7 +10,6 @@ use grpc::api::v1::supervisor_service_client::SupervisorServiceClient;
 use proto_api::v1 as api;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Streaming;
-use tonic::transport::Channel;
 
 use crate::backoff::Backoff;
 use crate::call::ClientCore;
@@ -54,7 +53,7 @@ impl Supervisor {
         Self { core }
     }
 
-    calls! { SupervisorServiceClient<Channel>;
+    calls! {
         /// Lists queues, worst performing first.
         list_queues(api::ListQueuesRequest) -> api::ListQueuesResponse, Reads;
         /// Returns one queue and the conversations at its head.

@@ -10,6 +10,7 @@
 // The generated code names this crate the same way in every crate that contains a schema.
 extern crate self as proto_api;
 
+pub mod field_limit;
 mod principal;
 pub mod rpc;
 

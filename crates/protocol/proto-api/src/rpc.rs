@@ -6,6 +6,7 @@
 use prost::Message;
 use prost::bytes::Bytes;
 
+use crate::field_limit::Check;
 use crate::v1::{AuditMode, ErrorReason, Principal, Refusal, Role};
 
 /// A public protobuf package and its RPCs.
@@ -63,6 +64,11 @@ pub trait Rpc: Message + Default + Clone + 'static {
     fn request_id_mut(&mut self) -> Option<&mut String> {
         None
     }
+
+    /// Calls `check` for each value that has a `limit` option, and returns its first refusal.
+    fn check_limits(&self, _check: Check) -> Result<(), Refusal> {
+        Ok(())
+    }
 }
 
 /// Encodes a request or a response.
@@ -76,9 +82,13 @@ pub fn encode(message: &impl Message) -> Bytes {
 ///
 /// Returns the call's own refusal, or `INTERNAL` if the response is malformed.
 pub fn decode_response<M: Message + Default>(result: Result<Bytes, Refusal>) -> Result<M, Refusal> {
-    M::decode(result?).map_err(|error| Refusal {
+    M::decode(result?).map_err(malformed_response)
+}
+
+fn malformed_response(error: prost::DecodeError) -> Refusal {
+    Refusal {
         reason: ErrorReason::Internal.into(),
         message: format!("failed to decode the response from another node: {error}"),
         ..Refusal::default()
-    })
+    }
 }

@@ -1,13 +1,15 @@
 //! Generates Rust code for a public protobuf package, in a build script.
 //!
 //! Besides the messages, the generated file `PACKAGE.rs` contains an implementation of
-//! `proto_api::rpc::Rpc` for each unary RPC, and the package's `SCHEMA` with the access rule of
-//! every RPC. An RPC without an `access` option fails the build.
+//! `proto_api::rpc::Rpc` for each unary RPC, with the limits of its fields, and the package's `SCHEMA`
+//! with the access rule of every RPC. An RPC without an `access` option fails the build.
 //!
 //! ```no_run
 //! proto_build::public_package("antiphon.auth.v1", &["antiphon.auth.store.v1"])?;
 //! # proto_build::Result::Ok(())
 //! ```
+
+mod limits;
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -86,7 +88,7 @@ fn rpcs(pool: &DescriptorPool, package: &str) -> Result<String> {
                 "::proto_api::rpc::RpcInfo {{ path: {path:?}, streaming: {streaming}, {access} }},"
             )?;
             if !streaming {
-                code += &rpc_impl(&method, &path);
+                code += &rpc_impl(&method, &path)?;
             }
         }
     }
@@ -102,7 +104,7 @@ fn rpcs(pool: &DescriptorPool, package: &str) -> Result<String> {
     Ok(code)
 }
 
-fn rpc_impl(method: &MethodDescriptor, path: &str) -> String {
+fn rpc_impl(method: &MethodDescriptor, path: &str) -> Result<String> {
     let (request, response) = (method.input(), method.output());
     let level = field(&method.options(), "idempotency_level");
     let read_only = level == Some(Value::EnumNumber(NO_SIDE_EFFECTS));
@@ -112,16 +114,18 @@ fn rpc_impl(method: &MethodDescriptor, path: &str) -> String {
         }
         None => "",
     };
-    format!(
+    let check_limits = limits::method(&request)?;
+    Ok(format!(
         "impl ::proto_api::rpc::Rpc for {} {{
             type Response = {};
             const PATH: &'static str = {path:?};
             const READ_ONLY: bool = {read_only};
             {request_id}
+            {check_limits}
         }}\n",
         request.name(),
         response.name()
-    )
+    ))
 }
 
 /// Returns the fields of `RpcInfo` that come from the `access` option, or `None` if the option is

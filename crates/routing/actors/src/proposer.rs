@@ -93,7 +93,7 @@ pub(crate) fn submit(core: &CellCore, proposal: Proposal) -> CellActionFuture {
         Command::Note(note) => note.body.size_bytes(),
         _ => 0,
     };
-    let shared = core.view.shared.clone();
+    let shared = Arc::clone(&core.view.shared);
     if !shared.backlog.try_add(bytes) {
         return refused(CellActionError::Exhausted { retry_after_ms: BACKPRESSURE_RETRY_MS });
     }

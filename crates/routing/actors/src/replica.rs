@@ -17,9 +17,9 @@ use bytes::Bytes;
 use codec::cell::HashChainApplier;
 use mutants::{MutantState, mutant};
 use parking_lot::Mutex;
-use platform::Tracer;
 use platform::YieldingRwLock;
 use platform::trace::TraceContext;
+use platform::{Opaque, Tracer};
 use ports::{
     HaltRemedy, HaltRequest, LogChain, LogPosition, RestoreError, SnapshotView, StateMachine,
 };
@@ -119,7 +119,7 @@ pub struct CellReplica {
 /// Read access to the local replica, whose state may be stale.
 #[derive(Clone)]
 pub struct ReplicaView {
-    pub(crate) shared: Arc<ReplicaShared>,
+    pub(crate) shared: Opaque<Arc<ReplicaShared>>,
 }
 
 impl ReplicaView {
@@ -281,7 +281,7 @@ pub fn replica(cell: CellId) -> (CellReplica, ReplicaView) {
             control: MutantState::default(),
             too_old: None,
         },
-        ReplicaView { shared },
+        ReplicaView { shared: Opaque::new(shared) },
     )
 }
 

@@ -35,10 +35,7 @@ pub(crate) fn validate(config: &RoutingConfig) -> Vec<RoutingValidationError> {
 /// # Errors
 /// Returns the invalid key and a description of the problem.
 pub fn parse_hours(config: &HoursConfig) -> Result<Hours, (&'static str, String)> {
-    let zone = Zone::named(&config.time_zone);
-    let zone = zone.map_err(|unknown| ("time_zone", unknown.to_string()))?;
-    let hours = Hours::parse(zone, config.open.iter().map(String::as_str));
-    hours.map_err(|wrong| ("open", wrong.to_string()))
+    Hours::from_config(&config.time_zone, &config.open)
 }
 
 /// Parses all schedules of a routing configuration, by name. Schedules that this node cannot parse

@@ -17,8 +17,8 @@ use crate::arrival_profile::{ArrivalProfile, DAY_MS, DAYS_PER_WEEK};
 use crate::distributions::{exponential_ms, log_normal_ms, uniform_ms, weighted_index};
 use crate::reference::Eligibility;
 use crate::workload::{ContactProfile, SimulatedAgent, SimulatedCustomer, Workload};
-use opening_hours::StaffingSchedule;
 pub(crate) use routing_config::build_routing_config;
+use schedule::StaffingSchedule;
 
 /// A site with its language and UTC offset.
 pub(crate) struct ScenarioSite {

@@ -10,16 +10,15 @@ use std::time::Duration;
 use outbound::http::{read_body, root_cause};
 use parking_lot::Mutex;
 use proto_api::v1::{ErrorReason, Refusal};
-use requests::errors::{field_invalid, no_routing_config, refusal};
+use requests::errors::{field_invalid, refusal};
 use reqwest::header::CONTENT_TYPE;
 use serde_json::Value;
-use service_kit::{ChatReply, ChatRequest, Embeddings, Models, ServiceContext};
+use service_kit::{ChatReply, ChatRequest, CircuitBreaker, Embeddings, Models, ServiceContext};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{Instant, timeout_at};
 use types::ids::AccountId;
 use types::routing_config::Residency;
 
-use crate::circuit::Circuit;
 use crate::metrics::Metrics;
 use crate::protocol::{EmbeddingRequest, Operation, reported_tokens};
 use crate::stored::Endpoint;
@@ -27,6 +26,8 @@ use crate::{model, settings};
 
 /// The most requests that a node has in progress for one operation of one endpoint.
 pub(crate) const CONCURRENT_REQUESTS_MAX: usize = 32;
+/// How long an open circuit refuses requests before it admits one as a trial.
+const OPEN_TIME: Duration = Duration::from_secs(15);
 const EMBEDDED_TEXTS_MAX: usize = 64;
 
 /// Why a request has no result.
@@ -68,7 +69,7 @@ impl std::fmt::Display for Failure {
 /// This node's state for one operation of one endpoint.
 struct Gate {
     endpoint: Endpoint,
-    circuit: Mutex<Circuit>,
+    circuit: Mutex<CircuitBreaker>,
     permits: Semaphore,
 }
 
@@ -100,7 +101,7 @@ impl Client {
         let mut endpoints = settings::local(&self.context)?.endpoints;
         (self.gates.lock())
             .retain(|(name, _), _| endpoints.iter().any(|endpoint| endpoint.name == *name));
-        let config = (self.context.cluster.routing_config()).ok_or_else(no_routing_config)?;
+        let config = self.context.routing_config()?;
         let residency = account.map_or(Some(Residency::ANYWHERE), |account| {
             let account = config.channel_accounts.get(&AccountId::new(account).ok()?);
             account.map(|account| &account.residency)
@@ -121,7 +122,7 @@ impl Client {
         }
         let gate = Arc::new(Gate {
             endpoint: endpoint.clone(),
-            circuit: Mutex::default(),
+            circuit: Mutex::new(CircuitBreaker::for_calls(OPEN_TIME)),
             permits: Semaphore::new(CONCURRENT_REQUESTS_MAX),
         });
         gates.insert(key, gate.clone());
@@ -167,7 +168,7 @@ impl Client {
         let name = endpoint.name.as_str();
         let result = match gate.permits.try_acquire() {
             Err(_) => Err(Failure::Busy),
-            Ok(_) if !is_test && !gate.circuit.lock().admit(started) => Err(Failure::CircuitOpen),
+            Ok(_) if !is_test && !gate.circuit.lock().admit() => Err(Failure::CircuitOpen),
             Ok(_permit) => {
                 let result = timeout_at(deadline, self.exchange(endpoint, request)).await;
                 let seconds = (self.metrics.request_seconds).with_label_values(&[name, O::NAME]);
@@ -176,9 +177,11 @@ impl Client {
             }
         };
         match &result {
-            Ok(_) => gate.circuit.lock().record_success(),
+            Ok(_) => {
+                gate.circuit.lock().record_success();
+            }
             Err(failure @ (Failure::Timeout | Failure::Failed(_))) => {
-                if gate.circuit.lock().record_failure(Instant::now()) {
+                if gate.circuit.lock().record_failure() {
                     tracing::warn!(endpoint = name, %failure, "pausing a model endpoint");
                 }
             }

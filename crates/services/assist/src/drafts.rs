@@ -9,7 +9,6 @@ use proto_api::v1::transcript_item::Content;
 use proto_api::v1::{ConversationSummary, ErrorReason, Message, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::refusal;
-use requests::methods::Handlers;
 use service_kit::{ArticleMatch, ArticleQuery, ChatRequest, Models as _, agent_profile, principal};
 
 use crate::{Assist, model, require_enabled, settings, v1};
@@ -22,17 +21,11 @@ const ARTICLES_MAX: usize = 3;
 /// An article with a lower confidence would only mislead the model.
 const CONFIDENCE_PERCENT_MIN: u32 = 10;
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Assist>>) {
-    handlers.add::<v1::GetAssistOptionsRequest>(|assist, request, call| {
-        Box::pin(options(assist, request, call))
-    });
-    handlers.add::<v1::SuggestReplyRequest>(|assist, request, call| {
-        Box::pin(suggest(assist, request, call))
-    });
-    handlers.add::<v1::SummarizeConversationRequest>(|assist, request, call| {
-        Box::pin(summarize(assist, request, call))
-    });
-}
+service_kit::declare_handlers!(|assist: &Arc<Assist>, request, call| {
+    v1::GetAssistOptionsRequest => options(assist, request, call).await,
+    v1::SuggestReplyRequest => suggest(assist, request, call).await,
+    v1::SummarizeConversationRequest => summarize(assist, request, call).await,
+});
 
 async fn options(
     assist: &Assist,
@@ -43,7 +36,7 @@ async fn options(
     if features == v1::AssistFeatures::default() {
         return Ok(v1::GetAssistOptionsResponse::default());
     }
-    let config = assist.routing_config()?;
+    let config = assist.context.routing_config()?;
     let preferred = match request.language.as_str() {
         "" => "en",
         given => model::language_name(&config, given).map(|_| given)?,
@@ -68,7 +61,7 @@ async fn options(
 fn draft_language(assist: &Assist, tag: &str) -> Result<String, Refusal> {
     match tag {
         "" => Ok("the language in which the customer writes".to_owned()),
-        tag => model::language_name(&*assist.routing_config()?, tag),
+        tag => model::language_name(&*assist.context.routing_config()?, tag),
     }
 }
 

@@ -1,14 +1,13 @@
 //! The client for OpenAI-compatible endpoints, and the features with which a model assists agents.
 //!
 //! `settings` stores the endpoints and the enabled features. `client` provides `Links.models` to
-//! every service: it selects an endpoint by residency, and guards it with a `circuit` breaker.
+//! every service: it selects an endpoint by residency, and guards it with a circuit breaker.
 //! `protocol` has the JSON formats, and `model` the other pure rules. `drafts` suggests replies and
 //! summaries, and `translations` translates messages and keeps the originals.
 //!
 //! Invariant: this service never writes to a transcript, so no model's text reaches a customer
 //! unless an agent sends it.
 
-mod circuit;
 mod client;
 mod drafts;
 mod metrics;
@@ -27,23 +26,12 @@ use proto_api::v1::{
     SupervisorServiceGetTranscriptResponse,
 };
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{internal, no_routing_config, refusal};
-use requests::methods::Handlers;
+use requests::errors::{internal, refusal};
 use service_kit::{Models, PersonalData, Registry, ServiceContext, principal};
-use types::routing_config::RoutingConfig;
 
 pub use metrics::METRICS;
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.assist.v1.rs"));
-}
-
-#[allow(clippy::all, reason = "generated code")]
-mod stored {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.assist.store.v1.rs"));
-}
+service_kit::include_messages!("antiphon.assist", stored);
 
 /// How long a call by staff waits for a model. It does not follow the caller's deadline, because a
 /// short deadline would then open the circuit for all callers.
@@ -56,14 +44,13 @@ struct Assist {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
+    service_kit::use_links!(registry, context.links, [knowledge]);
     let assist = Assist::start(context, &registry.metrics);
-    registry.methods.add_schema(&v1::SCHEMA);
-    registry.methods.add_local(handlers(), assist);
+    registry.serve(&v1::SCHEMA, HANDLERS, assist);
 }
 
-fn handlers() -> Handlers<Arc<Assist>> {
-    Handlers::new(&[settings::declare, drafts::declare, translations::declare])
-}
+const HANDLERS: &[service_kit::Declare<Arc<Assist>>] =
+    &[settings::declare, drafts::declare, translations::declare];
 
 impl Assist {
     fn start(context: &ServiceContext, metrics: &telemetry::metrics::Registry) -> Arc<Self> {
@@ -73,10 +60,6 @@ impl Assist {
         let personal_data: Arc<dyn PersonalData> = assist.clone();
         (context.links.personal_data.lock()).push(Arc::downgrade(&personal_data));
         assist
-    }
-
-    fn routing_config(&self) -> Result<Arc<RoutingConfig>, Refusal> {
-        (self.context.cluster.routing_config()).ok_or_else(no_routing_config)
     }
 
     /// Reads part of a transcript with the caller's rights, without internal notes.

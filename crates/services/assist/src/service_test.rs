@@ -16,16 +16,15 @@ use requests::methods::Handlers;
 use serde_json::{Value, json};
 use service_kit::testing::{self, FixedCluster};
 use service_kit::{
-    ArticleMatch, ArticleQuery, CONTROL_GROUP, ChatReply, ChatRequest, DataSubject, Dispatcher,
-    Knowledge, Models as _, PersonalData as _, Transaction,
+    ArticleMatch, ArticleQuery, CONTROL_GROUP, ChatReply, ChatRequest, CircuitBreaker, DataSubject,
+    Dispatcher, Knowledge, Models as _, PersonalData as _, Transaction,
 };
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use types::ids::{AccountId, SiteId};
 use types::routing_config::Residency;
 
-use crate::circuit::FAILURES_MAX;
 use crate::client::CONCURRENT_REQUESTS_MAX;
-use crate::{Assist, handlers, model, v1};
+use crate::{Assist, model, v1};
 
 const CONVERSATION: &str = "c1-1";
 /// The conversation's agent, who speaks only Chinese.
@@ -208,7 +207,7 @@ impl Fixture {
             Principal { role: Role::Agent.into(), agent: agent.to_owned(), ..Principal::default() };
         let call =
             ForwardCall { principal: Some(Box::new(principal)), ..ForwardCall::new(request) };
-        decode_response(handlers().call(&self.assist, &call).await)
+        decode_response(Handlers::new(crate::HANDLERS).call(&self.assist, &call).await)
             .map_err(|refusal| refusal.reason())
     }
 
@@ -274,7 +273,7 @@ async fn a_failing_endpoint_is_skipped_but_one_that_rejects_a_prompt_is_not() {
     let fixture = Fixture::new().await;
     let endpoints = ["broken", "small", "good"].map(|name| fixture.endpoint(name, &[]));
     fixture.configure(endpoints.into()).await.unwrap();
-    for _ in 0..FAILURES_MAX {
+    for _ in 0..CircuitBreaker::FAILED_CALLS_MAX {
         fixture.chat("web-us").await.unwrap();
         assert_eq!(fixture.server.take_called(), ["broken", "small", "good"]);
     }

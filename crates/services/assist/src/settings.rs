@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use proto_api::v1::{ErrorReason, Refusal};
+use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, not_found, refusal};
-use requests::methods::Handlers;
-use requests::validate;
+use requests::errors::{field_invalid, not_found};
 use reqwest::Url;
-use service_kit::{CONTROL_GROUP, Entity, ServiceContext, Transaction};
+use service_kit::{ServiceContext, Stored};
 use tokio::time::Instant;
 use types::routing_config::RoutingConfig;
 
@@ -16,33 +14,27 @@ use crate::protocol::{EmbeddingRequest, Operation};
 use crate::stored::{Endpoint, Settings};
 use crate::{Assist, MODEL_TIMEOUT, model, v1};
 
-const SETTINGS_ID: &str = "assist";
-const ENDPOINTS_MAX: usize = 8;
-const NAME_BYTES_MAX: usize = 64;
-const URL_BYTES_MAX: usize = 2_048;
 const TEST_TOKENS_MAX: u32 = 16;
 
-impl Entity for Settings {
+const SETTINGS_ID: &str = "assist";
+
+impl service_kit::Settings for Settings {
     const KIND: &'static str = "assist_settings";
 
-    fn id(&self) -> String {
-        SETTINGS_ID.to_owned()
+    fn scope(&self) -> &str {
+        SETTINGS_ID
     }
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Assist>>) {
-    handlers.add::<v1::GetAssistSettingsRequest>(|assist, _, _| Box::pin(get(assist)));
-    handlers.add::<v1::SetAssistSettingsRequest>(|assist, request, call| {
-        Box::pin(set(assist, request, call))
-    });
-    handlers
-        .add::<v1::TestModelEndpointRequest>(|assist, request, _| Box::pin(test(assist, request)));
-}
+service_kit::declare_handlers!(|assist: &Arc<Assist>, request, call| {
+    v1::GetAssistSettingsRequest => get(assist).await,
+    v1::SetAssistSettingsRequest => set(assist, request, call).await,
+    v1::TestModelEndpointRequest => test(assist, request).await,
+});
 
 /// Returns the settings from the local replica, which needs no quorum.
 pub(crate) fn local(context: &ServiceContext) -> Result<Settings, Refusal> {
-    let found = context.store.local_control().get::<Settings>(SETTINGS_ID)?;
-    Ok(found.map(|found| found.value).unwrap_or_default())
+    context.store.local_settings(SETTINGS_ID)
 }
 
 impl Settings {
@@ -55,15 +47,9 @@ impl Settings {
     }
 }
 
-/// Returns the latest settings and their revision.
-async fn current(assist: &Assist) -> Result<(Settings, u64), Refusal> {
-    let store = &assist.context.store;
-    let found = store.get::<Settings>(CONTROL_GROUP, SETTINGS_ID).await?;
-    Ok(found.map(|stored| (stored.value, stored.revision)).unwrap_or_default())
-}
-
 async fn get(assist: &Assist) -> Result<v1::GetAssistSettingsResponse, Refusal> {
-    let (settings, revision) = current(assist).await?;
+    let Stored { value: settings, revision } =
+        assist.context.store.settings::<Settings>(SETTINGS_ID).await?;
     let to_api = |endpoint: Endpoint| v1::ModelEndpoint {
         name: endpoint.name,
         url: endpoint.url,
@@ -81,7 +67,6 @@ async fn get(assist: &Assist) -> Result<v1::GetAssistSettingsResponse, Refusal> 
 }
 
 fn parse_base_url(text: &str) -> Result<String, Refusal> {
-    validate::max_bytes("url", text, URL_BYTES_MAX)?;
     let is_base = |url: &Url| {
         matches!(url.scheme(), "http" | "https")
             && url.username().is_empty()
@@ -95,19 +80,16 @@ fn parse_base_url(text: &str) -> Result<String, Refusal> {
 
 fn parse_endpoint(config: &RoutingConfig, given: &v1::ModelEndpoint) -> Result<Endpoint, Refusal> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-    if !(1..=NAME_BYTES_MAX).contains(&given.name.len()) || !given.name.bytes().all(is_allowed) {
-        let problem =
-            format!("must be 1 to {NAME_BYTES_MAX} letters, digits, hyphens or underscores");
-        return Err(field_invalid("name", problem));
+    if !given.name.bytes().all(is_allowed) {
+        return Err(field_invalid(
+            "name",
+            "may have only letters, digits, hyphens and underscores",
+        ));
     }
-    validate::name_or_empty("secret_name", &given.secret_name)?;
-    validate::name_or_empty("chat_model", &given.chat_model)?;
-    validate::name_or_empty("embedding_model", &given.embedding_model)?;
     if given.chat_model.is_empty() && given.embedding_model.is_empty() {
         return Err(field_invalid("chat_model", "or embedding_model is required"));
     }
     for site in &given.sites {
-        validate::name("sites", site)?;
         if !config.sites.keys().any(|known| known.as_str() == site) {
             return Err(field_invalid("sites", format!("has the unknown site {site}")));
         }
@@ -131,10 +113,6 @@ async fn set(
     request: &v1::SetAssistSettingsRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetAssistSettingsResponse, Refusal> {
-    if request.endpoints.len() > ENDPOINTS_MAX {
-        let problem = format!("must have at most {ENDPOINTS_MAX} entries");
-        return Err(field_invalid("endpoints", problem));
-    }
     let features = request.features.unwrap_or_default();
     let mut settings = Settings {
         endpoints: Vec::new(),
@@ -143,33 +121,20 @@ async fn set(
         translation: features.translation,
     };
     for given in &request.endpoints {
-        let endpoint = parse_endpoint(&*assist.routing_config()?, given)?;
+        let endpoint = parse_endpoint(&*assist.context.routing_config()?, given)?;
         if settings.endpoints.iter().any(|endpoint| endpoint.name == given.name) {
             return Err(field_invalid("name", "is already the name of another endpoint"));
         }
         settings.endpoints.push(endpoint);
     }
-    let store = &assist.context.store;
-    let rule = || async {
-        let found = store.get::<Settings>(CONTROL_GROUP, SETTINGS_ID).await?;
-        if found.as_ref().map_or(0, |found| found.revision) != request.revision {
-            let message = "the assist settings have changed since they were read; read them again";
-            return Err(refusal(ErrorReason::Conflict, message));
-        }
-        let mut writes = Transaction::default();
-        writes.create_or_update(found.as_ref(), &settings);
-        Ok((writes, v1::SetAssistSettingsResponse {}))
-    };
-    let target = (CONTROL_GROUP, request.request_id.as_str());
-    store.write(call, target, rule).await
+    assist.context.store.set_settings(call, &request.request_id, &settings, request.revision).await
 }
 
 async fn test(
     assist: &Assist,
     request: &v1::TestModelEndpointRequest,
 ) -> Result<v1::TestModelEndpointResponse, Refusal> {
-    validate::name("name", &request.name)?;
-    let endpoints = current(assist).await?.0.endpoints;
+    let endpoints = assist.context.store.settings::<Settings>(SETTINGS_ID).await?.value.endpoints;
     let endpoint = endpoints.iter().find(|endpoint| endpoint.name == request.name);
     let endpoint = endpoint.ok_or_else(|| not_found("model_endpoint", &request.name))?;
     let texts = ["Hello".to_owned()];

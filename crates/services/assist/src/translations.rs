@@ -10,37 +10,31 @@ use proto_api::v1::transcript_item::Content;
 use proto_api::v1::{ConversationState, ConversationSummary, ErrorReason, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, message_too_large, permission_denied, refusal};
-use requests::methods::Handlers;
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    DataSubject, Entity, Models as _, Order, Page, PersonalData, Scan, Transaction, principal,
+    DAY_MS, DataSubject, Entity as _, Models as _, Order, PersonalData, Scan, Transaction,
+    locate_conversation, principal,
 };
 
 use crate::stored::Translation;
 use crate::{Assist, model, require_enabled, settings, v1};
 
 const TEXT_BYTES_MAX: usize = 8 * 1024;
-const DAY_MS: u64 = 86_400_000;
 /// The days that are added to the archive's retention, which starts only when a conversation has
 /// ended.
 const RETENTION_MARGIN_DAYS: u64 = 7;
 const CONCURRENT_READS: usize = 32;
 
-impl Entity for Translation {
-    const KIND: &'static str = "translation";
-
-    fn id(&self) -> String {
-        match self.sequence {
-            0 => format!("{}/r{}", self.conversation_id, self.message_id),
-            sequence => format!("{}/m{sequence:010}/{}", self.conversation_id, self.language),
-        }
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.expires_wall_ms
-    }
-}
+service_kit::entity!(|translation| Translation {
+    kind: "translation",
+    id: match translation.sequence {
+        0 => format!("{}/r{}", translation.conversation_id, translation.message_id),
+        sequence =>
+            format!("{}/m{sequence:010}/{}", translation.conversation_id, translation.language),
+    },
+    expires_at_ms: translation.expires_wall_ms,
+});
 
 impl From<Translation> for v1::Translation {
     fn from(stored: Translation) -> Self {
@@ -54,22 +48,16 @@ impl From<Translation> for v1::Translation {
     }
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Assist>>) {
-    handlers.add::<v1::TranslateMessageRequest>(|assist, request, call| {
-        Box::pin(translate_message(assist, request, call))
-    });
-    handlers.add::<v1::TranslateReplyRequest>(|assist, request, call| {
-        Box::pin(translate_reply(assist, request, call))
-    });
-    handlers.add::<v1::ListTranslationsRequest>(|assist, request, call| {
-        Box::pin(list(assist, request, call))
-    });
-}
+service_kit::declare_handlers!(|assist: &Arc<Assist>, request, call| {
+    v1::TranslateMessageRequest => translate_message(assist, request, call).await,
+    v1::TranslateReplyRequest => translate_reply(assist, request, call).await,
+    v1::ListTranslationsRequest => list(assist, request, call).await,
+});
 
-/// Returns a conversation's cell, and its ID in the canonical form that record IDs use.
-fn locate(conversation_id: &str) -> Result<(u32, String), Refusal> {
-    let id = validate::conversation(conversation_id)?;
-    Ok((id.cell.0, id.to_string()))
+/// Returns a conversation's cell, and the scan of its translations.
+fn scan_of(conversation_id: &str) -> Result<(u32, Scan), Refusal> {
+    let (cell, id) = locate_conversation(conversation_id)?;
+    Ok((cell, Scan::prefix(Translation::KIND, Order::Id, &format!("{id}/"))))
 }
 
 impl Assist {
@@ -81,7 +69,7 @@ impl Assist {
         record: Translation,
     ) -> Result<Translation, Refusal> {
         require_enabled(settings::local(&self.context)?.translation, "translation")?;
-        let language = model::language_name(&*self.routing_config()?, &record.language)?;
+        let language = model::language_name(&*self.context.routing_config()?, &record.language)?;
         if text.len() > TEXT_BYTES_MAX {
             return Err(message_too_large(text.len(), TEXT_BYTES_MAX));
         }
@@ -94,7 +82,7 @@ impl Assist {
         }
         let archive_days = self.context.config.borrow().storage.archive_retention_days;
         let start_ms = match conversation.ended_wall_ms {
-            0 => self.context.env.clock.now_ms(),
+            0 => self.context.now_ms(),
             ended_ms => ended_ms,
         };
         Ok(Translation {
@@ -111,7 +99,7 @@ impl Assist {
         record: &Translation,
         call: &ForwardCall,
     ) -> Result<(), Refusal> {
-        let (cell, id) = locate(&record.conversation_id)?;
+        let (cell, id) = locate_conversation(&record.conversation_id)?;
         let Err(refused) = self.readable(&id, call).await else {
             return Ok(());
         };
@@ -123,32 +111,16 @@ impl Assist {
         Err(refused)
     }
 
-    async fn page(
-        &self,
-        conversation_id: &str,
-        cursor: &str,
-    ) -> Result<Page<Translation>, Refusal> {
-        let (cell, id) = locate(conversation_id)?;
-        let scan = Scan {
-            cursor: cursor.to_owned(),
-            ..Scan::prefix(Translation::KIND, Order::Id, &format!("{id}/"))
-        };
-        self.context.store.scan(cell, scan).await
-    }
-
     /// Returns the pages of all translations in a customer's conversations. None of them is empty.
     async fn pages_of(&self, subject: &DataSubject) -> Result<Vec<Vec<Translation>>, Refusal> {
         let read = |id: String| async move {
-            let mut pages = Vec::new();
-            let mut cursor = String::new();
-            loop {
-                let page = self.page(&id, &cursor).await?;
-                pages.push(Vec::from_iter(page.items.into_iter().map(|stored| stored.value)));
-                cursor = page.next_cursor;
-                if cursor.is_empty() {
-                    return Ok::<_, Refusal>(pages);
-                }
+            let (cell, scan) = scan_of(&id)?;
+            let mut pages = self.context.store.pages(cell, scan);
+            let mut all = Vec::new();
+            while let Some(page) = pages.next_page::<Translation>().await? {
+                all.push(Vec::from_iter(page.into_iter().map(|stored| stored.value)));
             }
+            Ok::<_, Refusal>(all)
         };
         let reads = stream::iter(subject.conversation_ids.clone()).map(read);
         let mut pages = reads.buffered(CONCURRENT_READS).try_concat().await?;
@@ -162,7 +134,7 @@ async fn translate_message(
     request: &v1::TranslateMessageRequest,
     call: &ForwardCall,
 ) -> Result<v1::TranslateMessageResponse, Refusal> {
-    let (cell, id) = locate(&request.conversation_id)?;
+    let (cell, id) = locate_conversation(&request.conversation_id)?;
     let no_message = || field_invalid("sequence", "is not the sequence number of a message");
     let after = request.sequence.checked_sub(1).ok_or_else(no_message)?;
     let (conversation, mut page) = assist.transcript(&id, (after, 1), call).await?;
@@ -197,7 +169,7 @@ async fn translate_reply(
     call: &ForwardCall,
 ) -> Result<v1::TranslateReplyResponse, Refusal> {
     validate::request_id(&request.request_id)?;
-    let (cell, id) = locate(&request.conversation_id)?;
+    let (cell, id) = locate_conversation(&request.conversation_id)?;
     let conversation = assist.readable(&id, call).await?;
     let caller = principal(call)?;
     let is_owner = !caller.agent.is_empty()
@@ -245,7 +217,9 @@ async fn list(
         enabled: settings::local(&assist.context)?.translation,
         ..Default::default()
     };
-    let page = assist.page(&request.conversation_id, &request.page_token).await?;
+    let (cell, scan) = scan_of(&request.conversation_id)?;
+    let scan = Scan { cursor: request.page_token.clone(), ..scan };
+    let page = assist.context.store.scan::<Translation>(cell, scan).await?;
     // The check adds an audit entry, which most conversations have no reason for.
     if page.items.is_empty() {
         return Ok(response);
@@ -279,7 +253,7 @@ impl PersonalData for Assist {
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
         for page in self.pages_of(subject).await? {
             let mut writes = Transaction::default();
-            let (cell, _) = locate(&page[0].conversation_id)?;
+            let (cell, _) = locate_conversation(&page[0].conversation_id)?;
             for translation in &page {
                 writes.delete::<Translation>(&translation.id());
             }

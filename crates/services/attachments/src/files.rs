@@ -4,14 +4,11 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use proto_api::v1::{Attachment, ErrorReason, Refusal};
-use requests::errors::{
-    RefusalExt as _, exhausted, field_invalid, no_routing_config, not_found, refusal,
-};
-use requests::limits::RETRY_BUSY_MS;
+use requests::errors::{exhausted, field_invalid, no_routing_config, not_found, refusal};
 use serde_json::{Value, json};
 use service_kit::{
-    Address, CONTROL_GROUP, DataSubject, Entity, Files, Order, PersonalData, Scan, Stored,
-    Transaction,
+    Address, DAY_MS, DataSubject, Entity, Files, MINUTE_MS, Order, PersonalData, Scan, Stored,
+    Transaction, contended,
 };
 use types::ids::AccountId;
 use types::routing_config::Residency;
@@ -20,7 +17,7 @@ use crate::content::FileType;
 use crate::copies::Spread;
 use crate::model::{self, IMAGES_OWNER, UNCLAIMED};
 use crate::stored::{File, Grant, Owner};
-use crate::{Attachments, DAY_MS, MIB, MINUTE_MS, content};
+use crate::{Attachments, MIB, content};
 
 /// How long the record of an unfinished upload is kept.
 const INCOMPLETE_MS: u64 = 15 * MINUTE_MS;
@@ -55,23 +52,15 @@ impl Quota {
     }
 }
 
-fn conflict() -> Refusal {
-    let message = "another request changed the same file; retry after a short delay";
-    refusal(ErrorReason::Conflict, message).retry(RETRY_BUSY_MS)
-}
-
 impl Attachments {
     /// Locates an owner's records. Those of an account that no longer exists can be in any cell.
     pub(crate) fn owner(&self, address: &Address) -> Result<Owner, Refusal> {
         match self.uploading_owner(address) {
-            Err(refused) if refused.reason() == ErrorReason::AccountNotFound => {
-                let groups = self.context.store.groups().into_iter();
-                Ok(Owner {
-                    account: address.account.clone(),
-                    hash: model::owner_hash(address),
-                    cells: groups.filter(|group| *group != CONTROL_GROUP).collect(),
-                })
-            }
+            Err(refused) if refused.reason() == ErrorReason::AccountNotFound => Ok(Owner {
+                account: address.account.clone(),
+                hash: model::owner_hash(address),
+                cells: self.context.store.cells(),
+            }),
             located => located,
         }
     }
@@ -90,8 +79,7 @@ impl Attachments {
         if account.is_empty() {
             return Ok(Some(Residency::ANYWHERE.clone()));
         }
-        let config = self.context.cluster.routing_config();
-        let config = config.ok_or_else(no_routing_config)?;
+        let config = self.context.routing_config()?;
         let id = AccountId::new(account).ok();
         let account = id.and_then(|id| config.channel_accounts.get(&id));
         Ok(account.map(|account| account.residency.clone()))
@@ -135,7 +123,7 @@ impl Attachments {
             size_bytes: bytes.len() as u64,
             in_bucket: self.bucket.is_within(&residency),
             is_unclaimed: grant.is_unclaimed,
-            expires_wall_ms: self.now_ms() + INCOMPLETE_MS,
+            expires_wall_ms: self.context.now_ms() + INCOMPLETE_MS,
             ..File::default()
         };
         new.blob = model::new_blob(cell, &new, env.random.next_u64());
@@ -158,7 +146,7 @@ impl Attachments {
                 return Ok(new.to_attachment());
             }
         }
-        Err(conflict())
+        Err(contended())
     }
 
     /// Returns the record of this content, after creating it if the quotas allow that.
@@ -195,7 +183,7 @@ impl Attachments {
                 return Ok(new.clone());
             }
         }
-        Err(conflict())
+        Err(contended())
     }
 
     /// Records that a file's bytes are durable, and starts its retention.
@@ -206,7 +194,7 @@ impl Attachments {
             let found = store.get::<File>(cell, &written.id()).await?;
             let Some(found) = found.filter(|found| found.value.blob == written.blob) else {
                 // The file expired or was erased during the upload.
-                writes.put(&written.removal(self.now_ms()));
+                writes.put(&written.removal(self.context.now_ms()));
                 store.commit(cell, writes).await?;
                 break;
             };
@@ -224,7 +212,7 @@ impl Attachments {
                 return Ok(());
             }
         }
-        Err(conflict())
+        Err(contended())
     }
 
     fn expiry(&self, is_unclaimed: bool) -> Result<u64, Refusal> {
@@ -232,7 +220,7 @@ impl Attachments {
             true => UNCLAIMED_MS,
             false => u64::from(self.settings()?.retention_days) * DAY_MS,
         };
-        Ok(self.now_ms() + lifetime_ms)
+        Ok(self.context.now_ms() + lifetime_ms)
     }
 
     /// Gives the normal retention to the unclaimed files of an owner who has a conversation.
@@ -266,21 +254,13 @@ impl Attachments {
                 return Ok(());
             }
         }
-        Err(conflict())
+        Err(contended())
     }
 
     /// Returns an owner's records in one cell. The quota bounds their number.
     async fn owned(&self, cell: u32, owner: &str) -> Result<Vec<Stored<File>>, Refusal> {
-        let mut scan = Scan::prefix(File::KIND, Order::Id, &model::file_id(owner, ""));
-        let mut files = Vec::new();
-        loop {
-            let page = self.context.store.scan(cell, scan.clone()).await?;
-            files.extend(page.items);
-            if page.next_cursor.is_empty() {
-                return Ok(files);
-            }
-            scan.cursor = page.next_cursor;
-        }
+        let scan = Scan::prefix(File::KIND, Order::Id, &model::file_id(owner, ""));
+        self.context.store.scan_all(cell, scan).await
     }
 
     /// Returns a stored file's cell and record.
@@ -331,7 +311,7 @@ impl Files for Attachments {
         let origin = &own.ok_or_else(no_routing_config)?.public_url;
         let path = self.sign(&Grant {
             owner: Some(self.owner(owner)?),
-            expires_wall_ms: self.now_ms().saturating_add(ttl_ms),
+            expires_wall_ms: self.context.now_ms().saturating_add(ttl_ms),
             attachment_id: id.to_owned(),
             ..Grant::default()
         });
@@ -358,7 +338,7 @@ impl PersonalData for Attachments {
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
         let owner = self.owner(&subject.identity)?;
-        let now_ms = self.now_ms();
+        let now_ms = self.context.now_ms();
         for &cell in &owner.cells {
             let delete = |writes: &mut Transaction, file: &Stored<File>| {
                 model::delete(writes, file, now_ms);

@@ -34,7 +34,7 @@ impl Attachments {
             Grant::decode(payload).ok()
         };
         let grant = open().ok_or_else(|| permission_denied("the path's signature is invalid"))?;
-        if grant.expires_wall_ms <= self.now_ms() {
+        if grant.expires_wall_ms <= self.context.now_ms() {
             let message = "the path has expired; request a new one";
             return Err(refusal(ErrorReason::TokenExpired, message));
         }

@@ -3,29 +3,24 @@
 use std::sync::Arc;
 
 use proto_api::v1::{
-    ConversationState, ConversationSummary, ErrorReason, GetConversationRequest,
-    GetTranscriptRequest, Principal, Refusal, Role, SupervisorServiceGetTranscriptRequest,
+    ConversationSummary, ErrorReason, GetTranscriptRequest, Principal, Refusal, Role,
+    SupervisorServiceGetTranscriptRequest,
 };
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{internal, permission_denied, refusal};
-use requests::methods::Handlers;
 use requests::validate;
-use service_kit::{Address, agent_profile, principal};
+use service_kit::{Address, MINUTE_MS, principal};
 
 use crate::stored::Grant;
-use crate::{Attachments, MINUTE_MS, content, v1};
+use crate::{Attachments, v1};
 
 /// How long a path is valid.
 const PATH_MS: u64 = 10 * MINUTE_MS;
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Attachments>>) {
-    handlers.add::<v1::CreateUploadRequest>(|service, request, call| {
-        Box::pin(service.create_upload(request, call))
-    });
-    handlers.add::<v1::GetDownloadRequest>(|service, request, call| {
-        Box::pin(service.get_download(request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Attachments>, request, call| {
+    v1::CreateUploadRequest => service.create_upload(request, call).await,
+    v1::GetDownloadRequest => service.get_download(request, call).await,
+});
 
 /// Returns the owner of a conversation's files.
 pub(crate) fn owner_of(conversation: &ConversationSummary) -> Address {
@@ -36,10 +31,6 @@ fn customer(caller: &Principal) -> Address {
     Address { account: caller.account.clone(), customer: caller.name.clone() }
 }
 
-fn required(found: Option<ConversationSummary>) -> Result<ConversationSummary, Refusal> {
-    found.ok_or_else(|| internal("the response has no conversation"))
-}
-
 impl Attachments {
     async fn create_upload(
         &self,
@@ -47,7 +38,6 @@ impl Attachments {
         call: &ForwardCall,
     ) -> Result<v1::CreateUploadResponse, Refusal> {
         let caller = principal(call)?;
-        validate::max_bytes("name", &request.name, content::NAME_BYTES_MAX)?;
         let is_customer = caller.role() == Role::Customer;
         // A token from a resume link reaches only its conversation.
         let conversation_id = match request.conversation_id.is_empty() {
@@ -62,7 +52,7 @@ impl Attachments {
         self.settings()?.check_size(request.size_bytes)?;
         let path = self.sign(&Grant {
             owner: Some(self.uploading_owner(&owner)?),
-            expires_wall_ms: self.now_ms() + PATH_MS,
+            expires_wall_ms: self.context.now_ms() + PATH_MS,
             attachment_id: String::new(),
             name: request.name.clone(),
             size_bytes: request.size_bytes,
@@ -88,7 +78,7 @@ impl Attachments {
         let is_customer = caller.role() == Role::Customer;
         let path = self.sign(&Grant {
             owner: Some(owner),
-            expires_wall_ms: self.now_ms() + PATH_MS,
+            expires_wall_ms: self.context.now_ms() + PATH_MS,
             attachment_id: file.sha256,
             is_customer,
             is_anonymous: is_customer && !caller.verified,
@@ -117,7 +107,8 @@ impl Attachments {
             ..Default::default()
         };
         let found = api.call_as_caller(&request, call).await?;
-        Ok(owner_of(&required(found.conversation)?))
+        let missing = || internal("the response has no conversation");
+        Ok(owner_of(&found.conversation.ok_or_else(missing)?))
     }
 
     /// Returns an open conversation to which the caller may write.
@@ -125,23 +116,14 @@ impl Attachments {
         let caller = principal(call)?;
         let api = &self.context.api;
         validate::conversation(id)?;
-        let request = GetConversationRequest { conversation_id: id.to_owned() };
-        let found = if caller.role() == Role::Customer {
+        let is_customer = caller.role() == Role::Customer;
+        let found = if is_customer {
             self.readable(id, call).await?;
-            api.call_as_system(&request).await?
+            api.conversation_as_system(id).await?
         } else {
-            api.call_as_caller(&request, call).await?
+            api.conversation_as_caller(id, call).await?
         };
-        let found = required(found.conversation)?;
-        let is_agent = !caller.agent.is_empty()
-            && caller.agent == found.agent
-            && found.state() != ConversationState::Offered;
-        let has_role = match caller.role() {
-            Role::Admin | Role::Integration | Role::Customer => true,
-            Role::Supervisor => self.is_within_limits(caller, &found),
-            Role::Agent | Role::Unspecified => false,
-        };
-        if !is_agent && !has_role {
+        if !is_customer && !self.context.manages(caller, &found) {
             let message = "only the conversation's agent and its supervisors can add files";
             return Err(permission_denied(message));
         }
@@ -150,18 +132,5 @@ impl Attachments {
             return Err(refusal(ErrorReason::ConversationClosed, message));
         }
         Ok(found)
-    }
-
-    /// Returns true if the conversation is in one of the supervisor's queues, and it or its agent
-    /// belongs to one of their sites.
-    fn is_within_limits(&self, supervisor: &Principal, found: &ConversationSummary) -> bool {
-        let allows = |limit: &[String], name: &str| {
-            limit.is_empty() || limit.iter().any(|allowed| allowed == name)
-        };
-        let config = self.context.cluster.routing_config();
-        let agent = (config.as_deref()).and_then(|config| agent_profile(config, &found.agent));
-        allows(&supervisor.queues, &found.queue)
-            && (allows(&supervisor.sites, &found.site)
-                || agent.is_some_and(|agent| allows(&supervisor.sites, agent.site.as_str())))
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use prometheus::IntGauge;
-use service_kit::{CONTROL_GROUP, ClusterNode, Entity as _, ProblemSource, Quota};
+use service_kit::{ClusterNode, Entity as _, ProblemSource, Quota};
 use telemetry::metrics::{MetricDesc, MetricKind, Registry, register};
 use types::ids::AccountId;
 use types::routing_config::Residency;
@@ -70,11 +70,9 @@ impl Attachments {
         let config = self.context.cluster.routing_config();
         let accounts = config.iter().flat_map(|config| &config.channel_accounts);
         let restricted = accounts.filter(|(_, account)| !account.residency.is_anywhere());
-        let mut cells = self.context.store.groups();
-        cells.retain(|group| *group != CONTROL_GROUP);
         Circumstances {
             nodes: self.context.cluster.nodes(),
-            cells,
+            cells: self.context.store.cells(),
             residencies: restricted
                 .map(|(id, account)| (id.clone(), account.residency.clone()))
                 .collect(),

@@ -88,7 +88,7 @@ impl KeptFiles for Attachments {
     async fn delete_image(&self, id: &str) -> Result<(), Refusal> {
         let delete = |writes: &mut Transaction, file: &Stored<File>| {
             if file.value.sha256 == id {
-                model::delete(writes, file, self.now_ms());
+                model::delete(writes, file, self.context.now_ms());
             }
         };
         (self.change_owned(self.images_cell()?, IMAGES_OWNER, delete)).await

@@ -35,7 +35,6 @@ mod timers;
 
 use std::sync::Arc;
 
-use requests::methods::Handlers;
 use service_kit::{
     Files, KeptFiles, PeerHandler, PersonalData, Registry, ServiceContext, StoredFiles,
 };
@@ -43,22 +42,11 @@ use service_kit::{
 pub use copies::has_handed_over;
 pub use health::METRICS;
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.attachments.v1.rs"));
-}
-
-#[allow(clippy::all, reason = "generated code")]
-mod stored {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.attachments.store.v1.rs"));
-}
+service_kit::include_messages!("antiphon.attachments", stored);
 
 /// The upper bound of the configurable size limit of a file.
 pub const SIZE_BYTES_MAX: u64 = 25 * MIB;
 const MIB: u64 = 1 << 20;
-const MINUTE_MS: u64 = 60_000;
-const DAY_MS: u64 = 86_400_000;
 
 /// The service's state on one node.
 struct Attachments {
@@ -92,17 +80,9 @@ fn start(context: &ServiceContext, registry: &mut Registry) -> Arc<Attachments> 
     let peer_handler: Arc<dyn PeerHandler> = service.clone();
     context.peers.serve(copies::METHOD, &peer_handler);
 
-    let handlers = Handlers::new(&[handlers::declare, settings::declare]);
-    registry.methods.add_schema(&v1::SCHEMA);
-    registry.methods.add_local(handlers, service.clone());
+    registry.serve(&v1::SCHEMA, &[handlers::declare, settings::declare], service.clone());
     registry.routes.push(routes::router(service.clone()));
     timers::register(&service, registry);
     sweep::spawn(&service);
     service
-}
-
-impl Attachments {
-    fn now_ms(&self) -> u64 {
-        self.context.env.clock.now_ms()
-    }
 }

@@ -4,68 +4,44 @@ use bytes::Bytes;
 use platform::Env;
 use proto_api::v1::Attachment;
 use ring::digest;
-use service_kit::{Address, Entity, Stored, Transaction};
+use service_kit::{Address, DAY_MS, Entity as _, MINUTE_MS, RetryPolicy, Stored, Transaction, hex};
 
+use crate::SIZE_BYTES_MAX;
 use crate::stored::{Claim, File, Removal};
-use crate::{DAY_MS, SIZE_BYTES_MAX};
 
 /// The prefix of the index key of unclaimed files. The account follows it.
 pub(crate) const UNCLAIMED: &str = "unclaimed/";
 /// The owner of the images that belong to no customer. No customer's hash equals it.
 pub(crate) const IMAGES_OWNER: &str = "images";
-/// How long the deletion of a file's bytes is retried.
-const REMOVAL_MS: u64 = 30 * DAY_MS;
+/// The attempts to delete a file's bytes.
+pub(crate) const REMOVAL_RETRY: RetryPolicy =
+    RetryPolicy::fixed(10 * MINUTE_MS).with_window_ms(30 * DAY_MS);
 
-impl Entity for File {
-    const KIND: &'static str = "attachment";
+service_kit::entity!(|file| File {
+    kind: "attachment",
+    id: file_id(&file.owner, &file.sha256),
+    index_keys: {
+        let key = || format!("{UNCLAIMED}{}", file.account);
+        Vec::from_iter(file.is_unclaimed.then(key))
+    },
+    due_at_ms: file.expires_wall_ms,
+});
 
-    fn id(&self) -> String {
-        file_id(&self.owner, &self.sha256)
-    }
+service_kit::entity!(|removal| Removal {
+    kind: "attachment_removal",
+    reserved: true,
+    id: removal.blob.clone(),
+    due_at_ms: removal.due_wall_ms,
+    expires_at_ms: removal.expires_wall_ms,
+});
 
-    fn index_keys(&self) -> Vec<String> {
-        let key = || format!("{UNCLAIMED}{}", self.account);
-        Vec::from_iter(self.is_unclaimed.then(key))
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.expires_wall_ms
-    }
-}
-
-impl Entity for Removal {
-    const KIND: &'static str = "attachment_removal";
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        self.blob.clone()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.due_wall_ms
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.expires_wall_ms
-    }
-}
-
-impl Entity for Claim {
-    const KIND: &'static str = "attachment_claim";
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        self.conversation_id.clone()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.due_wall_ms
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.due_wall_ms + DAY_MS
-    }
-}
+service_kit::entity!(|claim| Claim {
+    kind: "attachment_claim",
+    reserved: true,
+    id: claim.conversation_id.clone(),
+    due_at_ms: claim.due_wall_ms,
+    expires_at_ms: claim.due_wall_ms + DAY_MS,
+});
 
 impl File {
     pub(crate) fn to_attachment(&self) -> Attachment {
@@ -84,7 +60,7 @@ impl File {
             in_bucket: self.in_bucket || self.was_in_bucket,
             holders: self.holders.clone(),
             due_wall_ms: now_ms,
-            expires_wall_ms: now_ms + REMOVAL_MS,
+            expires_wall_ms: now_ms + REMOVAL_RETRY.window_ms,
         }
     }
 }
@@ -128,9 +104,7 @@ pub(crate) fn parse_blob(blob: &str) -> Option<(u32, u64)> {
 }
 
 fn sha256(bytes: &[u8]) -> String {
-    let hash = digest::digest(&digest::SHA256, bytes);
-    let digits = hash.as_ref().iter().map(|byte| format!("{byte:02x}"));
-    digits.collect()
+    hex(digest::digest(&digest::SHA256, bytes).as_ref())
 }
 
 /// Returns the SHA-256 hash of a file's content in hexadecimal, without blocking the executor.

@@ -19,9 +19,9 @@ use requests::errors::{not_leader, refusal};
 use requests::methods::Handlers;
 use service_kit::testing::{self, MemoryStore};
 use service_kit::{
-    Address, CONTROL_GROUP, ClusterNode, ClusterView, DataSubject, Dispatcher, Event, Files,
-    KeptFiles, OutboundPause, PeerHandler, Peers, PersonalData, Registry, Runner, Transaction,
-    principal,
+    Address, CONTROL_GROUP, ClusterNode, ClusterView, DAY_MS, DataSubject, Dispatcher, Event,
+    Files, KeptFiles, OutboundPause, PeerHandler, Peers, PersonalData, Registry, Runner,
+    Transaction, principal,
 };
 use tokio::time::sleep;
 use tower::ServiceExt as _;
@@ -30,7 +30,7 @@ use types::routing_config::{Residency, RoutingConfig};
 
 use crate::files::UNCLAIMED_MS;
 use crate::stored::{File, Removal};
-use crate::{Attachments, DAY_MS, handlers, model, routes, settings, v1};
+use crate::{Attachments, handlers, model, routes, settings, v1};
 
 const SITES: [&str; 3] = ["fra", "iad", "sha"];
 const ACCOUNT: &str = "web-us";
@@ -414,7 +414,7 @@ async fn erasure_reaches_a_holder_that_was_down_and_spares_other_owners() {
 async fn files_without_a_conversation_are_few_and_expire_unless_one_opens() {
     let cluster = Cluster::start();
     let fra = &cluster.nodes[0];
-    let now_ms = cluster.nodes[0].now_ms();
+    let now_ms = cluster.nodes[0].context.now_ms();
     for count in 0..=10 {
         let stored = cluster.upload("eve", "", count.to_string().as_bytes()).await;
         assert_eq!(stored["reason"] == "NOT_ALLOWED", count == 10);
@@ -481,7 +481,7 @@ async fn anonymous_flood_does_not_stop_a_verified_customer() {
     writes.put(&File {
         size_bytes: 256 << 20,
         is_unclaimed: true,
-        expires_wall_ms: fra.now_ms() + UNCLAIMED_MS,
+        expires_wall_ms: fra.context.now_ms() + UNCLAIMED_MS,
         ..Default::default()
     });
     fra.context.store.commit(1, writes).await.unwrap();
@@ -571,7 +571,7 @@ async fn kept_file_outlives_the_retention_until_the_latest_requested_time() {
     let node = &cluster.nodes[0];
     let ann = owner("ann");
     let id = cluster.put(0).await.unwrap().id;
-    let until_ms = node.now_ms() + 1_000 * DAY_MS;
+    let until_ms = node.context.now_ms() + 1_000 * DAY_MS;
     assert!(node.keep(&owner("eve"), &id, until_ms).await.is_err());
     node.keep(&ann, &id, until_ms).await.unwrap();
     node.keep(&ann, &id, 1).await.unwrap();

@@ -2,32 +2,25 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, field_invalid, refusal};
-use requests::methods::Handlers;
-use service_kit::{CONTROL_GROUP, Entity, Transaction};
+use service_kit::Stored;
 
 use crate::stored::Settings;
-use crate::{Attachments, MIB, SIZE_BYTES_MAX, content, v1};
+use crate::{Attachments, MIB, content, v1};
 
 const SETTINGS_ID: &str = "attachments";
-const RETENTION_DAYS_MAX: u32 = 3_650;
-/// How long a read waits for the control leader before it answers from the local replica.
-const LEADER_WAIT: Duration = Duration::from_secs(2);
 
-impl Entity for Settings {
+impl service_kit::Settings for Settings {
     const KIND: &'static str = "attachment_settings";
 
-    fn id(&self) -> String {
-        SETTINGS_ID.to_owned()
+    fn scope(&self) -> &str {
+        SETTINGS_ID
     }
-}
 
-impl Settings {
-    fn initial() -> Self {
+    fn defaults() -> Self {
         let types = content::TYPES.iter().filter(|known| known.is_default);
         Self {
             size_bytes_max: 10 * MIB,
@@ -35,7 +28,9 @@ impl Settings {
             retention_days: 365,
         }
     }
+}
 
+impl Settings {
     /// Refuses a file of this size unless it is allowed.
     pub(crate) fn check_size(&self, bytes: u64) -> Result<(), Refusal> {
         let limit = self.size_bytes_max;
@@ -59,30 +54,21 @@ pub(crate) fn check_size(bytes: u64, limit: u64) -> Result<(), Refusal> {
     Ok(())
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Attachments>>) {
-    handlers.add::<v1::GetAttachmentSettingsRequest>(|service, _, _| Box::pin(get(service)));
-    handlers.add::<v1::SetAttachmentSettingsRequest>(|service, request, call| {
-        Box::pin(set(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Attachments>, request, call| {
+    v1::GetAttachmentSettingsRequest => get(service).await,
+    v1::SetAttachmentSettingsRequest => set(service, request, call).await,
+});
 
 impl Attachments {
     /// Returns the settings from the local replica.
     pub(crate) fn settings(&self) -> Result<Settings, Refusal> {
-        let found = self.context.store.local_control().get(SETTINGS_ID)?;
-        Ok(found.map_or_else(Settings::initial, |found| found.value))
+        self.context.store.local_settings(SETTINGS_ID)
     }
 }
 
 async fn get(service: &Attachments) -> Result<v1::GetAttachmentSettingsResponse, Refusal> {
-    let store = &service.context.store;
-    let read = store.get::<Settings>(CONTROL_GROUP, SETTINGS_ID);
-    let found = match tokio::time::timeout(LEADER_WAIT, read).await {
-        Ok(Ok(found)) => found,
-        _ => store.local_control().get(SETTINGS_ID)?,
-    };
-    let revision = found.as_ref().map_or(0, |found| found.revision);
-    let found = found.map_or_else(Settings::initial, |found| found.value);
+    let read = service.context.store.get_or_local::<Settings>(SETTINGS_ID).await?;
+    let Stored { value: found, revision } = Stored::or_defaults(read);
     let settings = Some(v1::AttachmentSettings {
         size_bytes_max: found.size_bytes_max,
         allowed_types: found.allowed_types,
@@ -96,32 +82,11 @@ async fn set(
     request: &v1::SetAttachmentSettingsRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetAttachmentSettingsResponse, Refusal> {
-    let given = request.settings.as_ref();
-    let settings = validate(given.ok_or_else(|| field_invalid("settings", "is required"))?)?;
-    let store = &service.context.store;
-    let rule = || async {
-        let found = store.get::<Settings>(CONTROL_GROUP, SETTINGS_ID).await?;
-        if found.as_ref().map_or(0, |found| found.revision) != request.revision {
-            let message = "the settings have changed since they were read; read them again";
-            return Err(refusal(ErrorReason::Conflict, message));
-        }
-        let mut writes = Transaction::default();
-        writes.create_or_update(found.as_ref(), &settings);
-        Ok((writes, v1::SetAttachmentSettingsResponse {}))
-    };
-    let target = (CONTROL_GROUP, request.request_id.as_str());
-    store.write(call, target, rule).await
+    let settings = validate(&request.settings.clone().unwrap_or_default())?;
+    service.context.store.set_settings(call, &request.request_id, &settings, request.revision).await
 }
 
 fn validate(given: &v1::AttachmentSettings) -> Result<Settings, Refusal> {
-    if given.size_bytes_max > SIZE_BYTES_MAX {
-        let problem = format!("must be at most {SIZE_BYTES_MAX}");
-        return Err(field_invalid("settings.size_bytes_max", problem));
-    }
-    if !(1..=RETENTION_DAYS_MAX).contains(&given.retention_days) {
-        let problem = format!("must be from 1 to {RETENTION_DAYS_MAX}");
-        return Err(field_invalid("settings.retention_days", problem));
-    }
     let types = BTreeSet::from_iter(&given.allowed_types);
     if types.iter().any(|name| content::file_type(name).is_none()) {
         let known = Vec::from_iter(content::TYPES.iter().map(|known| known.media_type));

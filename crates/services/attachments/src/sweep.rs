@@ -13,7 +13,7 @@ use futures::{StreamExt as _, stream};
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::message_malformed;
-use service_kit::{ClusterNode, Entity, Order, Scan, Stored, Transaction};
+use service_kit::{ClusterNode, Entity, Order, RetryPolicy, Scan, Stored, Transaction};
 use tokio::time::{Instant, sleep};
 use types::routing_config::Residency;
 
@@ -28,8 +28,8 @@ use crate::stored::{Blobs, File};
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 /// The time between two sweeps while nothing changes.
 const INTERVAL: Duration = Duration::from_secs(10 * 60);
-/// The delay after a sweep that left work undone. It doubles with each further one.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The delays after sweeps that left work undone.
+const RETRY: RetryPolicy = RetryPolicy::growing(1_000, INTERVAL.as_millis() as u64);
 /// The files that are copied at the same time. Each is held in memory.
 const COPIES_IN_FLIGHT: usize = 4;
 
@@ -70,22 +70,21 @@ pub(crate) fn spawn(service: &Arc<Attachments>) {
     let sweeping = async move {
         let mut swept = None;
         let mut next = Instant::now();
-        let mut retry_delay = RETRY_DELAY;
+        let mut failures = 0;
         while let Some(service) = weak.upgrade() {
             let now = Some(service.circumstances());
             if now != swept {
-                (swept, next, retry_delay) = (now, Instant::now(), RETRY_DELAY);
+                swept = now;
+                next = Instant::now();
+                failures = 0;
             }
             if Instant::now() >= next {
                 let is_done = service.sweep().await.unwrap_or_else(|error| {
                     tracing::warn!(%error, "cannot sweep the attachments");
                     false
                 });
-                next = Instant::now() + if is_done { INTERVAL } else { retry_delay };
-                retry_delay = match is_done {
-                    true => RETRY_DELAY,
-                    false => INTERVAL.min(2 * retry_delay),
-                };
+                failures = if is_done { 0 } else { failures + 1 };
+                next = Instant::now() + if is_done { INTERVAL } else { RETRY.delay(failures) };
             }
             if service.local.lacks_disk_space() {
                 // A disk that does not answer keeps the problem.
@@ -162,10 +161,9 @@ impl Attachments {
         unneeded: &mut BTreeSet<String>,
         tally: &mut Tally,
     ) -> Result<(), Refusal> {
-        let mut scan = Scan::prefix(File::KIND, Order::Id, "");
-        loop {
-            let page = self.context.store.scan::<File>(cell, scan.clone()).await?;
-            let repairs = self.inspect(cell, page.items, unneeded).await?;
+        let mut pages = self.context.store.pages(cell, Scan::prefix(File::KIND, Order::Id, ""));
+        while let Some(files) = pages.next_page::<File>().await? {
+            let repairs = self.inspect(cell, files, unneeded).await?;
             tally.repairs += repairs.len() as u64;
             tally.short_files += repairs.iter().filter(|repair| repair.is_short).count() as u64;
             if pass == Pass::Repair {
@@ -175,11 +173,8 @@ impl Attachments {
                     tally.repair_error = Some(refused.message);
                 }
             }
-            if page.next_cursor.is_empty() {
-                return Ok(());
-            }
-            scan.cursor = page.next_cursor;
         }
+        Ok(())
     }
 
     /// Returns the repairs that this node is responsible for among `files`, and removes from

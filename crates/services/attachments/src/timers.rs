@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 
-use proto_api::v1::{GetConversationRequest, Refusal};
+use proto_api::v1::Refusal;
 use records::Record;
-use service_kit::{Entity, FeedEvent, Registry, Snapshot, Stored, Timer, Transaction, Worker};
+use service_kit::{
+    Entity, FeedEvent, Registry, Snapshot, Stored, Timer, Transaction, Worker, is_transient,
+};
 
+use crate::Attachments;
 use crate::handlers::owner_of;
-use crate::model::{self, UNCLAIMED};
+use crate::model::{self, REMOVAL_RETRY, UNCLAIMED};
 use crate::stored::peer_request::Operation;
 use crate::stored::{Claim, File, Removal};
-use crate::{Attachments, MINUTE_MS};
 
 /// The events after which a conversation's customer has no unclaimed files.
 const CLAIMING_EVENTS: [&str; 4] = [
@@ -72,10 +74,9 @@ impl Timer for Claims {
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let due = Stored::<Claim>::decode(due)?;
         let context = &self.0.context;
-        let request = GetConversationRequest { conversation_id: due.value.id() };
-        let found = match context.api.call_as_system(&request).await {
-            Ok(found) => found.conversation,
-            Err(refused) if refused.retry_after_ms > 0 => return Err(refused),
+        let found = match context.api.conversation_as_system(&due.value.id()).await {
+            Ok(found) => Some(found),
+            Err(refused) if is_transient(&refused) => return Err(refused),
             Err(_) => None,
         };
         if let Some(conversation) = found {
@@ -84,7 +85,7 @@ impl Timer for Claims {
         }
         let mut writes = Transaction::default();
         writes.require_unchanged(&due);
-        writes.delete::<Claim>(&request.conversation_id);
+        writes.delete::<Claim>(&due.value.id());
         context.store.commit(group, writes).await.map(drop)
     }
 }
@@ -109,7 +110,7 @@ impl Timer for Expiry {
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let due = Stored::<File>::decode(due)?;
         let mut writes = Transaction::default();
-        model::delete(&mut writes, &due, self.0.now_ms());
+        model::delete(&mut writes, &due, self.0.context.now_ms());
         let committed = self.0.context.store.commit(group, writes).await?;
         if committed.is_some() && due.value.is_complete {
             let blob = due.value.blob;
@@ -129,7 +130,7 @@ impl Timer for Removals {
     }
 
     fn horizon_ms(&self) -> Option<u64> {
-        Some(10 * MINUTE_MS)
+        Some(REMOVAL_RETRY.delay_ms_max)
     }
 
     fn is_outbound(&self) -> bool {
@@ -148,7 +149,7 @@ impl Timer for Removals {
         let mut writes = Transaction::default();
         writes.require_unchanged(&due);
         if removal.in_bucket && service.bucket.remove(&removal.blob).await.is_err() {
-            removal.due_wall_ms = service.now_ms() + 10 * MINUTE_MS;
+            removal.due_wall_ms = REMOVAL_RETRY.due_ms(1, service.context.now_ms());
             writes.put(&removal);
         } else {
             writes.delete::<Removal>(&removal.blob);

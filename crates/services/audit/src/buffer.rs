@@ -11,7 +11,7 @@ use std::sync::Arc;
 use platform::{CreateMode, Disk, DiskFile, DiskQueue, OpenFileOptions};
 use prost::Message as _;
 
-use crate::store::v1::StoredEntry;
+use crate::stored::StoredEntry;
 
 /// The name of the file in the data directory.
 pub(crate) const FILE: &str = "audit.buffer";

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ports::AuditEvent;
 use proto_api::v1::ErrorReason;
 use requests::errors::reason_text;
-use service_kit::{Entity, ServiceContext};
+use service_kit::{DAY_MS, ServiceContext};
 
-use crate::store::v1::StoredEntry;
+use crate::stored::StoredEntry;
 use crate::v1::{AuditDetail, AuditEntry};
 
 /// The outcome of an action that succeeded.
@@ -16,21 +16,16 @@ pub(crate) const OK: &str = "OK";
 pub(crate) const TEXT_BYTES_MAX: usize = 160;
 /// Maximum number of details in an entry.
 const DETAILS_MAX: usize = 12;
-const DAY_MS: u64 = 86_400_000;
 
-impl Entity for StoredEntry {
-    const KIND: &'static str = "audit_entry";
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        let id = self.entry.as_ref().map(|entry| entry.id.clone());
+service_kit::entity!(|record| StoredEntry {
+    kind: "audit_entry",
+    reserved: true,
+    id: {
+        let id = record.entry.as_ref().map(|entry| entry.id.clone());
         id.unwrap_or_default()
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.expires_wall_ms
-    }
-}
+    },
+    expires_at_ms: record.expires_wall_ms,
+});
 
 /// Returns true if the action certainly had no effect.
 pub(crate) fn is_refusal(event: &AuditEvent) -> bool {
@@ -60,7 +55,7 @@ impl EntryFactory {
 
     /// Returns the entry for an event that happens now.
     pub(crate) fn entry(&self, event: &AuditEvent) -> StoredEntry {
-        let wall_ms = self.context.env.clock.now_ms();
+        let wall_ms = self.context.now_ms();
         let serial = self.serial.fetch_add(1, Ordering::Relaxed);
         let detail = |(name, value): &(String, String)| AuditDetail {
             name: shorten(name),

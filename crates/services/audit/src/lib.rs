@@ -20,24 +20,11 @@ mod log_test;
 use std::io;
 use std::sync::Arc;
 
-use requests::methods::Handlers;
 use service_kit::{Registry, ServiceContext};
 
 pub use log::METRICS;
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.audit.v1.rs"));
-}
-
-/// The stored messages.
-#[allow(missing_docs, unreachable_pub, clippy::all, reason = "generated code")]
-mod store {
-    pub mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/antiphon.audit.store.v1.rs"));
-    }
-}
+service_kit::include_messages!("antiphon.audit", stored);
 
 /// Adds the service to a node, and returns the log for other components to write to.
 ///
@@ -47,8 +34,6 @@ pub async fn register(
     context: &ServiceContext,
     registry: &mut Registry,
 ) -> io::Result<Arc<dyn ports::AuditLog>> {
-    let handlers = Handlers::new(&[list::declare]);
-    registry.methods.add_local(handlers, context.store.clone());
-    registry.methods.add_schema(&v1::SCHEMA);
+    registry.serve(&v1::SCHEMA, &[list::declare], context.store.clone());
     Ok(log::Log::start(context, &registry.metrics).await?)
 }

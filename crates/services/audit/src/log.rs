@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::admission::{Admission, Verdict};
 use crate::buffer::{self, BufferFile, PENDING_BYTES_MAX};
 use crate::entry::{EntryFactory, is_refusal};
-use crate::store::v1::StoredEntry;
+use crate::stored::StoredEntry;
 
 /// How long entries are collected before a commit, and the delay after a failed commit.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(500);

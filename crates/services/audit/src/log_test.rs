@@ -97,7 +97,7 @@ async fn entries_survive_lost_quorum_restarts_and_a_torn_write() {
     sleep(FLUSHED).await;
     let page = list(&context.store, &with_action("")).await.unwrap();
     assert_eq!(page.entries.len(), 1);
-    assert_eq!(page.missing_groups, ["c1"]);
+    assert_eq!(page.missing_cells, ["c1"]);
     first.stop.cancel();
     let file = buffer_file(&context).await;
     let torn = b"\x40\0\0\0torn".to_vec();

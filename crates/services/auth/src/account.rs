@@ -7,24 +7,16 @@ use std::sync::Arc;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, refusal};
-use requests::methods::Handlers;
-use requests::validate;
 use service_kit::{CONTROL_GROUP, SealedValue, Stored, Transaction};
 
-use crate::store::User;
-use crate::{Auth, password, totp, v1};
+use crate::stored::User;
+use crate::{Auth, totp, v1};
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Auth>>) {
-    handlers.add::<v1::ChangePasswordRequest>(|auth, request, call| {
-        Box::pin(change_password(auth, request, call))
-    });
-    handlers.add::<v1::EnrollTotpRequest>(|auth, request, call| {
-        Box::pin(enroll_totp(auth, request, call))
-    });
-    handlers.add::<v1::ConfirmTotpRequest>(|auth, request, call| {
-        Box::pin(confirm_totp(auth, request, call))
-    });
-}
+service_kit::declare_handlers!(|auth: &Arc<Auth>, request, call| {
+    v1::ChangePasswordRequest => change_password(auth, request, call).await,
+    v1::EnrollTotpRequest => enroll_totp(auth, request, call).await,
+    v1::ConfirmTotpRequest => confirm_totp(auth, request, call).await,
+});
 
 /// Returns the caller's record if the request's `field` holds their password. Wrong passwords count
 /// as failed sign-ins.
@@ -34,7 +26,6 @@ async fn reauthenticate(
     field: &'static str,
     given: &str,
 ) -> Result<Stored<User>, Refusal> {
-    validate::max_bytes(field, given, password::BYTES_MAX)?;
     let user = auth.own_record(service_kit::principal(call)?).await?;
     user.value.require_local()?;
     let attempt = auth.throttle.admit(&user.value.name, &call.client_address)?;
@@ -108,7 +99,7 @@ async fn confirm_totp(
             || refusal(ErrorReason::NotAllowed, "no enrollment is in progress; enroll first");
         let pending = pending.ok_or_else(not_started)?;
         let secret = vault.open(&pending.value)?;
-        let step = totp::verify(&secret, &request.code, auth.now_ms());
+        let step = totp::verify(&secret, &request.code, auth.context.now_ms());
         let step = step.ok_or_else(|| field_invalid("code", "is not the current code"))?;
         let user = User { totp: true, ..read.value.clone() };
         let mut transaction = Transaction::default();

@@ -13,12 +13,10 @@ use std::sync::Arc;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{already_exists, field_invalid, not_found, refusal};
-use requests::methods::Handlers;
-use requests::validate;
 use ring::hmac;
-use service_kit::{CONTROL_GROUP, Entity, Transaction};
+use service_kit::{CONTROL_GROUP, Entity as _, Transaction};
 
-use crate::store::ApiKey;
+use crate::stored::ApiKey;
 use crate::{Auth, jwt, tokens, users, v1};
 
 /// The scopes that an API key can have.
@@ -59,20 +57,12 @@ const SECRET_BYTES: usize = 32;
 const HINT_BYTES: usize = 16;
 /// Maximum number of attempts of one request that receive a secret.
 const SECRETS_MAX: usize = 16;
-/// The longest lifetime other than unlimited: ten years.
-const TTL_MS_MAX: u64 = 3_650 * 24 * 60 * 60 * 1_000;
 
-impl Entity for ApiKey {
-    const KIND: &'static str = "api_key";
-
-    fn id(&self) -> String {
-        self.name.clone()
-    }
-
-    fn index_keys(&self) -> Vec<String> {
-        self.hashes.clone()
-    }
-}
+service_kit::entity!(|key| ApiKey {
+    kind: "api_key",
+    id: key.name.clone(),
+    index_keys: key.hashes.clone(),
+});
 
 /// Returns the caller that a key, without its prefix, identifies.
 pub(crate) fn authenticate(auth: &Auth, key: &str) -> Result<Principal, Refusal> {
@@ -87,7 +77,7 @@ pub(crate) fn authenticate(auth: &Auth, key: &str) -> Result<Principal, Refusal>
         return Err(if is_newer { tokens::node_behind() } else { tokens::invalid() });
     };
     let key = key.value;
-    if key.expires_wall_ms != 0 && key.expires_wall_ms <= auth.now_ms() {
+    if key.expires_wall_ms != 0 && key.expires_wall_ms <= auth.context.now_ms() {
         return Err(refusal(
             ErrorReason::TokenExpired,
             "the API key has expired; create a new one",
@@ -112,15 +102,11 @@ fn hint(auth: &Auth, revision: u64) -> Vec<u8> {
     hint
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Auth>>) {
-    handlers.add::<v1::CreateApiKeyRequest>(|auth, request, call| {
-        Box::pin(create(auth, request, call))
-    });
-    handlers.add::<v1::ListApiKeysRequest>(|auth, request, _| Box::pin(list(auth, request)));
-    handlers.add::<v1::RevokeApiKeyRequest>(|auth, request, call| {
-        Box::pin(revoke(auth, request, call))
-    });
-}
+service_kit::declare_handlers!(|auth: &Arc<Auth>, request, call| {
+    v1::CreateApiKeyRequest => create(auth, request, call).await,
+    v1::ListApiKeysRequest => list(auth, request).await,
+    v1::RevokeApiKeyRequest => revoke(auth, request, call).await,
+});
 
 async fn create(
     auth: &Auth,
@@ -129,17 +115,14 @@ async fn create(
 ) -> Result<v1::CreateApiKeyResponse, Refusal> {
     users::validate_name(&request.name)?;
     let scopes: BTreeSet<String> = request.scopes.iter().cloned().collect();
-    if scopes.is_empty() || scopes.iter().any(|scope| !SCOPES.contains(&scope.as_str())) {
+    if scopes.iter().any(|scope| !SCOPES.contains(&scope.as_str())) {
         return Err(field_invalid(
             "scopes",
             format!("must be one or more of {}", SCOPES.join(", ")),
         ));
     }
-    if request.ttl_ms > TTL_MS_MAX {
-        return Err(field_invalid("ttl_ms", "must be at most ten years"));
-    }
     let secret = auth.random::<SECRET_BYTES>();
-    let now_ms = auth.now_ms();
+    let now_ms = auth.context.now_ms();
     let hash = jwt::sha256(secret);
     let key = ApiKey {
         name: request.name.clone(),
@@ -213,7 +196,6 @@ async fn revoke(
     call: &ForwardCall,
 ) -> Result<v1::RevokeApiKeyResponse, Refusal> {
     let name = &request.name;
-    validate::name("name", name)?;
     let rule = || async {
         let read = auth.get::<ApiKey>(name).await?.ok_or_else(|| not_found(ApiKey::KIND, name))?;
         let mut transaction = Transaction::default();

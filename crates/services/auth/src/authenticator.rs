@@ -9,7 +9,7 @@ use records::Query;
 use service_kit::{CONTROL_GROUP, Entity as _};
 use tokio::sync::watch;
 
-use crate::store::{ApiKey, User};
+use crate::stored::{ApiKey, User};
 use crate::tokens::{self, Session, Subject};
 use crate::{Auth, DEV_TOKEN, api_keys};
 
@@ -24,7 +24,7 @@ impl Authenticator for Auth {
         if let Some(key) = token.strip_prefix(api_keys::PREFIX) {
             return api_keys::authenticate(self, key);
         }
-        let claims = self.signer().verify(token, self.now_ms())?;
+        let claims = self.signer().verify(token, self.context.now_ms())?;
         match claims.subject {
             Subject::Recovery => Ok(system_admin("system:recovery", claims.expires_wall_ms)),
             Subject::Visitor(visitor) => Ok(visitor.into_principal(claims.expires_wall_ms)),

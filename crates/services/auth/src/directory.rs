@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proto_api::v1::Refusal;
 use service_kit::{ServiceContext, StaffDirectory, StaffUser};
 
-use crate::store::User;
+use crate::stored::User;
 
 /// Returns the directory of the enabled staff users.
 pub fn staff_directory(context: &ServiceContext) -> Arc<dyn StaffDirectory> {

@@ -41,7 +41,6 @@ use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, refusal};
 use requests::limits::RETRY_QUORUM_MS;
-use requests::methods::Handlers;
 use service_kit::{
     CONTROL_GROUP, Entity, Order, Page, Registry, Scan, ServiceContext, Snapshot, Stored,
 };
@@ -53,25 +52,13 @@ pub use samples::{SAMPLE_USERS, SampleUser};
 pub use tokens::{recovery_token, setup_token};
 pub use users::needs_first_admin;
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.auth.v1.rs"));
-}
-
-/// The service's records.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-mod store {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.auth.store.v1.rs"));
-}
+service_kit::include_messages!("antiphon.auth", stored);
 
 /// The admin token that only `antiphon dev` accepts, and the password of its sample users.
 pub const DEV_TOKEN: &str = "dev";
 
 /// How long a sign-in waits for the control leader before it uses the local replica.
 const LEADER_WAIT: Duration = Duration::from_secs(1);
-/// Maximum length of a page token, which is a record's ID.
-const PAGE_TOKEN_BYTES_MAX: usize = 256;
 
 /// What the service needs besides its context.
 pub struct AuthDeps {
@@ -105,6 +92,7 @@ pub async fn register(
     registry: &mut Registry,
     deps: AuthDeps,
 ) -> io::Result<Arc<dyn ports::Authenticator>> {
+    service_kit::use_links!(registry, context.links, [customers]);
     let oidc = context.config.borrow().oidc.clone();
     let auth = Arc::new(Auth {
         context: context.clone(),
@@ -115,7 +103,9 @@ pub async fn register(
         provider: oidc::Provider::new(&context.env, oidc).await?,
         changes: watch::Sender::new(0),
     });
-    let handlers = Handlers::new(&[
+    let issuer: Arc<dyn service_kit::VisitorTokens> = auth.clone();
+    context.links.visitor_tokens.set(&issuer);
+    let handlers = [
         account::declare,
         api_keys::declare,
         secrets::declare,
@@ -123,21 +113,14 @@ pub async fn register(
         sso::declare,
         users::declare,
         visitors::declare,
-    ]);
-    let issuer: Arc<dyn service_kit::VisitorTokens> = auth.clone();
-    context.links.visitor_tokens.set(&issuer);
-    registry.methods.add_local(handlers, auth.clone());
-    registry.methods.add_schema(&v1::SCHEMA);
+    ];
+    registry.serve(&v1::SCHEMA, &handlers, auth.clone());
     let watcher = authenticator::announce_changes(auth.clone());
     context.env.edge.spawn("credentials", watcher).detach();
     Ok(auth)
 }
 
 impl Auth {
-    fn now_ms(&self) -> u64 {
-        self.context.env.clock.now_ms()
-    }
-
     fn signer(&self) -> tokens::Signer<'_> {
         tokens::Signer { keyring: &self.context.keyring, cluster_id: &self.context.cluster_id }
     }
@@ -155,7 +138,6 @@ impl Auth {
 
     /// Reads one page of the entities whose IDs start with `prefix` from the control leader.
     async fn list<E: Entity>(&self, prefix: &str, page_token: &str) -> Result<Page<E>, Refusal> {
-        requests::validate::max_bytes("page_token", page_token, PAGE_TOKEN_BYTES_MAX)?;
         let scan =
             Scan { cursor: page_token.to_owned(), ..Scan::prefix(E::KIND, Order::Id, prefix) };
         self.context.store.scan(CONTROL_GROUP, scan).await

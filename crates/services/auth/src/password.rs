@@ -9,11 +9,10 @@ use argon2::{Algorithm, Argon2, Params, Version};
 use platform::Env;
 use proto_api::v1::Refusal;
 use requests::errors::{exhausted, field_invalid, internal};
-use requests::validate;
 use tokio::sync::Semaphore;
 
 use crate::jwt::secrets_match;
-use crate::store::PasswordHash;
+use crate::stored::PasswordHash;
 
 /// The memory cost in KiB and the number of passes that OWASP recommends for one lane.
 const MEMORY_KIB: u32 = 19 * 1024;
@@ -26,8 +25,6 @@ const WAITING_MAX: usize = 64;
 const RESERVED_MAX: usize = 16;
 /// The minimum length of a password (NIST SP 800-63B).
 const CHARS_MIN: usize = 8;
-/// The maximum length of a password.
-pub(crate) const BYTES_MAX: usize = 1024;
 
 /// Computes password hashes with bounded concurrency.
 pub(crate) struct Hasher {
@@ -53,7 +50,6 @@ impl Hasher {
         field: &'static str,
         password: &str,
     ) -> Result<PasswordHash, Refusal> {
-        validate::max_bytes(field, password, BYTES_MAX)?;
         if password.chars().count() < CHARS_MIN {
             return Err(field_invalid(field, format!("must have at least {CHARS_MIN} characters")));
         }

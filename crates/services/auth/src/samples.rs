@@ -6,7 +6,7 @@ use proto_api::v1::{Refusal, Role};
 use service_kit::{CONTROL_GROUP, Transaction};
 
 use crate::Auth;
-use crate::store::User;
+use crate::stored::User;
 
 /// A user of `antiphon dev`.
 #[derive(Clone, Copy, Debug)]
@@ -59,7 +59,7 @@ pub(crate) async fn create(auth: &Auth) -> Result<(), Refusal> {
                     display_name: sample.display_name.to_owned(),
                     role: sample.role.into(),
                     agent: sample.agent.to_owned(),
-                    created_wall_ms: auth.now_ms(),
+                    created_wall_ms: auth.context.now_ms(),
                     sample: true,
                     ..User::default()
                 };

@@ -7,8 +7,6 @@ use std::sync::Arc;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found};
-use requests::methods::Handlers;
-use requests::validate;
 use service_kit::{CONTROL_GROUP, SealedValue, Transaction};
 
 use crate::{Auth, v1};
@@ -19,31 +17,23 @@ pub(crate) const IDENTITY_PREFIX: &str = "identity-";
 /// The minimum length of an HS256 key (RFC 7518, section 3.2). Customers see what it signs, so they
 /// could guess a weak key offline.
 const IDENTITY_BYTES_MIN: usize = 32;
-const VALUE_BYTES_MAX: usize = 64 * 1024;
 
 /// Returns the name of the sealed value that holds a secret.
 pub(crate) fn sealed_name(name: &str) -> String {
     format!("{PREFIX}{name}")
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Auth>>) {
-    handlers.add::<v1::SetSecretRequest>(|auth, request, call| Box::pin(set(auth, request, call)));
-    handlers.add::<v1::ListSecretsRequest>(|auth, request, _| Box::pin(list(auth, request)));
-    handlers.add::<v1::DeleteSecretRequest>(|auth, request, call| {
-        Box::pin(delete(auth, request, call))
-    });
-}
+service_kit::declare_handlers!(|auth: &Arc<Auth>, request, call| {
+    v1::SetSecretRequest => set(auth, request, call).await,
+    v1::ListSecretsRequest => list(auth, request).await,
+    v1::DeleteSecretRequest => delete(auth, request, call).await,
+});
 
 async fn set(
     auth: &Auth,
     request: &v1::SetSecretRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetSecretResponse, Refusal> {
-    validate::name("name", &request.name)?;
-    validate::max_bytes("value", &request.value, VALUE_BYTES_MAX)?;
-    if request.value.is_empty() {
-        return Err(field_invalid("value", "must not be empty"));
-    }
     if request.name.starts_with(IDENTITY_PREFIX) && request.value.len() < IDENTITY_BYTES_MIN {
         let problem =
             format!("must have at least {IDENTITY_BYTES_MIN} bytes for an identity secret");
@@ -81,7 +71,6 @@ async fn delete(
     request: &v1::DeleteSecretRequest,
     call: &ForwardCall,
 ) -> Result<v1::DeleteSecretResponse, Refusal> {
-    validate::name("name", &request.name)?;
     let name = sealed_name(&request.name);
     let rule = || async {
         let read = auth.get::<SealedValue>(&name).await?;

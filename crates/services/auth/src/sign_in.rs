@@ -8,38 +8,30 @@ use std::sync::Arc;
 use proto_api::v1::{ErrorReason, Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{permission_denied, refusal, unauthenticated};
-use requests::methods::Handlers;
-use requests::validate;
-use service_kit::{CONTROL_GROUP, Stored, Transaction};
+use service_kit::{CONTROL_GROUP, HOUR_MS, Stored, Transaction};
 
-use crate::store::{EndedSession, User};
+use crate::stored::{EndedSession, User};
 use crate::throttle::Attempt;
 use crate::tokens::{Claims, Session, Subject};
-use crate::{Auth, DEV_TOKEN, jwt, password, samples, totp, v1};
+use crate::{Auth, DEV_TOKEN, jwt, samples, totp, v1};
 
 /// Maximum number of ended sessions in a user's record. One more revokes all of the user's tokens.
 const ENDED_SESSIONS_MAX: usize = 32;
-const HOUR_MS: u64 = 60 * 60 * 1_000;
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Auth>>) {
-    handlers.add::<v1::SignInRequest>(|auth, request, call| Box::pin(sign_in(auth, request, call)));
-    handlers
-        .add::<v1::SignOutRequest>(|auth, request, call| Box::pin(sign_out(auth, request, call)));
-    handlers.add::<v1::GetIdentityRequest>(|_, _, call| {
-        Box::pin(async move {
-            let principal = Some(service_kit::principal(call)?.clone());
-            Ok(v1::GetIdentityResponse { principal })
-        })
-    });
-}
+service_kit::declare_handlers!(|auth: &Arc<Auth>, request, call| {
+    v1::SignInRequest => sign_in(auth, request, call).await,
+    v1::SignOutRequest => sign_out(auth, request, call).await,
+    v1::GetIdentityRequest => {
+        let principal = Some(service_kit::principal(call)?.clone());
+        Ok(v1::GetIdentityResponse { principal })
+    },
+});
 
 async fn sign_in(
     auth: &Auth,
     request: &v1::SignInRequest,
     call: &ForwardCall,
 ) -> Result<v1::SignInResponse, Refusal> {
-    validate::name("name", &request.name)?;
-    validate::max_bytes("password", &request.password, password::BYTES_MAX)?;
     if request.password == DEV_TOKEN {
         samples::create(auth).await?;
     }
@@ -82,7 +74,8 @@ async fn check_credentials(
         return Err(refusal(ErrorReason::SecondFactorRequired, message));
     }
     let secret = auth.open_available(&totp::secret_name(&request.name)).await?;
-    let step = secret.and_then(|secret| totp::verify(&secret, &request.totp_code, auth.now_ms()));
+    let step =
+        secret.and_then(|secret| totp::verify(&secret, &request.totp_code, auth.context.now_ms()));
     match step.is_some_and(|step| auth.used_codes.consume(&request.name, step)) {
         true => Ok(user),
         false => Err(wrong()),
@@ -98,7 +91,7 @@ async fn sign_out(
     let rule = || async {
         let read = auth.own_record(caller).await?;
         let mut user = read.value.clone();
-        let now_ms = auth.now_ms();
+        let now_ms = auth.context.now_ms();
         // The margin covers nodes whose clocks are behind this one.
         user.ended_sessions.retain(|ended| ended.expires_wall_ms + HOUR_MS > now_ms);
         user.ended_sessions.push(EndedSession {
@@ -133,7 +126,7 @@ impl Auth {
     /// Issues a token for a user who has proved their identity.
     pub(crate) fn start_session(&self, user: Stored<User>) -> (String, Principal) {
         let hours = self.context.config.borrow().auth.session_hours;
-        let expires_wall_ms = self.now_ms() + u64::from(hours) * HOUR_MS;
+        let expires_wall_ms = self.context.now_ms() + u64::from(hours) * HOUR_MS;
         let id = jwt::encode(self.random::<12>());
         let subject = Subject::Staff(Session {
             user: user.value.name.clone(),

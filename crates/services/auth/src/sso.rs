@@ -10,27 +10,23 @@ use std::sync::Arc;
 use proto_api::v1::{ErrorReason, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, internal, permission_denied, refusal, unauthenticated};
-use requests::methods::Handlers;
-use requests::{limits, normalize, validate};
+use requests::{limits, normalize};
 use service_kit::{CONTROL_GROUP, Stored, Transaction};
 
 use crate::oidc::{Attempt, Identity, Provider};
-use crate::store::User;
+use crate::stored::User;
 use crate::{Auth, LEADER_WAIT, jwt, secrets, users, v1};
 
 /// How long the user has to sign in at the provider.
 const ATTEMPT_MS: u64 = 10 * 60 * 1_000;
-/// Maximum length of a redirect URI, and of a code.
-const PARAMETER_BYTES_MAX: usize = 4 * 1024;
 /// How often the user's record is written before the sign-in fails with `CONFLICT`.
 const WRITES_MAX: usize = 3;
 const CLIENT_SECRET: &str = "oidc-client-secret";
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Auth>>) {
-    handlers.add::<v1::StartSsoRequest>(|auth, request, _| Box::pin(start(auth, request)));
-    handlers
-        .add::<v1::FinishSsoRequest>(|auth, request, call| Box::pin(finish(auth, request, call)));
-}
+service_kit::declare_handlers!(|auth: &Arc<Auth>, request, call| {
+    v1::StartSsoRequest => start(auth, request).await,
+    v1::FinishSsoRequest => finish(auth, request, call).await,
+});
 
 fn provider(auth: &Auth) -> Result<&Provider, Refusal> {
     let disabled = || {
@@ -52,7 +48,6 @@ async fn start(
     request: &v1::StartSsoRequest,
 ) -> Result<v1::StartSsoResponse, Refusal> {
     let provider = provider(auth)?;
-    validate::max_bytes("redirect_uri", &request.redirect_uri, PARAMETER_BYTES_MAX)?;
     if url::Url::parse(&request.redirect_uri).is_err() {
         return Err(field_invalid("redirect_uri", "must be an absolute URL"));
     }
@@ -61,7 +56,7 @@ async fn start(
         nonce: jwt::encode(auth.random::<16>()),
         verifier: jwt::encode(auth.random::<32>()),
         redirect_uri: request.redirect_uri.clone(),
-        expires_wall_ms: auth.now_ms() + ATTEMPT_MS,
+        expires_wall_ms: auth.context.now_ms() + ATTEMPT_MS,
     };
     let authorization_url = provider.authorization_url(&attempt).await?;
     let plaintext = serde_json::to_vec(&attempt).map_err(|error| internal(error.to_string()))?;
@@ -74,7 +69,7 @@ fn open_attempt(auth: &Auth, request: &v1::FinishSsoRequest) -> Option<Attempt> 
     let plaintext = auth.context.keyring.open(&sealing_name(auth), &sealed).ok()?;
     let attempt: Attempt = serde_json::from_slice(&plaintext).ok()?;
     let is_valid = jwt::secrets_match(&attempt.state, &request.state)
-        && auth.now_ms() < attempt.expires_wall_ms;
+        && auth.context.now_ms() < attempt.expires_wall_ms;
     is_valid.then_some(attempt)
 }
 
@@ -84,14 +79,13 @@ async fn finish(
     call: &ForwardCall,
 ) -> Result<v1::FinishSsoResponse, Refusal> {
     let provider = provider(auth)?;
-    validate::max_bytes("code", &request.code, PARAMETER_BYTES_MAX)?;
     let mismatch =
         || unauthenticated("the attempt has expired or does not match the state; sign in again");
     let attempt = open_attempt(auth, request).ok_or_else(mismatch)?;
     // The user is not known yet, so failures count against the attempt and the address.
     let charge = auth.throttle.admit(&format!("sso:{}", attempt.state), &call.client_address)?;
     let secret = auth.open_available(&secrets::sealed_name(CLIENT_SECRET)).await?;
-    let identity = provider.redeem((&attempt, &request.code), secret, auth.now_ms()).await;
+    let identity = provider.redeem((&attempt, &request.code), secret, auth.context.now_ms()).await;
     let (name, user) = match identity {
         Ok(identity) => (user_name(&identity), admit(auth, provider, &identity).await),
         Err(refused) => (String::new(), Err(refused)),
@@ -136,7 +130,7 @@ async fn admit(
         let new_user = || User {
             name: user_name(identity),
             sso_identity: key.clone(),
-            created_wall_ms: auth.now_ms(),
+            created_wall_ms: auth.context.now_ms(),
             ..User::default()
         };
         let mut user = read.as_ref().map_or_else(new_user, |read| read.value.clone());

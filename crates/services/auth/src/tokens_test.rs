@@ -10,7 +10,7 @@ use crate::{jwt, recovery_token, v1};
 const SECRET: &str = "0123456789abcdef0123456789abcdef";
 
 fn admin_token(node: &Node) -> String {
-    let expires_wall_ms = node.context.env.clock.now_ms() + 1_000;
+    let expires_wall_ms = node.context.now_ms() + 1_000;
     recovery_token(&node.context.keyring, &node.context.cluster_id, expires_wall_ms)
 }
 

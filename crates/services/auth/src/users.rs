@@ -10,46 +10,31 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{
     already_exists, field_invalid, internal, not_found, refusal, unauthenticated,
 };
-use requests::methods::Handlers;
-use requests::validate;
-use service_kit::{CONTROL_GROUP, Entity, Scan, SealedValue, Transaction};
+use service_kit::{CONTROL_GROUP, Entity as _, Scan, SealedValue, Transaction};
 
-use crate::store::{PasswordHash, SetupDone, User};
+use crate::stored::{PasswordHash, SetupDone, User};
 use crate::{Auth, DEV_TOKEN, jwt, samples, setup_token, totp, v1};
 
 /// The index key of enabled admins.
 const ADMINS: &str = "admins";
 /// The ID of the only [`SetupDone`] record.
 const SETUP_ID: &str = "cluster";
-/// Maximum number of sites, and of queues, that a supervisor can be limited to.
-const LIMITS_MAX: usize = 64;
 
-impl Entity for User {
-    const KIND: &'static str = "user";
-
-    fn id(&self) -> String {
-        self.name.clone()
-    }
-
-    fn index_keys(&self) -> Vec<String> {
-        let admin = self.is_enabled_admin().then(|| ADMINS.to_owned());
-        let agent = (!self.agent.is_empty()).then(|| agent_key(&self.agent));
+service_kit::entity!(|user| User {
+    kind: "user",
+    id: user.name.clone(),
+    index_keys: {
+        let admin = user.is_enabled_admin().then(|| ADMINS.to_owned());
+        let agent = (!user.agent.is_empty()).then(|| agent_key(&user.agent));
         admin.into_iter().chain(agent).collect()
-    }
+    },
+    unique_keys: {
+        let identity = (!user.sso_identity.is_empty()).then(|| user.sso_identity.clone());
+        identity.into_iter().chain([name_key(&user.name)]).collect()
+    },
+});
 
-    fn unique_keys(&self) -> Vec<String> {
-        let identity = (!self.sso_identity.is_empty()).then(|| self.sso_identity.clone());
-        identity.into_iter().chain([name_key(&self.name)]).collect()
-    }
-}
-
-impl Entity for SetupDone {
-    const KIND: &'static str = "setup_done";
-
-    fn id(&self) -> String {
-        SETUP_ID.to_owned()
-    }
-}
+service_kit::entity!(|record| SetupDone { kind: "setup_done", id: SETUP_ID.to_owned() });
 
 /// Returns the index key that names share if they differ only by case.
 fn name_key(name: &str) -> String {
@@ -102,18 +87,10 @@ impl User {
         if !matches!(role, Role::Agent | Role::Supervisor | Role::Admin) {
             return Err(field_invalid("role", "must be agent, supervisor or admin"));
         }
-        validate::name_or_empty("agent", agent)?;
         for (field, names) in ["sites", "queues"].into_iter().zip(limits) {
             if !names.is_empty() && role != Role::Supervisor {
                 return Err(field_invalid(field, "can be set only for a supervisor"));
             }
-            if names.len() > LIMITS_MAX {
-                return Err(field_invalid(
-                    field,
-                    format!("must have at most {LIMITS_MAX} entries"),
-                ));
-            }
-            names.iter().try_for_each(|name| validate::name(field, name))?;
         }
         self.set_role(role);
         self.agent = match (role, agent) {
@@ -168,34 +145,22 @@ pub(crate) fn is_name_character(character: char) -> bool {
 
 /// Validates the name of a new user or API key.
 pub(crate) fn validate_name(name: &str) -> Result<(), Refusal> {
-    validate::name("name", name)?;
     match name.chars().all(is_name_character) {
         true => Ok(()),
         false => Err(field_invalid("name", "may contain only ASCII letters, digits and . _ - @ +")),
     }
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Auth>>) {
-    handlers.add::<v1::CreateFirstAdminRequest>(|auth, request, call| {
-        Box::pin(create_first_admin(auth, request, call))
-    });
-    handlers.add::<v1::AddUserRequest>(|auth, request, call| Box::pin(add(auth, request, call)));
-    handlers.add::<v1::ListUsersRequest>(|auth, request, _| Box::pin(list(auth, request)));
-    handlers.add::<v1::DisableUserRequest>(|auth, request, call| {
-        Box::pin(disable(auth, request, call))
-    });
-    handlers
-        .add::<v1::EnableUserRequest>(|auth, request, call| Box::pin(enable(auth, request, call)));
-    handlers.add::<v1::SetUserRoleRequest>(|auth, request, call| {
-        Box::pin(set_role(auth, request, call))
-    });
-    handlers.add::<v1::ResetPasswordRequest>(|auth, request, call| {
-        Box::pin(reset_password(auth, request, call))
-    });
-    handlers.add::<v1::ResetTotpRequest>(|auth, request, call| {
-        Box::pin(reset_totp(auth, request, call))
-    });
-}
+service_kit::declare_handlers!(|auth: &Arc<Auth>, request, call| {
+    v1::CreateFirstAdminRequest => create_first_admin(auth, request, call).await,
+    v1::AddUserRequest => add(auth, request, call).await,
+    v1::ListUsersRequest => list(auth, request).await,
+    v1::DisableUserRequest => disable(auth, request, call).await,
+    v1::EnableUserRequest => enable(auth, request, call).await,
+    v1::SetUserRoleRequest => set_role(auth, request, call).await,
+    v1::ResetPasswordRequest => reset_password(auth, request, call).await,
+    v1::ResetTotpRequest => reset_totp(auth, request, call).await,
+});
 
 /// Refuses a supervisor's sites and queues unless the routing configuration has them. Before the
 /// first configuration, any name is accepted.
@@ -218,7 +183,6 @@ async fn check_limits(
     let known_queues: BTreeSet<&str> = config.queues.keys().map(|id| id.as_str()).collect();
     for (field, names, known) in [("sites", sites, known_sites), ("queues", queues, known_queues)] {
         if let Some(name) = names.iter().find(|name| !known.contains(name.as_str())) {
-            validate::name(field, name)?;
             let problem = format!("has {name}, which is not in the routing configuration");
             return Err(field_invalid(field, problem));
         }
@@ -229,11 +193,10 @@ async fn check_limits(
 /// Validates a new user and hashes their password.
 async fn new_user(auth: &Auth, request: &v1::AddUserRequest) -> Result<User, Refusal> {
     validate_name(&request.name)?;
-    validate::name_or_empty("display_name", &request.display_name)?;
     let mut user = User {
         name: request.name.clone(),
         display_name: request.display_name.clone(),
-        created_wall_ms: auth.now_ms(),
+        created_wall_ms: auth.context.now_ms(),
         sample: auth.deps.dev_credentials && request.password == DEV_TOKEN,
         ..User::default()
     };
@@ -331,7 +294,6 @@ async fn update(
     (request_id, name): (&str, &str),
     change: impl Fn(&mut User, &mut Transaction) -> Result<(), Refusal>,
 ) -> Result<Option<v1::User>, Refusal> {
-    validate::name("name", name)?;
     let store = &auth.context.store;
     let rule = || async {
         let read = auth.get::<User>(name).await?.ok_or_else(|| not_found(User::KIND, name))?;

@@ -133,7 +133,7 @@ async fn second_factor_is_required_after_confirmation_and_each_code_works_once()
     let enroll = v1::EnrollTotpRequest { password: PASSWORD.into(), ..Default::default() };
     let secret = node.call_as(Some(&token), enroll).await.unwrap().secret;
     let secret = data_encoding::BASE32_NOPAD.decode(secret.as_bytes()).unwrap();
-    let code = || totp::code(&secret, node.context.env.clock.now_ms());
+    let code = || totp::code(&secret, node.context.now_ms());
     let confirm = v1::ConfirmTotpRequest { code: code(), ..Default::default() };
     node.call_as(Some(&token), confirm).await.unwrap();
     node.clock.advance_ms(30_000);

@@ -11,11 +11,10 @@ use std::time::Duration;
 
 use proto_api::v1::{CustomerAttribute, ErrorReason, OpenRequest, Principal, Refusal, Role};
 use requests::errors::{field_invalid, refusal, unauthenticated};
-use requests::methods::Handlers;
 use requests::{normalize, validate};
 use serde::Deserialize;
 use serde_json::Value;
-use service_kit::{Address, VisitorTokens};
+use service_kit::{Address, DAY_MS, VisitorTokens};
 
 use crate::jwt::{self, Unverified};
 use crate::tokens::{Claims, Subject, Visitor};
@@ -26,7 +25,6 @@ const ANONYMOUS_PREFIX: &str = "anonymous:";
 const TOKEN_BYTES_MAX: usize = 4 * 1024;
 /// How long a sign-in waits for the identities in its JWT to be linked.
 const LINK_TIMEOUT: Duration = Duration::from_secs(2);
-const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// The claims of the JWT with which a company's backend identifies a customer.
 #[derive(Deserialize)]
@@ -66,24 +64,24 @@ impl VisitorTokens for Auth {
             conversation_id: validate::conversation(conversation_id)?.to_string(),
             ..Visitor::default()
         };
-        let claims =
-            Claims { expires_wall_ms: self.now_ms() + DAY_MS, subject: Subject::Visitor(visitor) };
+        let claims = Claims {
+            expires_wall_ms: self.context.now_ms() + DAY_MS,
+            subject: Subject::Visitor(visitor),
+        };
         Ok((self.signer().sign(&claims), claims.expires_wall_ms))
     }
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Auth>>) {
-    handlers
-        .add::<v1::CreateVisitorTokenRequest>(|auth, request, _| Box::pin(create(auth, request)));
-}
+service_kit::declare_handlers!(|auth: &Arc<Auth>, request, call| {
+    v1::CreateVisitorTokenRequest => create(auth, request).await,
+});
 
 async fn create(
     auth: &Auth,
     request: &v1::CreateVisitorTokenRequest,
 ) -> Result<v1::CreateVisitorTokenResponse, Refusal> {
-    validate::name("account", &request.account)?;
     let days = auth.context.config.borrow().auth.visitor_days;
-    let mut expires_wall_ms = auth.now_ms() + u64::from(days) * DAY_MS;
+    let mut expires_wall_ms = auth.context.now_ms() + u64::from(days) * DAY_MS;
     let visitor = match (request.identity_jwt.is_empty(), request.previous_token.is_empty()) {
         (true, true) => Visitor {
             account: request.account.clone(),
@@ -140,7 +138,7 @@ async fn link_identities(
 /// Returns the anonymous customer of the previous token. A verified customer needs a new JWT, so
 /// that the backend decides how long they stay signed in.
 fn renew(auth: &Auth, request: &v1::CreateVisitorTokenRequest) -> Result<Visitor, Refusal> {
-    match auth.signer().verify(&request.previous_token, auth.now_ms())?.subject {
+    match auth.signer().verify(&request.previous_token, auth.context.now_ms())?.subject {
         Subject::Visitor(visitor)
             if !visitor.verified
                 && visitor.conversation_id.is_empty()
@@ -172,10 +170,10 @@ async fn verify_identity(
         // The secret may have been set a moment ago.
         None => verify(auth.open_available(&name).await?).ok_or_else(invalid)?,
     };
-    if jwt::wall_ms(identity.exp) <= auth.now_ms() {
+    if jwt::wall_ms(identity.exp) <= auth.context.now_ms() {
         return Err(refusal(ErrorReason::TokenExpired, "identity_jwt has expired"));
     }
-    if jwt::is_premature(identity.nbf, auth.now_ms()) {
+    if jwt::is_premature(identity.nbf, auth.context.now_ms()) {
         return Err(unauthenticated("identity_jwt is not valid yet"));
     }
     Ok(identity)

@@ -7,12 +7,13 @@ use proto_api::v1::{ErrorReason, Refusal};
 use records::Record;
 use requests::errors::{field_invalid, refusal};
 use service_kit::{
-    CONTROL_GROUP, Entity as _, Order, Registry, Scan, Stored, Timer, Transaction, group_name,
+    CONTROL_GROUP, Entity as _, MINUTE_MS, Order, Registry, RetryPolicy, Scan, Stored, Timer,
+    Transaction, group_name,
 };
 use types::version::first_release;
 
 use crate::jobs::Target;
-use crate::model::{self, MINUTE_MS, SINGLETON};
+use crate::model::{self, SETTINGS_ID, SINGLETON};
 use crate::stored::job_request::Job;
 use crate::stored::{
     CatalogEntry, Inspect, LocatedPart, Manifest, Prune, Schedule, Settings, WritePart,
@@ -21,7 +22,7 @@ use crate::v1::{Backup, BackupSettings, BackupState, CreateBackupRequest, Verifi
 use crate::{BackupError, Result, Service};
 
 /// How soon a scheduled backup follows one that failed, or that was in its way.
-const RETRY_MS: u64 = 5 * MINUTE_MS;
+const RETRY: RetryPolicy = RetryPolicy::fixed(5 * MINUTE_MS);
 const ERROR_BYTES_MAX: usize = 1_024;
 
 pub(crate) fn register(service: &Arc<Service>, registry: &mut Registry) {
@@ -49,11 +50,11 @@ impl Timer for Scheduler {
         {
             Ok((writes, _)) => (writes, interval_ms),
             Err(refused) if refused.reason() == ErrorReason::WrongState => {
-                (Transaction::default(), interval_ms.min(RETRY_MS))
+                (Transaction::default(), interval_ms.min(RETRY.delay_ms_max))
             }
             Err(refused) => return Err(refused),
         };
-        let due_wall_ms = service.now_ms() + delay_ms;
+        let due_wall_ms = service.context.now_ms() + delay_ms;
         writes.update(&due, &Schedule { due_wall_ms });
         service.context.store.commit(group, writes).await.map(drop)
     }
@@ -92,23 +93,14 @@ fn describe(error: &BackupError) -> String {
 impl Service {
     /// Returns the settings, which are empty until backups are configured.
     pub(crate) async fn settings(&self) -> Result<BackupSettings, Refusal> {
-        let found = self.context.store.get::<Settings>(CONTROL_GROUP, SINGLETON).await?;
-        Ok(found.and_then(|found| found.value.settings).unwrap_or_default())
+        let read = self.context.store.settings::<Settings>(SETTINGS_ID).await?;
+        Ok(read.value.settings.unwrap_or_default())
     }
 
     /// Returns the catalog from newest to oldest, including the entries of a previous cluster.
     async fn whole_catalog(&self) -> Result<Vec<Stored<CatalogEntry>>, Refusal> {
-        let mut scan = Scan::prefix(CatalogEntry::KIND, Order::Id, "");
-        let mut entries = Vec::new();
-        loop {
-            let page = self.context.store.scan(CONTROL_GROUP, scan.clone()).await?;
-            entries.extend(page.items);
-            if page.next_cursor.is_empty() {
-                entries.reverse();
-                return Ok(entries);
-            }
-            scan.cursor = page.next_cursor;
-        }
+        let scan = Scan { reverse: true, ..Scan::prefix(CatalogEntry::KIND, Order::Id, "") };
+        self.context.store.scan_all(CONTROL_GROUP, scan).await
     }
 
     /// Returns this cluster's backups from newest to oldest.
@@ -148,9 +140,9 @@ impl Service {
         let latest = catalog.first().map(|stored| stored.value.id());
         let entry = CatalogEntry {
             backup: Some(Backup {
-                backup_id: model::next_id(self.now_ms(), latest.as_deref()),
+                backup_id: model::next_id(self.context.now_ms(), latest.as_deref()),
                 state: BackupState::Running.into(),
-                started_wall_ms: self.now_ms(),
+                started_wall_ms: self.context.now_ms(),
                 requested_by: requested_by.to_owned(),
                 encrypted: settings.encrypt,
                 recovery_key_id: self.current_key_id().await?,
@@ -185,7 +177,7 @@ impl Service {
         let mut finished = entry.value.clone();
         let mut writes = Transaction::default();
         let backup = finished.backup.get_or_insert_default();
-        backup.finished_wall_ms = self.now_ms();
+        backup.finished_wall_ms = self.context.now_ms();
         match result {
             Ok(parts) => {
                 backup.error =
@@ -200,7 +192,7 @@ impl Service {
                 if let BackupError::Unmarked(url) = error {
                     backup.unmarked_url = url;
                 }
-                let due_wall_ms = self.now_ms() + RETRY_MS;
+                let due_wall_ms = RETRY.due_ms(1, self.context.now_ms());
                 let next = store.get::<Schedule>(CONTROL_GROUP, SINGLETON).await?;
                 if next.is_some_and(|next| next.value.due_wall_ms > due_wall_ms) {
                     writes.put(&Schedule { due_wall_ms });
@@ -234,7 +226,7 @@ impl Service {
         let mut complete = catalog.iter().copied().filter(|entry| entry.is_complete());
         let parent = complete.next().filter(is_reusable);
         let write = |target| self.write_group(target, &backup, parent);
-        let cells = self.cells();
+        let cells = self.context.store.cells();
         if cells.is_empty() {
             return Err(BackupError::Cluster("the cluster has no running cell yet".to_owned()));
         }
@@ -252,7 +244,7 @@ impl Service {
             backup_id: backup.backup_id.clone(),
             cluster_id: entry.cluster_id.clone(),
             started_wall_ms: backup.started_wall_ms,
-            finished_wall_ms: self.now_ms(),
+            finished_wall_ms: self.context.now_ms(),
             machine_version: version.0,
             oldest_software_version: first_release(version).unwrap_or_default().to_owned(),
             recovery_key_id: backup.recovery_key_id.clone(),
@@ -301,12 +293,6 @@ impl Service {
             destination: Some(target.destination),
             mark: target.mark,
         })
-    }
-
-    pub(crate) fn cells(&self) -> Vec<u32> {
-        let mut groups = self.context.store.groups();
-        groups.retain(|group| *group != CONTROL_GROUP);
-        groups
     }
 
     /// Chooses the first candidate that sees the destination's mark, among those that have dropped
@@ -362,13 +348,13 @@ impl Service {
     /// depends on a date that is in doubt.
     async fn prune(&self, through: &str, settings: &BackupSettings) -> Result<()> {
         let locate = |group| self.locate(group, settings);
-        let of_cells = try_join_all(self.cells().into_iter().map(locate));
+        let of_cells = try_join_all(self.context.store.cells().into_iter().map(locate));
         let places = try_join(locate(CONTROL_GROUP), of_cells).await;
         let catalog = self.whole_catalog().await?;
         let mut writes = Transaction::default();
         let mut own = Vec::from_iter(catalog.iter().map(|stored| &stored.value));
         own.retain(|entry| entry.cluster_id == self.context.cluster_id);
-        let mut kept = model::retained(&own, settings, self.now_ms());
+        let mut kept = model::retained(&own, settings, self.context.now_ms());
         if places.is_err() || (settings.keep_daily > 0 && !self.context.env.clock.may_delete()) {
             let complete = own.iter().filter(|entry| entry.is_complete());
             kept.extend(complete.map(|entry| entry.id()));
@@ -428,7 +414,7 @@ impl Service {
         });
         let result = try_join_all(reads).await;
         let backup = entry.backup.get_or_insert_default();
-        backup.verified_wall_ms = self.now_ms();
+        backup.verified_wall_ms = self.context.now_ms();
         backup.set_verification(VerificationState::Passed);
         backup.error =
             model::missing_data_note(entry.parts.iter().flat_map(|located| &located.part));

@@ -6,46 +6,35 @@ use std::sync::Arc;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found, refusal};
-use requests::methods::Handlers;
 use service_kit::{CONTROL_GROUP, Entity as _, OutboundPause, SealedValue, Transaction};
 
 use crate::key::vault_name;
-use crate::model::{self, SINGLETON};
+use crate::model::{self, SETTINGS_ID, SINGLETON};
 use crate::storage::is_bucket;
 use crate::stored::{CurrentKey, Schedule, Settings};
 use crate::{RecoveryKey, Service, v1};
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::GetBackupSettingsRequest>(|service, _, _| Box::pin(get_settings(service)));
-    handlers.add::<v1::SetBackupSettingsRequest>(|service, request, call| {
-        Box::pin(set_settings(service, request, call))
-    });
-    handlers.add::<v1::CreateBackupRequest>(|service, request, call| {
-        Box::pin(create(service, request, call))
-    });
-    handlers.add::<v1::ListBackupsRequest>(|service, _, _| Box::pin(list(service)));
-    handlers.add::<v1::VerifyBackupRequest>(|service, request, call| {
-        Box::pin(verify(service, request, call))
-    });
-    handlers.add::<v1::RotateRecoveryKeyRequest>(|service, request, call| {
-        Box::pin(rotate_key(service, request, call))
-    });
-    handlers.add::<v1::ResumeOutboundRequest>(|service, request, call| {
-        Box::pin(resume(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::GetBackupSettingsRequest => get_settings(service).await,
+    v1::SetBackupSettingsRequest => set_settings(service, request, call).await,
+    v1::CreateBackupRequest => create(service, request, call).await,
+    v1::ListBackupsRequest => list(service).await,
+    v1::VerifyBackupRequest => verify(service, request, call).await,
+    v1::RotateRecoveryKeyRequest => rotate_key(service, request, call).await,
+    v1::ResumeOutboundRequest => resume(service, request, call).await,
+});
 
 async fn get_settings(service: &Service) -> Result<v1::GetBackupSettingsResponse, Refusal> {
     let store = &service.context.store;
     let (settings, schedule, pause, recovery_key_id) = futures::try_join!(
-        store.get::<Settings>(CONTROL_GROUP, SINGLETON),
+        store.settings::<Settings>(SETTINGS_ID),
         store.get::<Schedule>(CONTROL_GROUP, SINGLETON),
         store.get::<OutboundPause>(CONTROL_GROUP, OutboundPause::ID),
         service.current_key_id(),
     )?;
     Ok(v1::GetBackupSettingsResponse {
-        revision: settings.as_ref().map_or(0, |stored| stored.revision),
-        settings: Some(settings.and_then(|stored| stored.value.settings).unwrap_or_default()),
+        revision: settings.revision,
+        settings: Some(settings.value.settings.unwrap_or_default()),
         recovery_key_id,
         next_wall_ms: schedule
             .filter(|_| pause.is_none())
@@ -60,7 +49,7 @@ async fn validate(
     given: v1::BackupSettings,
 ) -> Result<v1::BackupSettings, Refusal> {
     let context = &service.context;
-    let cells = service.cells();
+    let cells = context.store.cells();
     let settings = model::normalize(given, (&context.node_name, &context.cluster.nodes()), &cells)?;
     for group in context.store.groups() {
         let destination = settings.destination_of(group).cloned().unwrap_or_default();
@@ -93,25 +82,17 @@ async fn set_settings(
     let store = &service.context.store;
     let rule = || async {
         let settings = validate(service, request.settings.clone().unwrap_or_default()).await?;
-        let found = store.get::<Settings>(CONTROL_GROUP, SINGLETON).await?;
-        if found.as_ref().map_or(0, |found| found.revision) != request.revision {
-            let message = "the settings have changed since they were read; read them again";
-            return Err(refusal(ErrorReason::Conflict, message));
+        let before = store.settings::<Settings>(SETTINGS_ID).await?;
+        let now_ms = service.context.now_ms();
+        let interval_ms = settings.interval_ms;
+        let since_wall_ms = if before.revision == 0 { now_ms } else { before.value.since_wall_ms };
+        let stored = Settings { settings: Some(settings), since_wall_ms };
+        let mut writes = store.replace(&stored, request.revision).await?;
+        if interval_ms == 0 {
+            writes.delete::<Schedule>(SINGLETON);
+        } else if interval_ms != before.value.settings.unwrap_or_default().interval_ms {
+            writes.put(&Schedule { due_wall_ms: now_ms + interval_ms });
         }
-        let before = found.as_ref().map(|found| &found.value);
-        let now_ms = service.now_ms();
-        let interval_before = before.and_then(|before| Some(before.settings.as_ref()?.interval_ms));
-        let mut writes = Transaction::default();
-        match settings.interval_ms {
-            0 => writes.delete::<Schedule>(SINGLETON),
-            same if Some(same) == interval_before => &mut writes,
-            interval_ms => writes.put(&Schedule { due_wall_ms: now_ms + interval_ms }),
-        };
-        let stored = Settings {
-            settings: Some(settings),
-            since_wall_ms: before.map_or(now_ms, |before| before.since_wall_ms),
-        };
-        writes.create_or_update(found.as_ref(), &stored);
         Ok((writes, v1::SetBackupSettingsResponse {}))
     };
     store.write(call, (CONTROL_GROUP, &request.request_id), rule).await
@@ -141,7 +122,6 @@ async fn verify(
     call: &ForwardCall,
 ) -> Result<v1::VerifyBackupResponse, Refusal> {
     let wanted = request.backup_id.as_str();
-    requests::validate::name_or_empty("backup_id", wanted)?;
     let rule = || async {
         let mut complete =
             service.catalog().await?.into_iter().filter(|entry| entry.value.is_complete());

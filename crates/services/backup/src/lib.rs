@@ -44,7 +44,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use ports::SnapshotView;
-use requests::methods::Handlers;
 use service_kit::{PeerHandler, Registry, ServiceContext};
 use types::ids::MachineVersion;
 use types::routing_config::Residency;
@@ -53,19 +52,7 @@ pub use key::RecoveryKey;
 pub use metrics::METRICS;
 pub use reader::{ListedBackup, Sources, StoredBackup, StoredState};
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.backup.v1.rs"));
-}
-
-#[allow(clippy::all, reason = "generated code")]
-mod store {
-    pub mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/antiphon.backup.store.v1.rs"));
-    }
-}
-use store::v1 as stored;
+service_kit::include_messages!("antiphon.backup", stored);
 
 /// The reason that a backup cannot be written or read.
 #[derive(Debug, thiserror::Error)]
@@ -151,14 +138,9 @@ struct Service {
     lacks_destination: Arc<AtomicBool>,
 }
 
-impl Service {
-    fn now_ms(&self) -> u64 {
-        self.context.env.clock.now_ms()
-    }
-}
-
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, replicas: Arc<dyn Replicas>) {
+    service_kit::use_links!(registry, context.links, [stored_files]);
     start(context, registry, replicas);
 }
 
@@ -179,8 +161,6 @@ fn start(
     metrics::register(&service, &registry.metrics);
     watch::start(&service);
     coordinator::register(&service, registry);
-    registry.methods.add_schema(&v1::SCHEMA);
-    let handlers = Handlers::new(&[handlers::declare]);
-    registry.methods.add_local(handlers, service.clone());
+    registry.serve(&v1::SCHEMA, &[handlers::declare], service.clone());
     service
 }

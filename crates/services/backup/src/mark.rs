@@ -6,7 +6,7 @@
 
 use std::io;
 
-use service_kit::{CONTROL_GROUP, Entity, Transaction};
+use service_kit::{CONTROL_GROUP, Transaction};
 
 use crate::jobs::Target;
 use crate::storage::Storage;
@@ -19,14 +19,11 @@ use crate::{BackupError, Result, Service};
 pub(crate) const MARK_FILE: &str = "antiphon-backups.id";
 const MARK_BYTES_MAX: usize = 64;
 
-impl Entity for Mark {
-    const KIND: &'static str = "backup_mark";
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        self.destination_id.clone()
-    }
-}
+service_kit::entity!(|mark| Mark {
+    kind: "backup_mark",
+    reserved: true,
+    id: mark.destination_id.clone(),
+});
 
 /// Returns the ID of a destination's [`Mark`]. One path on two nodes is two destinations.
 pub(crate) fn destination_id(destination: &Destination) -> String {

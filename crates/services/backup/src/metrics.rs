@@ -10,7 +10,8 @@ use service_kit::{Store, Stored};
 use telemetry::metrics::{MetricDesc, MetricKind, Registry};
 
 use crate::Service;
-use crate::model::{self, SINGLETON};
+use crate::model;
+use crate::model::SETTINGS_ID;
 use crate::stored::{CatalogEntry, Settings};
 
 const fn gauge(name: &'static str, help: &'static str) -> MetricDesc {
@@ -90,9 +91,7 @@ impl Collector for Gauges {
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
-        let records = self.store.local_control();
-        let stored = records.get::<Settings>(SINGLETON).ok().flatten();
-        let stored = stored.map(|stored| stored.value).unwrap_or_default();
+        let stored = self.store.local_settings::<Settings>(SETTINGS_ID).unwrap_or_default();
         let finished = finished_backups(&self.store, &self.cluster_id);
         let complete = finished.iter().filter(|entry| entry.value.is_complete());
         let successes = complete.map(|entry| entry.value.facts().started_wall_ms);

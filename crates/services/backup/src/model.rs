@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
-use requests::validate;
-use service_kit::{ClusterNode, Entity, group_name};
+use service_kit::{ClusterNode, DAY_MS, Entity as _, group_name};
 use types::routing_config::Residency;
 
 use crate::jobs::Target;
@@ -19,59 +18,55 @@ use crate::v1::{Backup, BackupSettings, BackupState, Destination, VerificationSt
 pub(crate) const SINGLETON: &str = "backup";
 /// The unique key of the backup that is running.
 const RUNNING: &str = "running";
-pub(crate) const MINUTE_MS: u64 = 60_000;
-const DAY_MS: u64 = 1_440 * MINUTE_MS;
 const KEEP_LAST_DEFAULT: u32 = 24;
-const KEEP_LAST_MAX: u32 = 200;
-const KEEP_DAILY_MAX: u32 = 366;
 /// The number of failed backups that the catalog shows.
 const FAILURES_KEPT: usize = 10;
 /// The difference between two nodes' clocks that is not taken for a jump.
 const CLOCK_TOLERANCE_MS: u64 = 5_000;
-const TEXT_BYTES_MAX: usize = 512;
 
-macro_rules! singleton {
-    ($type:ty, $kind:literal $(, $due:ident)?) => {
-        impl Entity for $type {
-            const KIND: &'static str = $kind;
-            const RESERVED: bool = true;
+service_kit::entity!(|schedule| Schedule {
+    kind: "backup_schedule",
+    reserved: true,
+    id: SINGLETON.to_owned(),
+    due_at_ms: schedule.due_wall_ms,
+});
+service_kit::entity!(|key| CurrentKey {
+    kind: "backup_key",
+    reserved: true,
+    id: SINGLETON.to_owned(),
+});
+service_kit::entity!(|barrier| Barrier {
+    kind: "backup_barrier",
+    reserved: true,
+    id: SINGLETON.to_owned(),
+});
 
-            fn id(&self) -> String {
-                SINGLETON.to_owned()
-            }
+pub(crate) const SETTINGS_ID: &str = "backup";
 
-            $(fn due_at_ms(&self) -> u64 {
-                self.$due
-            })?
-        }
-    };
-}
-
-singleton!(Settings, "backup_settings");
-singleton!(Schedule, "backup_schedule", due_wall_ms);
-singleton!(CurrentKey, "backup_key");
-singleton!(Barrier, "backup_barrier");
-
-impl Entity for CatalogEntry {
-    const KIND: &'static str = "backup";
+impl service_kit::Settings for Settings {
+    const KIND: &'static str = "backup_settings";
     const RESERVED: bool = true;
 
-    fn id(&self) -> String {
-        self.facts().backup_id
-    }
-
-    /// A restored cluster inherits the entry of the backup that was running, so the key has the
-    /// cluster's ID.
-    fn unique_keys(&self) -> Vec<String> {
-        Vec::from_iter(self.is_running().then(|| format!("{RUNNING}/{}", self.cluster_id)))
-    }
-
-    /// The work is due at once, whatever the clock shows.
-    fn due_at_ms(&self) -> u64 {
-        let is_verifying = self.facts().verification() == VerificationState::Running;
-        u64::from(self.is_running() || is_verifying)
+    fn scope(&self) -> &str {
+        SETTINGS_ID
     }
 }
+
+service_kit::entity!(|entry| CatalogEntry {
+    kind: "backup",
+    reserved: true,
+    id: entry.facts().backup_id,
+    // A restored cluster inherits the entry of the backup that was running, so the key has the
+    // cluster's ID.
+    unique_keys: Vec::from_iter(
+        entry.is_running().then(|| format!("{RUNNING}/{}", entry.cluster_id))
+    ),
+    // The work is due at once, whatever the clock shows.
+    due_at_ms: {
+        let is_verifying = entry.facts().verification() == VerificationState::Running;
+        u64::from(entry.is_running() || is_verifying)
+    },
+});
 
 impl CatalogEntry {
     pub(crate) fn facts(&self) -> Backup {
@@ -263,19 +258,8 @@ pub(crate) fn normalize(
     (own_node, nodes): (&str, &[ClusterNode]),
     cells: &[u32],
 ) -> Result<BackupSettings, Refusal> {
-    if settings.interval_ms != 0 && !(MINUTE_MS..=31 * DAY_MS).contains(&settings.interval_ms) {
-        return Err(field_invalid("interval_ms", "must be 0, or from one minute to 31 days"));
-    }
     if settings.keep_last == 0 {
         settings.keep_last = KEEP_LAST_DEFAULT;
-    }
-    for (field, value, limit) in [
-        ("keep_last", settings.keep_last, KEEP_LAST_MAX),
-        ("keep_daily", settings.keep_daily, KEEP_DAILY_MAX),
-    ] {
-        if value > limit {
-            return Err(field_invalid(field, format!("must be at most {limit}")));
-        }
     }
     let mut names = BTreeSet::from_iter(cells.iter().copied().map(group_name));
     if let Some(unknown) = settings.cells.iter().find(|own| !names.remove(&own.cell)) {
@@ -295,17 +279,6 @@ fn normalize_destination(
     own_node: &str,
     nodes: &[ClusterNode],
 ) -> Result<(), Refusal> {
-    for text in [
-        &destination.url,
-        &destination.node,
-        &destination.endpoint,
-        &destination.region,
-        &destination.access_key_id,
-        &destination.secret,
-        &destination.ca_file,
-    ] {
-        validate::max_bytes("destination", text, TEXT_BYTES_MAX)?;
-    }
     if is_bucket(destination) {
         if outbound::s3::split_url(&destination.url).0.is_empty()
             || destination.access_key_id.is_empty()

@@ -12,8 +12,8 @@ use platform::memory::{self, ManualClock, MemoryDisk};
 use proto_api::rpc::Rpc;
 use proto_api::v1::{ErrorReason, Refusal};
 use service_kit::{
-    CONTROL_GROUP, ClusterNode, ClusterView, OutboundPause, PeerHandler, Peers, Registry, Runner,
-    ServiceContext, Snapshot, StoredFile, StoredFiles, Timer, Transaction, testing,
+    CONTROL_GROUP, ClusterNode, ClusterView, HOUR_MS, OutboundPause, PeerHandler, Peers, Registry,
+    Runner, ServiceContext, Snapshot, StoredFile, StoredFiles, Timer, Transaction, testing,
 };
 use tokio::time::sleep;
 use types::ids::{MachineVersion, SiteId};
@@ -27,7 +27,6 @@ use crate::{BackupError, RecoveryKey, ReplicaState, Replicas, Service, Sources, 
 
 const SEGMENT: &str = "archive/1/2027-01-01-0.seg";
 const NODES: [&str; 2] = ["fra-n1", "fra-n2"];
-const HOUR_MS: u64 = 3_600_000;
 const YEAR_MS: u64 = 365 * 24 * HOUR_MS;
 
 /// The replicas and the attachments.
@@ -673,7 +672,7 @@ fn destination_problems(context: &ServiceContext) -> usize {
 #[tokio::test(start_paused = true)]
 async fn backup_from_the_future_neither_postpones_the_next_nor_hides_its_age() {
     let node = Fixture::new();
-    let now_ms = node.service.now_ms();
+    let now_ms = node.service.context.now_ms();
     let scheduled = v1::BackupSettings { interval_ms: HOUR_MS, ..settings() };
     node.configure(scheduled).await.unwrap();
     node.lead();
@@ -696,7 +695,7 @@ async fn backup_with_a_wrong_date_displaces_no_daily_backup() {
     let first = node.back_up().await;
     node.clock.advance_ms(24 * HOUR_MS);
     node.back_up().await;
-    let now_ms = node.service.now_ms();
+    let now_ms = node.service.context.now_ms();
     node.clock.advance_ms(2 * YEAR_MS);
     node.back_up().await;
     node.clock.set_ms(now_ms + 24 * HOUR_MS);

@@ -10,7 +10,7 @@ use proto_api::v1::Refusal;
 use service_kit::{CONTROL_GROUP, Snapshot, Transaction};
 
 use crate::jobs::Target;
-use crate::model::{self, SINGLETON};
+use crate::model::{self, SETTINGS_ID, SINGLETON};
 use crate::storage::is_bucket;
 use crate::stored::{Mark, Schedule, Settings};
 use crate::v1::BackupSettings;
@@ -33,7 +33,7 @@ pub(crate) fn start(service: &Arc<Service>) {
 }
 
 fn settings_in(records: &Snapshot) -> BackupSettings {
-    let stored = records.get::<Settings>(SINGLETON).ok().flatten();
+    let stored = records.get::<Settings>(SETTINGS_ID).ok().flatten();
     stored.and_then(|stored| stored.value.settings).unwrap_or_default()
 }
 
@@ -56,7 +56,7 @@ impl Service {
             return Ok(());
         }
         let records = store.local_control();
-        let now_ms = self.now_ms();
+        let now_ms = self.context.now_ms();
         let latest_ms = now_ms + settings_in(&records).interval_ms;
         let schedule = records.get::<Schedule>(SINGLETON)?;
         let Some(schedule) =

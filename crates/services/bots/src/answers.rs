@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use service_kit::{Address, ArticleMatch, ArticleQuery};
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use service_kit::{Address, ArticleMatch, ArticleQuery, CircuitBreaker};
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout_at};
 
@@ -18,57 +18,18 @@ use crate::{Service, llm};
 const ANSWER_TIME: Duration = Duration::from_millis(4_200);
 /// The time that a turn still gets if it starts late, as after a failover.
 const LATE_ANSWER_TIME: Duration = Duration::from_secs(1);
-/// The consecutive failures that open a circuit.
-const FAILURES_MAX: u32 = 3;
 /// How long an open circuit skips the bot before it admits one trial.
 const OPEN_TIME: Duration = Duration::from_secs(30);
 const MATCHES_MAX: usize = 3;
 
-/// The consecutive failures of one revision of a bot, and when the last call began or failed.
-struct Breaker {
-    revision: u64,
-    failures: u32,
-    since: Instant,
-}
-
-/// This node's circuit breakers, by channel account. A working bot has none.
-#[derive(Default)]
-pub(crate) struct Breakers(Mutex<BTreeMap<String, Breaker>>);
-
-impl Breakers {
-    fn admits(&self, account: &str, revision: u64) -> bool {
-        let mut breakers = self.0.lock();
-        let is_open = |breaker: &&mut Breaker| {
-            breaker.revision == revision && breaker.failures >= FAILURES_MAX
-        };
-        let Some(open) = breakers.get_mut(account).filter(is_open) else {
-            return true;
-        };
-        let is_trial = open.since.elapsed() >= OPEN_TIME;
-        if is_trial {
-            open.since = Instant::now();
-        }
-        is_trial
-    }
-
-    fn record(&self, account: &str, revision: u64, has_failed: bool) {
-        let mut breakers = self.0.lock();
-        let before = (breakers.remove(account)).filter(|breaker| breaker.revision == revision);
-        if has_failed {
-            let breaker = Breaker {
-                revision,
-                failures: before.map_or(0, |breaker| breaker.failures).saturating_add(1),
-                since: Instant::now(),
-            };
-            breakers.insert(account.to_owned(), breaker);
-        }
-    }
-}
+/// This node's circuit breakers by channel account, each with the revision of the bot that it guards.
+pub(crate) type Breakers = Mutex<BTreeMap<String, (u64, CircuitBreaker)>>;
 
 impl Service {
     /// Returns the result of a query. Any failure is a missing answer, which leads to a handoff.
     pub(crate) async fn answer(&self, turn: &Turn, session: &Session, query: Query) -> Answer {
-        let waited = Duration::from_millis(self.now_ms().saturating_sub(turn.written_wall_ms));
+        let waited =
+            Duration::from_millis(self.context.now_ms().saturating_sub(turn.written_wall_ms));
         let left = ANSWER_TIME.saturating_sub(waited).max(LATE_ANSWER_TIME);
         let deadline = Instant::now() + left.min(turn.bot.timeout());
         let search = |question, record_miss| {
@@ -167,13 +128,27 @@ impl Service {
         call: impl Future<Output = Result<Answer, String>>,
     ) -> Option<Answer> {
         let account = turn.conversation.account.as_str();
-        if self.context.store.is_outbound_paused() || !self.breakers.admits(account, turn.revision)
-        {
+        if self.context.store.is_outbound_paused() || !self.breaker(turn).admit() {
             return None;
         }
         let answer = logged(account, timeout_at(deadline, call).await);
-        (self.breakers).record(account, turn.revision, answer.is_none());
+        match answer {
+            Some(_) => self.breaker(turn).record_success(),
+            None => self.breaker(turn).record_failure(),
+        };
         answer
+    }
+
+    /// Returns the breaker of a turn's bot. A change of the bot's settings closes it.
+    fn breaker(&self, turn: &Turn) -> MappedMutexGuard<'_, CircuitBreaker> {
+        MutexGuard::map(self.breakers.lock(), |breakers| {
+            let closed = || (turn.revision, CircuitBreaker::for_calls(OPEN_TIME));
+            let entry = breakers.entry(turn.conversation.account.clone()).or_insert_with(closed);
+            if entry.0 != turn.revision {
+                *entry = closed();
+            }
+            &mut entry.1
+        })
     }
 }
 

@@ -6,14 +6,14 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use opening_hours::OpeningState;
+use opening_hours::{Hours, OpeningState};
 use proto_api::v1::author::Kind as AuthorKind;
 use proto_api::v1::customer_transcript_item::Content;
 use proto_api::v1::{
     ConversationSummary, CustomerTranscriptItem, GetTranscriptRequest, KeepWaitingRequest, Refusal,
 };
 use proto_internal::raft::v1::bot_action_request::Action;
-use service_kit::{Address, Event, NewTicket, TicketOrigin, Transaction};
+use service_kit::{Address, Event, NewTicket, TicketOrigin, Transaction, locales};
 use tokio::time::timeout;
 use types::ids::QueueId;
 
@@ -69,8 +69,9 @@ impl Service {
     pub(crate) fn closure(&self, queue: &str) -> Option<String> {
         let config = self.context.cluster.routing_config()?;
         let queue = config.queues.get(&QueueId::new(queue).ok()?)?;
-        let hours = router::parse_hours(config.hours.get(queue.hours.as_ref()?)?).ok()?;
-        let OpeningState::Closed { opens_ms } = hours.at(self.now_ms()) else {
+        let schedule = config.hours.get(queue.hours.as_ref()?)?;
+        let hours = Hours::from_config(&schedule.time_zone, &schedule.open).ok()?;
+        let OpeningState::Closed { opens_ms } = hours.at(self.context.now_ms()) else {
             return None;
         };
         let local = |ms| hours.zone().local(ms).to_string();
@@ -171,7 +172,7 @@ impl Service {
         if session.stage() == Stage::ToClose {
             session.set_reason(Reason::LowConfidence);
         }
-        if session.farewell == texts::GOODBYE.of(&session.language) {
+        if session.farewell == locales::text(&session.language, "server.bots.goodbye") {
             session.farewell.clear();
         }
         session.set_stage(match self.closure(&conversation.queue) {
@@ -189,15 +190,20 @@ impl Service {
         let tag = &session.language;
         let outcome = match session.stage() {
             Stage::ToClose => return session.farewell.clone(),
-            Stage::ToTicket => texts::TICKET.with(tag, ticket),
-            Stage::ToClosedQueue => texts::QUEUED.of(tag).to_owned(),
-            _ => return join(&[&session.farewell, texts::CONNECTING.of(tag)], "\n"),
+            Stage::ToTicket => locales::format(tag, "server.bots.ticket", &[("ticket", ticket)]),
+            Stage::ToClosedQueue => locales::text(tag, "server.bots.queued").to_owned(),
+            _ => {
+                return join(
+                    &[&session.farewell, locales::text(tag, "server.bots.connecting")],
+                    "\n",
+                );
+            }
         };
         let opens = (self.closure(&conversation.queue)).filter(|time| !time.is_empty());
-        let opens = opens.map(|time| texts::OPENS.with(tag, &time));
+        let opens = opens.map(|time| locales::format(tag, "server.bots.opens", &[("time", &time)]));
         let opens = opens.unwrap_or_default();
-        let parts = [&session.farewell, texts::CLOSED.of(tag), &opens, &outcome];
-        join(&parts, "\n")
+        let closed = locales::text(tag, "server.bots.closed");
+        join(&[&session.farewell, closed, &opens, &outcome], "\n")
     }
 
     async fn create_ticket(
@@ -205,7 +211,7 @@ impl Service {
         conversation: &ConversationSummary,
         session: &Session,
     ) -> Result<String, Refusal> {
-        let fallback = texts::SUBJECT.of(&session.language);
+        let fallback = locales::text(&session.language, "server.bots.subject");
         let subject = session.questions.last().map_or(fallback, String::as_str);
         let ticket = NewTicket {
             key: format!("bot/{}", conversation.conversation_id),

@@ -199,7 +199,7 @@ impl Service {
         });
         let body = to_json(request).ok_or("the request cannot be encoded")?;
         let post = (client.await?.post(url)).header("content-type", "application/json");
-        let post = signing::sign(post, key, &request.turn_id, self.now_ms() / 1_000, body);
+        let post = signing::sign(post, key, &request.turn_id, self.context.now_ms() / 1_000, body);
         let response = (post.send().await).map_err(|error| root_cause(&error.without_url()))?;
         if !response.status().is_success() {
             return Err(format!("HTTP status {}", response.status().as_u16()));
@@ -241,7 +241,7 @@ impl Service {
         let mut discard = Discard(Some((&self.clients, &account)));
         // Protobuf has no canonical encoding, so the signature covers an empty body.
         let id = request.turn_id.clone();
-        let now_s = self.now_ms() / 1_000;
+        let now_s = self.context.now_ms() / 1_000;
         let mut call = tonic::Request::new(request);
         for (name, value) in [
             ("webhook-signature", signing::signature(key, &id, now_s, b"")),

@@ -2,68 +2,42 @@
 
 use std::sync::Arc;
 
-use proto_api::v1::{
-    ConversationState, ErrorReason, GetConversationRequest, GetTranscriptRequest, Refusal,
-};
+use proto_api::v1::{ConversationState, ErrorReason, GetTranscriptRequest, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{RefusalExt as _, field_invalid, no_routing_config, not_found, refusal};
-use requests::methods::Handlers;
-use requests::validate;
-use service_kit::{CONTROL_GROUP, Entity, Order, Scan, Transaction};
-use types::ids::AccountId;
+use requests::errors::{not_found, refusal};
+use service_kit::{
+    CONTROL_GROUP, Entity as _, Order, Scan, Transaction, check_revision, locate_conversation,
+};
 
 use crate::model::Dialogue;
 use crate::stored::{BotAccount, Reason, Session, Settings, Sweep};
 use crate::turn::new_session;
 use crate::{Service, external, settings, v1};
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::ListBotsRequest>(|service, _, _| Box::pin(service.list()));
-    handlers
-        .add::<v1::SetBotRequest>(|service, request, call| Box::pin(service.set(request, call)));
-    handlers.add::<v1::DeleteBotRequest>(|service, request, call| {
-        Box::pin(service.delete(request, call))
-    });
-    handlers.add::<v1::GetBotChoicesRequest>(|service, request, call| {
-        Box::pin(service.choices(request, call))
-    });
-    handlers.add::<v1::HandOffConversationRequest>(|service, request, call| {
-        Box::pin(service.hand_off(request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::ListBotsRequest => service.list().await,
+    v1::SetBotRequest => service.set(request, call).await,
+    v1::DeleteBotRequest => service.delete(request, call).await,
+    v1::GetBotChoicesRequest => service.choices(request, call).await,
+    v1::HandOffConversationRequest => service.hand_off(request, call).await,
+});
 
 impl Service {
     async fn list(&self) -> Result<v1::ListBotsResponse, Refusal> {
-        let mut bots = Vec::new();
-        let mut scan = Scan::prefix(Settings::KIND, Order::Id, "");
-        loop {
-            let page = (self.context.store).scan::<Settings>(CONTROL_GROUP, scan.clone());
-            let page = page.await?;
-            bots.extend(page.items.into_iter().map(|stored| v1::AccountBot {
-                account: stored.value.account,
-                bot: stored.value.bot,
-                revision: stored.revision,
-            }));
-            scan.cursor = page.next_cursor;
-            if scan.cursor.is_empty() {
-                return Ok(v1::ListBotsResponse { bots });
-            }
-        }
-    }
-
-    fn check_account(&self, account: &str) -> Result<(), Refusal> {
-        let config = (self.context.cluster.routing_config()).ok_or_else(no_routing_config)?;
-        if AccountId::new(account).is_ok_and(|id| config.channel_accounts.contains_key(&id)) {
-            return Ok(());
-        }
-        let message = format!("the channel account {account} is not in the routing configuration");
-        Err(refusal(ErrorReason::AccountNotFound, message).with("account", account))
+        let scan = Scan::prefix(Settings::KIND, Order::Id, "");
+        let all = self.context.store.scan_all::<Settings>(CONTROL_GROUP, scan).await?;
+        let bots = all.into_iter().map(|stored| v1::AccountBot {
+            account: stored.value.account,
+            bot: stored.value.bot,
+            revision: stored.revision,
+        });
+        Ok(v1::ListBotsResponse { bots: bots.collect() })
     }
 
     /// Returns the writes that enable or disable an account's bot, and start a sweep.
     fn switch(&self, account: &str, is_enabled: bool) -> Transaction {
         let mut writes = Transaction::default();
-        let now_ms = self.now_ms();
+        let now_ms = self.context.now_ms();
         match is_enabled {
             true => writes.put(&BotAccount { account: account.to_owned() }),
             false => writes.delete::<BotAccount>(account),
@@ -79,21 +53,21 @@ impl Service {
     ) -> Result<v1::SetBotResponse, Refusal> {
         let account = &request.account;
         let store = &self.context.store;
-        validate::name("account", account)?;
-        let bot = (request.bot.as_ref()).ok_or_else(|| field_invalid("bot", "is required"))?;
+        let bot = &request.bot.clone().unwrap_or_default();
         settings::check(bot)?;
         let settings = Settings { account: account.clone(), bot: Some(bot.clone()) };
         let rule = || async {
-            self.check_account(account)?;
+            self.context.channel_account(account)?;
             // Disabling a bot must work even if its host or its secret is gone.
             if bot.enabled && bot.is_external() {
                 external::check(&self.context, bot).await?;
             }
             let read = store.get::<Settings>(CONTROL_GROUP, account).await?;
-            if read.as_ref().map_or(0, |read| read.revision) != request.revision {
-                let message = "the bot has changed since it was read; read it and try again";
-                return Err(refusal(ErrorReason::Conflict, message));
-            }
+            check_revision(
+                Settings::KIND,
+                read.as_ref().map_or(0, |read| read.revision),
+                request.revision,
+            )?;
             let mut writes = self.switch(account, bot.enabled);
             writes.create_or_update(read.as_ref(), &settings);
             if read.is_some() && !bot.enabled {
@@ -112,7 +86,6 @@ impl Service {
     ) -> Result<v1::DeleteBotResponse, Refusal> {
         let account = &request.account;
         let store = &self.context.store;
-        validate::name("account", account)?;
         let rule = || async {
             let read = store.get::<Settings>(CONTROL_GROUP, account).await?;
             let read = read.ok_or_else(|| not_found(Settings::KIND, account))?;
@@ -129,15 +102,15 @@ impl Service {
         request: &v1::GetBotChoicesRequest,
         call: &ForwardCall,
     ) -> Result<v1::GetBotChoicesResponse, Refusal> {
-        let id = validate::conversation(&request.conversation_id)?;
+        let (cell, id) = locate_conversation(&request.conversation_id)?;
         let read = GetTranscriptRequest {
-            conversation_id: id.to_string(),
+            conversation_id: id.clone(),
             page_size: 1,
             ..GetTranscriptRequest::default()
         };
         // The engine decides whether the caller may see the conversation.
         self.context.api.call_as_caller(&read, call).await?;
-        let session = (self.context.store).get::<Session>(id.cell.0, &read.conversation_id);
+        let session = self.context.store.get::<Session>(cell, &id);
         let choices = session.await?.into_iter().flat_map(|stored| stored.value.choices);
         Ok(v1::GetBotChoicesResponse { choices: choices.map(|choice| choice.label).collect() })
     }
@@ -148,17 +121,15 @@ impl Service {
         call: &ForwardCall,
     ) -> Result<v1::HandOffConversationResponse, Refusal> {
         use ConversationState::{Abandoned, Bot, Closed, WrapUp};
-        let id = validate::conversation(&request.conversation_id)?;
-        let read = GetConversationRequest { conversation_id: id.to_string() };
+        let (cell, id) = locate_conversation(&request.conversation_id)?;
         // This applies a supervisor's site and queue limits.
-        let found = self.context.api.call_as_caller(&read, call).await?;
-        let conversation = found.conversation.unwrap_or_default();
+        let conversation = self.context.api.conversation_as_caller(&id, call).await?;
         if matches!(conversation.state(), WrapUp | Closed | Abandoned) {
             let message = format!("conversation {id} has ended");
             return Err(refusal(ErrorReason::ConversationClosed, message));
         }
         if conversation.state() == Bot {
-            let stored = (self.context.store).get::<Session>(id.cell.0, &read.conversation_id);
+            let stored = self.context.store.get::<Session>(cell, &id);
             let stored = stored.await?.map(|stored| stored.value);
             let mut session = stored.unwrap_or_else(|| new_session(&conversation));
             session.farewell.clear();
@@ -168,7 +139,7 @@ impl Service {
                 is_closed: self.closure(&conversation.queue).is_some(),
             };
             dialogue.leave(Reason::Supervisor);
-            self.end(id.cell.0, &conversation, session, false).await?;
+            self.end(cell, &conversation, session, false).await?;
         }
         Ok(v1::HandOffConversationResponse {})
     }

@@ -1,5 +1,6 @@
 //! Recognizes the few intents that every bot handles itself, by keywords in all languages.
 
+use service_kit::locales;
 use text::{fold, simplified};
 
 /// What a message is, other than a question.
@@ -49,6 +50,11 @@ pub(crate) fn normalize(text: &str) -> String {
     Vec::from_iter(words.filter(|word| !word.is_empty())).join(" ")
 }
 
+/// Returns true if normalized words are the text with this key in any language.
+pub(crate) fn is_translation(words: &str, key: &'static str) -> bool {
+    locales::languages().into_iter().any(|tag| normalize(locales::text(tag, key)) == words)
+}
+
 /// Returns the intent of a message, or `None` for a question.
 pub(crate) fn of(text: &str) -> Option<Intent> {
     let words = normalize(text);
@@ -67,6 +73,7 @@ pub(crate) fn of(text: &str) -> Option<Intent> {
     let rules = [
         (has(ANGER) || is_shouting(text), Intent::Anger),
         (is_person && !has(DECLINES), Intent::Person),
+        (is_translation(&words, "server.bots.person"), Intent::Person),
         (is(GREETINGS), Intent::Greeting),
         (is(YES), Intent::Yes),
         (is(NO), Intent::No),

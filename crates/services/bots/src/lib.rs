@@ -35,30 +35,17 @@ mod worker;
 
 use std::sync::Arc;
 
-use requests::methods::Handlers;
 use service_kit::{PersonalData, Registry, ServiceContext};
 
 use external_api::v1 as wire;
 pub use metrics::METRICS;
-use store::v1 as stored;
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.bots.v1.rs"));
-}
+service_kit::include_messages!("antiphon.bots", stored);
 
 #[allow(clippy::all, reason = "generated code")]
 mod external_api {
     pub(crate) mod v1 {
         include!(concat!(env!("OUT_DIR"), "/antiphon.bots.external.v1.rs"));
-    }
-}
-
-#[allow(clippy::all, reason = "generated code")]
-mod store {
-    pub(crate) mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/antiphon.bots.store.v1.rs"));
     }
 }
 
@@ -70,14 +57,9 @@ struct Service {
     metrics: metrics::Metrics,
 }
 
-impl Service {
-    fn now_ms(&self) -> u64 {
-        self.context.env.clock.now_ms()
-    }
-}
-
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
+    service_kit::use_links!(registry, context.links, [crm, knowledge, models, tickets]);
     let service = Arc::new(Service {
         context: context.clone(),
         breakers: answers::Breakers::default(),
@@ -89,7 +71,5 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
     registry.workers.push(service.clone());
     registry.timers.push(service.clone());
     (registry.timers).push(Arc::new(worker::Sweeper(context.clone())));
-    registry.methods.add_schema(&v1::SCHEMA);
-    let handlers = Handlers::new(&[handlers::declare]);
-    registry.methods.add_local(handlers, service);
+    registry.serve(&v1::SCHEMA, &[handlers::declare], service);
 }

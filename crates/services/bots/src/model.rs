@@ -2,11 +2,11 @@
 //!
 //! Invariant: until a handoff has begun, every reply offers a person.
 
-use service_kit::{ArticleMatch, CrmOrder};
+use service_kit::{ArticleMatch, CrmOrder, locales};
 
 use crate::intent::{self, Intent};
 use crate::stored::{Choice, Effect, Field, Reason, Session, Stage};
-use crate::texts::{self, LANGUAGES, Text, join, line, shorten};
+use crate::texts::{self, join, line, shorten};
 use crate::v1::{Bot, BotField, FieldFormat};
 use crate::wire::TakeTurnResponse;
 
@@ -130,31 +130,36 @@ impl Session {
     /// Returns the questions, what the bot has shown and the fields, one on each line.
     pub(crate) fn summary(&self) -> String {
         let tag = &self.language;
-        let questions =
-            (self.questions.iter()).map(|question| texts::NOTE_QUESTION.with(tag, question));
-        let articles = (self.articles.iter()).map(|article| texts::NOTE_ARTICLE.with(tag, article));
+        let questions = self.questions.iter().map(|question| {
+            locales::format(tag, "server.bots.noteQuestion", &[("question", question)])
+        });
+        let articles = (self.articles.iter()).map(|article| {
+            locales::format(tag, "server.bots.noteArticle", &[("article", article)])
+        });
         let mut lines: Vec<String> = questions.chain(articles).collect();
         let mut fields = (self.fields.iter().filter(|field| !field.value.is_empty())).peekable();
-        lines.extend(fields.peek().map(|_| texts::NOTE_FIELDS.of(tag).to_owned()));
+        lines
+            .extend(fields.peek().map(|_| locales::text(tag, "server.bots.noteFields").to_owned()));
         lines.extend(fields.map(|field| format!("- {}: {}", field.name, field.value)));
         lines.join("\n")
     }
 
     /// Returns the internal note of a handoff.
     pub(crate) fn note(&self) -> String {
-        let reason = texts::reason(self.reason()).of(&self.language);
-        let heading = texts::NOTE_REASON.with(&self.language, reason);
+        let reason = locales::text(&self.language, texts::reason(self.reason()));
+        let heading =
+            locales::format(&self.language, "server.bots.noteReason", &[("reason", reason)]);
         join(&[&heading, &self.summary()], "\n")
     }
 }
 
 impl Dialogue<'_> {
-    fn text(&self, text: Text) -> &'static str {
-        text.of(&self.session.language)
+    fn text(&self, key: &'static str) -> &'static str {
+        locales::text(&self.session.language, key)
     }
 
     fn language(&self) -> &'static str {
-        LANGUAGES[texts::position(&self.session.language)]
+        locales::closest(&self.session.language)
     }
 
     fn is_waiting(&self) -> bool {
@@ -240,13 +245,13 @@ impl Dialogue<'_> {
         let mut choices =
             Vec::from_iter(suggestions.map(|suggestion| choice(suggestion, Effect::Unspecified)));
         if self.bot.order_lookup && !self.bot.is_external() {
-            choices.push(choice(self.text(texts::MY_ORDERS), Effect::ShowOrders));
+            choices.push(choice(self.text("server.bots.myOrders"), Effect::ShowOrders));
         }
         let greeting = match own.greeting.as_str() {
-            "" => self.text(texts::GREETING),
+            "" => self.text("server.bots.greeting"),
             greeting => greeting,
         };
-        let closed = self.is_closed.then(|| self.text(texts::CLOSED));
+        let closed = self.is_closed.then(|| self.text("server.bots.closed"));
         self.offer(&join(&[closed.unwrap_or_default(), greeting], "\n"), choices)
     }
 
@@ -283,8 +288,8 @@ impl Dialogue<'_> {
         if choices.is_empty() || self.is_waiting() {
             return self.leave(Reason::LowConfidence);
         }
-        choices.push(choice(self.text(texts::NONE_OF_THESE), Effect::Reject));
-        self.offer(self.text(texts::DID_YOU_MEAN), choices)
+        choices.push(choice(self.text("server.bots.noneOfThese"), Effect::Reject));
+        self.offer(self.text("server.bots.didYouMean"), choices)
     }
 
     fn answer(&mut self, text: &str, sources: &[ArticleMatch]) -> Option<String> {
@@ -293,7 +298,8 @@ impl Dialogue<'_> {
         for source in sources {
             let title = line(&source.title, LABEL_BYTES_MAX);
             let citation = format!("{title} {}", source.url);
-            citations.push(texts::SOURCE.with(&self.session.language, &citation));
+            let tag = &self.session.language;
+            citations.push(locales::format(tag, "server.bots.source", &[("source", &citation)]));
             remember(&mut self.session.articles, title);
         }
         self.ask_if_it_helped(&join(&[text, &citations.join("\n")], "\n\n"))
@@ -301,14 +307,14 @@ impl Dialogue<'_> {
 
     fn list_orders(&mut self, orders: &[CrmOrder]) -> Option<String> {
         if orders.is_empty() {
-            return self.offer(self.text(texts::NO_ORDERS), Vec::new());
+            return self.offer(self.text("server.bots.noOrders"), Vec::new());
         }
-        let mut lines = vec![self.text(texts::ORDERS).to_owned()];
+        let mut lines = vec![self.text("server.bots.orders").to_owned()];
         for order in orders.iter().take(LISTED_MAX) {
             let facts = join(&[&order.id, &order.title, &order.status, &order.date], " · ");
             lines.push(format!("- {}", line(&facts, 2 * LABEL_BYTES_MAX)));
         }
-        let shown = self.text(texts::MY_ORDERS).to_owned();
+        let shown = self.text("server.bots.myOrders").to_owned();
         remember(&mut self.session.articles, shown);
         self.ask_if_it_helped(&lines.join("\n"))
     }
@@ -341,10 +347,10 @@ impl Dialogue<'_> {
             return Some(answer.to_owned());
         }
         let choices = vec![
-            choice(self.text(texts::ACCEPT), Effect::Accept),
-            choice(self.text(texts::REJECT), Effect::Reject),
+            choice(self.text("server.bots.accept"), Effect::Accept),
+            choice(self.text("server.bots.reject"), Effect::Reject),
         ];
-        let question = self.text(texts::DID_IT_HELP);
+        let question = self.text("server.bots.didItHelp");
         self.offer(&format!("{answer}\n\n{question}"), choices)
     }
 
@@ -356,7 +362,7 @@ impl Dialogue<'_> {
         let numbered = (1..).zip(&choices);
         let lines = numbered.map(|(number, choice)| format!("[{number}] {}\n", choice.label));
         let lines = String::from_iter(lines);
-        let person = self.text(texts::PERSON);
+        let person = self.text("server.bots.person");
         self.session.choices = choices;
         Some(format!("{text}\n\n{lines}[0] {person}"))
     }
@@ -365,12 +371,12 @@ impl Dialogue<'_> {
         self.session.failures += 1;
         match self.session.failures >= FAILURES_MAX || self.is_waiting() {
             true => self.leave(Reason::RepeatedFailure),
-            false => self.offer(self.text(texts::REPHRASE), Vec::new()),
+            false => self.offer(self.text("server.bots.rephrase"), Vec::new()),
         }
     }
 
     fn resolve(&mut self, farewell: Option<&str>) -> Option<String> {
-        self.session.farewell = farewell.unwrap_or(self.text(texts::GOODBYE)).to_owned();
+        self.session.farewell = farewell.unwrap_or(self.text("server.bots.goodbye")).to_owned();
         self.session.set_reason(Reason::Resolved);
         self.session.set_stage(Stage::ToClose);
         None
@@ -396,21 +402,21 @@ impl Dialogue<'_> {
         self.session.set_reason(reason);
         match reason {
             LowConfidence | RepeatedFailure | Budget => {
-                self.session.farewell = self.text(texts::CANNOT_HELP).to_owned();
+                self.session.farewell = self.text("server.bots.cannotHelp").to_owned();
             }
-            Anger => self.session.farewell = self.text(texts::APOLOGY).to_owned(),
+            Anger => self.session.farewell = self.text("server.bots.apology").to_owned(),
             _ => {}
         }
         if !matches!(reason, Requested | LowConfidence | RepeatedFailure | BotDecided) {
             return self.hand_off();
         }
         let question = match self.is_closed && self.session.questions.is_empty() {
-            true => self.text(texts::ASK_REQUEST).to_owned(),
+            true => self.text("server.bots.askRequest").to_owned(),
             false => self.next_question().or_else(|| self.hand_off())?,
         };
         let farewell = std::mem::take(&mut self.session.farewell);
-        let closed = self.is_closed.then(|| self.text(texts::CLOSED));
-        let passing = self.text(texts::BEFORE_HANDOFF);
+        let closed = self.is_closed.then(|| self.text("server.bots.closed"));
+        let passing = self.text("server.bots.beforeHandoff");
         let parts = [&farewell, closed.unwrap_or_default(), passing, &question];
         self.request_value(&join(&parts, "\n"))
     }
@@ -428,7 +434,7 @@ impl Dialogue<'_> {
     }
 
     fn question_of(&self, field: &BotField) -> String {
-        let mut tags = std::iter::once(self.language()).chain(LANGUAGES);
+        let mut tags = std::iter::once(self.language()).chain(locales::languages());
         let question = tags.find_map(|tag| field.questions.get(tag));
         question.cloned().unwrap_or_default()
     }
@@ -454,7 +460,7 @@ impl Dialogue<'_> {
 
     /// Asks for a value. Skipping has no number, because the value can be one.
     fn request_value(&mut self, question: &str) -> Option<String> {
-        let skip = self.text(texts::SKIP);
+        let skip = self.text("server.bots.skip");
         self.session.set_stage(Stage::Collecting);
         self.session.choices = vec![choice(skip, Effect::Skip)];
         Some(format!("{question}\n\n[-] {skip}"))
@@ -463,10 +469,9 @@ impl Dialogue<'_> {
     /// Takes the value of the field that was asked for, or else the description of the request.
     fn collect(&mut self, text: &str) -> Option<String> {
         let words = intent::normalize(text);
-        let is =
-            |label: Text| label.0.iter().any(|translation| intent::normalize(translation) == words);
+        let is = |key| intent::is_translation(&words, key);
         let intent = intent::of(text);
-        let is_skipped = words.is_empty() || is(texts::SKIP) || is(texts::PERSON);
+        let is_skipped = words.is_empty() || is("server.bots.skip") || is("server.bots.person");
         let is_impatient = matches!(intent, Some(Intent::Person | Intent::Anger));
         let fields = &self.bot.fields;
         match fields.iter().find(|field| field.name == self.session.asked_field) {
@@ -477,7 +482,7 @@ impl Dialogue<'_> {
                 let is_declined = is_skipped || is_impatient || intent == Some(Intent::No);
                 if value.is_none() && !is_declined && !self.session.asked_again {
                     self.session.asked_again = true;
-                    let parts = [self.text(texts::INVALID), &self.question_of(field)];
+                    let parts = [self.text("server.bots.invalid"), &self.question_of(field)];
                     return self.request_value(&parts.join("\n"));
                 }
                 (self.session).set_field(&field.name, value.unwrap_or_default());

@@ -1,11 +1,10 @@
 //! Tests for the dialogue.
 
-use service_kit::ArticleMatch;
+use service_kit::{ArticleMatch, locales};
 
 use crate::intent::{self, Intent};
 use crate::model::{Answer, Dialogue, Query, Step};
 use crate::stored::{Reason, Session, Stage};
-use crate::texts;
 use crate::v1::{Bot, BotField, FieldFormat};
 
 pub(crate) fn article(title: &str, confidence_percent: u32) -> ArticleMatch {
@@ -73,7 +72,8 @@ fn intents_are_recognized_in_every_language_and_ordinary_questions_are_not() {
             assert_eq!(intent::of(text), expected, "{text}");
         }
     }
-    for label in texts::PERSON.0 {
+    for language in locales::languages() {
+        let label = locales::text(language, "server.bots.person");
         assert_eq!(intent::of(label), Some(Intent::Person), "{label}");
     }
 }

@@ -106,7 +106,7 @@ impl World {
             return Err(refusal(ErrorReason::Conflict, "overtaken"));
         }
         if !call.attached_txn.is_empty() {
-            let txn = codec::records::decode_txn(&call.attached_txn).unwrap();
+            let txn = self.memory.decode_txn(&call.attached_txn).unwrap();
             let committed = self.memory.commit(1, txn).await?;
             committed.map_err(|_| refusal(ErrorReason::Conflict, "conflict"))?;
         }
@@ -304,7 +304,7 @@ impl Fixture {
     }
 
     fn write(&self, id: &str, text: &str) {
-        let now_ms = self.context.env.clock.now_ms();
+        let now_ms = self.context.now_ms();
         let kind = self.world.with(id, |conversation| {
             conversation.push(author::Kind::Customer, text, now_ms);
             match conversation.items.len() {

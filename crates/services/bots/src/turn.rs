@@ -8,14 +8,13 @@ use futures::future::try_join;
 use proto_api::v1::author::Kind as AuthorKind;
 use proto_api::v1::customer_transcript_item::Content;
 use proto_api::v1::{
-    ConversationState, ConversationSummary, ErrorReason, GetConversationRequest,
-    GetTranscriptRequest, Refusal,
+    ConversationState, ConversationSummary, ErrorReason, GetTranscriptRequest, Refusal,
 };
 use proto_internal::raft::v1::BotActionRequest;
 use proto_internal::raft::v1::bot_action_request::Action;
 use records::Record;
 use requests::errors::refusal;
-use service_kit::{Entity, Stored, Timer, Transaction};
+use service_kit::{Entity, RetryPolicy, Stored, Timer, Transaction};
 
 use crate::Service;
 use crate::model::{Dialogue, INPUT_BYTES_MAX, Step};
@@ -33,7 +32,7 @@ const RECHECK_MS: u64 = 600_000;
 /// How often it is checked until the cell reports messages, just after the first bot is enabled.
 const POLL_MS: u64 = 300;
 /// The delay after a refusal that may last, such as that of a quarantined conversation.
-const BLOCKED_MS: u64 = 10_000;
+const BLOCKED_RETRY: RetryPolicy = RetryPolicy::fixed(10_000);
 const HISTORY_ITEMS: u64 = 20;
 const PAGE_SIZE: u32 = 200;
 
@@ -106,11 +105,11 @@ impl Timer for Service {
             Err(refusal) if matches!(refusal.reason(), ConversationNotFound | ConversationLost) => {
                 None
             }
-            Err(refusal) if is_overtaken(&refusal) => Some(self.now_ms() + POLL_MS),
+            Err(refusal) if is_overtaken(&refusal) => Some(self.context.now_ms() + POLL_MS),
             Err(refusal) if is_permanent(&refusal) => {
                 let reason = refusal.reason().as_str_name();
                 tracing::warn!(conversation = id, reason, "a bot cannot act, and will retry");
-                Some(self.now_ms() + BLOCKED_MS)
+                Some(BLOCKED_RETRY.due_ms(1, self.context.now_ms()))
             }
             Err(transient) => return Err(transient),
         };
@@ -131,10 +130,8 @@ impl Service {
         let store = &self.context.store;
         let has_events =
             (store.replica(cell)).is_some_and(|replica| replica.records().wants_message_events());
-        let request = GetConversationRequest { conversation_id: id.to_owned() };
-        let found = self.context.api.call_as_system(&request);
-        let (found, stored) = try_join(found, store.get::<Session>(cell, id)).await?;
-        let conversation = found.conversation.unwrap_or_default();
+        let found = self.context.api.conversation_as_system(id);
+        let (conversation, stored) = try_join(found, store.get::<Session>(cell, id)).await?;
         let settings = (store.local_control()).get::<Settings>(&conversation.account)?;
         let revision = settings.as_ref().map_or(0, |stored| stored.revision);
         let bot = settings.and_then(|stored| stored.value.bot).unwrap_or_default();
@@ -165,13 +162,13 @@ impl Service {
         }
         if session.is_ending() {
             let ending = self.end(cell, &turn.conversation, session, keeps_answering);
-            return ending.await.map(|()| Some(self.now_ms()));
+            return ending.await.map(|()| Some(self.context.now_ms()));
         }
         let delay_ms = match has_events && !turn.has_more {
             true => RECHECK_MS,
             false => POLL_MS,
         };
-        Ok(Some(idle_at_ms(&session).min(self.now_ms() + delay_ms)))
+        Ok(Some(idle_at_ms(&session).min(self.context.now_ms() + delay_ms)))
     }
 
     /// Reads the customer's view of the transcript, which has no internal notes.
@@ -218,7 +215,7 @@ impl Service {
         stored: Option<&Stored<Session>>,
         session: &mut Session,
     ) -> Result<(), Refusal> {
-        let is_idle = self.now_ms() >= idle_at_ms(session);
+        let is_idle = self.context.now_ms() >= idle_at_ms(session);
         let mut dialogue = Dialogue { bot: &turn.bot, session, is_closed: turn.is_closed };
         let reply = match &turn.text {
             _ if !turn.bot.enabled => dialogue.leave(Reason::Disabled),
@@ -238,7 +235,7 @@ impl Service {
             None => return Ok(()),
         };
         dialogue.session.handled_sequence = turn.sequence;
-        dialogue.session.turn_wall_ms = self.now_ms();
+        dialogue.session.turn_wall_ms = self.context.now_ms();
         if let Some(reply) = reply {
             let mut writes = Transaction::default();
             writes.create_or_update(stored, dialogue.session);

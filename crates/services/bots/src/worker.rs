@@ -11,7 +11,7 @@ use requests::bot_records::BOT_ACCOUNT;
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    CONTROL_GROUP, DataSubject, Entity, FeedEvent, Order, PersonalData, Scan, ServiceContext,
+    CONTROL_GROUP, DataSubject, Entity as _, FeedEvent, Order, PersonalData, Scan, ServiceContext,
     Snapshot, Stored, Timer, Transaction, Worker,
 };
 
@@ -23,44 +23,26 @@ const SWEEP_INTERVAL_MS: u64 = 60_000;
 const EAGER_SWEEP_INTERVAL_MS: u64 = 3_000;
 const SESSION_RETENTION_MS: u64 = 30 * 86_400_000;
 
-impl Entity for Session {
-    const KIND: &'static str = "bot_session";
+service_kit::entity!(|session| Session {
+    kind: "bot_session",
+    id: session.conversation_id.clone(),
+    expires_at_ms: session.turn_wall_ms + SESSION_RETENTION_MS,
+});
 
-    fn id(&self) -> String {
-        self.conversation_id.clone()
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.turn_wall_ms + SESSION_RETENTION_MS
-    }
-}
-
-impl Entity for Wakeup {
-    const KIND: &'static str = "bot_wakeup";
+service_kit::entity!(|wakeup| Wakeup {
+    kind: "bot_wakeup",
     // In a full store, conversations must still reach their queues.
-    const RESERVED: bool = true;
+    reserved: true,
+    id: wakeup.conversation_id.clone(),
+    due_at_ms: wakeup.due_wall_ms,
+});
 
-    fn id(&self) -> String {
-        self.conversation_id.clone()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.due_wall_ms
-    }
-}
-
-impl Entity for Sweep {
-    const KIND: &'static str = "bot_sweep";
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        "sweep".to_owned()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.due_wall_ms
-    }
-}
+service_kit::entity!(|sweep| Sweep {
+    kind: "bot_sweep",
+    reserved: true,
+    id: "sweep".to_owned(),
+    due_at_ms: sweep.due_wall_ms,
+});
 
 fn has_bot(context: &ServiceContext, account: &str) -> bool {
     let control = context.store.local_control().0;
@@ -94,10 +76,7 @@ impl Worker for Service {
         writes: &mut Transaction,
     ) -> Result<(), Refusal> {
         let event = &entry.event;
-        let fact = |name: &str| {
-            let found = event.data.iter().find(|fact| fact.0 == name);
-            found.map_or("", |fact| fact.1.as_str())
-        };
+        let fact = |name: &str| service_kit::event_fact(event, name);
         // A wakeup that is only in `writes` is already due.
         let is_served = || (records.0.get(&Key::new(Wakeup::KIND, &event.subject))).is_some();
         let wakes = match event.kind.as_str() {
@@ -110,7 +89,7 @@ impl Worker for Service {
         };
         if wakes {
             writes.overwrite(&Wakeup {
-                due_wall_ms: entry.wall_ms.min(self.now_ms()).max(1),
+                due_wall_ms: entry.wall_ms.min(self.context.now_ms()).max(1),
                 ..wakeup(&event.subject)
             });
         }
@@ -125,16 +104,9 @@ pub(crate) struct Sweeper(pub(crate) ServiceContext);
 impl Sweeper {
     /// Returns the IDs of a cell's conversations that have a wakeup.
     async fn served(&self, cell: u32) -> Result<BTreeSet<String>, Refusal> {
-        let mut ids = BTreeSet::new();
-        let mut scan = Scan::prefix(Wakeup::KIND, Order::Id, "");
-        loop {
-            let page = self.0.store.scan::<Wakeup>(cell, scan.clone()).await?;
-            ids.extend(page.items.into_iter().map(|stored| stored.value.conversation_id));
-            scan.cursor = page.next_cursor;
-            if scan.cursor.is_empty() {
-                return Ok(ids);
-            }
-        }
+        let scan = Scan::prefix(Wakeup::KIND, Order::Id, "");
+        let wakeups = self.0.store.scan_values::<Wakeup>(cell, scan).await?;
+        Ok(wakeups.into_iter().map(|wakeup| wakeup.conversation_id).collect())
     }
 
     /// Returns true if some conversation may still be with a bot.

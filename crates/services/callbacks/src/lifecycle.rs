@@ -8,14 +8,13 @@ use records::Record;
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    DataSubject, Entity, FeedEvent, PersonalData, ServiceContext, Snapshot, Stored, Timer,
-    Transaction, Worker,
+    DAY_MS, DataSubject, Entity as _, FeedEvent, PersonalData, ServiceContext, Snapshot, Stored,
+    Timer, Transaction, Worker,
 };
 
 use crate::stored::Callback;
-use crate::{conversation, has_ended, v1};
+use crate::{has_ended, v1};
 
-const DAY_MS: u64 = 86_400_000;
 /// The prefix of the index keys that order the open callbacks by age.
 pub(crate) const OPEN_PREFIX: &str = "open/";
 
@@ -29,35 +28,25 @@ pub(crate) fn address_key(address: &str) -> String {
     format!("address/{address}")
 }
 
-impl Entity for Callback {
-    const KIND: &'static str = "callback";
-
-    fn id(&self) -> String {
-        self.conversation_id.clone()
-    }
-
-    fn index_keys(&self) -> Vec<String> {
-        if self.expires_wall_ms != 0 {
+service_kit::entity!(|callback| Callback {
+    kind: "callback",
+    id: callback.conversation_id.clone(),
+    index_keys: {
+        if callback.expires_wall_ms != 0 {
             return Vec::new();
         }
-        let mut keys = vec![format!("{OPEN_PREFIX}{:013}", self.requested_wall_ms)];
-        if self.anonymous {
-            let addresses = [&self.phone, &self.email].into_iter();
+        let mut keys = vec![format!("{OPEN_PREFIX}{:013}", callback.requested_wall_ms)];
+        if callback.anonymous {
+            let addresses = [&callback.phone, &callback.email].into_iter();
             let addresses = addresses.filter(|address| !address.is_empty());
             keys.extend(addresses.map(|address| address_key(address)));
-            keys.push(account_key(&self.account));
+            keys.push(account_key(&callback.account));
         }
         keys
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.check_wall_ms
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.expires_wall_ms
-    }
-}
+    },
+    due_at_ms: callback.check_wall_ms,
+    expires_at_ms: callback.expires_wall_ms,
+});
 
 impl From<Callback> for v1::Callback {
     fn from(stored: Callback) -> Self {
@@ -145,7 +134,7 @@ impl Timer for Lifecycle {
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let read = Stored::<Callback>::decode(due)?;
         let mut callback = read.value.clone();
-        let is_over = match conversation(&self.0, &callback.conversation_id).await {
+        let is_over = match self.0.api.conversation_as_system(&callback.conversation_id).await {
             Ok(found) => has_ended(&found),
             Err(refused) if refused.reason() == ErrorReason::ConversationNotFound => true,
             Err(refused) => return Err(refused),

@@ -10,14 +10,13 @@ use proto_api::v1::{
 use proto_internal::raft::v1::ForwardCall;
 use requests::customer_access::CustomerAccess;
 use requests::errors::{exhausted, field_invalid, permission_denied, refusal};
-use requests::methods::Handlers;
 use requests::{limits, normalize, validate};
 use service_kit::{Address, Entity as _, Event, Scan, ServiceContext, Transaction, principal};
 
 use crate::lifecycle::{account_key, address_key};
-use crate::settings::{find_account, offer};
+use crate::settings::offer;
 use crate::stored::Callback;
-use crate::{conversation, has_ended, v1};
+use crate::{has_ended, v1};
 
 /// Maximum number of open callbacks from an account's anonymous visitors, in one cell.
 pub(crate) const ANONYMOUS_PER_ACCOUNT_MAX: usize = 500;
@@ -27,14 +26,10 @@ const EMAIL_BYTES_MAX: usize = 254;
 /// The delay before the first check that the conversation is still open.
 const FIRST_CHECK_MS: u64 = 60_000;
 
-pub(crate) fn declare(handlers: &mut Handlers<ServiceContext>) {
-    handlers.add::<v1::GetCallbackOfferRequest>(|context, request, call| {
-        Box::pin(get_offer(context, request, call))
-    });
-    handlers.add::<v1::RequestCallbackRequest>(|context, request, call| {
-        Box::pin(request_callback(context, request, call))
-    });
-}
+service_kit::declare_handlers!(|context: &ServiceContext, request, call| {
+    v1::GetCallbackOfferRequest => get_offer(context, request, call).await,
+    v1::RequestCallbackRequest => request_callback(context, request, call).await,
+});
 
 async fn get_offer(
     context: &ServiceContext,
@@ -44,7 +39,7 @@ async fn get_offer(
     let mut response = v1::GetCallbackOfferResponse::default();
     let offer = if request.conversation_id.is_empty() {
         let account = &principal(call)?.account;
-        let queue = find_account(context, account)?.queue;
+        let queue = context.channel_account(account)?.queue;
         offer(context, account, queue.as_str())?
     } else {
         let (cell, found) = owned(context, &request.conversation_id, call).await?;
@@ -82,7 +77,7 @@ async fn owned(
         };
         context.api.call_as_caller(&read, call).await?;
     }
-    Ok((id.cell.0, conversation(context, &id.to_string()).await?))
+    Ok((id.cell.0, context.api.conversation_as_system(&id.to_string()).await?))
 }
 
 async fn request_callback(
@@ -179,7 +174,7 @@ impl Attempt<'_> {
         let mut open = CustomerAccess::of(Some(self.caller))?.bind_open(open)?;
         (open.asynchronous, open.skip_bot) = (true, true);
         validate::open(&open)?;
-        let account = find_account(context, &open.account)?;
+        let account = context.channel_account(&open.account)?;
         let admits_anonymous = context.cluster.routing_config().is_some_and(|config| {
             let channel = config.channels.get(&account.channel);
             channel.is_some_and(|channel| channel.anonymous_visitors)
@@ -271,7 +266,7 @@ impl Attempt<'_> {
     async fn writes(&self, cell: u32, found: &ConversationSummary) -> Result<Transaction, Refusal> {
         let request = &self.request;
         let id = &found.conversation_id;
-        let now_ms = self.context.env.clock.now_ms();
+        let now_ms = self.context.now_ms();
         let read = self.context.store.get::<Callback>(cell, id).await?;
         let earlier = read.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
         let or = |given: &str, other: &str| if given.is_empty() { other } else { given }.to_owned();

@@ -19,7 +19,7 @@ use service_kit::{
 };
 
 use crate::request::ANONYMOUS_PER_ADDRESS_MAX;
-use crate::{handlers, register, v1};
+use crate::{register, v1};
 
 const ACCOUNT: &str = "web-de";
 
@@ -182,7 +182,7 @@ impl Fixture {
 
     async fn call<R: Rpc>(&self, by: Principal, request: &R) -> Result<R::Response, ErrorReason> {
         let call = ForwardCall { principal: Some(Box::new(by)), ..ForwardCall::new(request) };
-        decode_response(handlers().call(&self.context, &call).await)
+        decode_response(Handlers::new(crate::HANDLERS).call(&self.context, &call).await)
             .map_err(|refusal| refusal.reason())
     }
 
@@ -312,7 +312,7 @@ async fn anonymous_callbacks_to_one_number_are_limited_until_one_ends() {
         subject: "c1-1".to_owned(),
         ..Event::default()
     };
-    fixture.memory.groups[1].append_event(closed, fixture.context.env.clock.now_ms());
+    fixture.memory.groups[1].append_event(closed, fixture.context.now_ms());
     tokio::time::sleep(Duration::from_secs(3)).await;
     fixture.call(visitor("ann"), &call_me("")).await.unwrap();
 }
@@ -341,5 +341,5 @@ async fn list_names_a_cell_that_does_not_respond() {
     let request = v1::ListCallbacksRequest {};
     let listed = fixture.call(staff(Role::Admin), &request).await;
     assert_eq!(listed.unwrap().missing_cells.len(), 1);
-    assert!(start.elapsed() <= requests::limits::CELLS_WAIT);
+    assert!(start.elapsed() <= service_kit::CELL_WAIT);
 }

@@ -8,7 +8,7 @@ use channel_adapter::{
 };
 use http::header::{LOCATION, RETRY_AFTER};
 use outbound::http::{parse_retry_after, root_cause};
-use platform::Env;
+use platform::{Env, Opaque};
 use reqwest::multipart::Part;
 use reqwest::{RequestBuilder, Response};
 use serde_json::Value;
@@ -55,7 +55,7 @@ pub(crate) fn path_option(options: &Options, name: &str) -> Result<String, Optio
 
 /// Calls one provider's API.
 pub(crate) struct Api {
-    pub(crate) client: reqwest::Client,
+    pub(crate) client: Opaque<reqwest::Client>,
     pub(crate) base: Url,
     pub(crate) probe_interval: Duration,
     pub(crate) env: Env,
@@ -79,7 +79,7 @@ impl Api {
         let builder = outbound::http::client(env, ("ca_file", options.get("ca_file"))).await;
         let builder = builder.map_err(|_| unreadable())?;
         Ok(Self {
-            client: builder.build().map_err(|_| unreadable())?,
+            client: Opaque::new(builder.build().map_err(|_| unreadable())?),
             base,
             probe_interval: Duration::from_millis(interval_ms),
             env: env.clone(),

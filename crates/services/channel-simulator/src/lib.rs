@@ -14,19 +14,9 @@ mod service_test;
 use std::sync::Arc;
 
 use channel_adapter::AdapterFactory;
-use requests::methods::Handlers;
 use service_kit::{Registry, ServiceContext};
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.simulator.v1.rs"));
-}
-
-#[allow(clippy::all, reason = "generated code")]
-mod stored {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.simulator.store.v1.rs"));
-}
+service_kit::include_messages!("antiphon.simulator", stored);
 
 /// The adapter's name in a channel account's settings.
 pub const ADAPTER: &str = "simulated";
@@ -38,8 +28,6 @@ pub fn register(
     is_dev: bool,
 ) -> Option<Arc<dyn AdapterFactory>> {
     let simulator = service::Simulator { context: context.clone(), is_dev };
-    registry.methods.add_schema(&v1::SCHEMA);
-    let handlers = Handlers::new(&[service::declare]);
-    registry.methods.add_local(handlers, simulator);
+    registry.serve(&v1::SCHEMA, &[service::declare], simulator);
     is_dev.then(|| Arc::new(adapter::Factory(context.store.clone())) as _)
 }

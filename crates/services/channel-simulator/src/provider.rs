@@ -3,45 +3,32 @@
 use std::sync::Arc;
 
 use proto_api::v1::Refusal;
-use service_kit::{Entity, Snapshot, Stored, Transaction};
+use service_kit::{DAY_MS, Entity as _, Snapshot, Stored, Transaction};
 
 use crate::stored::{Entry, Outage};
 
-pub(crate) const DAY_MS: u64 = 86_400_000;
 /// The number of messages that an account keeps.
 pub(crate) const ENTRIES_MAX: usize = 2_000;
 /// The longest text of a message.
 pub(crate) const TEXT_BYTES_MAX: usize = 4 * 1024;
 
-impl Entity for Entry {
-    const KIND: &'static str = "simulated_message";
-
-    fn id(&self) -> String {
-        format!("{}/{}", self.account, self.key)
-    }
-
-    fn index_keys(&self) -> Vec<String> {
-        let mut keys = vec![account_key(&self.account), thread_key(&self.account, &self.address)];
-        keys.extend(self.from_customer.then(|| inbound_key(&self.account)));
+service_kit::entity!(|entry| Entry {
+    kind: "simulated_message",
+    id: format!("{}/{}", entry.account, entry.key),
+    index_keys: {
+        let mut keys =
+            vec![account_key(&entry.account), thread_key(&entry.account, &entry.address)];
+        keys.extend(entry.from_customer.then(|| inbound_key(&entry.account)));
         keys
-    }
+    },
+    expires_at_ms: entry.wall_ms + 7 * DAY_MS,
+});
 
-    fn expires_at_ms(&self) -> u64 {
-        self.wall_ms + 7 * DAY_MS
-    }
-}
-
-impl Entity for Outage {
-    const KIND: &'static str = "simulated_outage";
-
-    fn id(&self) -> String {
-        self.account.clone()
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.expires_wall_ms
-    }
-}
+service_kit::entity!(|outage| Outage {
+    kind: "simulated_outage",
+    id: outage.account.clone(),
+    expires_at_ms: outage.expires_wall_ms,
+});
 
 fn account_key(account: &str) -> String {
     format!("account/{account}")

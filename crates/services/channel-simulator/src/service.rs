@@ -2,12 +2,11 @@
 
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{no_routing_config, refusal};
-use requests::methods::Handlers;
+use requests::errors::refusal;
 use requests::{normalize, validate};
-use service_kit::{CONTROL_GROUP, Entity as _, ServiceContext, Stored, Transaction};
+use service_kit::{CONTROL_GROUP, DAY_MS, Entity as _, ServiceContext, Stored, Transaction};
 
-use crate::provider::{self, DAY_MS, TEXT_BYTES_MAX};
+use crate::provider::{self};
 use crate::stored::{Entry, Outage};
 use crate::v1;
 
@@ -18,17 +17,11 @@ pub(crate) struct Simulator {
     pub(crate) is_dev: bool,
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Simulator>) {
-    handlers.add::<v1::SendSimulatedMessageRequest>(|simulator, request, call| {
-        Box::pin(simulator.send(request, call))
-    });
-    handlers.add::<v1::ListSimulatedMessagesRequest>(|simulator, request, _| {
-        Box::pin(simulator.list(request))
-    });
-    handlers.add::<v1::SetSimulatedOutageRequest>(|simulator, request, call| {
-        Box::pin(simulator.set_outage(request, call))
-    });
-}
+service_kit::declare_handlers!(|simulator: &Simulator, request, call| {
+    v1::SendSimulatedMessageRequest => simulator.send(request, call).await,
+    v1::ListSimulatedMessagesRequest => simulator.list(request).await,
+    v1::SetSimulatedOutageRequest => simulator.set_outage(request, call).await,
+});
 
 impl Simulator {
     /// Checks that this is a development cluster, and that it has the account.
@@ -37,15 +30,7 @@ impl Simulator {
             let message = "the simulator exists only under `antiphon dev`";
             return Err(refusal(ErrorReason::NotAllowed, message));
         }
-        validate::name("account", account)?;
-        let config = self.context.cluster.routing_config();
-        let config = config.ok_or_else(no_routing_config)?;
-        let mut accounts = config.channel_accounts.keys();
-        if accounts.any(|known| known.as_str() == account) {
-            return Ok(());
-        }
-        let message = format!("the channel account {account} does not exist");
-        Err(refusal(ErrorReason::AccountNotFound, message))
+        self.context.channel_account(account).map(drop)
     }
 
     async fn send(
@@ -54,9 +39,6 @@ impl Simulator {
         call: &ForwardCall,
     ) -> Result<v1::SendSimulatedMessageResponse, Refusal> {
         self.admit(&request.account)?;
-        validate::customer_id(&request.address)?;
-        validate::name_or_empty("display_name", &request.display_name)?;
-        validate::max_bytes("text", &request.text, TEXT_BYTES_MAX)?;
         validate::text(&request.text)?;
         let store = &self.context.store;
         let entry = Entry {
@@ -67,7 +49,7 @@ impl Simulator {
             from_customer: true,
             text: request.text.clone(),
             file_names: Vec::new(),
-            wall_ms: self.context.env.clock.now_ms(),
+            wall_ms: self.context.now_ms(),
         };
         let rule = || async {
             // A message outlives its request's receipt.
@@ -88,7 +70,6 @@ impl Simulator {
         let store = &self.context.store;
         let account = &request.account;
         self.admit(account)?;
-        validate::customer_id(&request.address)?;
         let outage = store.get::<Outage>(CONTROL_GROUP, account).await?;
         let key = provider::thread_key(account, &normalize::customer(&request.address));
         let found = provider::entries(&store.local_control(), &key, 0)?;
@@ -117,7 +98,7 @@ impl Simulator {
             match request.down {
                 true => writes.put(&Outage {
                     account: request.account.clone(),
-                    expires_wall_ms: self.context.env.clock.now_ms() + DAY_MS,
+                    expires_wall_ms: self.context.now_ms() + DAY_MS,
                 }),
                 false => writes.delete::<Outage>(&request.account),
             };

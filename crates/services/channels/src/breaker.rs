@@ -6,14 +6,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use service_kit::{CircuitBreaker, RetryPolicy};
 use tokio::time::Instant;
 
 use crate::v1::ChannelHealth;
 
 /// How long calls must fail without a successful probe before the provider is down.
 const DOWN_AFTER: Duration = Duration::from_millis(1_900);
-/// The consecutive failures that leave the state `Up`, and the successes that return to it.
-const STREAK: u32 = 2;
+/// The consecutive failures that leave the state `Up`.
+const FAILURES_MAX: u32 = 2;
 /// The shortest time between the starts of two probes after a failure.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT_MIN: Duration = Duration::from_millis(2_500);
@@ -23,8 +24,7 @@ const RECIPIENTS_MIN: usize = 3;
 /// The most failing recipients that a node remembers for one account.
 const RECIPIENTS_MAX: usize = 1_024;
 /// How long failed sends keep the breaker open at first. It doubles each time that they recur.
-const HOLD_MIN: Duration = Duration::from_secs(30);
-const HOLD_MAX: Duration = Duration::from_secs(480);
+const HOLD: RetryPolicy = RetryPolicy::growing(30_000, 480_000);
 
 #[derive(Debug, Clone)]
 pub(crate) struct Breaker {
@@ -35,21 +35,25 @@ pub(crate) struct Breaker {
     /// not mistaken for one that hangs.
     pub(crate) probe_timeout: Duration,
     failing_since: Option<Instant>,
-    failures: u32,
-    successes: u32,
-    /// The end and the length of the latest period in which successful probes do not count.
-    hold: Option<(Instant, Duration)>,
+    /// Open unless the health is `Up`.
+    circuit: CircuitBreaker,
+    /// The end of the latest period in which successful probes do not count, and the number of such
+    /// periods in a row.
+    hold: Option<(Instant, u32)>,
 }
 
 impl Breaker {
     pub(crate) fn new(health: ChannelHealth) -> Self {
+        let mut circuit = CircuitBreaker::for_probes(FAILURES_MAX);
+        if health != ChannelHealth::Up {
+            circuit.open();
+        }
         Self {
             health,
             error: String::new(),
             probe_timeout: PROBE_TIMEOUT_MAX,
             failing_since: None,
-            failures: 0,
-            successes: 0,
+            circuit,
             hold: None,
         }
     }
@@ -57,12 +61,11 @@ impl Breaker {
     /// Records a successful probe.
     pub(crate) fn succeed(&mut self, started: Instant, now: Instant) {
         self.probe_timeout = ((now - started) * 4).clamp(PROBE_TIMEOUT_MIN, PROBE_TIMEOUT_MAX);
-        (self.failing_since, self.failures) = (None, 0);
+        self.failing_since = None;
+        let has_recovered = self.circuit.record_success();
         if self.hold.is_some_and(|(end, _)| now < end) {
-            return;
-        }
-        self.successes = self.successes.saturating_add(1);
-        if self.successes >= STREAK {
+            self.circuit.open();
+        } else if has_recovered {
             self.health = ChannelHealth::Up;
             self.error.clear();
         }
@@ -72,8 +75,7 @@ impl Breaker {
     /// may be the cause.
     pub(crate) fn suspect(&mut self, started: Instant) {
         self.failing_since.get_or_insert(started);
-        (self.successes, self.failures) = (0, self.failures.saturating_add(1));
-        if self.failures >= STREAK && self.health == ChannelHealth::Up {
+        if self.circuit.record_failure() {
             self.health = ChannelHealth::Degraded;
         }
     }
@@ -83,7 +85,7 @@ impl Breaker {
         // Probes see this outage, so they also see its end.
         self.hold = None;
         self.suspect(started);
-        if self.failures >= STREAK && now - self.failing_since.unwrap_or(now) >= DOWN_AFTER {
+        if self.circuit.is_failing() && now - self.failing_since.unwrap_or(now) >= DOWN_AFTER {
             self.health = ChannelHealth::Down;
         }
     }
@@ -93,16 +95,20 @@ impl Breaker {
         if self.health == ChannelHealth::Down || !self.error.is_empty() {
             return;
         }
-        let recent = self.hold.filter(|(end, _)| now < *end + HOLD_MAX);
-        let length = recent.map_or(HOLD_MIN, |(_, length)| (length * 2).min(HOLD_MAX));
-        self.hold = Some((now + length, length));
-        (self.health, self.successes) = (ChannelHealth::Down, 0);
+        let longest = Duration::from_millis(HOLD.delay_ms_max);
+        let recent = self.hold.filter(|(end, _)| now < *end + longest);
+        let holds = recent.map_or(1, |(_, holds)| holds + 1);
+        self.hold = Some((now + HOLD.delay(holds), holds));
+        self.health = ChannelHealth::Down;
+        self.circuit.open();
         "the provider answers probes, but fails every message".clone_into(&mut self.error);
     }
 
     /// Records a probe that missed its deadline. It took as long as a streak of failures.
     pub(crate) fn time_out(&mut self, started: Instant, now: Instant) {
-        self.failures = self.failures.max(STREAK);
+        for _ in 1..FAILURES_MAX {
+            self.suspect(started);
+        }
         self.probe_timeout = (self.probe_timeout * 2).min(PROBE_TIMEOUT_MAX);
         self.fail(started, now);
     }

@@ -18,9 +18,7 @@ pub(crate) struct Part {
 
 /// Returns the longest prefix of at most `bytes_max` bytes.
 pub(crate) fn truncate(text: &str, bytes_max: usize) -> &str {
-    let is_boundary = |end: &usize| text.is_char_boundary(*end);
-    let end = (0..=bytes_max.min(text.len())).rev().find(is_boundary);
-    &text[..end.unwrap_or(0)]
+    &text[..text.floor_char_boundary(bytes_max)]
 }
 
 /// Splits text into pieces of at most `bytes_max` bytes, after whitespace where possible. Pieces

@@ -3,56 +3,39 @@
 use std::sync::Arc;
 
 use proto_api::v1::{
-    ConversationState, ConversationSummary, ErrorReason, GetConversationRequest,
-    KeepWaitingRequest, OpenRequest, PostNoticeRequest, Principal, Refusal, Role,
+    ConversationSummary, ErrorReason, KeepWaitingRequest, OpenRequest, PostNoticeRequest,
+    Principal, Refusal, Role,
 };
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, internal, not_found, permission_denied, refusal};
-use requests::methods::Handlers;
+use requests::errors::{field_invalid, not_found, permission_denied, refusal};
 use requests::validate;
-use service_kit::{Entity as _, Order, Scan, Transaction, agent_profile, principal};
+use service_kit::{
+    Entity as _, Order, Scan, Transaction, agent_profile, allows, contended, locate_conversation,
+    not_allowed, principal,
+};
 
 use crate::model::{hash, identity, template_id};
 use crate::routing::{Move, value_or_default};
 use crate::rules::has_ended;
-use crate::service::{Service, conflict, locate, no_adapter, not_allowed};
+use crate::service::{Service, no_adapter};
 use crate::stored::{Account, Progress, Redeemed, Routing, Status, Template, Wake};
 use crate::tokens::{Resume, invalid_link};
 use crate::v1::{self, Route, RouteChangeCause};
 
 const STATUSES_MAX: u32 = 200;
-const PARAMETERS_MAX: usize = 32;
 const NOTICE_BYTES_MAX: usize = 4 * 1024;
 /// How often a route is read and written before a change fails with `CONFLICT`.
 pub(crate) const ATTEMPTS_MAX: usize = 8;
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::GetDeliveryRequest>(|service, request, call| {
-        Box::pin(get(service, request, call))
-    });
-    handlers.add::<v1::MoveConversationRequest>(|service, request, call| {
-        Box::pin(move_conversation(service, request, call))
-    });
-    handlers.add::<v1::SendTemplateRequest>(|service, request, call| {
-        Box::pin(send_template(service, request, call))
-    });
-    handlers.add::<v1::StartConversationRequest>(|service, request, call| {
-        Box::pin(start(service, request, call))
-    });
-    handlers.add::<v1::CreateResumeLinkRequest>(|service, request, call| {
-        Box::pin(create_link(service, request, call))
-    });
-    handlers.add::<v1::FindMovedConversationRequest>(|service, request, call| {
-        Box::pin(find_moved(service, request, call))
-    });
-    handlers.add::<v1::RedeemResumeLinkRequest>(|service, request, _| {
-        Box::pin(redeem(service, request))
-    });
-}
-
-fn allows(limit: &[String], name: &str) -> bool {
-    limit.is_empty() || limit.iter().any(|allowed| allowed == name)
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::GetDeliveryRequest => get(service, request, call).await,
+    v1::MoveConversationRequest => move_conversation(service, request, call).await,
+    v1::SendTemplateRequest => send_template(service, request, call).await,
+    v1::StartConversationRequest => start(service, request, call).await,
+    v1::CreateResumeLinkRequest => create_link(service, request, call).await,
+    v1::FindMovedConversationRequest => find_moved(service, request, call).await,
+    v1::RedeemResumeLinkRequest => redeem(service, request).await,
+});
 
 /// Derives an ID from a request ID, so that the requests of two callers never collide.
 fn scoped_id(call: &ForwardCall, request_id: &str) -> Result<String, Refusal> {
@@ -75,42 +58,10 @@ pub(crate) fn require_open(found: &ConversationSummary) -> Result<(), Refusal> {
 }
 
 impl Service {
-    /// Returns a conversation that the caller may read, or any conversation without a caller.
-    pub(crate) async fn conversation(
-        &self,
-        id: &str,
-        call: Option<&ForwardCall>,
-    ) -> Result<ConversationSummary, Refusal> {
-        let api = &self.context.api;
-        let request = GetConversationRequest { conversation_id: id.to_owned() };
-        let found = match call {
-            Some(call) => {
-                // The engine does not restrict a call without a principal.
-                principal(call)?;
-                api.call_as_caller(&request, call).await?
-            }
-            None => api.call_as_system(&request).await?,
-        };
-        found.conversation.ok_or_else(|| internal("the response has no conversation"))
-    }
-
     /// Returns a conversation that the caller handles or supervises.
     async fn managed(&self, id: &str, call: &ForwardCall) -> Result<ConversationSummary, Refusal> {
-        let found = self.conversation(id, Some(call)).await?;
-        let caller = principal(call)?;
-        let is_owner = !caller.agent.is_empty()
-            && caller.agent == found.agent
-            && found.state() != ConversationState::Offered;
-        let supervises = match caller.role() {
-            Role::Admin | Role::Integration => true,
-            Role::Supervisor => {
-                allows(&caller.queues, &found.queue)
-                    && (allows(&caller.sites, &found.site)
-                        || self.supervises_agent(caller, &found.agent))
-            }
-            Role::Agent | Role::Customer | Role::Unspecified => false,
-        };
-        match is_owner || supervises {
+        let found = self.context.api.conversation_as_caller(id, call).await?;
+        match self.context.manages(principal(call)?, &found) {
             true => Ok(found),
             false => Err(permission_denied(
                 "only the conversation's agent and its supervisors can do this",
@@ -152,7 +103,7 @@ impl Service {
         (to, is_verified): (&Route, bool),
         (cause, by): (RouteChangeCause, &str),
     ) -> Result<Transaction, Refusal> {
-        let (cell, id) = locate(&found.conversation_id)?;
+        let (cell, id) = locate_conversation(&found.conversation_id)?;
         let stored = self.context.store.get::<Routing>(cell, &id).await?;
         let mut routing = stored
             .as_ref()
@@ -171,7 +122,7 @@ impl Service {
         let mut writes = Transaction::default();
         self.change_route(&mut routing, to.clone(), &how, &mut writes);
         writes.create_or_update(stored.as_ref(), &routing);
-        writes.put(&Wake::due(&id, &to.account, self.now_ms()));
+        writes.put(&Wake::due(&id, &to.account, self.context.now_ms()));
         Ok(writes)
     }
 
@@ -189,7 +140,7 @@ impl Service {
 
     /// Returns a conversation's current routing.
     async fn current_routing(&self, found: &ConversationSummary) -> Result<Routing, Refusal> {
-        let (cell, id) = locate(&found.conversation_id)?;
+        let (cell, id) = locate_conversation(&found.conversation_id)?;
         let stored = self.context.store.get::<Routing>(cell, &id).await?;
         Ok(stored.map_or_else(|| self.first_routing(found), |stored| stored.value))
     }
@@ -201,8 +152,8 @@ async fn get(
     call: &ForwardCall,
 ) -> Result<v1::GetDeliveryResponse, Refusal> {
     let store = &service.context.store;
-    let (cell, id) = locate(&request.conversation_id)?;
-    let found = service.conversation(&id, Some(call)).await?;
+    let (cell, id) = locate_conversation(&request.conversation_id)?;
+    let found = service.context.api.conversation_as_caller(&id, call).await?;
     let latest = Scan {
         reverse: true,
         limit: STATUSES_MAX,
@@ -254,9 +205,7 @@ async fn move_conversation(
     request: &v1::MoveConversationRequest,
     call: &ForwardCall,
 ) -> Result<v1::MoveConversationResponse, Refusal> {
-    let (cell, id) = locate(&request.conversation_id)?;
-    validate::name("account", &request.account)?;
-    validate::customer_id(&request.address)?;
+    let (cell, id) = locate_conversation(&request.conversation_id)?;
     let found = service.managed(&id, call).await?;
     let caller = principal(call)?;
     let by = if caller.display_name.is_empty() { &caller.name } else { &caller.display_name };
@@ -311,15 +260,8 @@ async fn send_template(
     request: &v1::SendTemplateRequest,
     call: &ForwardCall,
 ) -> Result<v1::SendTemplateResponse, Refusal> {
-    let (cell, id) = locate(&request.conversation_id)?;
+    let (cell, id) = locate_conversation(&request.conversation_id)?;
     let request_id = scoped_id(call, &request.request_id)?;
-    validate::name("name", &request.name)?;
-    if request.parameters.len() > PARAMETERS_MAX {
-        return Err(field_invalid("parameters", format!("has more than {PARAMETERS_MAX} entries")));
-    }
-    for parameter in &request.parameters {
-        validate::max_bytes("parameters", parameter, 1024)?;
-    }
     let found = service.managed(&id, call).await?;
     let route = service.current_routing(&found).await?.route.filter(|route| !route.is_widget);
     let account = route.and_then(|route| service.control::<Account>(&route.account));
@@ -340,7 +282,7 @@ async fn send_template(
         name: template.name,
         language: template.language,
         parameters: request.parameters.clone(),
-        wall_ms: service.now_ms(),
+        wall_ms: service.context.now_ms(),
     });
     let notice = PostNoticeRequest { conversation_id: id, request_id, text };
     let writes = service.context.store.attachment(cell, writes);
@@ -355,8 +297,7 @@ async fn start(
 ) -> Result<v1::StartConversationResponse, Refusal> {
     let caller = principal(call)?;
     let request_id = scoped_id(call, &request.request_id)?;
-    let config = service.configured(&request.account)?;
-    validate::customer_id(&request.address)?;
+    let config = service.context.channel_account(&request.account)?;
     service.control::<Account>(&request.account).ok_or_else(|| no_adapter(&request.account))?;
     let agent = if request.agent.is_empty() { &caller.agent } else { &request.agent };
     if agent.is_empty() {
@@ -406,10 +347,10 @@ async fn create_link(
     request: &v1::CreateResumeLinkRequest,
     call: &ForwardCall,
 ) -> Result<v1::CreateResumeLinkResponse, Refusal> {
-    let (_, id) = locate(&request.conversation_id)?;
+    let (_, id) = locate_conversation(&request.conversation_id)?;
     let nonce = scoped_id(call, &request.request_id)?;
     require_open(&service.managed(&id, call).await?)?;
-    let resume = Resume::new(&id, &nonce, service.now_ms());
+    let resume = Resume::new(&id, &nonce, service.context.now_ms());
     Ok(v1::CreateResumeLinkResponse {
         url: service.resume_url(&resume),
         expires_wall_ms: resume.expires_wall_ms,
@@ -435,7 +376,8 @@ async fn find_moved(
         return Ok(v1::FindMovedConversationResponse::default());
     };
     Ok(v1::FindMovedConversationResponse {
-        token: Resume::new(&moved.conversation_id, &nonce, service.now_ms()).sign(&service.context),
+        token: Resume::new(&moved.conversation_id, &nonce, service.context.now_ms())
+            .sign(&service.context),
         from_display_name: service.display_name(&moved.account),
     })
 }
@@ -447,8 +389,8 @@ async fn redeem(
     validate::request_id(&request.request_id)?;
     let resume = Resume::verify(&service.context, &request.token)?;
     let store = &service.context.store;
-    let (cell, id) = locate(&resume.conversation_id)?;
-    let found = service.conversation(&id, None).await?;
+    let (cell, id) = locate_conversation(&resume.conversation_id)?;
+    let found = service.context.api.conversation_as_system(&id).await?;
     let issuer = service.context.links.visitor_tokens.get()?;
     let owner = identity(&found.account, &found.customer);
     let fallbacks =
@@ -495,5 +437,5 @@ async fn redeem(
             widget_account: widget_account.unwrap_or_default(),
         });
     }
-    Err(conflict())
+    Err(contended())
 }

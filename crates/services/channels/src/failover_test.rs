@@ -1,9 +1,10 @@
 //! Tests for health, both levels of failover, failback and resume links.
 
 use proto_api::v1::{ErrorReason, Principal, Role};
+use service_kit::HOUR_MS;
 
 use crate::fixture_test::{CHAT, Fixture, MAIL, WEB, wait};
-use crate::model::{HOUR_MS, WEEK_MS};
+use crate::model::WEEK_MS;
 use crate::v1::*;
 
 const ADDRESS: &str = "ann@example.com";

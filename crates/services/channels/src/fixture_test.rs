@@ -17,7 +17,7 @@ use requests::methods::{Dispatch, Handlers, MethodTable};
 use service_kit::testing::{self, MemoryStore, admin_call};
 use service_kit::{
     Address, ClusterNode, CustomerProfile, PeerHandler, PeerHandlers, Registry, Runner,
-    ServiceContext,
+    ServiceContext, locate_conversation,
 };
 use tokio::time::{Instant, sleep};
 use tower::ServiceExt as _;
@@ -276,7 +276,7 @@ fn message(kind: author::Kind, text: &str, attachments: &[api::Attachment]) -> C
 }
 
 fn cell_of(id: &str) -> u32 {
-    crate::service::locate(id).unwrap().0
+    locate_conversation(id).unwrap().0
 }
 
 impl World {
@@ -352,9 +352,9 @@ impl World {
         if call.attached_txn.is_empty() {
             self.memory.get().unwrap().commit(cell, Default::default()).await?.ok();
         } else {
-            let txn = codec::records::decode_txn(&call.attached_txn).unwrap();
+            let txn = self.memory.get().unwrap().decode_txn(&call.attached_txn).unwrap();
             let result = self.memory.get().unwrap().commit(cell, txn).await?;
-            result.map_err(|error| requests::record_calls::txn_refusal(&error))?;
+            result.map_err(|error| requests::errors::txn_refusal(&error))?;
         }
         Ok(())
     }

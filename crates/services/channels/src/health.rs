@@ -138,7 +138,7 @@ pub(crate) struct Site {
 impl Service {
     /// Returns one node of each reachable site within an account's residency, sorted by site.
     pub(crate) fn probers(&self, account: &str) -> Vec<ClusterNode> {
-        let Ok(config) = self.configured(account) else {
+        let Ok(config) = self.context.channel_account(account) else {
             return Vec::new();
         };
         let mut nodes = self.context.cluster.nodes();
@@ -304,7 +304,7 @@ impl Service {
             let state = SiteState {
                 health: breaker.health.into(),
                 error: breaker.error,
-                since_wall_ms: self.now_ms().max(recorded.since_wall_ms + 1),
+                since_wall_ms: self.context.now_ms().max(recorded.since_wall_ms + 1),
                 ..recorded
             };
             let mut writes = Transaction::default();
@@ -335,7 +335,7 @@ impl Service {
     fn health_change(&self, name: &str) -> Option<Transaction> {
         let records = self.led(CONTROL_GROUP)?;
         let account = records.get::<Account>(name).ok()??;
-        let config = self.configured(name).ok()?;
+        let config = self.context.channel_account(name).ok()?;
         let stored = records.get::<Health>(name).ok()?;
         let before = stored.as_ref().map(|stored| stored.value.clone()).unwrap_or_default();
         let health = match account.value.disabled {
@@ -348,7 +348,7 @@ impl Service {
         let mut after = Health {
             account: name.to_owned(),
             health: health.into(),
-            since_wall_ms: self.now_ms(),
+            since_wall_ms: self.context.now_ms(),
             recovered_wall_ms: before.recovered_wall_ms,
         };
         let mut writes = Transaction::default();

@@ -15,7 +15,9 @@ use proto_api::v1::{Attachment, ErrorReason, Refusal};
 use records::Record;
 use requests::errors::{internal, refusal};
 use requests::limits::SHORT_BYTES_MAX;
-use service_kit::{Address, Entity, Headroom, Order, Scan, Snapshot, Stored, Timer, Transaction};
+use service_kit::{
+    Address, Entity as _, Headroom, Order, RetryPolicy, Scan, Snapshot, Stored, Timer, Transaction,
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::compose::{self, Part, truncate};
@@ -24,7 +26,7 @@ use crate::inbound::{
     refusal_remark, shown_name,
 };
 use crate::model::{hash, identity, identity_id};
-use crate::rules::{backoff, millis};
+use crate::rules::{RETRY, millis};
 use crate::service::{LEADER_WAIT, Service};
 use crate::stored::{Download, Held, HeldChunk, HeldPart};
 
@@ -33,14 +35,14 @@ const QUOTA_DIVISOR: u64 = 8;
 const CHUNK_BYTES: usize = 192 * 1024;
 /// How long after a piece of a file was stored its `Held` must exist.
 const CHUNK_CHECK_MS: u64 = 3_600_000;
-/// The attempts, over at least a week, for which a message waits while the routing configuration lacks
-/// its account.
-const UNKNOWN_ACCOUNT_ATTEMPTS_MAX: u32 = 40_000;
+/// A held message takes a place in its queue within 16 seconds. The attempts span at least a week,
+/// and limit only the wait for an account that the routing configuration lacks.
+const MESSAGE_RETRY: RetryPolicy = RetryPolicy::growing(1_000, 16_000).with_attempts(40_000);
 /// The index key of the messages and files that have not been tried yet.
 const UNTRIED_KEY: &str = "untried";
 /// The attempts, over at least a day, after which a file that the provider does not return becomes
 /// a remark. A file that only lacks space waits without a limit.
-const DOWNLOAD_FAILURES_MAX: u32 = 1_400;
+const FILE_RETRY: RetryPolicy = RETRY.with_attempts(1_400);
 /// The time for downloading and storing one held file.
 const FILE_TIMEOUT: Duration = Duration::from_secs(90);
 /// The senders of one account whose held messages are stored at the same time.
@@ -73,42 +75,26 @@ fn message_key(message_id: &str) -> String {
     format!("id/{message_id}")
 }
 
-impl Entity for Held {
-    const KIND: &'static str = "channel_held";
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        self.id.clone()
-    }
-
-    fn index_keys(&self) -> Vec<String> {
-        let mut keys = vec![waiting_key(&self.account, self.file.is_some())];
-        keys.extend(self.file.is_none().then(|| line_key(&self.identity())));
-        keys.extend((self.attempts == 0).then(|| UNTRIED_KEY.to_owned()));
+service_kit::entity!(|held| Held {
+    kind: "channel_held",
+    reserved: true,
+    id: held.id.clone(),
+    index_keys: {
+        let mut keys = vec![waiting_key(&held.account, held.file.is_some())];
+        keys.extend(held.file.is_none().then(|| line_key(&held.identity())));
+        keys.extend((held.attempts == 0).then(|| UNTRIED_KEY.to_owned()));
         keys
-    }
+    },
+    unique_keys: vec![message_key(&held.message_id)],
+    due_at_ms: held.due_wall_ms,
+});
 
-    fn unique_keys(&self) -> Vec<String> {
-        vec![message_key(&self.message_id)]
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.due_wall_ms
-    }
-}
-
-impl Entity for HeldChunk {
-    const KIND: &'static str = "channel_held_chunk";
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        self.id.clone()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.check_wall_ms
-    }
-}
+service_kit::entity!(|chunk| HeldChunk {
+    kind: "channel_held_chunk",
+    reserved: true,
+    id: chunk.id.clone(),
+    due_at_ms: chunk.check_wall_ms,
+});
 
 impl Held {
     fn identity(&self) -> Address {
@@ -170,7 +156,7 @@ impl Service {
         sender: &Address,
     ) -> Result<Vec<Held>, Refusal> {
         let scan = Scan::prefix(Held::KIND, Order::Id, &identity_id(sender));
-        self.scan_all(cell, scan).await
+        self.context.store.scan_values(cell, scan).await
     }
 
     /// Returns a record with everything but its ID and its content.
@@ -192,7 +178,7 @@ impl Service {
             owner_account: owner.account,
             owner_customer: owner.customer,
             reason: truncate(reason, 512).to_owned(),
-            due_wall_ms: self.now_ms() + millis(MESSAGE_PAUSE),
+            due_wall_ms: self.context.now_ms() + millis(MESSAGE_PAUSE),
             ..Held::default()
         }
     }
@@ -294,7 +280,7 @@ impl Service {
             writes.put(&HeldChunk {
                 id: format!("{}/{position:05}", held.id),
                 data: data.to_vec().into(),
-                check_wall_ms: self.now_ms() + CHUNK_CHECK_MS,
+                check_wall_ms: self.context.now_ms() + CHUNK_CHECK_MS,
             });
             self.commit(cell, writes).await?;
         }
@@ -309,7 +295,7 @@ impl Service {
             self.release(cell, &held).await?;
         }
         let pieces = Scan::prefix(HeldChunk::KIND, Order::Id, &identity_id(sender));
-        for chunk in self.scan_all::<HeldChunk>(cell, pieces).await? {
+        for chunk in self.context.store.scan_values::<HeldChunk>(cell, pieces).await? {
             let mut writes = Transaction::default();
             writes.delete::<HeldChunk>(&chunk.id);
             self.commit(cell, writes).await?;
@@ -320,7 +306,7 @@ impl Service {
     /// Deletes a held message or file.
     pub(crate) async fn release(&self, cell: u32, held: &Held) -> Result<(), Refusal> {
         let mut writes = Transaction::default();
-        for chunk in self.scan_all::<HeldChunk>(cell, held.chunks()).await? {
+        for chunk in self.context.store.scan_values::<HeldChunk>(cell, held.chunks()).await? {
             writes.delete::<HeldChunk>(&chunk.id);
         }
         writes.delete::<Held>(&held.id);
@@ -347,7 +333,7 @@ impl Service {
         match stored.await {
             Err(refused)
                 if refused.reason() == ErrorReason::AccountNotFound
-                    && held.attempts < UNKNOWN_ACCOUNT_ATTEMPTS_MAX =>
+                    && !MESSAGE_RETRY.is_exhausted(held.attempts) =>
             {
                 Err(refused)
             }
@@ -393,7 +379,7 @@ impl Service {
         arrival: &Arrival<'_>,
         Download { name, reference, .. }: Download,
     ) -> Result<Vec<Part>, Refusal> {
-        let chunks = self.scan_all::<HeldChunk>(cell, held.chunks()).await?;
+        let chunks = self.context.store.scan_values::<HeldChunk>(cell, held.chunks()).await?;
         let content = match reference.is_empty() {
             true => FileContent::Inline(chunks.into_iter().flat_map(|chunk| chunk.data).collect()),
             false => FileContent::Remote(reference),
@@ -410,7 +396,7 @@ impl Service {
             Err(FileFailure::NotStored(reason)) => {
                 return waits(reason.as_ref().unwrap_or(&held.reason));
             }
-            Err(FileFailure::NotDownloaded) if held.download_failures < DOWNLOAD_FAILURES_MAX => {
+            Err(FileFailure::NotDownloaded) if !FILE_RETRY.is_exhausted(held.download_failures) => {
                 held.download_failures += 1;
                 return waits(NOT_DOWNLOADED);
             }
@@ -445,7 +431,7 @@ impl Timer for HeldTimer {
     }
 
     fn horizon_ms(&self) -> Option<u64> {
-        Some(millis(backoff(u32::MAX)))
+        Some(FILE_RETRY.delay_ms_max)
     }
 
     /// A restored cluster cannot download files until it is resumed.
@@ -480,13 +466,12 @@ impl Timer for HeldTimer {
         let Err(refused) = service.store_through(cell, &mut held).await else {
             return Ok(());
         };
-        let (pause, attempts) = match held.file {
-            Some(_) => (FILE_PAUSE, held.attempts),
-            // A place in a queue is taken within 16 seconds.
-            None => (MESSAGE_PAUSE, held.attempts.min(5)),
+        let (pause, retry) = match held.file {
+            Some(_) => (FILE_PAUSE, FILE_RETRY),
+            None => (MESSAGE_PAUSE, MESSAGE_RETRY),
         };
+        held.due_wall_ms = retry.due_ms(held.attempts, service.context.now_ms());
         held.attempts = held.attempts.saturating_add(1);
-        held.due_wall_ms = service.now_ms() + millis(backoff(attempts));
         held.reason = truncate(&refused.message, 512).to_owned();
         let mut writes = Transaction::default();
         writes.update(&due, &held).use_reserve();

@@ -15,14 +15,14 @@ use proto_api::rpc::Rpc;
 use proto_api::v1::{Attachment, ErrorReason, OpenRequest, Refusal, SendRequest};
 use requests::limits::SHORT_BYTES_MAX;
 use requests::{normalize, validate};
-use service_kit::{Address, Headroom, Transaction};
+use service_kit::{Address, Headroom, RetryPolicy, Transaction, locate_conversation, not_allowed};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::compose::{self, Part, truncate};
 use crate::held::LateFile;
 use crate::model::{hash, identity, identity_id};
 use crate::relay::from_refusal;
-use crate::service::{Service, locate};
+use crate::service::Service;
 use crate::stored::peer_request::Action;
 use crate::stored::{Contact, Download, Heard, Routing, Seen};
 use crate::tokens;
@@ -33,7 +33,7 @@ const SENDERS_IN_FLIGHT: usize = 16;
 const FILES_MAX: usize = 50;
 /// The time for downloading all files of one message.
 const DOWNLOADS_TIMEOUT: Duration = Duration::from_secs(30);
-const DOWNLOAD_ATTEMPTS: u32 = 3;
+const DOWNLOAD_RETRY: RetryPolicy = RetryPolicy::fixed(500).with_attempts(3);
 pub(crate) const THREAD_BYTES_MAX: usize = 4 * 1024;
 pub(crate) const NOT_DOWNLOADED: &str = "the provider does not return a file";
 
@@ -283,7 +283,7 @@ impl Service {
         if cell != home {
             // A redelivery is recognized in the sender's cell, even after the alias has ended.
             let mut writes = Transaction::default();
-            writes.put(&Seen { id: arrival.id.clone(), wall_ms: self.now_ms() });
+            writes.put(&Seen { id: arrival.id.clone(), wall_ms: self.context.now_ms() });
             self.commit(home, writes).await?;
         }
         Ok(())
@@ -397,7 +397,7 @@ impl Service {
             owner_customer: owner.customer,
         };
         // Some providers redeliver for only a few seconds, so the text does not wait for a file.
-        for attempt in 0..DOWNLOAD_ATTEMPTS {
+        for attempt in 0..DOWNLOAD_RETRY.attempts_max {
             let call = self.call_provider(
                 &arrival.sender.account,
                 Action::Download(download.clone()),
@@ -411,7 +411,7 @@ impl Service {
                     return Err(FileFailure::Refused(reason));
                 }
                 Ok(Err(ProviderError::RetryAfter(_))) => return Err(FileFailure::NotStored(None)),
-                Ok(Err(_)) if Instant::now() < deadline => sleep(Duration::from_millis(500)).await,
+                Ok(Err(_)) if Instant::now() < deadline => sleep(DOWNLOAD_RETRY.delay(1)).await,
                 _ => break,
             }
         }
@@ -436,7 +436,7 @@ impl Service {
                 sent_ms: message.sent_ms,
                 ..SendRequest::default()
             };
-            let cell = locate(&routing.conversation_id)?.0;
+            let cell = locate_conversation(&routing.conversation_id)?.0;
             match self.submit(&request, arrival, cell, is_last).await {
                 Err(refused) if has_ended(&refused) => {}
                 result => return self.stored_in(cell, arrival, result).await,
@@ -514,7 +514,7 @@ impl Service {
     /// Returns the writes that commit with a part.
     fn records_of(&self, arrival: &Arrival<'_>, is_last: bool) -> Transaction {
         let message = arrival.message;
-        let wall_ms = self.now_ms();
+        let wall_ms = self.context.now_ms();
         let mut writes = Transaction::default();
         match is_last {
             true => writes.create(&Seen { id: arrival.id.clone(), wall_ms }),
@@ -543,5 +543,5 @@ impl Service {
 }
 
 fn automatic_refusal() -> Refusal {
-    crate::service::not_allowed("an automatic message does not open a conversation")
+    not_allowed("an automatic message does not open a conversation")
 }

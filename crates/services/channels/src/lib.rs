@@ -7,7 +7,7 @@
 //! | Module | Contents |
 //! | --- | --- |
 //! | `model` | The records and their retention. |
-//! | `rules`, `breaker`, `compose`, `texts`, `tokens` | The decisions, without I/O. |
+//! | `rules`, `breaker`, `compose`, `tokens` | The decisions, without I/O. |
 //! | `service`, `relay` | Adapters, and calls to a provider from this site or another. |
 //! | `webhook`, `inbound`, `rejected`, `reports` | What providers send. |
 //! | `held`, `inbound_health` | Messages and files that cannot be stored yet, and reporting them. |
@@ -46,34 +46,19 @@ mod service;
 mod service_test;
 mod settings;
 mod tasks;
-mod texts;
 mod tokens;
 mod webhook;
 
 use std::sync::Arc;
 
 use channel_adapter::AdapterFactory;
-use requests::methods::Handlers;
 use service_kit::{Channels, PeerHandler, PersonalData, Registry, ServiceContext};
 
 pub use metrics::METRICS;
 
 use crate::service::Service;
-use crate::store::v1 as stored;
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.channels.v1.rs"));
-}
-
-/// The nesting matches the package, because the stored messages refer to the public ones.
-#[allow(clippy::all, reason = "generated code")]
-mod store {
-    pub(crate) mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/antiphon.channels.store.v1.rs"));
-    }
-}
+service_kit::include_messages!("antiphon.channels", stored);
 
 /// Adds the service to a node, with the adapters that its accounts can use.
 pub fn register(
@@ -81,6 +66,7 @@ pub fn register(
     registry: &mut Registry,
     factories: Vec<Arc<dyn AdapterFactory>>,
 ) {
+    service_kit::use_links!(registry, context.links, [customers, files, visitor_tokens]);
     let metrics = metrics::Metrics::new(&registry.metrics);
     let service = Arc::new(Service::new(context.clone(), factories, metrics));
     let peer: Arc<dyn PeerHandler> = service.clone();
@@ -90,9 +76,8 @@ pub fn register(
     let data: Arc<dyn PersonalData> = service.clone();
     context.links.personal_data.lock().push(Arc::downgrade(&data));
 
-    let handlers = Handlers::new(&[settings::declare, rejected::declare, delivery::declare]);
-    registry.methods.add_schema(&v1::SCHEMA);
-    registry.methods.add_local(handlers, service.clone());
+    let handlers = [settings::declare, rejected::declare, delivery::declare];
+    registry.serve(&v1::SCHEMA, &handlers, service.clone());
     registry.routes.push(webhook::router(service.clone()));
     registry.workers.push(Arc::new(schedule::Scheduler(service.clone())));
     registry.timers.push(Arc::new(schedule::RescanTimer(service.clone())));

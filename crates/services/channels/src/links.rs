@@ -7,12 +7,13 @@ use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
     Address, ChannelInfo, Channels, DataSubject, Entity, Order, PersonalData, Scan, Transaction,
+    contended, locate_conversation, not_allowed,
 };
 
 use crate::delivery::{ATTEMPTS_MAX, require_open};
 use crate::model::{hash, identity, identity_id, sender_key};
 use crate::rules::{self, Purpose, millis};
-use crate::service::{Service, conflict, locate, no_adapter, not_allowed};
+use crate::service::{Service, no_adapter};
 use crate::stored::peer_request::Action;
 use crate::stored::{
     Account, Alias, Contact, Heard, Held, Outgoing, Progress, RejectedBody, Routing, Seen, Status,
@@ -65,7 +66,7 @@ impl Channels for Service {
         for (index, mut part) in rules::split(message, &allowance.limits).into_iter().enumerate() {
             part.key =
                 hash(&[&self.context.cluster_id, &identity_id(&to), key, &index.to_string()]);
-            let sent = Seen { id: part.key.clone(), wall_ms: self.now_ms() };
+            let sent = Seen { id: part.key.clone(), wall_ms: self.context.now_ms() };
             if self.context.store.get::<Seen>(cell, &sent.id).await?.is_some() {
                 continue;
             }
@@ -81,13 +82,13 @@ impl Channels for Service {
     }
 
     async fn reply_at(&self, conversation_id: &str, to: &Address) -> Result<(), Refusal> {
-        let (cell, id) = locate(conversation_id)?;
+        let (cell, id) = locate_conversation(conversation_id)?;
         validate::customer_id(&to.customer)?;
         let route = self.route_to(&identity(&to.account, &to.customer));
         if route.is_widget {
             return Err(no_adapter(&to.account));
         }
-        let found = self.conversation(&id, None).await?;
+        let found = self.context.api.conversation_as_system(&id).await?;
         if !self.shares_residency(&found.account, &to.account) {
             return Err(not_allowed(format!(
                 "the channel account {} has a different residency",
@@ -103,7 +104,7 @@ impl Channels for Service {
                 return Ok(());
             }
         }
-        Err(conflict())
+        Err(contended())
     }
 }
 
@@ -116,39 +117,32 @@ fn of_conversation<E: Entity>(conversation_id: &str) -> Scan {
 }
 
 impl Service {
-    pub(crate) async fn scan_all<E: Entity>(
-        &self,
-        cell: u32,
-        mut scan: Scan,
-    ) -> Result<Vec<E>, Refusal> {
-        let mut all = Vec::new();
-        loop {
-            let page = self.context.store.scan::<E>(cell, scan.clone()).await?;
-            all.extend(page.items.into_iter().map(|stored| stored.value));
-            if page.next_cursor.is_empty() {
-                return Ok(all);
-            }
-            scan.cursor = page.next_cursor;
-        }
-    }
-
     async fn rejected_from(
         &self,
         cell: u32,
         sender: &Address,
     ) -> Result<Vec<RejectedMessage>, Refusal> {
-        self.scan_all(cell, Scan::index_key(RejectedMessage::KIND, &sender_key(sender))).await
+        self.context
+            .store
+            .scan_values(cell, Scan::index_key(RejectedMessage::KIND, &sender_key(sender)))
+            .await
     }
 
     /// Returns the subject's conversations in the running cells, with their cells.
     fn conversations_of(&self, subject: &DataSubject) -> Vec<(u32, String)> {
-        let cells = self.cells();
+        let cells = self.context.store.cells();
         let ids = subject.conversation_ids.iter();
-        ids.filter_map(|id| locate(id).ok()).filter(|(cell, _)| cells.contains(cell)).collect()
+        ids.filter_map(|id| locate_conversation(id).ok())
+            .filter(|(cell, _)| cells.contains(cell))
+            .collect()
     }
 
     async fn erase_all<E: Entity>(&self, cell: u32, conversation_id: &str) -> Result<(), Refusal> {
-        let all = self.scan_all::<E>(cell, of_conversation::<E>(conversation_id)).await?;
+        let all = self
+            .context
+            .store
+            .scan_values::<E>(cell, of_conversation::<E>(conversation_id))
+            .await?;
         for batch in all.chunks(500) {
             let mut writes = Transaction::default();
             for entity in batch {
@@ -165,7 +159,7 @@ impl PersonalData for Service {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
         let store = &self.context.store;
         let mut data = Vec::new();
-        for cell in self.cells() {
+        for cell in self.context.store.cells() {
             if let Some(stored) =
                 store.get::<Contact>(cell, &identity_id(&subject.identity)).await?
             {
@@ -199,7 +193,11 @@ impl PersonalData for Service {
                 .changes
                 .iter()
                 .map(|change| json!({"to": change.to.as_ref().map(route_json), "wallMs": change.wall_ms}));
-            let statuses = self.scan_all::<Status>(cell, of_conversation::<Status>(&id)).await?;
+            let statuses = self
+                .context
+                .store
+                .scan_values::<Status>(cell, of_conversation::<Status>(&id))
+                .await?;
             let statuses = statuses.iter().map(|status| json!({"sequence": status.sequence, "state": status.state().as_str_name(), "reason": status.reason}));
             let delivery = json!({
                 "conversationId": id,
@@ -232,13 +230,13 @@ impl PersonalData for Service {
             }
             writes.delete::<Routing>(&id).put(&Progress {
                 conversation_id: id.clone(),
-                finished_wall_ms: self.now_ms(),
+                finished_wall_ms: self.context.now_ms(),
                 ..Progress::default()
             });
             self.commit(cell, writes).await?;
         }
         let id = identity_id(&subject.identity);
-        for cell in self.cells() {
+        for cell in self.context.store.cells() {
             self.erase_held(cell, &subject.identity).await?;
             let mut writes = Transaction::default();
             writes

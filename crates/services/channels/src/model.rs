@@ -3,7 +3,7 @@
 //! Invariant: an ID or an index key contains a hash of a customer's address, never the address.
 
 use ring::digest;
-use service_kit::{Address, Entity};
+use service_kit::{Address, DAY_MS, hex};
 
 use crate::stored::{
     Account, Alias, Contact, Health, Heard, InboundBacklog, PollCursor, Progress, Redeemed,
@@ -12,8 +12,6 @@ use crate::stored::{
 };
 use crate::v1::{ChannelSettings, RejectedMessage, Route};
 
-pub(crate) const HOUR_MS: u64 = 3_600_000;
-pub(crate) const DAY_MS: u64 = 24 * HOUR_MS;
 pub(crate) const WEEK_MS: u64 = 7 * DAY_MS;
 /// How long delivery state and rejected data are kept.
 pub(crate) const RETENTION_MS: u64 = 30 * DAY_MS;
@@ -26,10 +24,6 @@ pub(crate) fn hash(values: &[&str]) -> String {
         context.update(value.as_bytes());
     }
     hex(&context.finish().as_ref()[..16])
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Returns an identity in the normal form that the engine uses.
@@ -122,75 +116,136 @@ fn after_finish(finished_wall_ms: u64) -> u64 {
     }
 }
 
-/// Implements [`Entity`] from a kind, an ID and any of the trait's other methods.
-macro_rules! entity {
-    ($type:ty, $kind:literal, reserved: $reserved:literal, |$entity:ident| $id:expr
-        $(, $method:ident -> $output:ty = $value:expr)*) => {
-        impl Entity for $type {
-            const KIND: &'static str = $kind;
-            const RESERVED: bool = $reserved;
-
-            fn id(&self) -> String {
-                let $entity = self;
-                $id
-            }
-
-            $(fn $method(&self) -> $output {
-                let $entity = self;
-                $value
-            })*
-        }
-    };
-}
-
 // These kinds are bounded by the number of accounts and sites.
-entity!(Account, "channel", reserved: false, |account| account.name.clone());
-entity!(Health, "channel_health", reserved: true, |health| health.account.clone());
-entity!(SiteState, "channel_site", reserved: true, |state| format!("{}/{}", state.account, state.site),
-    index_keys -> Vec<String> = vec![account_key(&state.account)]);
-entity!(InboundBacklog, "channel_backlog", reserved: true,
-    |backlog| format!("{}/{}", backlog.account, backlog.node));
-entity!(Swept, "channel_swept", reserved: true, |swept| swept.account.clone());
-entity!(PollCursor, "channel_cursor", reserved: true, |cursor| cursor.account.clone());
+service_kit::entity!(|account| Account { kind: "channel", id: account.name.clone() });
+service_kit::entity!(|health| Health {
+    kind: "channel_health",
+    reserved: true,
+    id: health.account.clone(),
+});
+service_kit::entity!(|state| SiteState {
+    kind: "channel_site",
+    reserved: true,
+    id: format!("{}/{}", state.account, state.site),
+    index_keys: vec![account_key(&state.account)],
+});
+service_kit::entity!(|backlog| InboundBacklog {
+    kind: "channel_backlog",
+    reserved: true,
+    id: format!("{}/{}", backlog.account, backlog.node),
+});
+service_kit::entity!(|swept| Swept {
+    kind: "channel_swept",
+    reserved: true,
+    id: swept.account.clone(),
+});
+service_kit::entity!(|cursor| PollCursor {
+    kind: "channel_cursor",
+    reserved: true,
+    id: cursor.account.clone(),
+});
 
 // Their timers delete these kinds.
-entity!(Rescan, "channel_rescan", reserved: true, |_rescan| "rescan".to_owned(),
-    due_at_ms -> u64 = _rescan.due_wall_ms);
-entity!(Wake, "channel_outbox", reserved: true, |wake| wake.conversation_id.clone(),
-    due_at_ms -> u64 = wake.due_wall_ms,
-    index_keys -> Vec<String> = Vec::from_iter(wake.is_pending.then(|| account_key(&wake.account))));
-entity!(Report, "channel_report", reserved: true, |report| format!("{}/{}", report.sent_id, report.state),
-    due_at_ms -> u64 = report.due_wall_ms);
+service_kit::entity!(|rescan| Rescan {
+    kind: "channel_rescan",
+    reserved: true,
+    id: "rescan".to_owned(),
+    due_at_ms: rescan.due_wall_ms,
+});
+service_kit::entity!(|wake| Wake {
+    kind: "channel_outbox",
+    reserved: true,
+    id: wake.conversation_id.clone(),
+    index_keys: Vec::from_iter(wake.is_pending.then(|| account_key(&wake.account))),
+    due_at_ms: wake.due_wall_ms,
+});
+service_kit::entity!(|report| Report {
+    kind: "channel_report",
+    reserved: true,
+    id: format!("{}/{}", report.sent_id, report.state),
+    due_at_ms: report.due_wall_ms,
+});
 
 // These kinds expire.
-entity!(Routing, "channel_routing", reserved: true, |routing| routing.conversation_id.clone(),
-    index_keys -> Vec<String> = routing_keys(routing),
-    expires_at_ms -> u64 = after_finish(routing.finished_wall_ms));
-entity!(Progress, "channel_progress", reserved: true, |progress| progress.conversation_id.clone(),
-    expires_at_ms -> u64 = after_finish(progress.finished_wall_ms));
-entity!(Seen, "channel_seen", reserved: true, |seen| seen.id.clone(),
-    expires_at_ms -> u64 = seen.wall_ms + WEEK_MS);
-entity!(Contact, "channel_contact", reserved: true, |contact| contact.id.clone(),
-    expires_at_ms -> u64 = contact.wall_ms + RETENTION_MS);
-entity!(Usage, "channel_usage", reserved: true, |usage| usage.id.clone(),
-    expires_at_ms -> u64 = usage.wall_ms + RETENTION_MS);
-entity!(Heard, "channel_heard", reserved: true, |heard| heard.id.clone(),
-    expires_at_ms -> u64 = heard.wall_ms + WEEK_MS);
-entity!(Alias, "channel_alias", reserved: true, |alias| alias.id.clone(),
-    expires_at_ms -> u64 = alias.expires_wall_ms);
-entity!(Status, "channel_status", reserved: true, |status| status_id(&status.conversation_id, status.sequence),
-    expires_at_ms -> u64 = status.wall_ms + RETENTION_MS);
-entity!(Sent, "channel_sent", reserved: true, |sent| sent.id.clone(),
-    expires_at_ms -> u64 = sent.wall_ms + WEEK_MS);
-entity!(Template, "channel_template", reserved: false, |template| template.id.clone(),
-    expires_at_ms -> u64 = template.wall_ms + WEEK_MS + DAY_MS);
-entity!(Redeemed, "channel_redeemed", reserved: true, |redeemed| redeemed.id.clone(),
-    expires_at_ms -> u64 = redeemed.expires_wall_ms + DAY_MS);
-entity!(RejectedBody, "rejected_body", reserved: true, |body| body.id.clone(),
-    expires_at_ms -> u64 = body.wall_ms + RETENTION_MS);
-entity!(RejectedMessage, "rejected_message", reserved: true, |message| message.id.clone(),
-    index_keys -> Vec<String> = rejected_keys(message),
-    expires_at_ms -> u64 = message.received_wall_ms + RETENTION_MS);
+service_kit::entity!(|routing| Routing {
+    kind: "channel_routing",
+    reserved: true,
+    id: routing.conversation_id.clone(),
+    index_keys: routing_keys(routing),
+    expires_at_ms: after_finish(routing.finished_wall_ms),
+});
+service_kit::entity!(|progress| Progress {
+    kind: "channel_progress",
+    reserved: true,
+    id: progress.conversation_id.clone(),
+    expires_at_ms: after_finish(progress.finished_wall_ms),
+});
+service_kit::entity!(|seen| Seen {
+    kind: "channel_seen",
+    reserved: true,
+    id: seen.id.clone(),
+    expires_at_ms: seen.wall_ms + WEEK_MS,
+});
+service_kit::entity!(|contact| Contact {
+    kind: "channel_contact",
+    reserved: true,
+    id: contact.id.clone(),
+    expires_at_ms: contact.wall_ms + RETENTION_MS,
+});
+service_kit::entity!(|usage| Usage {
+    kind: "channel_usage",
+    reserved: true,
+    id: usage.id.clone(),
+    expires_at_ms: usage.wall_ms + RETENTION_MS,
+});
+service_kit::entity!(|heard| Heard {
+    kind: "channel_heard",
+    reserved: true,
+    id: heard.id.clone(),
+    expires_at_ms: heard.wall_ms + WEEK_MS,
+});
+service_kit::entity!(|alias| Alias {
+    kind: "channel_alias",
+    reserved: true,
+    id: alias.id.clone(),
+    expires_at_ms: alias.expires_wall_ms,
+});
+service_kit::entity!(|status| Status {
+    kind: "channel_status",
+    reserved: true,
+    id: status_id(&status.conversation_id, status.sequence),
+    expires_at_ms: status.wall_ms + RETENTION_MS,
+});
+service_kit::entity!(|sent| Sent {
+    kind: "channel_sent",
+    reserved: true,
+    id: sent.id.clone(),
+    expires_at_ms: sent.wall_ms + WEEK_MS,
+});
+service_kit::entity!(|template| Template {
+    kind: "channel_template",
+    id: template.id.clone(),
+    expires_at_ms: template.wall_ms + WEEK_MS + DAY_MS,
+});
+service_kit::entity!(|redeemed| Redeemed {
+    kind: "channel_redeemed",
+    reserved: true,
+    id: redeemed.id.clone(),
+    expires_at_ms: redeemed.expires_wall_ms + DAY_MS,
+});
+service_kit::entity!(|body| RejectedBody {
+    kind: "rejected_body",
+    reserved: true,
+    id: body.id.clone(),
+    expires_at_ms: body.wall_ms + RETENTION_MS,
+});
+service_kit::entity!(|message| RejectedMessage {
+    kind: "rejected_message",
+    reserved: true,
+    id: message.id.clone(),
+    index_keys: rejected_keys(message),
+    expires_at_ms: message.received_wall_ms + RETENTION_MS,
+});
 
 fn routing_keys(routing: &Routing) -> Vec<String> {
     if routing.finished_wall_ms != 0 {

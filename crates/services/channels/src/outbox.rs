@@ -11,17 +11,17 @@ use std::sync::Arc;
 use channel_adapter::ProviderError;
 use proto_api::v1::{
     CloseRequest, ConversationState, CustomerConversationSummary, CustomerTranscriptItem,
-    ErrorReason, GetConversationRequest, GetTranscriptRequest, Refusal,
+    ErrorReason, GetTranscriptRequest, Refusal,
 };
 use records::Record;
 use requests::errors::refusal;
-use service_kit::{Entity, Headroom, Stored, Timer, Transaction};
+use service_kit::{Entity, HOUR_MS, Headroom, Stored, Timer, Transaction, contended, locales};
 
-use crate::model::{HOUR_MS, WEEK_MS, hash, identity, identity_id, template_id};
+use crate::model::{WEEK_MS, hash, identity, identity_id, template_id};
 use crate::reports::put_status;
 use crate::routing::{Move, value_or_default};
-use crate::rules::{self, Allowance, Purpose, backoff, millis};
-use crate::service::{Service, conflict};
+use crate::rules::{self, Allowance, Purpose, RETRY, millis};
+use crate::service::Service;
 use crate::stored::peer_request::Action;
 use crate::stored::{Account, Heard, Outgoing, Progress, Routing, Sent, Status, Template, Wake};
 use crate::tokens::{self, Resume};
@@ -85,7 +85,7 @@ impl Service {
     /// receive the same message on every retry.
     fn check_room_for_progress(&self, cell: u32) -> Result<(), Refusal> {
         let quota_bytes = self.context.store.quota_bytes(cell);
-        let used_bytes = self.led(cell).ok_or_else(conflict)?.0.usage().bytes;
+        let used_bytes = self.led(cell).ok_or_else(contended)?.0.usage().bytes;
         if used_bytes + quota_bytes / 32 > Headroom::Reserve.limit_bytes(quota_bytes) {
             let message = "the record store has used up its reserve; raise records.cell_quota_mib";
             return Err(refusal(ErrorReason::RecordQuotaExceeded, message));
@@ -206,7 +206,7 @@ impl<'a> Run<'a> {
     }
 
     fn now_ms(&self) -> u64 {
-        self.service.now_ms()
+        self.service.context.now_ms()
     }
 
     fn is_down(&self, route: &Route) -> bool {
@@ -215,7 +215,7 @@ impl<'a> Run<'a> {
 
     /// Reads a record from this leader's replica, which has applied everything that `load` saw.
     fn local<E: Entity>(&self, id: &str) -> Result<Option<Stored<E>>, Refusal> {
-        self.service.led(self.cell).ok_or_else(conflict)?.get(id)
+        self.service.led(self.cell).ok_or_else(contended)?.get(id)
     }
 
     async fn move_to(
@@ -224,10 +224,8 @@ impl<'a> Run<'a> {
         cause: RouteChangeCause,
         events: &mut Transaction,
     ) -> Result<(), Refusal> {
-        let request =
-            GetConversationRequest { conversation_id: self.routing.conversation_id.clone() };
-        let found = self.service.context.api.call_as_system(&request).await?;
-        let queue = found.conversation.unwrap_or_default().queue;
+        let api = &self.service.context.api;
+        let queue = api.conversation_as_system(&self.routing.conversation_id).await?.queue;
         let how = Move { cause, by: "", queue: &queue, last_sequence: self.summary.last_sequence };
         self.service.change_route(&mut self.routing, to, &how, events);
         Ok(())
@@ -365,7 +363,7 @@ impl<'a> Run<'a> {
             let nonce = hash(&[&routing.conversation_id, &name]);
             let link =
                 service.resume_url(&Resume::new(&routing.conversation_id, &nonce, self.now_ms()));
-            let text = crate::texts::announcement(&language, &home.display_name, &link, &hotline);
+            let text = announcement(&language, &home.display_name, &link, &hotline);
             let message = Outgoing { text, ..Outgoing::default() };
             if let Outcome::Waits(until_ms) =
                 self.send(Purpose::Announcement, message, (&name, 0)).await?
@@ -532,7 +530,7 @@ impl<'a> Run<'a> {
             ProviderError::RetryAfter(delay) => millis(delay).clamp(100, HOUR_MS),
             ProviderError::Unavailable(_) => {
                 self.progress.attempts = self.progress.attempts.saturating_add(1);
-                millis(backoff(self.progress.attempts))
+                millis(RETRY.delay(self.progress.attempts))
             }
         };
         self.service.metrics.count_outbound(&route.account, "retrying");
@@ -592,4 +590,18 @@ impl<'a> Run<'a> {
 fn is_gone(refused: &Refusal) -> bool {
     let reason = refused.reason();
     matches!(reason, ErrorReason::ConversationNotFound | ErrorReason::ConversationLost)
+}
+
+/// Returns the first message on a new route. A sentence whose value is empty is left out.
+fn announcement(language: &str, unavailable: &str, link: &str, hotline: &str) -> String {
+    let fill = |key, name: &str, value: &str| {
+        (!value.is_empty()).then(|| locales::format(language, key, &[(name, value)]))
+    };
+    let lines = [
+        fill("server.channels.unavailable", "channel", unavailable),
+        Some(locales::text(language, "server.channels.moved").to_owned()),
+        fill("server.channels.link", "link", link),
+        fill("server.channels.hotline", "hotline", hotline),
+    ];
+    Vec::from_iter(lines.into_iter().flatten()).join("\n")
 }

@@ -3,13 +3,10 @@
 use std::sync::Arc;
 
 use channel_adapter::Rejected;
-use futures::future::join_all;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::not_found;
-use requests::methods::Handlers;
-use requests::{limits, validate};
-use service_kit::{Entity as _, Order, Scan, Transaction, group_name};
+use service_kit::{Answers, Entity as _, Order, Scan, Transaction, merge_runs};
 
 use crate::compose::truncate;
 use crate::model::{hash, rejected_prefix};
@@ -22,17 +19,11 @@ pub(crate) const RAW_BYTES_MAX: usize = 192 * 1024;
 pub(crate) const ENTRIES_MAX: usize = 200;
 const PAGE_SIZE: usize = 100;
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::ListRejectedMessagesRequest>(|service, request, _| {
-        Box::pin(list(service, request))
-    });
-    handlers.add::<v1::GetRejectedMessageRequest>(|service, request, _| {
-        Box::pin(get(service, request))
-    });
-    handlers.add::<v1::DeleteRejectedMessageRequest>(|service, request, call| {
-        Box::pin(delete(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::ListRejectedMessagesRequest => list(service, request).await,
+    v1::GetRejectedMessageRequest => get(service, request).await,
+    v1::DeleteRejectedMessageRequest => delete(service, request, call).await,
+});
 
 pub(crate) fn remove(writes: &mut Transaction, id: &str) {
     writes.delete::<RejectedMessage>(id).delete::<RejectedBody>(id);
@@ -53,7 +44,7 @@ impl Service {
     ) -> Result<(), Refusal> {
         // An account that has left the routing configuration has no cell, and its data is refused.
         let cell = self.account_cell(account)?;
-        let wall_ms = self.now_ms();
+        let wall_ms = self.context.now_ms();
         let raw = &rejected.raw[..rejected.raw.len().min(RAW_BYTES_MAX)];
         let content = String::from_utf8_lossy(raw);
         let id = format!(
@@ -85,39 +76,22 @@ async fn list(
     service: &Service,
     request: &v1::ListRejectedMessagesRequest,
 ) -> Result<v1::ListRejectedMessagesResponse, Refusal> {
-    validate::name_or_empty("account", &request.account)?;
-    validate::name_or_empty("page_token", &request.page_token)?;
-    let mut scan = Scan { limit: PAGE_SIZE as u32 + 1, ..newest_first(&request.account) };
+    let mut scan = Scan { limit: PAGE_SIZE as u32, ..newest_first(&request.account) };
     if !request.page_token.is_empty() {
         scan.end = rejected_prefix(&request.account) + &request.page_token;
     }
-    let cells = service.cells();
     let store = &service.context.store;
-    let read = |cell: &u32| {
-        tokio::time::timeout(limits::CELLS_WAIT, store.scan::<RejectedMessage>(*cell, scan.clone()))
-    };
-    let mut response = v1::ListRejectedMessagesResponse::default();
-    for (cell, page) in cells.iter().zip(join_all(cells.iter().map(read)).await) {
-        match page {
-            Ok(Ok(page)) => {
-                response.messages.extend(page.items.into_iter().map(|stored| stored.value))
-            }
-            _ => response.missing_cells.push(group_name(*cell)),
-        }
-    }
-    response.messages.sort_by_cached_key(|entry| std::cmp::Reverse(entry.position()));
-    if response.messages.len() > PAGE_SIZE {
-        response.messages.truncate(PAGE_SIZE);
-        response.next_page_token = response.messages[PAGE_SIZE - 1].position();
-    }
-    Ok(response)
+    let position = |entry: &RejectedMessage| entry.position();
+    let read = |cell| store.scan_run(cell, scan.clone(), 1, position, Some);
+    let Answers { found, missing_cells, .. } = store.ask_cells(read).await;
+    let (messages, next_page_token) = merge_runs(found, PAGE_SIZE);
+    Ok(v1::ListRejectedMessagesResponse { messages, next_page_token, missing_cells })
 }
 
 /// Returns the cell that an entry's ID names.
 fn cell_of(service: &Service, id: &str) -> Result<u32, Refusal> {
-    validate::name("id", id)?;
     let cell = id.split_once('-').and_then(|(cell, _)| cell.parse().ok());
-    let cell = cell.filter(|cell| service.cells().contains(cell));
+    let cell = cell.filter(|cell| service.context.store.cells().contains(cell));
     cell.ok_or_else(|| not_found(RejectedMessage::KIND, id))
 }
 

@@ -8,20 +8,20 @@ use std::sync::Arc;
 use channel_adapter::{DeliveryReport, DeliveryStatus};
 use futures::future::join_all;
 use proto_api::v1::Refusal;
-use service_kit::{Entity, Stored, Timer, Transaction};
+use service_kit::{Entity, RetryPolicy, Stored, Timer, Transaction};
 
 use crate::compose::truncate;
 use crate::health::event;
 use crate::model::{hash, status_id};
-use crate::rules::{advances, backoff, millis};
+use crate::rules::{RETRY, advances};
 use crate::service::Service;
 use crate::stored::{Report, Sent, Status};
 use crate::v1::DeliveryState;
 
 /// The searches, over about a minute, after which a report about an unknown message is dropped.
-const ATTEMPTS_MAX: u32 = 7;
+const UNKNOWN_RETRY: RetryPolicy = RETRY.with_attempts(7);
 /// The searches, over about a day, after which a report stops waiting for an unreachable cell.
-const UNREACHABLE_ATTEMPTS_MAX: u32 = 1_400;
+const UNREACHABLE_RETRY: RetryPolicy = RETRY.with_attempts(1_400);
 
 /// Adds a status to a transaction, with the event for a failure.
 pub(crate) fn put_status(writes: &mut Transaction, account: &str, mut status: Status) {
@@ -51,7 +51,7 @@ impl Service {
             state: state.into(),
             reason: reason.to_owned(),
             attempts: 0,
-            due_wall_ms: self.now_ms(),
+            due_wall_ms: self.context.now_ms(),
         });
         self.commit(self.account_cell(account)?, writes).await.map(drop)
     }
@@ -75,7 +75,7 @@ impl Service {
             sequence: sent.sequence,
             state: report.state,
             reason: report.reason.clone(),
-            wall_ms: self.now_ms(),
+            wall_ms: self.context.now_ms(),
         };
         put_status(&mut writes, &report.account, status);
         self.commit(cell, writes).await.map(|_| true)
@@ -91,7 +91,7 @@ impl Timer for ReportTimer {
     }
 
     fn horizon_ms(&self) -> Option<u64> {
-        Some(millis(backoff(u32::MAX)))
+        Some(RETRY.delay_ms_max)
     }
 
     async fn fire(&self, cell: u32, due: &records::Record) -> Result<(), Refusal> {
@@ -100,17 +100,17 @@ impl Timer for ReportTimer {
         let mut report = due.value.clone();
         let mut results = vec![service.apply_report(cell, &report).await];
         if results[0] == Ok(false) {
-            let others = service.cells().into_iter().filter(|other| *other != cell);
+            let others = service.context.store.cells().into_iter().filter(|other| *other != cell);
             results = join_all(others.map(|other| service.apply_report(other, &report))).await;
         }
-        let attempts_max = match results.iter().any(Result::is_err) {
-            true => UNREACHABLE_ATTEMPTS_MAX,
-            false => ATTEMPTS_MAX,
+        let retry = match results.iter().any(Result::is_err) {
+            true => UNREACHABLE_RETRY,
+            false => UNKNOWN_RETRY,
         };
         report.attempts += 1;
-        report.due_wall_ms = service.now_ms() + millis(backoff(report.attempts));
+        report.due_wall_ms = retry.due_ms(report.attempts, service.context.now_ms());
         let mut writes = Transaction::default();
-        match results.contains(&Ok(true)) || report.attempts >= attempts_max {
+        match results.contains(&Ok(true)) || retry.is_exhausted(report.attempts) {
             true => writes.require_unchanged(&due).delete::<Report>(&report.id()),
             false => writes.update(&due, &report),
         };

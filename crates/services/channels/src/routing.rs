@@ -6,12 +6,12 @@
 use std::time::Duration;
 
 use proto_api::v1::Refusal;
-use service_kit::{Address, CustomerProfile, Stored, Transaction};
+use service_kit::{Address, CustomerProfile, DAY_MS, Stored, Transaction, locate_conversation};
 
 use crate::health::event;
-use crate::model::{DAY_MS, RETENTION_MS, identity_id, open_key};
+use crate::model::{RETENTION_MS, identity_id, open_key};
 use crate::rules::Purpose;
-use crate::service::{Service, locate};
+use crate::service::Service;
 use crate::stored::{Account, Alias, Health, Routing};
 use crate::v1::{Route, RouteChange, RouteChangeCause};
 
@@ -32,8 +32,8 @@ pub(crate) struct Move<'a> {
 
 impl Service {
     pub(crate) async fn routing(&self, conversation_id: &str) -> Result<Option<Routing>, Refusal> {
-        let (cell, id) = locate(conversation_id)?;
-        match self.cells().contains(&cell) {
+        let (cell, id) = locate_conversation(conversation_id)?;
+        match self.context.store.cells().contains(&cell) {
             true => self.get_available(cell, &id).await,
             false => Ok(None),
         }
@@ -56,7 +56,8 @@ impl Service {
     ) -> Result<Option<Routing>, Refusal> {
         for cell in self.cells_of(identity)? {
             let alias = self.get_available::<Alias>(cell, &identity_id(identity)).await?;
-            if let Some(alias) = alias.filter(|alias| alias.expires_wall_ms > self.now_ms()) {
+            if let Some(alias) = alias.filter(|alias| alias.expires_wall_ms > self.context.now_ms())
+            {
                 return self.routing(&alias.conversation_id).await;
             }
         }
@@ -139,7 +140,7 @@ impl Service {
         let claimed = Alias {
             id,
             conversation_id: routing.conversation_id.clone(),
-            expires_wall_ms: self.now_ms() + RETENTION_MS,
+            expires_wall_ms: self.context.now_ms() + RETENTION_MS,
         };
         let mut writes = Transaction::default();
         writes.create_or_update(alias.as_ref(), &claimed);
@@ -160,8 +161,10 @@ impl Service {
             if let Some(alias) =
                 alias.filter(|alias| alias.value.conversation_id == routing.conversation_id)
             {
-                let ending =
-                    Alias { expires_wall_ms: self.now_ms() + DAY_MS, ..alias.value.clone() };
+                let ending = Alias {
+                    expires_wall_ms: self.context.now_ms() + DAY_MS,
+                    ..alias.value.clone()
+                };
                 let mut writes = Transaction::default();
                 writes.update(&alias, &ending);
                 self.commit(cell, writes).await?;
@@ -198,7 +201,7 @@ impl Service {
             cause: how.cause.into(),
             by: how.by.to_owned(),
             after_sequence: how.last_sequence,
-            wall_ms: self.now_ms(),
+            wall_ms: self.context.now_ms(),
         };
         if routing.apply(change) {
             writes.event(changed);
@@ -211,7 +214,7 @@ impl Service {
             return Ok(route.is_widget);
         }
         let allowance = self.allowance(cell, &route.identity()).await?;
-        Ok(allowance.check(Purpose::Reply, 1, self.now_ms()).is_ok())
+        Ok(allowance.check(Purpose::Reply, 1, self.context.now_ms()).is_ok())
     }
 
     /// Claims the first verified identity in the fallback order that can receive replies.

@@ -6,12 +6,14 @@ use channel_adapter::Capabilities;
 use proto_api::v1::author::Kind as AuthorKind;
 use proto_api::v1::customer_transcript_item::Content;
 use proto_api::v1::{ConversationState, CustomerTranscriptItem, conversation_change};
+use service_kit::{DAY_MS, RetryPolicy};
 
 use crate::compose::split_text;
-use crate::model::DAY_MS;
 use crate::stored::{Contact, Outgoing, Progress, Routing, Usage};
 use crate::v1::{ChannelSettings, DeliveryState, Route, RouteChange, RouteChangeCause};
 
+/// The delays after failed calls to a provider or to another cell.
+pub(crate) const RETRY: RetryPolicy = RetryPolicy::growing(1_000, 64_000);
 /// The replies of a quota that notices leave for the agent.
 const AGENT_RESERVE: u32 = 4;
 /// The automatic messages that one address receives in a day, if senders can be forged.
@@ -31,11 +33,6 @@ pub(crate) fn limits(mut defaults: Capabilities, settings: &ChannelSettings) -> 
 
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// Returns the delay after `attempts` failures: 1 s at first, doubling up to 64 s.
-pub(crate) fn backoff(attempts: u32) -> Duration {
-    Duration::from_secs(1 << attempts.saturating_sub(1).min(6))
 }
 
 pub(crate) fn has_ended(state: ConversationState) -> bool {

@@ -5,12 +5,15 @@ use std::sync::Arc;
 
 use proto_api::v1::{ListConversationsRequest, Refusal};
 use requests::CONTROL_GROUP;
-use service_kit::{Entity, FeedEvent, Order, Scan, Snapshot, Stored, Timer, Transaction, Worker};
+use service_kit::{
+    Entity, FeedEvent, Order, Scan, Snapshot, Stored, Timer, Transaction, Worker,
+    locate_conversation,
+};
 use tokio::time::sleep;
 
 use crate::health::TICK;
 use crate::model::account_key;
-use crate::service::{Service, locate};
+use crate::service::Service;
 use crate::stored::{Account, Health, Rescan, Routing, Swept, Wake};
 
 /// The events after which a conversation can have something to send, or can have ended.
@@ -41,7 +44,7 @@ impl Worker for Scheduler {
             return Ok(());
         }
         let event = &entry.event;
-        let now_ms = self.0.now_ms();
+        let now_ms = self.0.context.now_ms();
         // The feed retains events that were handled, so its oldest one is new only after a gap.
         if entry.sequence > 1 && entry.sequence == *records.0.feed_range().start() {
             let control = self.0.context.store.local_control();
@@ -49,9 +52,7 @@ impl Worker for Scheduler {
                 writes.overwrite(&Rescan { due_wall_ms: now_ms, page_token: String::new() });
             }
         }
-        let fact = |name: &str| {
-            event.data.iter().find(|fact| fact.0 == name).map_or("", |fact| fact.1.as_str())
-        };
+        let fact = |name: &str| service_kit::event_fact(event, name);
         if fact("asynchronous") == "true" && WAKING_EVENTS.contains(&event.kind.as_str()) {
             let route =
                 records.get::<Routing>(&event.subject)?.and_then(|routing| routing.value.route);
@@ -95,9 +96,9 @@ impl Timer for RescanTimer {
             return Err(requests::errors::read_timed_out());
         }
         let mut writes = Transaction::default();
-        let now_ms = service.now_ms();
+        let now_ms = service.context.now_ms();
         for found in page.conversations.iter().filter(|found| found.asynchronous) {
-            if locate(&found.conversation_id)?.0 == cell {
+            if locate_conversation(&found.conversation_id)?.0 == cell {
                 writes.overwrite(&Wake::due(&found.conversation_id, &found.account, now_ms));
             }
         }
@@ -126,7 +127,7 @@ impl Service {
             let swept = Swept { account: name.clone(), state };
             // The next round repeats a sweep that failed.
             futures::future::join_all(
-                self.cells().into_iter().map(|cell| self.sweep(cell, &swept)),
+                self.context.store.cells().into_iter().map(|cell| self.sweep(cell, &swept)),
             )
             .await;
             sleep(TICK).await;
@@ -148,23 +149,20 @@ impl Service {
 
     async fn wake_all(&self, cell: u32, mut scan: Scan) -> Result<(), Refusal> {
         scan.limit = PAGE_SIZE;
-        loop {
-            let page = self.context.store.scan::<Routing>(cell, scan.clone()).await?;
+        let mut pages = self.context.store.pages(cell, scan);
+        while let Some(page) = pages.next_page::<Routing>().await? {
             let mut writes = Transaction::default();
-            for Stored { value, .. } in &page.items {
+            for Stored { value, .. } in &page {
                 writes.overwrite(&Wake::due(
                     &value.conversation_id,
                     &value.route().account,
-                    self.now_ms(),
+                    self.context.now_ms(),
                 ));
             }
             if !writes.is_empty() {
                 self.commit(cell, writes).await?;
             }
-            if page.next_cursor.is_empty() {
-                return Ok(());
-            }
-            scan.cursor = page.next_cursor;
         }
+        Ok(())
     }
 }

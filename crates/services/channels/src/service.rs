@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use channel_adapter::{Adapter, AdapterFactory, Capabilities, OptionError, Options};
 use parking_lot::Mutex;
-use proto_api::v1::{ErrorReason, Refusal};
-use requests::errors::{RefusalExt as _, internal, no_routing_config, read_timed_out, refusal};
-use requests::{CONTROL_GROUP, limits, validate};
-use service_kit::{Address, Entity, SealedValue, ServiceContext, Snapshot, Stored, Transaction};
+use proto_api::v1::Refusal;
+use requests::errors::{internal, read_timed_out};
+use service_kit::{
+    Address, Entity, SealedValue, ServiceContext, Snapshot, Stored, Transaction, contended,
+    not_allowed,
+};
 use tokio::sync::Semaphore;
-use types::ids::AccountId;
-use types::routing_config::ChannelAccountConfig;
 
 use crate::health::Monitor;
 use crate::metrics::Metrics;
@@ -49,23 +49,8 @@ pub(crate) struct Connection {
     pub(crate) limits: Capabilities,
 }
 
-pub(crate) fn not_allowed(message: impl Into<String>) -> Refusal {
-    refusal(ErrorReason::NotAllowed, message)
-}
-
 pub(crate) fn no_adapter(account: &str) -> Refusal {
     not_allowed(format!("the channel account {account} has no adapter"))
-}
-
-pub(crate) fn conflict() -> Refusal {
-    let message = "another request changed the same records; retry after a short delay";
-    refusal(ErrorReason::Conflict, message).retry(limits::RETRY_BUSY_MS)
-}
-
-/// Returns a conversation's cell, and its ID in the canonical form that record IDs use.
-pub(crate) fn locate(conversation_id: &str) -> Result<(u32, String), Refusal> {
-    let id = validate::conversation(conversation_id)?;
-    Ok((id.cell.0, id.to_string()))
 }
 
 impl Service {
@@ -76,10 +61,6 @@ impl Service {
     ) -> Self {
         let named = factories.into_iter().map(|factory| (factory.spec().name, factory));
         Self { context, factories: named.collect(), metrics, locals: Mutex::default() }
-    }
-
-    pub(crate) fn now_ms(&self) -> u64 {
-        self.context.env.clock.now_ms()
     }
 
     /// Returns the state of an account that has an adapter.
@@ -101,21 +82,10 @@ impl Service {
         Some(found.ok()??.value)
     }
 
-    /// Returns an account's entry in the routing configuration.
-    pub(crate) fn configured(&self, account: &str) -> Result<ChannelAccountConfig, Refusal> {
-        validate::name("account", account)?;
-        let config = self.context.cluster.routing_config().ok_or_else(no_routing_config)?;
-        let id = AccountId::new(account).ok();
-        let found = id.and_then(|id| config.channel_accounts.get(&id).cloned());
-        found.ok_or_else(|| {
-            let message = format!("the routing configuration has no channel account {account}");
-            refusal(ErrorReason::AccountNotFound, message).with("account", account)
-        })
-    }
-
     /// Returns true if both accounts exist, and their data may be at the same sites.
     pub(crate) fn shares_residency(&self, one: &str, other: &str) -> bool {
-        let residency = |account| self.configured(account).ok().map(|config| config.residency);
+        let residency =
+            |account| self.context.channel_account(account).ok().map(|config| config.residency);
         residency(one).is_some_and(|own| Some(own) == residency(other))
     }
 
@@ -218,12 +188,6 @@ impl Service {
         self.context.cluster.cell_for_customer(account, account)
     }
 
-    pub(crate) fn cells(&self) -> Vec<u32> {
-        let mut groups = self.context.store.groups();
-        groups.retain(|group| *group != CONTROL_GROUP);
-        groups
-    }
-
     /// Returns a group's records if this node leads it.
     pub(crate) fn led(&self, group: u32) -> Option<Snapshot> {
         let replica = self.context.store.replica(group)?;
@@ -269,7 +233,7 @@ impl Service {
 
     /// Commits a transaction, and returns the new revision or `CONFLICT`.
     pub(crate) async fn commit(&self, group: u32, writes: Transaction) -> Result<u64, Refusal> {
-        self.context.store.commit(group, writes).await?.ok_or_else(conflict)
+        self.context.store.commit(group, writes).await?.ok_or_else(contended)
     }
 
     /// Returns what may still be sent to an identity from a conversation in `cell`.

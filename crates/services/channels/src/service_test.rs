@@ -8,10 +8,10 @@ use channel_adapter::{
 };
 use proto_api::v1::{ConversationState, ErrorReason, OpenRequest, Principal, Role};
 use requests::errors::{RefusalExt as _, quorum_lost, refusal};
-use service_kit::{CONTROL_GROUP, DataSubject, OutboundPause, Transaction};
+use service_kit::{CONTROL_GROUP, DataSubject, HOUR_MS, OutboundPause, Transaction};
 
 use crate::fixture_test::{CHAT, Fixture, MAIL, WEB, wait, written};
-use crate::model::{HOUR_MS, identity};
+use crate::model::identity;
 use crate::v1::*;
 
 async fn rejected(node: &Fixture) -> ListRejectedMessagesResponse {

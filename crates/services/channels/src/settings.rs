@@ -5,18 +5,17 @@ use std::sync::Arc;
 
 use channel_adapter::{AdapterSpec, OptionSpec};
 use futures::future::join_all;
-use proto_api::v1::{ErrorReason, Refusal, Role};
+use proto_api::v1::{Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, no_routing_config, not_found, refusal};
-use requests::methods::Handlers;
+use requests::errors::{field_invalid, not_found};
 use requests::{CONTROL_GROUP, validate};
-use service_kit::{Entity as _, Scan, SealedValue, Stored, Transaction, principal};
+use service_kit::{Entity as _, Scan, SealedValue, Stored, Transaction, check_revision, principal};
 use tokio::time::{Instant, timeout};
 use types::routing_config::ChannelAccountConfig;
 
 use crate::breaker::PROBE_TIMEOUT_MAX;
 use crate::health::health_event;
-use crate::model::{RETENTION_MS, account_key, hash, identity, secret_name};
+use crate::model::{account_key, hash, identity, secret_name};
 use crate::routing::value_or_default;
 use crate::rules::millis;
 use crate::service::{Service, no_adapter};
@@ -24,34 +23,23 @@ use crate::stored::peer_request::Action;
 use crate::stored::{Account, Health, InboundBacklog, Outgoing, SiteState};
 use crate::v1::{self, ChannelHealth, ChannelSettings};
 
-const OPTIONS_MAX: usize = 32;
-const OPTION_BYTES_MAX: usize = 4 * 1024;
-const FALLBACKS_MAX: usize = 8;
-const TEMPLATES_MAX: usize = 32;
-const TEMPLATE_BYTES_MAX: usize = 2 * 1024;
 /// How the names end of the options that decide who receives an account's secrets.
 const ENDPOINT_OPTIONS: &[&str] =
     &["_host", "_port", "_url", "_security", "ca_file", "allow_plaintext"];
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::ListAdaptersRequest>(|service, _, _| {
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::ListAdaptersRequest => {
         let adapters =
             service.factories.values().map(|factory| adapter_info(factory.spec())).collect();
-        Box::pin(async { Ok(v1::ListAdaptersResponse { adapters }) })
-    });
-    handlers.add::<v1::ListChannelsRequest>(|service, _, call| Box::pin(list(service, call)));
-    handlers.add::<v1::GetChannelRequest>(|service, request, _| Box::pin(get(service, request)));
-    handlers.add::<v1::SetChannelRequest>(|service, request, call| {
-        Box::pin(set(service, request, call))
-    });
-    handlers.add::<v1::DeleteChannelRequest>(|service, request, call| {
-        Box::pin(delete(service, request, call))
-    });
-    handlers.add::<v1::SetChannelEnabledRequest>(|service, request, call| {
-        Box::pin(set_enabled(service, request, call))
-    });
-    handlers.add::<v1::TestChannelRequest>(|service, request, _| Box::pin(test(service, request)));
-}
+        Ok(v1::ListAdaptersResponse { adapters })
+    },
+    v1::ListChannelsRequest => list(service, call).await,
+    v1::GetChannelRequest => get(service, request).await,
+    v1::SetChannelRequest => set(service, request, call).await,
+    v1::DeleteChannelRequest => delete(service, request, call).await,
+    v1::SetChannelEnabledRequest => set_enabled(service, request, call).await,
+    v1::TestChannelRequest => test(service, request).await,
+});
 
 fn adapter_info(spec: &AdapterSpec) -> v1::AdapterInfo {
     let option = |option: &OptionSpec| v1::AdapterOption {
@@ -110,7 +98,7 @@ fn describe(
 }
 
 async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListChannelsResponse, Refusal> {
-    let config = service.context.cluster.routing_config().ok_or_else(no_routing_config)?;
+    let config = service.context.routing_config()?;
     let hides_errors = principal(call)?.role() == Role::Agent;
     let mut channels = Vec::new();
     for (name, config) in &config.channel_accounts {
@@ -130,7 +118,7 @@ async fn get(
     request: &v1::GetChannelRequest,
 ) -> Result<v1::GetChannelResponse, Refusal> {
     let name = &request.account;
-    let config = service.configured(name)?;
+    let config = service.context.channel_account(name)?;
     let stored = service.context.store.get::<Account>(CONTROL_GROUP, name).await?;
     let channel = describe(service, name, &config, stored.as_ref().map(|stored| &stored.value));
     let polls = service.connect(name).await.is_ok_and(|connection| connection.limits.polls);
@@ -148,43 +136,19 @@ async fn get(
     })
 }
 
-fn check_count(field: &str, count: usize, limit: usize) -> Result<(), Refusal> {
-    match count <= limit {
-        true => Ok(()),
-        false => Err(field_invalid(field, format!("has more than {limit} entries"))),
-    }
-}
-
 fn check_settings(
     service: &Service,
     account: &str,
     settings: &ChannelSettings,
 ) -> Result<(), Refusal> {
-    check_count("options", settings.options.len(), OPTIONS_MAX)?;
-    for (name, value) in BTreeMap::from_iter(&settings.options) {
+    for name in BTreeSet::from_iter(settings.options.keys()) {
         validate::name("options", name)?;
-        validate::max_bytes("options", value, OPTION_BYTES_MAX)?;
     }
-    validate::name_or_empty("display_name", &settings.display_name)?;
-    validate::max_bytes("public_address", &settings.public_address, 254)?;
-    validate::name_or_empty("hotline", &settings.hotline)?;
-    if settings.reply_window_ms > RETENTION_MS {
-        return Err(field_invalid("reply_window_ms", "must be at most 30 days"));
-    }
-    check_count("templates", settings.templates.len(), TEMPLATES_MAX)?;
-    for template in &settings.templates {
-        validate::name("templates.name", &template.name)?;
-        validate::name("templates.language", &template.language)?;
-        validate::max_bytes("templates.text", &template.text, TEMPLATE_BYTES_MAX)?;
-        validate::text(&template.text).map_err(|_| field_invalid("templates.text", "is empty"))?;
-    }
-    check_count("fallback_accounts", settings.fallback_accounts.len(), FALLBACKS_MAX)?;
     let mut seen = BTreeSet::from([account]);
     for fallback in &settings.fallback_accounts {
-        validate::name("fallback_accounts", fallback)?;
         let problem = if !seen.insert(fallback) {
             "is the account itself or is listed twice"
-        } else if service.configured(fallback).is_err() {
+        } else if service.context.channel_account(fallback).is_err() {
             "is not in the routing configuration"
         } else if !service.shares_residency(account, fallback) {
             "has a different residency"
@@ -233,9 +197,8 @@ async fn set(
 ) -> Result<v1::SetChannelResponse, Refusal> {
     let store = &service.context.store;
     let name = &request.account;
-    service.configured(name)?;
-    let settings =
-        request.settings.as_ref().ok_or_else(|| field_invalid("settings", "is required"))?;
+    service.context.channel_account(name)?;
+    let settings = &request.settings.clone().unwrap_or_default();
     let factory = service.factories.get(settings.adapter.as_str()).ok_or_else(|| {
         let names = Vec::from_iter(service.factories.keys().copied()).join(", ");
         field_invalid("adapter", format!("must be one of: {names}"))
@@ -246,10 +209,11 @@ async fn set(
     };
     let rule = || async {
         let stored = store.get::<Account>(CONTROL_GROUP, name).await?;
-        if stored.as_ref().map_or(0, |stored| stored.revision) != request.revision {
-            let message = "the channel's settings have changed; read them again";
-            return Err(refusal(ErrorReason::Conflict, message));
-        }
+        check_revision(
+            "channel",
+            stored.as_ref().map_or(0, |stored| stored.revision),
+            request.revision,
+        )?;
         let mut account = value_or_default(stored.as_ref());
         let mut options = BTreeMap::new();
         if account.settings().adapter == settings.adapter {
@@ -258,7 +222,7 @@ async fn set(
         } else {
             account.name.clone_from(name);
             account.home_cell = service.account_cell(name)?;
-            account.connected_wall_ms = service.now_ms();
+            account.connected_wall_ms = service.context.now_ms();
         }
         options.extend(settings.options.clone());
         let built = service.build(name, &settings.adapter, &options).await;
@@ -279,7 +243,6 @@ async fn set(
 }
 
 async fn existing(service: &Service, name: &str) -> Result<Stored<Account>, Refusal> {
-    validate::name("account", name)?;
     let stored = service.context.store.get(CONTROL_GROUP, name).await?;
     stored.ok_or_else(|| not_found(Account::KIND, name))
 }
@@ -305,7 +268,8 @@ async fn delete(
         match store.get::<Health>(CONTROL_GROUP, name).await? {
             Some(health) if health.value.health().is_outage() => {
                 let site = service
-                    .configured(name)
+                    .context
+                    .channel_account(name)
                     .map(|config| config.site.to_string())
                     .unwrap_or_default();
                 let event = health_event(name, &site, ChannelHealth::Unspecified);
@@ -324,7 +288,6 @@ async fn set_enabled(
     request: &v1::SetChannelEnabledRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetChannelEnabledResponse, Refusal> {
-    validate::max_bytes("reason", &request.reason, 1024)?;
     let rule = || async {
         let stored = existing(service, &request.account).await?;
         let account = Account { disabled: !request.enabled, ..stored.value.clone() };
@@ -341,11 +304,8 @@ async fn test(
 ) -> Result<v1::TestChannelResponse, Refusal> {
     let name = &request.account;
     validate::request_id(&request.request_id)?;
-    service.configured(name)?;
+    service.context.channel_account(name)?;
     service.control::<Account>(name).ok_or_else(|| no_adapter(name))?;
-    if !request.address.is_empty() {
-        validate::customer_id(&request.address)?;
-    }
     // The probes and the message run together, and end before the call's own deadline.
     let limit = PROBE_TIMEOUT_MAX * 4 / 5;
     let probe = |node: service_kit::ClusterNode| async move {

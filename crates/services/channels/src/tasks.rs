@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::health::TICK;
 use crate::model::account_key;
-use crate::rules::backoff;
+use crate::rules::RETRY;
 use crate::service::Service;
 use crate::stored::peer_request::Action;
 use crate::stored::{Account, PollCursor, Wake};
@@ -72,7 +72,7 @@ impl Service {
     fn export_gauges(&self, account: &Account) {
         let name = account.name.as_str();
         let metrics = &self.metrics;
-        let led = self.cells().into_iter().filter_map(|cell| self.led(cell));
+        let led = self.context.store.cells().into_iter().filter_map(|cell| self.led(cell));
         let key = account_key(name);
         let backlog: usize = led.map(|records| records.0.find(Wake::KIND, &key).count()).sum();
         metrics.backlog.with_label_values(&[name]).set(backlog as i64);
@@ -92,7 +92,7 @@ impl Service {
 
     /// Returns the cell whose leader polls. It changes only if the cell is abandoned.
     fn home_cell(&self, account: &Account) -> Option<u32> {
-        let is_running = self.cells().contains(&account.home_cell);
+        let is_running = self.context.store.cells().contains(&account.home_cell);
         is_running.then_some(account.home_cell).or_else(|| self.account_cell(&account.name).ok())
     }
 
@@ -141,7 +141,7 @@ impl Service {
                 }
                 Err(_) => {
                     failures = failures.saturating_add(1);
-                    let mut delay = backoff(failures);
+                    let mut delay = RETRY.delay(failures);
                     // A poll signs in like a probe, so it backs off like one.
                     if !self.is_usable(name) {
                         delay = delay.max(self.connect(name).await?.limits.probe_interval);

@@ -5,9 +5,7 @@
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{refusal, unauthenticated};
 use ring::hmac;
-use service_kit::ServiceContext;
-
-use crate::model::{HOUR_MS, hex};
+use service_kit::{HOUR_MS, ServiceContext, hex};
 
 const MAC_BYTES: usize = 12;
 const RESUME: &str = "channel resume link";
@@ -91,7 +89,7 @@ impl Resume {
             (key_id >= context.keyring.active()).then_some(resume)
         };
         let resume = parse().ok_or_else(invalid_link)?;
-        if resume.expires_wall_ms <= context.env.clock.now_ms() {
+        if resume.expires_wall_ms <= context.now_ms() {
             return Err(refusal(
                 ErrorReason::TokenExpired,
                 "the link has expired; ask for a new one",

@@ -67,7 +67,7 @@ async fn receive(
         query: head.uri.query().unwrap_or_default().to_owned(),
         headers: head.headers,
         body,
-        now_ms: service.now_ms(),
+        now_ms: service.context.now_ms(),
     };
     // The work continues if the provider hangs up, so that its retry finds the message stored.
     let edge = service.context.env.edge.clone();

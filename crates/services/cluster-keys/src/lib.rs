@@ -9,17 +9,12 @@ use std::sync::Arc;
 
 use keyring::{Key, KeyId};
 use proto_api::v1::Refusal;
-use requests::methods::Handlers;
 use requests::{errors, validate};
 use service_kit::{Registry, ServiceContext};
 
 pub use rotation::active_key;
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.keys.v1.rs"));
-}
+service_kit::include_messages!("antiphon.keys");
 
 /// The default lifetime of a join token, in milliseconds.
 const TOKEN_TTL_MS: u64 = 3_600_000;
@@ -68,24 +63,19 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, host: Arc<dyn
         stop.run_until_cancelled(follower.follow_rotations()).await;
     };
     context.env.edge.spawn("key rotation", following).detach();
-    registry.methods.add_schema(&v1::SCHEMA);
-    registry.methods.add_local(Handlers::new(&[declare]), service);
+    registry.serve(&v1::SCHEMA, &[declare], service);
 }
 
-fn declare(handlers: &mut Handlers<KeyService>) {
-    handlers.add::<v1::CreateJoinTokenRequest>(|service, request, _| {
-        Box::pin(async move {
-            let expires_wall_ms = token_expiry(request, service.context.env.clock.now_ms())?;
-            Ok(v1::CreateJoinTokenResponse {
-                token: service.host.join_token(&request.site, expires_wall_ms),
-                expires_wall_ms,
-            })
+service_kit::declare_handlers!(|service: &KeyService, request, call| {
+    v1::CreateJoinTokenRequest => {
+        let expires_wall_ms = token_expiry(request, service.context.now_ms())?;
+        Ok(v1::CreateJoinTokenResponse {
+            token: service.host.join_token(&request.site, expires_wall_ms),
+            expires_wall_ms,
         })
-    });
-    handlers.add::<v1::RotateKeyRequest>(|service, request, call| {
-        Box::pin(service.rotate(request, call))
-    });
-}
+    },
+    v1::RotateKeyRequest => service.rotate(request, call).await,
+});
 
 /// Validates a request for a join token, and returns when the token expires, in Unix milliseconds.
 ///

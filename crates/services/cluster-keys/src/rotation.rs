@@ -4,14 +4,12 @@
 //! majority has stored it. Every node follows that record. The log holds only IDs, never a key, and
 //! the reservation keeps concurrent rotations from giving one ID to two keys.
 
-use std::time::Duration;
-
 use futures::future::join_all;
 use keyring::{Key, KeyId, Keyring};
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, internal, refusal};
-use service_kit::{CONTROL_GROUP, Entity, SealedValue, Store, Stored, Transaction};
+use service_kit::{CONTROL_GROUP, RetryPolicy, SealedValue, Store, Stored, Transaction};
 
 use crate::KeyService;
 use crate::v1::{RotateKeyRequest, RotateKeyResponse};
@@ -19,11 +17,11 @@ use crate::v1::{RotateKeyRequest, RotateKeyResponse};
 /// The ID of the only [`KeyState`] record.
 const STATE_ID: &str = "cluster";
 /// Delay before a node tries again to fetch the active key.
-const RETRY_DELAY: Duration = Duration::from_millis(500);
+const FETCH_RETRY: RetryPolicy = RetryPolicy::fixed(500);
 /// The size at which a transaction of re-encrypted values is committed, in bytes.
 const BATCH_BYTES: u64 = 256 * 1024;
-/// Maximum number of attempts to re-encrypt values that others keep changing.
-const ATTEMPTS_MAX: usize = 8;
+/// The attempts to re-encrypt values that others keep changing.
+const RESEAL_RETRY: RetryPolicy = RetryPolicy::fixed(250).with_attempts(8);
 
 /// The replicated state of key rotation. It does not exist before the first rotation.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -36,14 +34,11 @@ struct KeyState {
     reserved: u32,
 }
 
-impl Entity for KeyState {
-    const KIND: &'static str = "key_state";
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        STATE_ID.to_owned()
-    }
-}
+service_kit::entity!(|state| KeyState {
+    kind: "key_state",
+    reserved: true,
+    id: STATE_ID.to_owned(),
+});
 
 /// Returns the ID that the last rotation activated, or 0 if there was none.
 ///
@@ -120,7 +115,7 @@ impl KeyService {
         let store = &self.context.store;
         let keyring = &self.context.keyring;
         let is_current = |state: &Stored<KeyState>| state.value.active >= keyring.active();
-        for _ in 0..ATTEMPTS_MAX {
+        for attempt in 1..=RESEAL_RETRY.attempts_max {
             // A replica that has applied the rotation has all values from before it.
             let local = store.local_control();
             if local.get::<KeyState>(STATE_ID)?.is_some_and(|state| is_current(&state))
@@ -128,7 +123,7 @@ impl KeyService {
             {
                 return Ok(());
             }
-            tokio::time::sleep(RETRY_DELAY / 2).await;
+            tokio::time::sleep(RESEAL_RETRY.delay(attempt)).await;
         }
         let message = "the new key is active, but some secrets still use the old one; rotate again";
         Err(refusal(ErrorReason::OutcomeUnknown, message))
@@ -182,7 +177,7 @@ impl KeyService {
                 if !std::mem::replace(&mut has_warned, true) {
                     tracing::warn!(key_id, %error, "cannot activate the new cluster key; retrying");
                 }
-                tokio::time::sleep(RETRY_DELAY).await;
+                tokio::time::sleep(FETCH_RETRY.delay(1)).await;
             }
         }
     }

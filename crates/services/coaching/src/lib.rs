@@ -22,22 +22,14 @@ mod training;
 use std::sync::Arc;
 
 use proto_api::v1::{Principal, Refusal, Role};
-use requests::errors::{no_routing_config, not_found, permission_denied};
-use requests::methods::Handlers;
+use requests::errors::{not_found, permission_denied};
 use requests::validate;
 use service_kit::{
-    CONTROL_GROUP, Coaching, Entity, Order, Registry, Scan, ServiceContext, agent_profile,
+    CONTROL_GROUP, Coaching, Entity, Order, Registry, Scan, ServiceContext, agent_profile, staffs,
 };
-use types::ids::QueueId;
-use types::routing_config::{AgentProfile, OverflowStep, Pool, Requirement, RoutingConfig};
+use types::routing_config::{AgentProfile, RoutingConfig};
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.coaching.v1.rs"));
-}
-
-const DAY_MS: u64 = 86_400_000;
+service_kit::include_messages!("antiphon.coaching");
 
 /// The service's state on one node.
 struct Service {
@@ -47,61 +39,20 @@ struct Service {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
+    service_kit::use_links!(registry, context.links, [history, quality, schedules]);
     let service =
         Arc::new(Service { context: context.clone(), figures: scorecards::Cache::default() });
     let link: Arc<dyn Coaching> = service.clone();
     context.links.coaching.set(&link);
-    let handlers =
-        Handlers::new(&[scorecards::declare, settings::declare, training::declare, plans::declare]);
-    registry.methods.add_schema(&v1::SCHEMA);
-    registry.methods.add_local(handlers, service);
+    let handlers = [scorecards::declare, settings::declare, training::declare, plans::declare];
+    registry.serve(&v1::SCHEMA, &handlers, service);
 }
 
 impl Service {
-    fn now_ms(&self) -> u64 {
-        self.context.env.clock.now_ms()
-    }
-
-    fn config(&self) -> Result<Arc<RoutingConfig>, Refusal> {
-        let config = self.context.cluster.routing_config();
-        config.ok_or_else(no_routing_config)
-    }
-
     /// Reads all records of a kind from the control group's leader.
     async fn read_all<E: Entity>(&self) -> Result<Vec<E>, Refusal> {
-        let mut all = Vec::new();
-        let mut scan = Scan::prefix(E::KIND, Order::Id, "");
-        loop {
-            let page = (self.context.store.scan::<E>(CONTROL_GROUP, scan.clone())).await?;
-            all.extend(page.items.into_iter().map(|stored| stored.value));
-            if page.next_cursor.is_empty() {
-                return Ok(all);
-            }
-            scan.cursor = page.next_cursor;
-        }
+        self.context.store.scan_values(CONTROL_GROUP, Scan::prefix(E::KIND, Order::Id, "")).await
     }
-}
-
-/// Returns true if schedules count the agent toward a queue: they are eligible before its
-/// service-level threshold has passed. Later overflow steps may only admit their site or the reserve
-/// pool, because the last step often admits everyone.
-fn staffs(config: &RoutingConfig, agent: &AgentProfile, queue: &str) -> bool {
-    let id = QueueId::new(queue).ok();
-    let Some(rules) = id.and_then(|id| config.queues.get(&id)) else {
-        return false;
-    };
-    let is_in_time = |step: &&OverflowStep| step.after_ms <= rules.service_level.threshold_ms;
-    let steps = rules.overflow.iter().take_while(is_in_time).count();
-    let is_met = |requirement: &Requirement| match requirement {
-        Requirement::Sites(_) => true,
-        Requirement::Pools(_) if agent.pool == Pool::Reserve => true,
-        _ => requirement.is_met_by(agent),
-    };
-    let mut accounts = config.channel_accounts.values();
-    rules.is_eligible(agent)
-        && rules.requirements_at(steps).iter().all(is_met)
-        && accounts
-            .all(|account| account.queue.as_str() != queue || account.residency.allows(&agent.site))
 }
 
 /// Returns true if the caller is more than an agent, and the agent is within their sites and queues.

@@ -8,25 +8,16 @@ use std::sync::Arc;
 
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::field_invalid;
-use requests::methods::Handlers;
 use service_kit::agent_plans::{AgentDevelopment, EarnedSkill};
-use service_kit::{CONTROL_GROUP, Transaction, principal};
+use service_kit::{CONTROL_GROUP, DAY_MS, Transaction, principal};
 use types::routing_config::AgentProfile;
 
-use crate::{DAY_MS, Service, display_name, may_see, require_agent, require_supervisor, v1};
+use crate::{Service, display_name, may_see, require_agent, require_supervisor, v1};
 
-const CONCURRENT_MAX: u32 = 64;
-const ONBOARDING_DAYS_MAX: u32 = 365;
-const DAILY_MAX: u32 = 10_000;
-
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers
-        .add::<v1::ListDevelopmentPlansRequest>(|service, _, call| Box::pin(list(service, call)));
-    handlers.add::<v1::UpdateDevelopmentPlanRequest>(|service, request, call| {
-        Box::pin(update(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::ListDevelopmentPlansRequest => list(service, call).await,
+    v1::UpdateDevelopmentPlanRequest => update(service, request, call).await,
+});
 
 /// Removes an onboarding period that has ended, together with its cap.
 fn as_of(mut plan: AgentDevelopment, now_ms: u64) -> AgentDevelopment {
@@ -67,7 +58,7 @@ impl Service {
         let empty = AgentDevelopment { agent: agent.to_owned(), ..AgentDevelopment::default() };
         let read = (self.context.store.get::<AgentDevelopment>(CONTROL_GROUP, agent)).await?;
         let stored = read.as_ref().map_or(&empty, |read| &read.value);
-        let mut plan = as_of(stored.clone(), self.now_ms());
+        let mut plan = as_of(stored.clone(), self.context.now_ms());
         change(&mut plan);
         match (&read, plan == empty) {
             (Some(read), true) => writes.require_unchanged(read).delete::<AgentDevelopment>(agent),
@@ -83,8 +74,8 @@ async fn list(
     call: &ForwardCall,
 ) -> Result<v1::ListDevelopmentPlansResponse, Refusal> {
     let caller = principal(call)?;
-    let config = service.config()?;
-    let now_ms = service.now_ms();
+    let config = service.context.routing_config()?;
+    let now_ms = service.context.now_ms();
     let stored = service.read_all::<AgentDevelopment>().await?.into_iter();
     let mut stored: BTreeMap<_, _> = stored.map(|plan| (plan.agent.clone(), plan)).collect();
     let agents = config.agents.iter();
@@ -104,26 +95,17 @@ async fn update(
     request: &v1::UpdateDevelopmentPlanRequest,
     call: &ForwardCall,
 ) -> Result<v1::UpdateDevelopmentPlanResponse, Refusal> {
-    let config = service.config()?;
+    let config = service.context.routing_config()?;
     let agent = &request.agent;
     let profile = require_agent(&config, agent)?;
     require_supervisor(&config, principal(call)?, agent)?;
-    for (field, value, limit) in [
-        ("concurrent_max", request.concurrent_max, CONCURRENT_MAX),
-        ("onboarding_days", request.onboarding_days, ONBOARDING_DAYS_MAX),
-        ("daily_max", request.daily_max, DAILY_MAX),
-    ] {
-        if value > Some(limit) {
-            return Err(field_invalid(field, format!("must be at most {limit}")));
-        }
-    }
     let change = |plan: &mut AgentDevelopment| {
         plan.concurrent_max = request.concurrent_max.unwrap_or(plan.concurrent_max);
         plan.daily_max = request.daily_max.unwrap_or(plan.daily_max);
         plan.concurrent_until_wall_ms = match request.onboarding_days {
             None => plan.concurrent_until_wall_ms,
             Some(0) => 0,
-            Some(days) => service.now_ms() + u64::from(days) * DAY_MS,
+            Some(days) => service.context.now_ms() + u64::from(days) * DAY_MS,
         };
         (plan.skills).retain(|earned| !request.withdraw_skills.contains(&earned.skill));
     };

@@ -1,15 +1,16 @@
 //! Tests of points, scores, ranks, months and the export.
 
+use service_kit::Settings as _;
+
 use crate::score::{rank, scorecard, to_csv};
 use crate::scorecards::month;
-use crate::settings::defaults;
-use crate::v1::AgentScorecard;
+use crate::v1::{AgentScorecard, CoachingSettings};
 
 fn card(agent: &str, handled: u32, csat: f64) -> AgentScorecard {
     AgentScorecard {
         agent: agent.to_owned(),
         handled,
-        ..scorecard(&defaults(), [None, None, None, Some(csat), None, None])
+        ..scorecard(&CoachingSettings::defaults(), [None, None, None, Some(csat), None, None])
     }
 }
 
@@ -17,15 +18,15 @@ fn card(agent: &str, handled: u32, csat: f64) -> AgentScorecard {
 fn score_is_the_weighted_mean_of_the_measures_with_data() {
     // 50 points at weight 10, 120 (capped) at 10, and 75 at 20.
     let values = [Some(60.0), Some(0.0), Some(60.0), None, Some(f64::NAN), None];
-    assert_eq!(scorecard(&defaults(), values).score, Some(80.0));
-    assert_eq!(scorecard(&defaults(), [None; 6]).score, None);
+    assert_eq!(scorecard(&CoachingSettings::defaults(), values).score, Some(80.0));
+    assert_eq!(scorecard(&CoachingSettings::defaults(), [None; 6]).score, None);
 }
 
 #[test]
 fn equal_scores_share_a_rank_and_few_conversations_get_none() {
     let mut cards =
         [card("few", 3, 100.0), card("c", 20, 70.0), card("b", 20, 90.0), card("a", 50, 90.0)];
-    let mut settings = defaults();
+    let mut settings = CoachingSettings::defaults();
     settings.board_places = 2;
     let board = rank(&settings, &mut cards);
     let ranks = cards.each_ref().map(|card| (card.agent.as_str(), card.rank));

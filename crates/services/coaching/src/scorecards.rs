@@ -12,10 +12,10 @@ use jiff::{Timestamp, ToSpan as _};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, internal};
-use requests::methods::Handlers;
 use service_kit::{AgentTotals, agent_profile, principal};
 use types::routing_config::RoutingConfig;
 
+use crate::settings::SETTINGS_ID;
 use crate::{Service, display_name, may_see, score, settings, v1};
 
 /// How long a month's figures are reused. Settings apply immediately.
@@ -37,11 +37,9 @@ pub(crate) struct Figures {
 /// Recent figures, oldest first. The lock is held while reading, so that one scan runs at a time.
 pub(crate) type Cache = futures::lock::Mutex<Vec<Figures>>;
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::GetScorecardsRequest>(|service, request, call| {
-        Box::pin(get(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::GetScorecardsRequest => get(service, request, call).await,
+});
 
 /// Returns the name of a month and the part of it that has passed. An empty name is the current one.
 pub(crate) fn month(
@@ -104,7 +102,7 @@ fn build(
 async fn figures(service: &Service, wall_ms: Range<u64>) -> Result<Figures, Refusal> {
     let mut cache = service.figures.lock().await;
     let links = &service.context.links;
-    let now_ms = service.now_ms();
+    let now_ms = service.context.now_ms();
     cache.retain(|cached| now_ms.abs_diff(cached.read_wall_ms) < CACHE_MS);
     if let Some(found) = cache.iter().find(|cached| cached.start_wall_ms == wall_ms.start) {
         return Ok(found.clone());
@@ -120,7 +118,7 @@ async fn figures(service: &Service, wall_ms: Range<u64>) -> Result<Figures, Refu
     let missing = totals.missing_sites.into_iter();
     let figures = Figures {
         start_wall_ms: wall_ms.start,
-        read_wall_ms: service.now_ms(),
+        read_wall_ms: service.context.now_ms(),
         totals: totals.rows,
         shares: [reviews.rows, adherence].map(BTreeMap::from_iter),
         missing_sites: missing.chain(reviews.missing_sites).collect(),
@@ -139,9 +137,9 @@ async fn get(
     call: &ForwardCall,
 ) -> Result<v1::GetScorecardsResponse, Refusal> {
     let caller = principal(call)?;
-    let config = service.config()?;
-    let (settings, _) = service.settings().await?;
-    let (month, wall_ms) = month(&request.month, &settings.time_zone, service.now_ms())?;
+    let config = service.context.routing_config()?;
+    let settings = service.context.store.settings::<v1::CoachingSettings>(SETTINGS_ID).await?.value;
+    let (month, wall_ms) = month(&request.month, &settings.time_zone, service.context.now_ms())?;
     let figures = figures(service, wall_ms).await?;
     let mut scorecards = build((&config, &settings), figures.totals, figures.shares);
     let board = score::rank(&settings, &mut scorecards);

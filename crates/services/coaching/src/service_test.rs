@@ -12,11 +12,10 @@ use requests::methods::{Dispatch, MethodTable};
 use service_kit::agent_plans::AgentDevelopment;
 use service_kit::testing::{self, FixedCluster, FixedStaff};
 use service_kit::{
-    AgentTotals, HandledConversation, History, HistoryRows, Quality, QueueDemand, RegionWaits,
-    Registry, Schedules, ServiceContext, StatusPeriod, TrainingTask,
+    AgentTotals, DAY_MS, HandledConversation, History, HistoryRows, Quality, QueueDemand,
+    RegionWaits, Registry, Schedules, ServiceContext, Settings as _, StatusPeriod, TrainingTask,
 };
 
-use crate::DAY_MS;
 use crate::v1::{self, TrainingState};
 
 const LI: &str = "li-wei";
@@ -175,7 +174,7 @@ async fn agent_sees_the_board_but_only_their_own_figures() {
 async fn weights_change_the_score_and_are_validated() {
     let fixture = Fixture::start();
     let set = |weight, target, revision| {
-        let mut settings = crate::settings::defaults();
+        let mut settings = v1::CoachingSettings::defaults();
         settings.quality = Some(v1::ScorecardGoal { weight, target });
         let request = v1::SetCoachingSettingsRequest {
             settings: Some(settings),

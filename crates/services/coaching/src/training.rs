@@ -9,15 +9,15 @@ use std::sync::Arc;
 use proto_api::v1::{ErrorReason, Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{exhausted, field_invalid, not_found, refusal};
-use requests::methods::Handlers;
 use requests::validate;
 use service_kit::agent_plans::AgentDevelopment;
 use service_kit::{
-    CONTROL_GROUP, Coaching, Entity, Event, Stored, TrainingTask, Transaction, principal,
+    CONTROL_GROUP, Coaching, DAY_MS, Entity as _, Event, Stored, TrainingTask, Transaction,
+    principal,
 };
 
 use crate::v1::{self, TrainingAssignment, TrainingState};
-use crate::{DAY_MS, Service, may_see, plans, require_agent, require_supervisor};
+use crate::{Service, may_see, plans, require_agent, require_supervisor};
 
 const RETENTION_MS: u64 = 400 * DAY_MS;
 const ASSIGNMENTS_MAX: usize = 20_000;
@@ -25,17 +25,11 @@ const LISTED_MAX: usize = 1_000;
 const ID_BYTES_MAX: usize = 64;
 const TITLE_BYTES_MAX: usize = 300;
 
-impl Entity for TrainingAssignment {
-    const KIND: &'static str = "training";
-
-    fn id(&self) -> String {
-        self.training_id.clone()
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.changed_wall_ms + RETENTION_MS
-    }
-}
+service_kit::entity!(|assignment| TrainingAssignment {
+    kind: "training",
+    id: assignment.training_id.clone(),
+    expires_at_ms: assignment.changed_wall_ms + RETENTION_MS,
+});
 
 impl TrainingAssignment {
     fn is_finished(&self) -> bool {
@@ -52,20 +46,12 @@ impl TrainingAssignment {
     }
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::ListTrainingRequest>(|service, request, call| {
-        Box::pin(list(service, request, call))
-    });
-    handlers.add::<v1::AssignTrainingRequest>(|service, request, call| {
-        Box::pin(assign(service, request, call))
-    });
-    handlers.add::<v1::CompleteTrainingRequest>(|service, request, call| {
-        Box::pin(complete(service, request, call))
-    });
-    handlers.add::<v1::CancelTrainingRequest>(|service, request, call| {
-        Box::pin(cancel(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::ListTrainingRequest => list(service, request, call).await,
+    v1::AssignTrainingRequest => assign(service, request, call).await,
+    v1::CompleteTrainingRequest => complete(service, request, call).await,
+    v1::CancelTrainingRequest => cancel(service, request, call).await,
+});
 
 impl Service {
     /// Validates a new assignment, and returns the transaction that creates it.
@@ -75,7 +61,7 @@ impl Service {
         raises: Option<v1::TrainedSkill>,
         principal: String,
     ) -> Result<(Transaction, TrainingAssignment), Refusal> {
-        let config = self.config()?;
+        let config = self.context.routing_config()?;
         require_agent(&config, &task.agent)?;
         validate::max_bytes("title", &task.title, TITLE_BYTES_MAX)?;
         if task.title.trim().is_empty() || task.title.contains(char::is_control) {
@@ -84,19 +70,16 @@ impl Service {
         if !(5..=480).contains(&task.minutes) {
             return Err(field_invalid("minutes", "must be from 5 to 480"));
         }
-        if task.due_wall_ms > self.now_ms() + RETENTION_MS {
+        if task.due_wall_ms > self.context.now_ms() + RETENTION_MS {
             return Err(field_invalid("due_wall_ms", "must be within 400 days"));
         }
-        if let Some(raises) = &raises {
-            if !config.skills.keys().any(|skill| skill.as_str() == raises.skill) {
-                return Err(field_invalid(
-                    "raises.skill",
-                    "must be a skill in the routing configuration",
-                ));
-            }
-            if !(1..=5).contains(&raises.level) {
-                return Err(field_invalid("raises.level", "must be from 1 to 5"));
-            }
+        if let Some(raises) = &raises
+            && !config.skills.keys().any(|skill| skill.as_str() == raises.skill)
+        {
+            return Err(field_invalid(
+                "raises.skill",
+                "must be a skill in the routing configuration",
+            ));
         }
         let usage = self.context.store.local_control().0.usage_of(TrainingAssignment::KIND);
         if usage.records >= ASSIGNMENTS_MAX as u64 {
@@ -113,7 +96,7 @@ impl Service {
             state: TrainingState::Open.into(),
             changed_by: task.assigned_by.clone(),
             assigned_by: task.assigned_by,
-            changed_wall_ms: self.now_ms(),
+            changed_wall_ms: self.context.now_ms(),
         };
         let mut writes = Transaction::default();
         writes.create(&assignment).event(assignment.event("training.assigned", principal));
@@ -126,8 +109,7 @@ impl Service {
         caller: &Principal,
         id: &str,
     ) -> Result<Stored<TrainingAssignment>, Refusal> {
-        validate::max_bytes("training_id", id, ID_BYTES_MAX)?;
-        let config = self.config()?;
+        let config = self.context.routing_config()?;
         let read = (self.context.store.get::<TrainingAssignment>(CONTROL_GROUP, id)).await?;
         let read = read.filter(|read| may_see(&config, caller, &read.value.agent));
         let read = read.ok_or_else(|| not_found(TrainingAssignment::KIND, id))?;
@@ -148,7 +130,7 @@ impl Service {
         let changed = TrainingAssignment {
             state: state.into(),
             changed_by: caller.name.clone(),
-            changed_wall_ms: self.now_ms(),
+            changed_wall_ms: self.context.now_ms(),
             ..read.value.clone()
         };
         let mut writes = Transaction::default();
@@ -162,9 +144,8 @@ async fn list(
     request: &v1::ListTrainingRequest,
     call: &ForwardCall,
 ) -> Result<v1::ListTrainingResponse, Refusal> {
-    validate::name_or_empty("agent", &request.agent)?;
     let caller = principal(call)?;
-    let config = service.config()?;
+    let config = service.context.routing_config()?;
     let mut assignments = service.read_all::<TrainingAssignment>().await?;
     assignments.retain(|assignment| request.agent.is_empty() || assignment.agent == request.agent);
     assignments.retain(|assignment| may_see(&config, caller, &assignment.agent));
@@ -182,8 +163,7 @@ async fn assign(
 ) -> Result<v1::AssignTrainingResponse, Refusal> {
     let caller = principal(call)?;
     let context = &service.context;
-    validate::name("agent", &request.agent)?;
-    require_supervisor(&*service.config()?, caller, &request.agent)?;
+    require_supervisor(&*service.context.routing_config()?, caller, &request.agent)?;
     let rule = || async {
         let task = TrainingTask {
             id: format!("tr-{:08x}", context.env.random.next_u64() >> 32),
@@ -238,7 +218,7 @@ async fn cancel(
     let store = &service.context.store;
     let rule = || async {
         let read = service.unfinished(caller, &request.training_id).await?;
-        require_supervisor(&*service.config()?, caller, &read.value.agent)?;
+        require_supervisor(&*service.context.routing_config()?, caller, &read.value.agent)?;
         let (writes, _) = service.advance(&read, caller, TrainingState::Canceled);
         Ok((writes, v1::CancelTrainingResponse {}))
     };
@@ -273,6 +253,6 @@ impl Coaching for Service {
 
     fn is_new_agent(&self, agent: &str) -> bool {
         let plan = self.context.store.local_control().get::<AgentDevelopment>(agent);
-        matches!(plan, Ok(Some(plan)) if plan.value.concurrent_until_wall_ms > self.now_ms())
+        matches!(plan, Ok(Some(plan)) if plan.value.concurrent_until_wall_ms > self.context.now_ms())
     }
 }

@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
-use proto_api::v1::{
-    ConversationState, ErrorReason, GetConversationRequest, PostNoticeRequest, Refusal,
-};
+use proto_api::v1::{ConversationState, PostNoticeRequest, Refusal};
 use records::Record;
-use service_kit::{Entity, FeedEvent, Snapshot, Stored, Timer, Transaction, Worker};
+use service_kit::{
+    Entity as _, FeedEvent, Snapshot, Stored, Timer, Transaction, Worker, is_transient,
+};
 
 use crate::stored::HoldingCheck;
 use crate::v1::RegionProfile;
@@ -18,17 +18,11 @@ use crate::{Service, model};
 /// The shortest time between two checks of one conversation, in milliseconds.
 const CHECK_INTERVAL_MS_MIN: u64 = 1_000;
 
-impl Entity for HoldingCheck {
-    const KIND: &'static str = "holding_check";
-
-    fn id(&self) -> String {
-        self.conversation_id.clone()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.due_wall_ms
-    }
-}
+service_kit::entity!(|check| HoldingCheck {
+    kind: "holding_check",
+    id: check.conversation_id.clone(),
+    due_at_ms: check.due_wall_ms,
+});
 
 /// The worker that schedules the checks, and the timer that runs them.
 pub(crate) struct Holding(pub(crate) Arc<Service>);
@@ -45,10 +39,7 @@ impl Holding {
     /// Posts the message if it is due. Returns the delay until the next check, if one is needed.
     async fn check(&self, id: &str) -> Result<Option<u64>, Refusal> {
         let api = &self.0.context.api;
-        let conversation_id = id.to_owned();
-        let read = GetConversationRequest { conversation_id };
-        let found = api.call_as_system(&read).await?.conversation;
-        let found = found.unwrap_or_default();
+        let found = api.conversation_as_system(id).await?;
         let Some((profile, after_ms)) = self.rule(&found.account)? else {
             return Ok(None);
         };
@@ -67,7 +58,7 @@ impl Holding {
         }
         if let Some(text) = model::holding_message(&profile, &found.language) {
             let notice = PostNoticeRequest {
-                conversation_id: read.conversation_id,
+                conversation_id: id.to_owned(),
                 request_id: "holding-message".to_owned(),
                 text: text.to_owned(),
             };
@@ -75,13 +66,6 @@ impl Holding {
         }
         Ok(None)
     }
-}
-
-/// Returns true if the same call may succeed later.
-fn is_transient(refused: &Refusal) -> bool {
-    use ErrorReason::{NodeUnreachable, OutcomeUnknown, QuorumLost};
-    refused.retry_after_ms > 0
-        || matches!(refused.reason(), NodeUnreachable | OutcomeUnknown | QuorumLost)
 }
 
 impl Worker for Holding {
@@ -97,10 +81,7 @@ impl Worker for Holding {
         writes: &mut Transaction,
     ) -> Result<(), Refusal> {
         let event = &entry.event;
-        let fact = |name: &str| {
-            let found = event.data.iter().find(|fact| fact.0 == name);
-            found.map_or("", |fact| fact.1.as_str())
-        };
+        let fact = |name: &str| service_kit::event_fact(event, name);
         let is_live = || fact("asynchronous") != "true" && fact("synthetic") != "true";
         if event.kind == "conversation.opened"
             && is_live()
@@ -130,7 +111,7 @@ impl Timer for Holding {
             Ok(Some(delay_ms)) => {
                 let next = HoldingCheck {
                     conversation_id: id.clone(),
-                    due_wall_ms: self.0.now_ms() + delay_ms.max(CHECK_INTERVAL_MS_MIN),
+                    due_wall_ms: self.0.context.now_ms() + delay_ms.max(CHECK_INTERVAL_MS_MIN),
                 };
                 writes.update(&due, &next)
             }

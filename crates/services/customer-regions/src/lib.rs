@@ -23,24 +23,9 @@ mod service_test;
 
 use std::sync::Arc;
 
-use requests::methods::Handlers;
 use service_kit::{Regions, Registry, ServiceContext};
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.regions.v1.rs"));
-}
-
-/// The stored messages, nested as their package is, because they refer to those of the API.
-#[allow(clippy::all, reason = "generated code")]
-mod store {
-    pub mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/antiphon.regions.store.v1.rs"));
-    }
-}
-
-use store::v1 as stored;
+service_kit::include_messages!("antiphon.regions", stored);
 
 /// The service's state on one node.
 struct Service {
@@ -49,6 +34,7 @@ struct Service {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
+    service_kit::use_links!(registry, context.links, [history]);
     let service = Arc::new(Service { context: context.clone() });
     let link: Arc<dyn Regions> = service.clone();
     context.links.regions.set(&link);
@@ -57,13 +43,5 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
     registry.timers.push(holding);
     let refresh = Arc::new(patience::Refresh(service.clone()));
     registry.timers.push(refresh);
-    let handlers = Handlers::new(&[profiles::declare, patience::declare]);
-    registry.methods.add_schema(&v1::SCHEMA);
-    registry.methods.add_local(handlers, service);
-}
-
-impl Service {
-    fn now_ms(&self) -> u64 {
-        self.context.env.clock.now_ms()
-    }
+    registry.serve(&v1::SCHEMA, &[profiles::declare, patience::declare], service);
 }

@@ -9,16 +9,12 @@ use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
-use requests::validate;
 use service_kit::RegionWaits;
 
 use crate::v1::{PatienceEstimate, RegionProfile, RegionTimes};
 
 /// The fewest abandonments that give an estimate. Its relative standard error is then 18%.
 const ABANDONED_MIN: u64 = 30;
-const TIME_S_MAX: u32 = 3_600;
-const HOLIDAYS_MAX: usize = 400;
-const MESSAGES_MAX: usize = 20;
 
 /// Estimates each region's mean patience as its total wait divided by its abandonments.
 ///
@@ -80,59 +76,32 @@ pub(crate) fn holding_message<'a>(profile: &'a RegionProfile, tag: &str) -> Opti
 
 /// Validates a profile, and returns it with its holidays sorted.
 pub(crate) fn validated(mut profile: RegionProfile) -> Result<RegionProfile, Refusal> {
-    required("profile.name", &profile.name, 100)?;
-    validate::max_bytes("profile.form_of_address", &profile.form_of_address, 500)?;
     // Browsers do not know the fallback zone `Etc/Unknown`.
     if !TimeZone::get(&profile.time_zone).is_ok_and(|zone| !zone.is_unknown()) {
         let problem = "must be an IANA time zone, such as Europe/Berlin";
         return Err(field_invalid("profile.time_zone", problem));
     }
     let dates = profile.holidays.iter().map(|holiday| holiday.date.clone());
-    distinct("profile.holidays", dates, HOLIDAYS_MAX)?;
+    distinct("profile.holidays", dates)?;
     for holiday in &profile.holidays {
         if !(holiday.date.parse::<Date>()).is_ok_and(|date| date.to_string() == holiday.date) {
             let problem = "must be a date such as 2027-02-06";
             return Err(field_invalid("profile.holidays.date", problem));
         }
-        required("profile.holidays.name", &holiday.name, 100)?;
     }
     let field = "profile.holding_messages";
     let messages = &profile.holding_messages;
-    for message in messages {
-        validate::name("profile.holding_messages.language", &message.language)?;
-        required("profile.holding_messages.text", &message.text, 1_000)?;
-    }
     let languages = messages.iter().map(|message| message.language.to_ascii_lowercase());
-    distinct(field, languages, MESSAGES_MAX)?;
+    distinct(field, languages)?;
     if profile.posts_holding_message && messages.is_empty() {
         return Err(field_invalid(field, "needs a message to post"));
-    }
-    let times = profile.overrides.unwrap_or_default();
-    let overrides = [times.answer_within_s, times.holding_after_s, times.callback_after_s];
-    if overrides.iter().any(|time_s| *time_s > TIME_S_MAX) {
-        let problem = format!("must be at most {TIME_S_MAX} seconds");
-        return Err(field_invalid("profile.overrides", problem));
     }
     profile.holidays.sort_by(|a, b| a.date.cmp(&b.date));
     Ok(profile)
 }
 
-fn required(field: &'static str, text: &str, bytes_max: usize) -> Result<(), Refusal> {
-    match text.trim().is_empty() {
-        true => Err(field_invalid(field, "must not be blank")),
-        false => validate::max_bytes(field, text, bytes_max),
-    }
-}
-
-fn distinct(
-    field: &str,
-    keys: impl ExactSizeIterator<Item = String>,
-    max: usize,
-) -> Result<(), Refusal> {
+fn distinct(field: &str, keys: impl ExactSizeIterator<Item = String>) -> Result<(), Refusal> {
     let count = keys.len();
-    if count > max {
-        return Err(field_invalid(field, format!("may have {max} entries")));
-    }
     match keys.collect::<BTreeSet<_>>().len() == count {
         true => Ok(()),
         false => Err(field_invalid(field, "has a duplicate entry")),

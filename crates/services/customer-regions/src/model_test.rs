@@ -2,8 +2,12 @@
 
 use service_kit::RegionWaits;
 
+use proto_api::rpc::Rpc as _;
+
 use crate::model::{estimate, holding_message, holiday, times, validated};
-use crate::v1::{HoldingMessage, RegionHoliday, RegionProfile, RegionTimes};
+use crate::v1::{
+    HoldingMessage, RegionHoliday, RegionProfile, RegionTimes, SetRegionProfileRequest,
+};
 
 pub(crate) fn waits(region: &str, abandoned: u64, wait_s: u64) -> RegionWaits {
     RegionWaits {
@@ -92,7 +96,13 @@ fn invalid_profile_is_refused_with_its_field() {
     for (field, damage) in cases {
         let mut profile = profile();
         damage(&mut profile);
-        let message = validated(profile).unwrap_err().message;
+        let request = SetRegionProfileRequest {
+            region: "fra".to_owned(),
+            profile: Some(profile.clone()),
+            ..SetRegionProfileRequest::default()
+        };
+        let checked = request.check_limits(requests::field_limits::check);
+        let message = checked.and_then(|()| validated(profile)).unwrap_err().message;
         assert!(message.contains(field), "{field}: {message}");
     }
 }

@@ -5,29 +5,24 @@ use std::sync::Arc;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use records::Record;
-use requests::methods::Handlers;
-use service_kit::{CONTROL_GROUP, Entity, Order, Scan, Stored, Timer, Transaction};
+use service_kit::{
+    CONTROL_GROUP, Entity as _, Order, RetryPolicy, Scan, Stored, Timer, Transaction,
+};
 
 use crate::stored::{Estimates, Profile, RegionEstimate};
 use crate::{Service, model, v1};
 
 pub(crate) const ESTIMATES_ID: &str = "all";
 pub(crate) const REFRESH_INTERVAL_MS: u64 = 3_600_000;
-const RETRY_INTERVAL_MS: u64 = 60_000;
+const RETRY: RetryPolicy = RetryPolicy::fixed(60_000);
 /// The history that an estimate covers. Whole weeks give every weekday the same weight.
 const WINDOW_MS: u64 = 28 * 86_400_000;
 
-impl Entity for Estimates {
-    const KIND: &'static str = "patience_estimates";
-
-    fn id(&self) -> String {
-        ESTIMATES_ID.to_owned()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.due_wall_ms
-    }
-}
+service_kit::entity!(|estimates| Estimates {
+    kind: "patience_estimates",
+    id: ESTIMATES_ID.to_owned(),
+    due_at_ms: estimates.due_wall_ms,
+});
 
 impl Estimates {
     pub(crate) fn of(&self, region: &str) -> Option<v1::PatienceEstimate> {
@@ -35,16 +30,14 @@ impl Estimates {
     }
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::EstimatePatienceRequest>(|service, request, call| {
-        Box::pin(estimate_now(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::EstimatePatienceRequest => estimate_now(service, request, call).await,
+});
 
 /// Returns new estimates. While a site is missing, a region without enough data keeps its old one.
 async fn estimate(service: &Service, old: Option<&Estimates>) -> Result<Estimates, Refusal> {
     let history = service.context.links.history.get()?;
-    let now_ms = service.now_ms();
+    let now_ms = service.context.now_ms();
     let window = now_ms.saturating_sub(WINDOW_MS)..now_ms;
     let waits = history.waits(window).await?;
     let mut regions = model::estimate(&waits.rows);
@@ -104,8 +97,10 @@ impl Timer for Refresh {
             true => Ok(Estimates { due_wall_ms: 0, ..due.value.clone() }),
             false => estimate(service, Some(&due.value)).await,
         };
-        let postponed =
-            Estimates { due_wall_ms: service.now_ms() + RETRY_INTERVAL_MS, ..due.value.clone() };
+        let postponed = Estimates {
+            due_wall_ms: RETRY.due_ms(1, service.context.now_ms()),
+            ..due.value.clone()
+        };
         let mut writes = Transaction::default();
         writes.update(&due, result.as_ref().unwrap_or(&postponed));
         service.context.store.commit(group, writes).await?;

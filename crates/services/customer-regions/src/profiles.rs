@@ -1,16 +1,14 @@
 //! Stores the regions' profiles, and describes regions to staff and to other services.
 
 use std::collections::BTreeMap;
-use std::future::ready;
 use std::sync::Arc;
 
-use proto_api::v1::{ErrorReason, Refusal};
+use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, no_routing_config, not_found, refusal};
-use requests::methods::Handlers;
-use requests::validate;
-use service_kit::{CONTROL_GROUP, Entity, Order, RegionFacts, Regions, Scan, Stored, Transaction};
-use types::ids::AccountId;
+use requests::errors::not_found;
+use service_kit::{
+    CONTROL_GROUP, Entity as _, Order, RegionFacts, Regions, Scan, Stored, Transaction,
+};
 use types::routing_config::RoutingConfig;
 
 use crate::patience::ESTIMATES_ID;
@@ -18,26 +16,14 @@ use crate::stored::{Estimates, Profile};
 use crate::v1::{self, CustomerRegion, RegionProfile, RegionTimes};
 use crate::{Service, model};
 
-impl Entity for Profile {
-    const KIND: &'static str = "region_profile";
+service_kit::entity!(|profile| Profile { kind: "region_profile", id: profile.region.clone() });
 
-    fn id(&self) -> String {
-        self.region.clone()
-    }
-}
-
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::ListRegionsRequest>(|service, _, call| Box::pin(list(service, call)));
-    handlers.add::<v1::SetRegionProfileRequest>(|service, request, call| {
-        Box::pin(set(service, request, call))
-    });
-    handlers.add::<v1::DeleteRegionProfileRequest>(|service, request, call| {
-        Box::pin(delete(service, request, call))
-    });
-    handlers.add::<v1::GetRegionCardRequest>(|service, request, _| {
-        Box::pin(ready(card(service, request)))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::ListRegionsRequest => list(service, call).await,
+    v1::SetRegionProfileRequest => set(service, request, call).await,
+    v1::DeleteRegionProfileRequest => delete(service, request, call).await,
+    v1::GetRegionCardRequest => card(service, request),
+});
 
 /// Describes every site, and every region whose profile has outlived its site.
 fn describe(
@@ -71,21 +57,13 @@ fn describe(
 }
 
 impl Service {
-    fn config(&self) -> Result<Arc<RoutingConfig>, Refusal> {
-        (self.context.cluster.routing_config()).ok_or_else(no_routing_config)
-    }
-
     /// Returns the profile and the times of an account's region from the local replica, or `None`
     /// if the account is unknown or its region has no profile.
     pub(crate) fn of_account(
         &self,
         account: &str,
     ) -> Result<Option<(RegionProfile, RegionTimes)>, Refusal> {
-        let site = || {
-            let config = self.config().ok()?;
-            let id = AccountId::new(account).ok()?;
-            Some(config.channel_accounts.get(&id)?.site.to_string())
-        };
+        let site = || Some(self.context.channel_account(account).ok()?.site.to_string());
         let local = self.context.store.local_control();
         let Some(region) = site() else {
             return Ok(None);
@@ -103,17 +81,9 @@ impl Service {
 
 async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListRegionsResponse, Refusal> {
     let store = &service.context.store;
-    let config = service.config()?;
-    let mut scan = Scan::prefix(Profile::KIND, Order::Id, "");
-    let mut profiles = Vec::new();
-    loop {
-        let page = store.scan::<Profile>(CONTROL_GROUP, scan.clone()).await?;
-        profiles.extend(page.items);
-        scan.cursor = page.next_cursor;
-        if scan.cursor.is_empty() {
-            break;
-        }
-    }
+    let config = service.context.routing_config()?;
+    let scan = Scan::prefix(Profile::KIND, Order::Id, "");
+    let profiles = store.scan_all::<Profile>(CONTROL_GROUP, scan).await?;
     let estimates = store.get::<Estimates>(CONTROL_GROUP, ESTIMATES_ID).await?;
     let estimates = estimates.map(|stored| stored.value).unwrap_or_default();
     let mut regions = describe(&config, profiles, &estimates);
@@ -134,24 +104,17 @@ async fn set(
 ) -> Result<v1::SetRegionProfileResponse, Refusal> {
     let store = &service.context.store;
     let region = &request.region;
-    validate::name("region", region)?;
-    if !(service.config()?.sites.keys()).any(|site| site.as_str() == region) {
+    if !(service.context.routing_config()?.sites.keys()).any(|site| site.as_str() == region) {
         return Err(not_found("site", region));
     }
-    let given = (request.profile.clone()).ok_or_else(|| field_invalid("profile", "is required"))?;
+    let given = request.profile.clone().unwrap_or_default();
     let profile = Profile { region: region.clone(), profile: Some(model::validated(given)?) };
     let rule = || async {
-        let read = store.get::<Profile>(CONTROL_GROUP, region).await?;
-        if read.as_ref().map_or(0, |read| read.revision) != request.revision {
-            let message = "the region's profile has changed; read it and try again";
-            return Err(refusal(ErrorReason::Conflict, message));
-        }
-        let mut writes = Transaction::default();
-        writes.create_or_update(read.as_ref(), &profile);
+        let mut writes = store.replace(&profile, request.revision).await?;
         let estimates = store.get::<Estimates>(CONTROL_GROUP, ESTIMATES_ID).await?;
-        if read.is_none() {
+        if request.revision == 0 {
             let mut due = estimates.clone().map(|stored| stored.value).unwrap_or_default();
-            due.due_wall_ms = service.now_ms();
+            due.due_wall_ms = service.context.now_ms();
             writes.create_or_update(estimates.as_ref(), &due);
         }
         Ok((writes, v1::SetRegionProfileResponse {}))
@@ -166,7 +129,6 @@ async fn delete(
 ) -> Result<v1::DeleteRegionProfileResponse, Refusal> {
     let store = &service.context.store;
     let region = &request.region;
-    validate::name("region", region)?;
     let rule = || async {
         let read = store.get::<Profile>(CONTROL_GROUP, region).await?;
         let read = read.ok_or_else(|| not_found(Profile::KIND, region))?;
@@ -181,9 +143,8 @@ fn card(
     service: &Service,
     request: &v1::GetRegionCardRequest,
 ) -> Result<v1::GetRegionCardResponse, Refusal> {
-    validate::name("account", &request.account)?;
     let card = service.of_account(&request.account)?.map(|(profile, _)| {
-        let holiday = model::holiday(&profile, service.now_ms());
+        let holiday = model::holiday(&profile, service.context.now_ms());
         v1::RegionCard {
             holiday: holiday.unwrap_or_default().to_owned(),
             name: profile.name,
@@ -197,7 +158,7 @@ fn card(
 impl Regions for Service {
     fn list(&self) -> Result<Vec<RegionFacts>, Refusal> {
         let local = self.context.store.local_control();
-        let config = self.config()?;
+        let config = self.context.routing_config()?;
         let estimates = local.get::<Estimates>(ESTIMATES_ID)?;
         let estimates = estimates.map(|stored| stored.value).unwrap_or_default();
         let mut regions = describe(&config, local.all()?, &estimates);

@@ -1,14 +1,12 @@
 //! Decides which profiles a caller may see and change, and which identities may share a profile.
 
-use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use proto_api::v1::{Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{no_routing_config, not_found, permission_denied, refusal};
-use service_kit::{Address, Entity as _, Stored, agent_profile, principal};
-use types::ids::AccountId;
+use requests::errors::{not_found, permission_denied};
+use service_kit::{Address, Entity as _, Stored, agent_profile, allows, not_allowed, principal};
 use types::routing_config::ChannelAccountConfig;
 
 use crate::Service;
-use crate::model::not_allowed;
 use crate::stored::Profile;
 
 /// Refuses to verify an identity on the word of an agent or a supervisor.
@@ -22,19 +20,10 @@ pub(crate) fn require_may_verify(caller: &Principal) -> Result<(), Refusal> {
 }
 
 impl Service {
-    pub(crate) fn account(&self, name: &str) -> Result<ChannelAccountConfig, Refusal> {
-        let config = self.context.cluster.routing_config();
-        let config = config.ok_or_else(no_routing_config)?;
-        let id = AccountId::new(name).ok();
-        let found = id.and_then(|id| config.channel_accounts.get(&id).cloned());
-        let message = || format!("channel account {name} does not exist");
-        found.ok_or_else(|| refusal(ErrorReason::AccountNotFound, message()))
-    }
-
     /// Returns the accounts of a profile's identities, apart from those that no longer exist.
     pub(crate) fn accounts(&self, profile: &Profile) -> Vec<ChannelAccountConfig> {
         let members = profile.members.iter();
-        members.filter_map(|member| self.account(&member.account).ok()).collect()
+        members.filter_map(|member| self.context.channel_account(&member.account).ok()).collect()
     }
 
     /// Checks that the accounts of `added` exist, and that all accounts have the same residency.
@@ -45,7 +34,7 @@ impl Service {
     ) -> Result<(), Refusal> {
         let mut accounts = self.accounts(profile);
         for identity in added {
-            accounts.push(self.account(&identity.account)?);
+            accounts.push(self.context.channel_account(&identity.account)?);
         }
         match accounts.windows(2).all(|pair| pair[0].residency == pair[1].residency) {
             true => Ok(()),
@@ -91,11 +80,10 @@ impl Service {
         caller: &Principal,
         profile: &Profile,
     ) -> Result<(), Refusal> {
-        let allows = |limit: &[String], name: String| limit.is_empty() || limit.contains(&name);
         let is_unlimited = caller.sites.is_empty() && caller.queues.is_empty();
         let covers = self.accounts(profile).iter().any(|account| {
-            allows(&caller.sites, account.site.to_string())
-                && allows(&caller.queues, account.queue.to_string())
+            allows(&caller.sites, account.site.as_str())
+                && allows(&caller.queues, account.queue.as_str())
         });
         match caller.role() != Role::Agent && (is_unlimited || covers) {
             true => Ok(()),

@@ -3,19 +3,15 @@
 use std::sync::Arc;
 
 use proto_api::v1::transcript_item::Content;
-use proto_api::v1::{
-    ConversationSummary, GetConversationRequest, Refusal, SupervisorServiceGetTranscriptRequest,
-    author,
-};
+use proto_api::v1::{ConversationSummary, Refusal, SupervisorServiceGetTranscriptRequest, author};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
-use requests::methods::Handlers;
 use requests::validate;
-use service_kit::{Address, Entity, Stored, Transaction, principal};
+use service_kit::{Address, Stored, Transaction, locales, not_allowed, principal};
 
 use crate::access::require_may_verify;
 use crate::contacts::identity_of;
-use crate::model::{address_of, cell_of, hash_of, not_allowed};
+use crate::model::{address_of, cell_of, hash_of};
 use crate::profiles::require_member;
 use crate::stored::{Code, Profile};
 use crate::{Service, v1};
@@ -27,38 +23,19 @@ const SENDS_MAX: usize = 3;
 /// The number of items at the end of a transcript in which the customer's code is looked for.
 const RECENT_ITEMS: u64 = 50;
 
-impl Entity for Code {
-    const KIND: &'static str = "customer_code";
+service_kit::entity!(|code| Code {
+    kind: "customer_code",
+    id: code.id.clone(),
+    expires_at_ms: code.expires_wall_ms,
+});
 
-    fn id(&self) -> String {
-        self.id.clone()
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.expires_wall_ms
-    }
-}
-
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::SendVerificationCodeRequest>(|service, request, call| {
-        Box::pin(send(service, request, call))
-    });
-    handlers.add::<v1::ConfirmVerificationCodeRequest>(|service, request, call| {
-        Box::pin(confirm(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::SendVerificationCodeRequest => send(service, request, call).await,
+    v1::ConfirmVerificationCodeRequest => confirm(service, request, call).await,
+});
 
 fn code_id(profile: &Profile, identity: &Address) -> String {
     format!("{}/{}", profile.id, hash_of(identity))
-}
-
-fn message(language: &str, digits: &str) -> String {
-    match language.split('-').next() {
-        Some("zh") => format!("您的验证码是 {digits}。请仅在您本人发起的客服对话中提供。"),
-        _ => format!(
-            "Your verification code is {digits}. Give it only in a support conversation that you started."
-        ),
-    }
 }
 
 async fn send(
@@ -78,11 +55,11 @@ async fn send(
     let id = code_id(&profile, &identity);
     let before = service.context.store.get::<Code>(cell, &id).await?;
     let live = before.as_ref().map(|before| before.value.clone());
-    let live = live.filter(|code| service.now_ms() < code.expires_wall_ms);
+    let live = live.filter(|code| service.context.now_ms() < code.expires_wall_ms);
     let mut code = live.unwrap_or_else(|| Code {
         id,
         digits: format!("{:06}", service.context.env.random.below(1_000_000)),
-        expires_wall_ms: service.now_ms() + LIFETIME_MS,
+        expires_wall_ms: service.context.now_ms() + LIFETIME_MS,
         ..Code::default()
     });
     if !code.request_ids.contains(&request.request_id) {
@@ -95,7 +72,9 @@ async fn send(
         writes.create_or_update(before.as_ref(), &code);
         service.commit(cell, writes).await?;
     }
-    let text = message(&profile.details().language, &code.digits);
+    let values = [("code", code.digits.as_str())];
+    let text =
+        locales::format(&profile.details().language, "server.customers.verificationCode", &values);
     let key = format!("code-{}", request.request_id);
     channels.send(&identity, &key, &text).await?;
     Ok(v1::SendVerificationCodeResponse {})
@@ -130,9 +109,8 @@ async fn witness(
     request: &v1::ConfirmVerificationCodeRequest,
     call: &ForwardCall,
 ) -> Result<Address, Refusal> {
-    let read = GetConversationRequest { conversation_id: request.conversation_id.clone() };
-    let found = service.context.api.call_as_caller(&read, call).await?;
-    let conversation = found.conversation.unwrap_or_default();
+    let api = &service.context.api;
+    let conversation = api.conversation_as_caller(&request.conversation_id, call).await?;
     if conversation.ended_wall_ms != 0 {
         return Err(not_allowed("the conversation has ended"));
     }
@@ -172,7 +150,7 @@ async fn confirm(
         let before = service.context.store.get::<Code>(cell, &id).await?;
         let before = before.ok_or_else(wrong)?;
         let mut code = before.value.clone();
-        if code.attempts >= ATTEMPTS_MAX || code.expires_wall_ms <= service.now_ms() {
+        if code.attempts >= ATTEMPTS_MAX || code.expires_wall_ms <= service.context.now_ms() {
             return Err(wrong());
         }
         // The attempt counts before the comparison, so that concurrent guesses are limited too.

@@ -5,35 +5,28 @@
 
 use std::sync::Arc;
 
-use proto_api::v1::{ConversationSummary, GetConversationRequest, Refusal};
+use proto_api::v1::{ConversationSummary, Refusal};
 use records::Record;
-use service_kit::{Address, Entity, FeedEvent, Snapshot, Stored, Timer, Transaction, Worker};
+use service_kit::{
+    Address, DAY_MS, Entity as _, FeedEvent, Snapshot, Stored, Timer, Transaction, Worker,
+};
 
+use crate::Service;
 use crate::directory::{busy, pointer_to};
 use crate::model::{cell_of, profile_id};
 use crate::stored::{Contact, Details, Profile};
-use crate::{DAY_MS, Service};
 
 /// The days that are added to the archive's retention, which starts when a conversation ends.
 const RETENTION_MARGIN_DAYS: u64 = 7;
 const ATTEMPTS_MAX: usize = 3;
 
-impl Entity for Contact {
-    const KIND: &'static str = "customer_contact";
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        self.conversation_id.clone()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.wall_ms.max(1)
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.wall_ms + DAY_MS
-    }
-}
+service_kit::entity!(|contact| Contact {
+    kind: "customer_contact",
+    reserved: true,
+    id: contact.conversation_id.clone(),
+    due_at_ms: contact.wall_ms.max(1),
+    expires_at_ms: contact.wall_ms + DAY_MS,
+});
 
 /// Returns the identity that a conversation was opened with.
 pub(crate) fn identity_of(conversation: &ConversationSummary) -> Address {
@@ -49,7 +42,8 @@ impl Service {
         let identity = identity_of(conversation);
         let home = self.home_cell(&identity).ok();
         let days = self.context.config.borrow().storage.archive_retention_days;
-        let expires_wall_ms = self.now_ms() + (u64::from(days) + RETENTION_MARGIN_DAYS) * DAY_MS;
+        let expires_wall_ms =
+            self.context.now_ms() + (u64::from(days) + RETENTION_MARGIN_DAYS) * DAY_MS;
         for _ in 0..ATTEMPTS_MAX {
             let found = self.lookup(&identity).await?;
             if let Some(profile) = found.profile {
@@ -68,10 +62,10 @@ impl Service {
                     language: conversation.language.clone(),
                     ..Details::default()
                 }),
-                updated_wall_ms: self.now_ms(),
+                updated_wall_ms: self.context.now_ms(),
                 expires_wall_ms,
                 revision: 1,
-                ..Profile::new(id.clone(), self.now_ms())
+                ..Profile::new(id.clone(), self.context.now_ms())
             };
             profile.add(&identity)?;
             profile.members[0].group = id;
@@ -142,10 +136,8 @@ impl Timer for ContactTimer {
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let conversation_id = Stored::<Contact>::decode(due)?.value.conversation_id;
-        let request = GetConversationRequest { conversation_id };
         let create = async {
-            let found = self.0.context.api.call_as_system(&request).await?;
-            let conversation = found.conversation.unwrap_or_default();
+            let conversation = self.0.context.api.conversation_as_system(&conversation_id).await?;
             self.0.profile_for(&conversation).await
         };
         // After a permanent failure, such as a full store, `GetCustomer` creates the profile.
@@ -155,7 +147,7 @@ impl Timer for ContactTimer {
             return Err(refused);
         }
         let mut writes = Transaction::default();
-        writes.delete::<Contact>(&request.conversation_id);
+        writes.delete::<Contact>(&conversation_id);
         self.0.commit(group, writes).await
     }
 }

@@ -9,34 +9,29 @@ use outbound::signing;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, refusal};
-use requests::methods::Handlers;
-use requests::validate;
 use reqwest::Url;
 use serde_json::{Value, json};
-use service_kit::{Address, CONTROL_GROUP, Crm, CrmOrder, Entity, Transaction};
+use service_kit::{Address, Crm, CrmOrder};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 
-use crate::model::check_count;
 use crate::stored::{CrmSettings, Endpoint, Member, Profile};
 use crate::{Service, v1};
 
-const SETTINGS_ID: &str = "crm";
-const ENDPOINTS_MAX: usize = 16;
-const ACCOUNTS_MAX: usize = 64;
 const URL_BYTES_MAX: usize = 2_048;
 const DEFAULT_TIMEOUT_MS: u32 = 2_000;
-const TIMEOUT_MS_MAX: u32 = 5_000;
 const CONCURRENT_CALLS_MAX: usize = 64;
 const RESPONSE_BYTES_MAX: usize = 256 * 1024;
 const RECORDS_MAX: usize = 20;
 const TEXT_BYTES_MAX: usize = 256;
 
-impl Entity for CrmSettings {
+const SETTINGS_ID: &str = "crm";
+
+impl service_kit::Settings for CrmSettings {
     const KIND: &'static str = "crm_settings";
 
-    fn id(&self) -> String {
-        SETTINGS_ID.to_owned()
+    fn scope(&self) -> &str {
+        SETTINGS_ID
     }
 }
 
@@ -52,28 +47,21 @@ impl Default for Caller {
     }
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::GetCrmSettingsRequest>(|service, _, _| Box::pin(get_settings(service)));
-    handlers.add::<v1::SetCrmSettingsRequest>(|service, request, call| {
-        Box::pin(set_settings(service, request, call))
-    });
-    handlers.add::<v1::GetCrmRecordsRequest>(|service, request, call| {
-        Box::pin(get_records(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::GetCrmSettingsRequest => get_settings(service).await,
+    v1::SetCrmSettingsRequest => set_settings(service, request, call).await,
+    v1::GetCrmRecordsRequest => get_records(service, request, call).await,
+});
 
 async fn get_settings(service: &Service) -> Result<v1::GetCrmSettingsResponse, Refusal> {
-    let store = &service.context.store;
-    let found = store.get::<CrmSettings>(CONTROL_GROUP, SETTINGS_ID).await?;
-    let revision = found.as_ref().map_or(0, |found| found.revision);
-    let endpoints = found.into_iter().flat_map(|found| found.value.endpoints);
-    let endpoints = endpoints.map(|endpoint| v1::CrmEndpoint {
+    let read = service.context.store.settings::<CrmSettings>(SETTINGS_ID).await?;
+    let endpoints = read.value.endpoints.into_iter().map(|endpoint| v1::CrmEndpoint {
         url: endpoint.url,
         secret_name: endpoint.secret_name,
         timeout_ms: endpoint.timeout_ms,
         accounts: endpoint.accounts,
     });
-    Ok(v1::GetCrmSettingsResponse { endpoints: endpoints.collect(), revision })
+    Ok(v1::GetCrmSettingsResponse { endpoints: endpoints.collect(), revision: read.revision })
 }
 
 fn is_web_address(text: &str) -> bool {
@@ -90,15 +78,8 @@ fn parse_endpoint(service: &Service, given: &v1::CrmEndpoint) -> Result<Endpoint
         let problem = "must be an http or https URL without a user name or a password";
         return Err(field_invalid("url", problem));
     }
-    validate::name("secret_name", &given.secret_name)?;
-    if given.timeout_ms > TIMEOUT_MS_MAX {
-        let problem = format!("must be at most {TIMEOUT_MS_MAX}");
-        return Err(field_invalid("timeout_ms", problem));
-    }
-    check_count("accounts", given.accounts.len(), ACCOUNTS_MAX)?;
     for account in &given.accounts {
-        validate::name("accounts", account)?;
-        service.account(account)?;
+        service.context.channel_account(account)?;
     }
     Ok(Endpoint {
         url: given.url.clone(),
@@ -113,24 +94,11 @@ async fn set_settings(
     request: &v1::SetCrmSettingsRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetCrmSettingsResponse, Refusal> {
-    check_count("endpoints", request.endpoints.len(), ENDPOINTS_MAX)?;
     let mut settings = CrmSettings::default();
     for given in &request.endpoints {
         settings.endpoints.push(parse_endpoint(service, given)?);
     }
-    let store = &service.context.store;
-    let rule = || async {
-        let before = store.get::<CrmSettings>(CONTROL_GROUP, SETTINGS_ID).await?;
-        if before.as_ref().map_or(0, |stored| stored.revision) != request.revision {
-            let message = "the CRM settings have changed since they were read; read them again";
-            return Err(refusal(ErrorReason::Conflict, message));
-        }
-        let mut writes = Transaction::default();
-        writes.create_or_update(before.as_ref(), &settings);
-        Ok((writes, v1::SetCrmSettingsResponse {}))
-    };
-    let target = (CONTROL_GROUP, request.request_id.as_str());
-    store.write(call, target, rule).await
+    service.context.store.set_settings(call, &request.request_id, &settings, request.revision).await
 }
 
 async fn get_records(
@@ -188,13 +156,12 @@ async fn look_up(
     members: &[Member],
     body: String,
 ) -> Result<Option<Result<Value, String>>, Refusal> {
-    let control = service.context.store.local_control();
-    let settings = control.get::<CrmSettings>(SETTINGS_ID)?;
-    let endpoints = settings.map(|stored| stored.value.endpoints).unwrap_or_default();
+    let endpoints = service.context.store.local_settings::<CrmSettings>(SETTINGS_ID)?.endpoints;
     let account = members.first().map(|member| member.account.clone());
     let account = account.unwrap_or_default();
-    let is_free =
-        |name: &str| (service.account(name)).is_ok_and(|account| account.residency.is_anywhere());
+    let is_free = |name: &str| {
+        (service.context.channel_account(name)).is_ok_and(|account| account.residency.is_anywhere())
+    };
     let is_unrestricted = members.iter().all(|member| is_free(&member.account));
     let serves = |endpoint: &Endpoint| {
         endpoint.accounts.contains(&account) || (endpoint.accounts.is_empty() && is_unrestricted)
@@ -257,7 +224,7 @@ async fn ask(service: &Service, endpoint: &Endpoint, body: String) -> Result<Val
         builder.build().map_err(|error| error.to_string())
     });
     let id = env.random.uuid();
-    let now_s = service.now_ms() / 1_000;
+    let now_s = service.context.now_ms() / 1_000;
     let request = (client.await?.post(&endpoint.url)).header("content-type", "application/json");
     let request = signing::sign(request, &key, &id, now_s, body.into());
     let response = request.send().await.map_err(|error| {

@@ -14,12 +14,12 @@ use proto_internal::raft::v1::ForwardCall;
 use records::Record;
 use requests::errors::{RefusalExt as _, already_exists, outcome_unknown, refusal};
 use requests::{customer_records, limits};
-use service_kit::{Address, Entity, Stored, Timer, Transaction};
+use service_kit::{Address, DAY_MS, Entity as _, Stored, Timer, Transaction};
 use tokio::time::timeout;
 
+use crate::Service;
 use crate::model::{cell_of, hash_of};
 use crate::stored::{Member, Pointer, PointerUpdate, Profile};
-use crate::{DAY_MS, Service};
 
 /// How long a claim or a lock lasts. It exceeds [`CHANGE_TIMEOUT`] by more than any clock skew.
 pub(crate) const LEASE_MS: u64 = 60_000;
@@ -30,34 +30,19 @@ const UPDATE_DELAY_MS: u64 = 2_000;
 /// How long a pointer update waits for a cell to return.
 const UPDATE_RETENTION_MS: u64 = 7 * DAY_MS;
 
-impl Entity for Pointer {
-    const KIND: &'static str = customer_records::IDENTITY;
+service_kit::entity!(|pointer| Pointer {
+    kind: customer_records::IDENTITY,
+    id: pointer.id.clone(),
+    expires_at_ms: pointer.expires_wall_ms,
+});
 
-    fn id(&self) -> String {
-        self.id.clone()
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.expires_wall_ms
-    }
-}
-
-impl Entity for PointerUpdate {
-    const KIND: &'static str = "customer_identity_update";
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        self.id.clone()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.due_wall_ms
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.expires_wall_ms
-    }
-}
+service_kit::entity!(|update| PointerUpdate {
+    kind: "customer_identity_update",
+    reserved: true,
+    id: update.id.clone(),
+    due_at_ms: update.due_wall_ms,
+    expires_at_ms: update.expires_wall_ms,
+});
 
 /// Returns the refusal for a change that ran into another one.
 pub(crate) fn busy() -> Refusal {
@@ -122,16 +107,10 @@ impl Service {
                 Ok(std::iter::once(home).chain(previous).collect())
             }
             Err(refused) if refused.reason() == ErrorReason::AccountNotFound => {
-                Ok(self.all_cells())
+                Ok(self.context.store.cells())
             }
             Err(refused) => Err(refused),
         }
-    }
-
-    pub(crate) fn all_cells(&self) -> Vec<u32> {
-        let mut cells = self.context.store.groups();
-        cells.retain(|group| *group != service_kit::CONTROL_GROUP);
-        cells
     }
 
     /// Looks up an identity. This normally takes two reads.
@@ -158,7 +137,7 @@ impl Service {
         let before = found.pointer.as_ref();
         if before.is_some_and(|(_, before)| {
             before.value.profile_id != pointer.profile_id
-                && self.now_ms() < before.value.claimed_until_wall_ms
+                && self.context.now_ms() < before.value.claimed_until_wall_ms
         }) {
             return Err(busy());
         }
@@ -181,8 +160,8 @@ impl Service {
             let pointer = Pointer {
                 id: hash_of(identity),
                 profile_id: id.to_owned(),
-                claimed_until_wall_ms: self.now_ms() + LEASE_MS,
-                expires_wall_ms: self.now_ms() + UPDATE_RETENTION_MS,
+                claimed_until_wall_ms: self.context.now_ms() + LEASE_MS,
+                expires_wall_ms: self.context.now_ms() + UPDATE_RETENTION_MS,
                 ..Pointer::default()
             };
             let cell = self.home_cell(identity)?;
@@ -199,7 +178,7 @@ impl Service {
 
     /// Refuses to change a profile while it is being merged into another one.
     pub(crate) fn check_unlocked(&self, profile: &Profile) -> Result<(), Refusal> {
-        match self.now_ms() < profile.locked_until_wall_ms {
+        match self.context.now_ms() < profile.locked_until_wall_ms {
             true => Err(busy()),
             false => Ok(()),
         }
@@ -215,7 +194,7 @@ impl Service {
         profile.merged_into.clear();
         profile.locked_until_wall_ms = 0;
         profile.expires_wall_ms = 0;
-        profile.updated_wall_ms = self.now_ms();
+        profile.updated_wall_ms = self.context.now_ms();
         profile.revision = self.context.store.era().next(profile.revision);
         let mut members = profile.members.clone();
         let removed = before.iter().flat_map(|before| &before.value.members);
@@ -232,8 +211,8 @@ impl Service {
             id: format!("{profile_id}/{}", self.context.env.random.uuid()),
             profile_id: profile_id.to_owned(),
             members,
-            due_wall_ms: self.now_ms() + UPDATE_DELAY_MS,
-            expires_wall_ms: self.now_ms() + UPDATE_RETENTION_MS,
+            due_wall_ms: self.context.now_ms() + UPDATE_DELAY_MS,
+            expires_wall_ms: self.context.now_ms() + UPDATE_RETENTION_MS,
         }
     }
 
@@ -252,7 +231,7 @@ impl Service {
         let target = self.resolve(id).await?;
         let target = target.map_or_else(|| id.to_owned(), |found| found.value.id);
         let cell = cell_of(&target)?;
-        if !self.all_cells().contains(&cell) {
+        if !self.context.store.cells().contains(&cell) {
             self.visible(id, call).await?;
         }
         let checked = || async {
@@ -318,7 +297,7 @@ impl Service {
         };
         let is_obsolete = match wanted {
             Some(_) => home != Some(cell),
-            None => before.value.claimed_until_wall_ms <= self.now_ms(),
+            None => before.value.claimed_until_wall_ms <= self.context.now_ms(),
         };
         if is_obsolete {
             let mut writes = Transaction::default();

@@ -12,7 +12,6 @@ use proto_api::v1::{
 };
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, permission_denied};
-use requests::methods::Handlers;
 use service_kit::{Address, principal};
 
 use crate::contacts::identity_of;
@@ -23,14 +22,10 @@ const HISTORY_MAX: usize = 100;
 /// How long a list waits for a cell before it reports the cell as missing.
 const CELL_DEADLINE_MS: u64 = 2_000;
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::ListCustomerConversationsRequest>(|service, request, call| {
-        Box::pin(list(service, request, call))
-    });
-    handlers.add::<v1::GetCustomerTranscriptRequest>(|service, request, call| {
-        Box::pin(transcript(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::ListCustomerConversationsRequest => list(service, request, call).await,
+    v1::GetCustomerTranscriptRequest => transcript(service, request, call).await,
+});
 
 /// Returns the request for an identity's conversations that have not ended.
 pub(crate) fn open_request(identity: &Address) -> ListConversationsRequest {

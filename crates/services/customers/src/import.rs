@@ -7,7 +7,6 @@ use csv::StringRecord;
 use futures::stream::{self, StreamExt as _};
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
-use requests::methods::Handlers;
 use requests::validate;
 use service_kit::Address;
 
@@ -39,11 +38,9 @@ pub struct ImportBatch {
     pub lines: BTreeMap<u32, u32>,
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::ImportCustomersRequest>(|service, request, _| {
-        Box::pin(import(service, request))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::ImportCustomersRequest => import(service, request).await,
+});
 
 /// Validates a whole CSV file, and splits it into batches of at most `rows_max` rows.
 ///

@@ -34,23 +34,11 @@ mod service_test;
 
 use std::sync::Arc;
 
-use requests::methods::Handlers;
 use service_kit::{Crm, Customers, Registry, ServiceContext};
 
 pub use import::{ImportBatch, split_import};
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.customers.v1.rs"));
-}
-
-#[allow(clippy::all, reason = "generated code")]
-mod stored {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.customers.store.v1.rs"));
-}
-
-const DAY_MS: u64 = 86_400_000;
+service_kit::include_messages!("antiphon.customers", stored);
 
 /// The service's state on one node.
 struct Service {
@@ -58,20 +46,19 @@ struct Service {
     crm: crm::Caller,
 }
 
-impl Service {
-    fn now_ms(&self) -> u64 {
-        self.context.env.clock.now_ms()
-    }
-}
-
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
+    service_kit::use_links!(registry, context.links, [channels]);
     let service = Arc::new(Service { context: context.clone(), crm: crm::Caller::default() });
     let link: Arc<dyn Customers> = service.clone();
     context.links.customers.set(&link);
     let link: Arc<dyn Crm> = service.clone();
     context.links.crm.set(&link);
-    let handlers = Handlers::new(&[
+    registry.workers.push(Arc::new(contacts::ContactWorker));
+    let timers = &mut registry.timers;
+    timers.push(Arc::new(contacts::ContactTimer(service.clone())));
+    timers.push(Arc::new(directory::PointerTimer(service.clone())));
+    let handlers = [
         codes::declare,
         crm::declare,
         history::declare,
@@ -80,11 +67,6 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
         privacy::declare,
         profiles::declare,
         search::declare,
-    ]);
-    registry.workers.push(Arc::new(contacts::ContactWorker));
-    let timers = &mut registry.timers;
-    timers.push(Arc::new(contacts::ContactTimer(service.clone())));
-    timers.push(Arc::new(directory::PointerTimer(service.clone())));
-    registry.methods.add_schema(&v1::SCHEMA);
-    registry.methods.add_local(handlers, service);
+    ];
+    registry.serve(&v1::SCHEMA, &handlers, service);
 }

@@ -8,22 +8,17 @@ use std::sync::Arc;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::not_found;
-use requests::methods::Handlers;
-use service_kit::{Entity as _, Event, Stored, Transaction, principal};
+use service_kit::{Entity as _, Event, Stored, Transaction, not_allowed, principal};
 
 use crate::directory::{LEASE_MS, busy};
-use crate::model::{cell_of, not_allowed};
+use crate::model::cell_of;
 use crate::stored::{Member, Merged, Profile};
 use crate::{Service, v1};
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::MergeCustomersRequest>(|service, request, call| {
-        Box::pin(merge(service, request, call))
-    });
-    handlers.add::<v1::UnmergeCustomerRequest>(|service, request, call| {
-        Box::pin(unmerge(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::MergeCustomersRequest => merge(service, request, call).await,
+    v1::UnmergeCustomerRequest => unmerge(service, request, call).await,
+});
 
 impl Service {
     /// Adds `other` to `profile` in memory. Verification groups stay apart, and no details are
@@ -43,7 +38,7 @@ impl Service {
         profile.merged.push(Merged {
             id: other.id.clone(),
             name: other.details().name,
-            wall_ms: self.now_ms(),
+            wall_ms: self.context.now_ms(),
         });
         profile.check_size()?;
         self.check_residency(profile, &[])
@@ -56,7 +51,7 @@ impl Service {
         }
         let locked = Profile {
             merged_into: id.to_owned(),
-            locked_until_wall_ms: self.now_ms() + LEASE_MS,
+            locked_until_wall_ms: self.context.now_ms() + LEASE_MS,
             expires_wall_ms: 0,
             ..other.value.clone()
         };

@@ -2,12 +2,12 @@
 //!
 //! The group that is named like its profile holds the identities of the person whose profile it is.
 
-use proto_api::v1::{ErrorReason, Refusal};
+use proto_api::v1::Refusal;
 use requests::customer_records::identity_id;
-use requests::errors::{field_invalid, not_found, refusal};
+use requests::errors::{field_invalid, not_found};
 use requests::{CONTROL_GROUP, normalize, validate};
 use ring::digest;
-use service_kit::{Address, Entity};
+use service_kit::{Address, Entity as _, not_allowed};
 use types::ids::LanguageId;
 
 use crate::stored::{Details, Member, Profile};
@@ -18,21 +18,12 @@ const TAGS_MAX: usize = 12;
 const FIELDS_MAX: usize = 32;
 const FIELD_BYTES_MAX: usize = 1024;
 
-impl Entity for Profile {
-    const KIND: &'static str = "customer";
-
-    fn id(&self) -> String {
-        self.id.clone()
-    }
-
-    fn index_keys(&self) -> Vec<String> {
-        search::index_keys(self)
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.expires_wall_ms
-    }
-}
+service_kit::entity!(|profile| Profile {
+    kind: "customer",
+    id: profile.id.clone(),
+    index_keys: search::index_keys(profile),
+    expires_at_ms: profile.expires_wall_ms,
+});
 
 /// Returns the ID of a profile in `cell`, such as `cus_3_9f2c41d07be85a16`.
 pub(crate) fn profile_id(cell: u32, seed: &str) -> String {
@@ -56,10 +47,6 @@ pub(crate) fn hash_of(identity: &Address) -> String {
     identity_id(&identity.account, &identity.customer)
 }
 
-pub(crate) fn not_allowed(message: impl Into<String>) -> Refusal {
-    refusal(ErrorReason::NotAllowed, message)
-}
-
 /// Normalizes and validates an identity.
 pub(crate) fn address(account: &str, customer: &str) -> Result<Address, Refusal> {
     validate::name("account", account)?;
@@ -71,7 +58,7 @@ pub(crate) fn address(account: &str, customer: &str) -> Result<Address, Refusal>
 
 /// Like [`address`], for a request's `identity` field.
 pub(crate) fn address_of(key: Option<&v1::IdentityKey>) -> Result<Address, Refusal> {
-    let key = key.ok_or_else(|| field_invalid("identity", "is required"))?;
+    let key = key.cloned().unwrap_or_default();
     address(&key.account, &key.address)
 }
 

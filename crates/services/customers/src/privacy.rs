@@ -14,39 +14,30 @@ use proto_api::v1::{
     ConversationState, ConversationSummary, EndConversationRequest, ErrorReason, Refusal,
 };
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{RefusalExt as _, field_invalid, refusal};
-use requests::methods::Handlers;
+use requests::errors::{RefusalExt as _, refusal};
 use requests::{customer_records, limits, validate};
 use serde_json::{Value, json};
 use service_kit::{
-    Address, DataSubject, Entity, Event, PersonalData, Stored, Transaction, principal,
+    Address, DAY_MS, DataSubject, Event, PersonalData, Stored, Transaction, invalid_page_token,
+    not_allowed, principal,
 };
 
 use crate::history::{ended_request, open_request};
-use crate::model::{cell_of, hash_of, not_allowed};
+use crate::model::{cell_of, hash_of};
 use crate::stored::{Erasure, Profile};
-use crate::{DAY_MS, Service, v1};
+use crate::{Service, v1};
 
-const REASON_BYTES_MAX: usize = 1024;
+// A tombstone never expires, because a backup or a longer retention can outlast any fixed time.
+service_kit::entity!(|erasure| Erasure {
+    kind: customer_records::TOMBSTONE,
+    reserved: true,
+    id: erasure.id.clone(),
+});
 
-/// A tombstone never expires, because a backup or a longer retention can outlast any fixed time.
-impl Entity for Erasure {
-    const KIND: &'static str = customer_records::TOMBSTONE;
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        self.id.clone()
-    }
-}
-
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::ExportCustomerRequest>(|service, request, call| {
-        Box::pin(export(service, request, call))
-    });
-    handlers.add::<v1::EraseCustomerRequest>(|service, request, call| {
-        Box::pin(erase(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::ExportCustomerRequest => export(service, request, call).await,
+    v1::EraseCustomerRequest => erase(service, request, call).await,
+});
 
 /// Refuses a list that lacks some cells' conversations, or some that are being repaired.
 fn require_complete(missing_cells: &[String], damaged: u32) -> Result<(), Refusal> {
@@ -146,7 +137,7 @@ impl Service {
     }
 
     async fn erase_identity(&self, identity: Address) -> Result<(), Refusal> {
-        let mut latest_ms = self.now_ms();
+        let mut latest_ms = self.context.now_ms();
         for open in self.list_open(&identity).await? {
             latest_ms = latest_ms.max(open.opened_wall_ms);
             if open.state() == ConversationState::WrapUp {
@@ -195,7 +186,7 @@ impl Service {
         let mut writes = Transaction::default();
         writes.put(&Profile {
             merged_into: merged_into.to_owned(),
-            expires_wall_ms: self.now_ms() + 7 * DAY_MS,
+            expires_wall_ms: self.context.now_ms() + 7 * DAY_MS,
             ..Profile::new(id.to_owned(), 0)
         });
         writes.use_reserve();
@@ -221,9 +212,8 @@ async fn export(
         "" => ("0", ""),
         token => token.split_once(':').unwrap_or_default(),
     };
-    let invalid = || field_invalid("page_token", "is not from this export");
-    let number: usize = number.parse().map_err(|_| invalid())?;
-    let identity = profile.members.get(number).ok_or_else(invalid)?.identity();
+    let number: usize = number.parse().map_err(|_| invalid_page_token())?;
+    let identity = profile.members.get(number).ok_or_else(invalid_page_token)?.identity();
     let (conversations, next) = service.list_page(&identity, token).await?;
     let next_page_token = match next.is_empty() {
         false => format!("{number}:{next}"),
@@ -247,10 +237,6 @@ async fn erase(
     request: &v1::EraseCustomerRequest,
     call: &ForwardCall,
 ) -> Result<v1::EraseCustomerResponse, Refusal> {
-    validate::max_bytes("reason", &request.reason, REASON_BYTES_MAX)?;
-    if request.reason.trim().is_empty() {
-        return Err(field_invalid("reason", "is required"));
-    }
     let rule = |found: Stored<Profile>| async move {
         let profile = &found.value;
         service.check_unlocked(profile)?;

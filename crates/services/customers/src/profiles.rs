@@ -2,35 +2,24 @@
 
 use std::sync::Arc;
 
-use proto_api::v1::{ErrorReason, GetConversationRequest, Refusal};
+use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{already_exists, field_invalid, not_found, permission_denied, refusal};
-use requests::methods::Handlers;
-use service_kit::{Address, Entity as _, Stored, principal};
+use requests::errors::{already_exists, field_invalid, not_found, permission_denied};
+use service_kit::{Address, Entity as _, Stored, check_revision, not_allowed, principal};
 
 use crate::access::require_may_verify;
 use crate::directory::within_lease;
-use crate::model::{IDENTITIES_MAX, address, address_of, check_count, not_allowed, profile_id};
+use crate::model::{address, address_of, profile_id};
 use crate::stored::{Details, Profile};
 use crate::{Service, v1};
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::GetCustomerRequest>(|service, request, call| {
-        Box::pin(get(service, request, call))
-    });
-    handlers.add::<v1::CreateCustomerRequest>(|service, request, call| {
-        Box::pin(create(service, request, call))
-    });
-    handlers.add::<v1::UpdateCustomerRequest>(|service, request, call| {
-        Box::pin(update(service, request, call))
-    });
-    handlers.add::<v1::AddIdentityRequest>(|service, request, call| {
-        Box::pin(add(service, request, call))
-    });
-    handlers.add::<v1::RemoveIdentityRequest>(|service, request, call| {
-        Box::pin(remove(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::GetCustomerRequest => get(service, request, call).await,
+    v1::CreateCustomerRequest => create(service, request, call).await,
+    v1::UpdateCustomerRequest => update(service, request, call).await,
+    v1::AddIdentityRequest => add(service, request, call).await,
+    v1::RemoveIdentityRequest => remove(service, request, call).await,
+});
 
 async fn get(
     service: &Service,
@@ -48,9 +37,8 @@ async fn get(
             found.ok_or_else(|| not_found(Profile::KIND, "with this identity"))?.value
         }
         (true, None, false) => {
-            let read = GetConversationRequest { conversation_id: conversation_id.clone() };
-            let found = service.context.api.call_as_caller(&read, call).await?;
-            let conversation = found.conversation.unwrap_or_default();
+            let api = &service.context.api;
+            let conversation = api.conversation_as_caller(conversation_id, call).await?;
             service.profile_for(&conversation).await?
         }
         _ => {
@@ -92,15 +80,13 @@ async fn create(
 ) -> Result<v1::CreateCustomerResponse, Refusal> {
     let caller = principal(call)?;
     let details = Details::parse(request.details.as_ref())?;
-    check_count("identities", request.identities.len(), IDENTITIES_MAX)?;
-    let first = request.identities.first();
-    let first = first.ok_or_else(|| field_invalid("identities", "must not be empty"))?;
-    let first = parse_identity(first, call)?;
+    let first = request.identities.first().cloned().unwrap_or_default();
+    let first = parse_identity(&first, call)?;
     let cell = service.home_cell(&first)?;
     // A retry gets the same ID, so it can use the claims of the first attempt.
     let seed = format!("{}\0{}", caller.label(), request.request_id);
     let id = profile_id(cell, &seed);
-    let mut profile = Profile::new(id.clone(), service.now_ms());
+    let mut profile = Profile::new(id.clone(), service.context.now_ms());
     for given in &request.identities {
         let identity = parse_identity(given, call)?;
         profile.add(&identity)?;
@@ -137,10 +123,7 @@ async fn update(
 ) -> Result<v1::UpdateCustomerResponse, Refusal> {
     let details = &Details::parse(request.details.as_ref())?;
     let rule = |found: Stored<Profile>| async move {
-        if found.value.revision != request.revision {
-            let message = "the profile has changed since it was read; read it again";
-            return Err(refusal(ErrorReason::Conflict, message));
-        }
+        check_revision("profile", found.value.revision, request.revision)?;
         let mut profile = found.value.clone();
         set_details(service, &mut profile, details, call)?;
         let writes = service.save(Some(&found), profile)?;
@@ -155,8 +138,7 @@ async fn add(
     request: &v1::AddIdentityRequest,
     call: &ForwardCall,
 ) -> Result<v1::AddIdentityResponse, Refusal> {
-    let given = request.identity.as_ref();
-    let given = given.ok_or_else(|| field_invalid("identity", "is required"))?;
+    let given = &request.identity.clone().unwrap_or_default();
     let added = &[parse_identity(given, call)?];
     let rule = |found: Stored<Profile>| async move {
         let mut profile = found.value.clone();

@@ -2,11 +2,11 @@
 
 use futures::future::try_join_all;
 use proto_api::v1::{ErrorReason, Refusal};
-use service_kit::{Address, CustomerProfile, Customers, Stored};
+use service_kit::{Address, CustomerProfile, Customers, Stored, not_allowed};
 
 use crate::Service;
 use crate::directory::{busy, pointer_to, within_lease};
-use crate::model::{IDENTITIES_MAX, address, cell_of, check_count, not_allowed, profile_id};
+use crate::model::{IDENTITIES_MAX, address, cell_of, check_count, profile_id};
 use crate::stored::{Details, Profile};
 
 const ATTEMPTS_MAX: usize = 3;
@@ -36,7 +36,8 @@ impl Service {
         for (identity, found) in identities.iter().zip(try_join_all(lookups).await?) {
             let Some(owner) = found.profile else {
                 let claim = found.pointer.map(|pointer| pointer.1.value);
-                let claim = claim.filter(|claim| self.now_ms() < claim.claimed_until_wall_ms);
+                let claim =
+                    claim.filter(|claim| self.context.now_ms() < claim.claimed_until_wall_ms);
                 claimed = claimed.or(claim.map(|claim| claim.profile_id));
                 continue;
             };
@@ -64,7 +65,7 @@ impl Service {
                     Some(id) if self.read(&id).await?.is_none() => id,
                     _ => profile_id(self.home_cell(first)?, &random),
                 };
-                Profile::new(id, self.now_ms())
+                Profile::new(id, self.context.now_ms())
             }
         };
         for other in &absorbed {

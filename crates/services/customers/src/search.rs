@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use records::limits::INDEX_KEYS_MAX;
-use requests::errors::field_invalid;
-use requests::methods::Handlers;
-use requests::{limits, normalize, validate};
-use service_kit::{Entity as _, Order, Page, Scan, group_name, principal};
+use requests::{limits, normalize};
+use service_kit::{
+    Entity as _, Order, Scan, ask_groups, invalid_page_token, merge_runs, principal,
+};
 use text::simplified;
 use tokio::time::timeout;
 
@@ -25,7 +25,8 @@ const PAGE_SIZE: usize = 50;
 const NAME_KEYS_MAX: usize = 10;
 /// The length of a word in an index key. Longer queries are compared with the profile.
 const KEY_CHARS_MAX: usize = 32;
-const CELL_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a search waits for the profile into which a result was merged.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most spellings that a search scans. If a word has more, only its start is looked up.
 const SPELLINGS_MAX: usize = 16;
 /// The two ways to write each German umlaut.
@@ -41,11 +42,9 @@ static TRADITIONAL: LazyLock<BTreeMap<char, Vec<char>>> = LazyLock::new(|| {
     forms
 });
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::SearchCustomersRequest>(|service, request, call| {
-        Box::pin(search(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::SearchCustomersRequest => search(service, request, call).await,
+});
 
 /// Returns true for the scripts whose names have no spaces: Chinese, Japanese and Korean.
 fn is_unspaced(character: char) -> bool {
@@ -137,30 +136,6 @@ fn is_match(profile: &Profile, query: &str) -> bool {
 }
 
 impl Service {
-    /// Runs scans, and returns each page with its cell and its scan's first key. Adds the cells that
-    /// do not respond to `missing`.
-    async fn scan_cells(
-        &self,
-        scans: Vec<(u32, Scan)>,
-        missing: &mut Vec<String>,
-    ) -> Vec<((u32, String), Page<Profile>)> {
-        let mut cells = Vec::new();
-        let mut reads = Vec::new();
-        let mut pages = Vec::new();
-        for (cell, scan) in scans {
-            cells.push((cell, scan.start.clone()));
-            reads.push(timeout(CELL_TIMEOUT, self.context.store.scan(cell, scan)));
-        }
-        for (cell, page) in cells.into_iter().zip(join_all(reads).await) {
-            match page {
-                Ok(Ok(page)) => pages.push((cell, page)),
-                _ => missing.push(group_name(cell.0)),
-            }
-        }
-        missing.dedup();
-        pages
-    }
-
     /// Lists profiles by their last change. The page token is the index key of the last one.
     async fn recent(
         &self,
@@ -168,21 +143,18 @@ impl Service {
         response: &mut v1::SearchCustomersResponse,
     ) -> Result<Vec<Profile>, Refusal> {
         let mut scan = Scan::prefix(Profile::KIND, Order::IndexKey, "t/");
-        (scan.reverse, scan.limit) = (true, PAGE_SIZE as u32 + 1);
+        (scan.reverse, scan.limit) = (true, PAGE_SIZE as u32);
         if token.starts_with("t/") && token.len() <= limits::SHORT_BYTES_MAX {
             token.clone_into(&mut scan.end);
         } else if !token.is_empty() {
-            return Err(field_invalid("page_token", "is not from this search"));
+            return Err(invalid_page_token());
         }
-        let scans = Vec::from_iter(self.all_cells().into_iter().map(|cell| (cell, scan.clone())));
-        let pages = self.scan_cells(scans, &mut response.missing_cells).await;
-        let found = pages.into_iter().flat_map(|page| page.1.items);
-        let mut found = Vec::from_iter(found.map(|stored| stored.value));
-        found.sort_by_cached_key(|profile| std::cmp::Reverse(time_key(profile)));
-        if found.len() > PAGE_SIZE {
-            found.truncate(PAGE_SIZE);
-            response.next_page_token = found.last().map(time_key).unwrap_or_default();
-        }
+        let store = &self.context.store;
+        let read = |cell| store.scan_run(cell, scan.clone(), 1, time_key, Some);
+        let answers = store.ask_cells(read).await;
+        let (found, next_page_token) = merge_runs(answers.found, PAGE_SIZE);
+        response.next_page_token = next_page_token;
+        response.missing_cells = answers.missing_cells;
         Ok(found)
     }
 
@@ -192,45 +164,49 @@ impl Service {
         (query, token): (&str, &str),
         response: &mut v1::SearchCustomersResponse,
     ) -> Result<Vec<Profile>, Refusal> {
-        let cells = self.all_cells();
-        let mut cursors: BTreeMap<u32, String> = match token {
+        let store = &self.context.store;
+        let mut cells = store.cells();
+        let cursors: BTreeMap<u32, String> = match token {
             "" => cells.iter().map(|cell| (*cell, String::new())).collect(),
-            token => serde_json::from_str(token)
-                .map_err(|_| field_invalid("page_token", "is not from this search"))?,
+            token => serde_json::from_str(token).map_err(|_| invalid_page_token())?,
         };
-        cursors.retain(|cell, _| cells.contains(cell));
+        cells.retain(|cell| cursors.contains_key(cell));
         let keys = spelling_keys(query.split(' ').next().unwrap_or_default());
-        let limit = (PAGE_SIZE / cursors.len().max(1)).max(1);
-        let mut scans = Vec::new();
-        for (cell, cursor) in std::mem::take(&mut cursors) {
+        let limit = (PAGE_SIZE / cells.len().max(1)).max(1);
+        // The keys are sorted, so one cursor serves all scans of a cell.
+        let read = |cell: u32| {
+            let mut reads = Vec::new();
             for key in &keys {
                 let mut scan = Scan::prefix(Profile::KIND, Order::IndexKey, key);
-                (scan.cursor, scan.limit) = (cursor.clone(), limit as u32);
-                scans.push((cell, scan));
+                scan.cursor.clone_from(&cursors[&cell]);
+                scan.limit = limit as u32;
+                reads.push(store.scan::<Profile>(cell, scan));
+            }
+            try_join_all(reads)
+        };
+        let answers = ask_groups(&cells, read).await;
+        response.missing_cells = answers.missing_cells;
+        let mut found = BTreeMap::new();
+        let mut unfinished = BTreeMap::new();
+        for (cell, pages) in answers.cells.into_iter().zip(answers.found) {
+            let mut taken = 0;
+            for (key, page) in keys.iter().zip(pages) {
+                taken += page.items.len();
+                if taken > limit {
+                    unfinished.insert(cell, key.clone());
+                    break;
+                }
+                let items = page.items.into_iter().map(|stored| stored.value);
+                let items = items.filter(|profile| is_match(profile, query));
+                found.extend(items.map(|profile| (profile.id.clone(), profile)));
+                if !page.next_cursor.is_empty() {
+                    unfinished.insert(cell, page.next_cursor);
+                    break;
+                }
             }
         }
-        let (mut found, mut taken) = (BTreeMap::new(), BTreeMap::<u32, usize>::new());
-        let pages = self.scan_cells(scans, &mut response.missing_cells).await;
-        // The keys are sorted, so one cursor serves all scans of a cell.
-        for ((cell, start), page) in pages {
-            let taken = taken.entry(cell).or_default();
-            if cursors.contains_key(&cell) {
-                continue;
-            }
-            *taken += page.items.len();
-            if *taken > limit {
-                cursors.insert(cell, start);
-                continue;
-            }
-            if !page.next_cursor.is_empty() {
-                cursors.insert(cell, page.next_cursor);
-            }
-            let items = page.items.into_iter().map(|stored| stored.value);
-            let items = items.filter(|profile| is_match(profile, query));
-            found.extend(items.map(|profile| (profile.id.clone(), profile)));
-        }
-        if !cursors.is_empty() {
-            response.next_page_token = serde_json::to_string(&cursors).unwrap_or_default();
+        if !unfinished.is_empty() {
+            response.next_page_token = serde_json::to_string(&unfinished).unwrap_or_default();
         }
         Ok(found.into_values().collect())
     }
@@ -242,7 +218,6 @@ async fn search(
     call: &ForwardCall,
 ) -> Result<v1::SearchCustomersResponse, Refusal> {
     let caller = principal(call)?;
-    validate::max_bytes("query", &request.query, limits::SHORT_BYTES_MAX)?;
     let query = fold(&normalize::customer(&request.query));
     let query = query.trim_start_matches('+');
     let token = request.page_token.as_str();
@@ -257,7 +232,7 @@ async fn search(
             if profile.merged_into.is_empty() {
                 return Some(profile);
             }
-            let current = timeout(CELL_TIMEOUT, service.resolve(&profile.id)).await;
+            let current = timeout(RESOLVE_TIMEOUT, service.resolve(&profile.id)).await;
             let current = current.ok()?.ok()??.value;
             // A list has the remaining profile anyway, but a search may match only the merged one.
             (!query.is_empty() || current.id == profile.id).then_some(current)

@@ -276,7 +276,7 @@ async fn first_contact_on_an_asynchronous_channel_creates_one_profile() {
         data: vec![("asynchronous".to_owned(), "true".to_owned())],
         ..Event::default()
     };
-    fixture.memory.groups[1].append_event(opened, fixture.context.env.clock.now_ms());
+    fixture.memory.groups[1].append_event(opened, fixture.context.now_ms());
     while fixture.get(MAIL).await.is_err() {
         fixture.changed(2).await;
     }

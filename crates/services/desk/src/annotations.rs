@@ -5,35 +5,27 @@
 use proto_api::v1::{ConversationState, ConversationSummary, ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, refusal};
-use requests::methods::Handlers;
 use requests::validate;
-use service_kit::{ConversationTags, Entity, Event, Store, Stored, Transaction, principal};
+use service_kit::{
+    ConversationTags, DAY_MS, Event, Store, Stored, Transaction, locate_conversation, principal,
+};
 
-use crate::access::locate;
 use crate::stored::{Annotations, LateNote};
-use crate::{DAY_MS, Desk, inbox, settings, v1};
+use crate::{Desk, inbox, settings, v1};
 
 const TAGS_MAX: usize = 20;
 const TAG_BYTES_MAX: usize = 64;
-const SUMMARY_BYTES_MAX: usize = 4 * 1024;
-/// With [`NOTE_BYTES_MAX`], this keeps the annotations within the 256 KiB of a record.
+/// With notes of 4 KiB, this keeps the annotations within the 256 KiB of a record.
 const NOTES_MAX: usize = 50;
-const NOTE_BYTES_MAX: usize = 4 * 1024;
 /// The days that are added to the archive's retention, which starts only when a conversation has
 /// ended and was evicted from memory.
 const RETENTION_MARGIN_DAYS: u64 = 7;
 
-impl Entity for Annotations {
-    const KIND: &'static str = "conversation_annotations";
-
-    fn id(&self) -> String {
-        self.conversation_id.clone()
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.expires_wall_ms
-    }
-}
+service_kit::entity!(|annotations| Annotations {
+    kind: "conversation_annotations",
+    id: annotations.conversation_id.clone(),
+    expires_at_ms: annotations.expires_wall_ms,
+});
 
 /// Gives other services the tags of conversations.
 pub(crate) struct Tags(pub(crate) Store);
@@ -41,35 +33,24 @@ pub(crate) struct Tags(pub(crate) Store);
 #[async_trait::async_trait]
 impl ConversationTags for Tags {
     async fn get(&self, conversation_id: &str) -> Result<Vec<String>, Refusal> {
-        let (cell, id) = locate(conversation_id)?;
+        let (cell, id) = locate_conversation(conversation_id)?;
         let found = self.0.get::<Annotations>(cell, &id).await?;
         Ok(found.map(|found| found.value.tags).unwrap_or_default())
     }
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Desk>) {
-    handlers
-        .add::<v1::GetAnnotationsRequest>(|desk, request, call| Box::pin(get(desk, request, call)));
-    handlers.add::<v1::TagConversationRequest>(|desk, request, call| {
-        Box::pin(tag(desk, request, call))
-    });
-    handlers.add::<v1::AddLateNoteRequest>(|desk, request, call| {
-        Box::pin(add_late_note(desk, request, call))
-    });
-    handlers.add::<v1::SetDispositionRequest>(|desk, request, call| {
-        Box::pin(set_disposition(desk, request, call))
-    });
-}
+service_kit::declare_handlers!(|desk: &Desk, request, call| {
+    v1::GetAnnotationsRequest => get(desk, request, call).await,
+    v1::TagConversationRequest => tag(desk, request, call).await,
+    v1::AddLateNoteRequest => add_late_note(desk, request, call).await,
+    v1::SetDispositionRequest => set_disposition(desk, request, call).await,
+});
 
-/// Trims, lowercases and validates at most `limit` tags, and drops repeats.
+/// Trims, lowercases and validates tags, and drops repeats.
 pub(crate) fn normalize_tags(
     field: &'static str,
     given: &[String],
-    limit: usize,
 ) -> Result<Vec<String>, Refusal> {
-    if given.len() > limit {
-        return Err(field_invalid(field, format!("must have at most {limit} entries")));
-    }
     let mut tags = Vec::new();
     for tag in given.iter().map(|tag| tag.trim().to_lowercase()) {
         validate::max_bytes(field, &tag, TAG_BYTES_MAX)?;
@@ -86,8 +67,8 @@ async fn get(
     request: &v1::GetAnnotationsRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetAnnotationsResponse, Refusal> {
-    let (cell, id) = locate(&request.conversation_id)?;
-    let conversation = desk.readable(&id, call).await?;
+    let (cell, id) = locate_conversation(&request.conversation_id)?;
+    let conversation = desk.context.api.conversation_as_caller(&id, call).await?;
     let found = desk.context.store.get::<Annotations>(cell, &id);
     let consultations = inbox::consultations(desk, cell, &id);
     let (found, mut consultations) = futures::future::try_join(found, consultations).await?;
@@ -120,9 +101,9 @@ async fn tag(
     request: &v1::TagConversationRequest,
     call: &ForwardCall,
 ) -> Result<v1::TagConversationResponse, Refusal> {
-    let (cell, id) = locate(&request.conversation_id)?;
-    let add = normalize_tags("add", &request.add, TAGS_MAX)?;
-    let remove = normalize_tags("remove", &request.remove, TAGS_MAX)?;
+    let (cell, id) = locate_conversation(&request.conversation_id)?;
+    let add = normalize_tags("add", &request.add)?;
+    let remove = normalize_tags("remove", &request.remove)?;
     if add.iter().any(|tag| remove.contains(tag)) {
         return Err(field_invalid("remove", "contains a tag that is also added"));
     }
@@ -156,8 +137,7 @@ async fn add_late_note(
     call: &ForwardCall,
 ) -> Result<v1::AddLateNoteResponse, Refusal> {
     use ConversationState::{Abandoned, Closed};
-    let (cell, id) = locate(&request.conversation_id)?;
-    validate::max_bytes("text", &request.text, NOTE_BYTES_MAX)?;
+    let (cell, id) = locate_conversation(&request.conversation_id)?;
     validate::text(&request.text)?;
     let store = &desk.context.store;
     let author = principal(call)?;
@@ -180,7 +160,7 @@ async fn add_late_note(
                 false => author.display_name.clone(),
             },
             text: request.text.clone(),
-            wall_ms: desk.now_ms(),
+            wall_ms: desk.context.now_ms(),
         });
         let mut writes = Transaction::default();
         writes.create_or_update(found.as_ref(), &annotations);
@@ -194,8 +174,7 @@ async fn set_disposition(
     request: &v1::SetDispositionRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetDispositionResponse, Refusal> {
-    let (cell, id) = locate(&request.conversation_id)?;
-    validate::max_bytes("summary", &request.summary, SUMMARY_BYTES_MAX)?;
+    let (cell, id) = locate_conversation(&request.conversation_id)?;
     let choices = settings::current(desk).await?.value.dispositions;
     let store = &desk.context.store;
     let rule = || async {
@@ -228,7 +207,7 @@ fn renewed(
 ) -> Annotations {
     let archive_days = desk.context.config.borrow().storage.archive_retention_days;
     let start_ms = match conversation.ended_wall_ms {
-        0 => desk.now_ms(),
+        0 => desk.context.now_ms(),
         ended_ms => ended_ms,
     };
     Annotations {

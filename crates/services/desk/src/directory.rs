@@ -11,10 +11,8 @@ use proto_api::v1::{
     AgentSummary, LeaseState, ListAgentsRequest, ListQueuesRequest, QueueView, Refusal, Role,
 };
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{no_routing_config, not_found};
-use requests::methods::Handlers;
-use requests::{limits, validate};
-use service_kit::{CONTROL_GROUP, StaffUser, group_name, principal};
+use requests::errors::not_found;
+use service_kit::{StaffUser, group_name, principal};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 use types::ids::SkillId;
@@ -55,19 +53,15 @@ struct Entry {
 /// The engine's answers, by agent or queue ID, and the cells that did not respond.
 type Live<T> = (BTreeMap<String, T>, Vec<String>);
 
-pub(crate) fn declare(handlers: &mut Handlers<Desk>) {
-    handlers
-        .add::<v1::GetDirectoryRequest>(|desk, request, call| Box::pin(get(desk, request, call)));
-}
+service_kit::declare_handlers!(|desk: &Desk, request, call| {
+    v1::GetDirectoryRequest => get(desk, request, call).await,
+});
 
 async fn get(
     desk: &Desk,
     request: &v1::GetDirectoryRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetDirectoryResponse, Refusal> {
-    validate::max_bytes("query", &request.query, limits::SHORT_BYTES_MAX)?;
-    validate::name_or_empty("queue", &request.queue)?;
-    validate::name_or_empty("site", &request.site)?;
     let caller = principal(call)?;
     let directory = cached(desk).await?;
     let mut queues = directory.config.queues.iter();
@@ -111,8 +105,7 @@ async fn cached(desk: &Desk) -> Result<Arc<Directory>, Refusal> {
 }
 
 async fn load(desk: &Desk) -> Result<Directory, Refusal> {
-    let config = desk.context.cluster.routing_config();
-    let config = config.ok_or_else(no_routing_config)?;
+    let config = desk.context.routing_config()?;
     let agents = or_all_missing(desk, live_agents(desk));
     let queues = or_all_missing(desk, live_queues(desk));
     let ((agents, missing), (queues, also_missing)) = futures::future::join(agents, queues).await;
@@ -154,9 +147,7 @@ async fn or_all_missing<T>(
     if let Ok(Ok(live)) = timeout(REFRESH_WAIT, read).await {
         return live;
     }
-    let groups = desk.context.store.groups().into_iter();
-    let cells = groups.filter(|group| *group != CONTROL_GROUP);
-    (BTreeMap::new(), cells.map(group_name).collect())
+    (BTreeMap::new(), desk.context.store.cells().into_iter().map(group_name).collect())
 }
 
 async fn live_agents(desk: &Desk) -> Result<Live<AgentSummary>, Refusal> {

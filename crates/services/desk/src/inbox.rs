@@ -6,40 +6,28 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use futures::future::{join_all, try_join_all};
+use futures::future::try_join_all;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found};
-use requests::methods::Handlers;
 use requests::{CONVERSATION_GRANT, conversation_grant_id, validate};
-use service_kit::{CONTROL_GROUP, Entity, Order, Scan, Transaction, group_name, principal};
+use service_kit::{DAY_MS, Entity as _, Order, Scan, Transaction, locate_conversation, principal};
 
-use crate::access::locate;
+use crate::Desk;
 use crate::stored::{Grant, Invitation};
 use crate::v1::{self, InboxItem, InboxKind};
-use crate::{DAY_MS, Desk, LEADER_WAIT};
 
 /// How long a mention or a consultation gives access, in milliseconds.
 const ACCESS_MS: u64 = DAY_MS;
-const MENTIONED_MAX: usize = 10;
 const TEXT_BYTES_MAX: usize = 512;
 const INBOX_ITEMS_MAX: u32 = 100;
 
-impl Entity for Grant {
-    const KIND: &'static str = CONVERSATION_GRANT;
-
-    fn id(&self) -> String {
-        conversation_grant_id(&self.conversation_id, &self.user)
-    }
-
-    fn index_keys(&self) -> Vec<String> {
-        vec![format!("{}/{:020}", self.user, self.newest_ms())]
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.newest_ms() + ACCESS_MS
-    }
-}
+service_kit::entity!(|grant| Grant {
+    kind: CONVERSATION_GRANT,
+    id: conversation_grant_id(&grant.conversation_id, &grant.user),
+    index_keys: vec![format!("{}/{:020}", grant.user, grant.newest_ms())],
+    expires_at_ms: grant.newest_ms() + ACCESS_MS,
+});
 
 impl Invitation {
     fn is_live(&self, now_ms: u64) -> bool {
@@ -75,21 +63,13 @@ impl Grant {
     }
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Desk>) {
-    handlers.add::<v1::MentionColleaguesRequest>(|desk, request, call| {
-        Box::pin(mention(desk, request, call))
-    });
-    handlers.add::<v1::StartConsultationRequest>(|desk, request, call| {
-        Box::pin(start_consultation(desk, request, call))
-    });
-    handlers.add::<v1::EndConsultationRequest>(|desk, request, call| {
-        Box::pin(end_consultation(desk, request, call))
-    });
-    handlers.add::<v1::ListInboxRequest>(|desk, _, call| Box::pin(list(desk, call)));
-    handlers.add::<v1::MarkMentionReadRequest>(|desk, request, call| {
-        Box::pin(mark_read(desk, request, call))
-    });
-}
+service_kit::declare_handlers!(|desk: &Desk, request, call| {
+    v1::MentionColleaguesRequest => mention(desk, request, call).await,
+    v1::StartConsultationRequest => start_consultation(desk, request, call).await,
+    v1::EndConsultationRequest => end_consultation(desk, request, call).await,
+    v1::ListInboxRequest => list(desk, call).await,
+    v1::MarkMentionReadRequest => mark_read(desk, request, call).await,
+});
 
 /// Returns a conversation's open consultations. The caller must have checked access.
 pub(crate) async fn consultations(
@@ -99,7 +79,7 @@ pub(crate) async fn consultations(
 ) -> Result<Vec<InboxItem>, Refusal> {
     let scan = Scan::prefix(Grant::KIND, Order::Id, &conversation_grant_id(id, ""));
     let grants = desk.context.store.scan::<Grant>(cell, scan).await?.items;
-    let now_ms = desk.now_ms();
+    let now_ms = desk.context.now_ms();
     let items = grants.iter().flat_map(|grant| grant.value.items(now_ms));
     Ok(items.filter(|item| item.kind() == InboxKind::Consultation).collect())
 }
@@ -109,10 +89,7 @@ async fn mention(
     request: &v1::MentionColleaguesRequest,
     call: &ForwardCall,
 ) -> Result<v1::MentionColleaguesResponse, Refusal> {
-    let (cell, id) = locate(&request.conversation_id)?;
-    if !(1..=MENTIONED_MAX).contains(&request.users.len()) {
-        return Err(field_invalid("users", format!("must have 1 to {MENTIONED_MAX} entries")));
-    }
+    let (cell, id) = locate_conversation(&request.conversation_id)?;
     let users = colleagues("users", &request.users, call)?;
     validate::text_or_empty(&request.text)?;
     let text = &request.text[..request.text.floor_char_boundary(TEXT_BYTES_MAX)];
@@ -128,9 +105,8 @@ async fn start_consultation(
     request: &v1::StartConsultationRequest,
     call: &ForwardCall,
 ) -> Result<v1::StartConsultationResponse, Refusal> {
-    let (cell, id) = locate(&request.conversation_id)?;
+    let (cell, id) = locate_conversation(&request.conversation_id)?;
     let users = colleagues("user", std::slice::from_ref(&request.user), call)?;
-    validate::max_bytes("text", &request.text, TEXT_BYTES_MAX)?;
     let rule = || async {
         let question = (InboxKind::Consultation, request.text.as_str());
         let writes = invite(desk, call, (cell, &id), &users, question).await?;
@@ -139,14 +115,13 @@ async fn start_consultation(
     desk.context.store.write(call, (cell, &request.request_id), rule).await
 }
 
-/// Validates user names and drops repeats. Callers cannot name themselves, because that would extend
+/// Drops repeated user names. Callers cannot name themselves, because that would extend
 /// their own access beyond a transfer.
 fn colleagues(
     field: &'static str,
     users: &[String],
     call: &ForwardCall,
 ) -> Result<BTreeSet<String>, Refusal> {
-    users.iter().try_for_each(|user| validate::name(field, user))?;
     if users.contains(&principal(call)?.name) {
         return Err(field_invalid(field, "must not name the caller"));
     }
@@ -167,7 +142,7 @@ async fn invite(
         from_user: caller.clone(),
         from_display_name: desk.staff.display_name(caller)?,
         text: text.to_owned(),
-        wall_ms: desk.now_ms(),
+        wall_ms: desk.context.now_ms(),
         read: false,
     };
     let ids: Vec<_> = users.iter().map(|user| conversation_grant_id(id, user)).collect();
@@ -197,12 +172,11 @@ async fn end_consultation(
     request: &v1::EndConsultationRequest,
     call: &ForwardCall,
 ) -> Result<v1::EndConsultationResponse, Refusal> {
-    let (cell, id) = locate(&request.conversation_id)?;
-    validate::name("user", &request.user)?;
+    let (cell, id) = locate_conversation(&request.conversation_id)?;
     let store = &desk.context.store;
     let rule = || async {
         match principal(call)?.name == request.user {
-            true => desk.readable(&id, call).await?,
+            true => desk.context.api.conversation_as_caller(&id, call).await?,
             false => desk.managed(&id, call).await?,
         };
         let grant_id = conversation_grant_id(&id, &request.user);
@@ -210,7 +184,7 @@ async fn end_consultation(
         if let Some(found) = store.get::<Grant>(cell, &grant_id).await? {
             let grant = Grant { consultation: None, ..found.value.clone() };
             match &grant.mention {
-                Some(mention) if mention.is_live(desk.now_ms()) => {
+                Some(mention) if mention.is_live(desk.context.now_ms()) => {
                     writes.update(&found, &grant).use_reserve()
                 }
                 _ => writes.require_unchanged(&found).delete::<Grant>(&grant_id),
@@ -229,25 +203,13 @@ async fn list(desk: &Desk, call: &ForwardCall) -> Result<v1::ListInboxResponse, 
         ..Scan::prefix(Grant::KIND, Order::IndexKey, &prefix)
     };
     let store = &desk.context.store;
-    let mut cells = store.groups();
-    cells.retain(|group| *group != CONTROL_GROUP);
-    let read =
-        |cell: u32| tokio::time::timeout(LEADER_WAIT, store.scan::<Grant>(cell, scan.clone()));
-    let pages = join_all(cells.clone().into_iter().map(read)).await;
-    let mut inbox = v1::ListInboxResponse::default();
-    let now_ms = desk.now_ms();
-    for (cell, page) in cells.into_iter().zip(pages) {
-        match page {
-            Ok(Ok(page)) => {
-                let items = page.items.iter().flat_map(|grant| grant.value.items(now_ms));
-                inbox.items.extend(items);
-            }
-            _ => inbox.missing_cells.push(group_name(cell)),
-        }
-    }
-    inbox.items.sort_by_key(|item| Reverse(item.wall_ms));
-    inbox.items.truncate(INBOX_ITEMS_MAX as usize);
-    Ok(inbox)
+    let answers = store.ask_cells(|cell| store.scan::<Grant>(cell, scan.clone())).await;
+    let now_ms = desk.context.now_ms();
+    let grants = answers.found.iter().flat_map(|page| &page.items);
+    let mut items = Vec::from_iter(grants.flat_map(|grant| grant.value.items(now_ms)));
+    items.sort_by_key(|item| Reverse(item.wall_ms));
+    items.truncate(INBOX_ITEMS_MAX as usize);
+    Ok(v1::ListInboxResponse { items, missing_cells: answers.missing_cells })
 }
 
 async fn mark_read(
@@ -255,13 +217,13 @@ async fn mark_read(
     request: &v1::MarkMentionReadRequest,
     call: &ForwardCall,
 ) -> Result<v1::MarkMentionReadResponse, Refusal> {
-    let (cell, id) = locate(&request.conversation_id)?;
+    let (cell, id) = locate_conversation(&request.conversation_id)?;
     let grant_id = conversation_grant_id(&id, &principal(call)?.name);
     let store = &desk.context.store;
     let rule = || async {
         let mut writes = Transaction::default();
         let Some(found) = store.get::<Grant>(cell, &grant_id).await? else {
-            desk.readable(&id, call).await?;
+            desk.context.api.conversation_as_caller(&id, call).await?;
             return Ok((writes, v1::MarkMentionReadResponse {}));
         };
         let mut grant = found.value.clone();

@@ -24,23 +24,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto_api::v1::Refusal;
-use requests::methods::Handlers;
 use service_kit::{
     ConversationTags, PersonalData, Registry, ServiceContext, Snapshot, StaffDirectory,
 };
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.desk.v1.rs"));
-}
+service_kit::include_messages!("antiphon.desk", stored);
 
-#[allow(clippy::all, reason = "generated code")]
-mod stored {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.desk.store.v1.rs"));
-}
-
-const DAY_MS: u64 = 86_400_000;
 /// How long a read waits for a group's leader before it answers without that leader.
 const LEADER_WAIT: Duration = Duration::from_secs(2);
 
@@ -57,13 +46,6 @@ struct Desk {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
-    let handlers = Handlers::new(&[
-        annotations::declare,
-        directory::declare,
-        inbox::declare,
-        replies::declare,
-        settings::declare,
-    ]);
     let personal_data: Arc<dyn PersonalData> =
         Arc::new(personal_data::DeskData(context.store.clone()));
     let link = Arc::downgrade(&personal_data);
@@ -77,15 +59,17 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
         staff,
         directory: directory::Cache::default(),
     };
-    registry.methods.add_schema(&v1::SCHEMA);
-    registry.methods.add_local(handlers, desk);
+    let handlers = [
+        annotations::declare,
+        directory::declare,
+        inbox::declare,
+        replies::declare,
+        settings::declare,
+    ];
+    registry.serve(&v1::SCHEMA, &handlers, desk);
 }
 
 impl Desk {
-    fn now_ms(&self) -> u64 {
-        self.context.env.clock.now_ms()
-    }
-
     /// Returns the result of a read from the control leader, or of the same read from the local
     /// replica if the leader does not respond in time.
     async fn read_control<T>(

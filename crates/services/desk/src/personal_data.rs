@@ -6,9 +6,10 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use proto_api::v1::Refusal;
 use requests::conversation_grant_id;
 use serde_json::{Value, json};
-use service_kit::{DataSubject, Entity as _, Order, PersonalData, Scan, Store, Transaction};
+use service_kit::{
+    DataSubject, Entity as _, Order, PersonalData, Scan, Store, Transaction, locate_conversation,
+};
 
-use crate::access::locate;
 use crate::stored::{Annotations, Grant};
 
 const CONCURRENT_READS: usize = 32;
@@ -25,7 +26,7 @@ struct Found {
 
 impl DeskData {
     async fn read_one(&self, conversation_id: &str) -> Result<Found, Refusal> {
-        let (cell, id) = locate(conversation_id)?;
+        let (cell, id) = locate_conversation(conversation_id)?;
         let annotations = self.0.get::<Annotations>(cell, &id).await?;
         let scan = Scan::prefix(Grant::KIND, Order::Id, &conversation_grant_id(&id, ""));
         let grants = self.0.scan::<Grant>(cell, scan).await?.items;

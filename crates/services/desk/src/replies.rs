@@ -6,15 +6,13 @@
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, field_invalid, not_found, permission_denied, refusal};
-use requests::methods::Handlers;
 use requests::validate;
-use service_kit::{CONTROL_GROUP, Entity, Order, Scan, Store, Stored, Transaction, principal};
+use service_kit::{CONTROL_GROUP, Entity as _, Order, Scan, Store, Stored, Transaction, principal};
 
 use crate::stored::{Reply, ReplyUsage};
 use crate::{Desk, v1};
 
 const SHORTCUT_CHARS_MAX: usize = 64;
-const TEXT_BYTES_MAX: usize = 8 * 1024;
 const SHARED_MAX: u64 = 500;
 const PERSONAL_MAX: u64 = 100;
 /// Maximum total text of one user's replies. It keeps 1,000 users within about half of the control
@@ -27,30 +25,21 @@ fn reply_id(owner: &str, shortcut: &str) -> String {
     format!("{owner}/{shortcut}")
 }
 
-impl Entity for Reply {
-    const KIND: &'static str = "canned_reply";
+service_kit::entity!(|reply| Reply {
+    kind: "canned_reply",
+    id: reply_id(&reply.owner, &reply.shortcut),
+});
 
-    fn id(&self) -> String {
-        reply_id(&self.owner, &self.shortcut)
-    }
-}
+service_kit::entity!(|usage| ReplyUsage {
+    kind: "canned_reply_usage",
+    id: reply_id(&usage.owner, ""),
+});
 
-impl Entity for ReplyUsage {
-    const KIND: &'static str = "canned_reply_usage";
-
-    fn id(&self) -> String {
-        reply_id(&self.owner, "")
-    }
-}
-
-pub(crate) fn declare(handlers: &mut Handlers<Desk>) {
-    handlers.add::<v1::ListCannedRepliesRequest>(|desk, _, call| Box::pin(list(desk, call)));
-    handlers
-        .add::<v1::SetCannedReplyRequest>(|desk, request, call| Box::pin(set(desk, request, call)));
-    handlers.add::<v1::DeleteCannedReplyRequest>(|desk, request, call| {
-        Box::pin(delete(desk, request, call))
-    });
-}
+service_kit::declare_handlers!(|desk: &Desk, request, call| {
+    v1::ListCannedRepliesRequest => list(desk, call).await,
+    v1::SetCannedReplyRequest => set(desk, request, call).await,
+    v1::DeleteCannedReplyRequest => delete(desk, request, call).await,
+});
 
 async fn list(desk: &Desk, call: &ForwardCall) -> Result<v1::ListCannedRepliesResponse, Refusal> {
     let caller = principal(call)?;
@@ -68,18 +57,8 @@ async fn list(desk: &Desk, call: &ForwardCall) -> Result<v1::ListCannedRepliesRe
 }
 
 async fn owned_by(desk: &Desk, owner: &str) -> Result<Vec<v1::CannedReply>, Refusal> {
-    let from_leader = async {
-        let mut scan = Scan::prefix(Reply::KIND, Order::Id, &reply_id(owner, ""));
-        let mut found = Vec::new();
-        loop {
-            let page = desk.context.store.scan::<Reply>(CONTROL_GROUP, scan.clone()).await?;
-            found.extend(page.items);
-            if page.next_cursor.is_empty() {
-                return Ok(found);
-            }
-            scan.cursor = page.next_cursor;
-        }
-    };
+    let scan = Scan::prefix(Reply::KIND, Order::Id, &reply_id(owner, ""));
+    let from_leader = desk.context.store.scan_all::<Reply>(CONTROL_GROUP, scan);
     let found = desk.read_control(from_leader, |local| local.all::<Reply>()).await?;
     let owned = found.into_iter().filter(|reply| reply.value.owner == owner);
     let to_api = |reply: Stored<Reply>| v1::CannedReply {
@@ -95,8 +74,7 @@ async fn set(
     request: &v1::SetCannedReplyRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetCannedReplyResponse, Refusal> {
-    let reply = request.reply.as_ref();
-    let reply = reply.ok_or_else(|| field_invalid("reply", "is required"))?;
+    let reply = &request.reply.clone().unwrap_or_default();
     let owner = writable_owner(principal(call)?, reply.shared)?;
     validate_shortcut("reply.shortcut", &reply.shortcut)?;
     validate_text(&reply.text)?;
@@ -199,7 +177,6 @@ fn validate_shortcut(field: &str, shortcut: &str) -> Result<(), Refusal> {
 
 /// Refuses unknown variables, which would otherwise reach a customer as they are.
 fn validate_text(text: &str) -> Result<(), Refusal> {
-    validate::max_bytes("reply.text", text, TEXT_BYTES_MAX)?;
     validate::text(text)?;
     let is_known = |name: &str| match name.strip_prefix("attribute.") {
         Some(attribute) => !attribute.is_empty() && !attribute.contains(char::is_whitespace),

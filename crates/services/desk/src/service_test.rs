@@ -13,9 +13,8 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{quorum_lost, refusal};
 use requests::methods::{Dispatch, Handlers, MethodTable};
 use service_kit::testing::{FixedCluster, FixedStaff, MemoryStore, context, serve_api};
-use service_kit::{Dispatcher, Registry, Snapshot, Store};
+use service_kit::{DAY_MS, Dispatcher, Registry, Snapshot, Store};
 
-use crate::DAY_MS;
 use crate::stored::Grant;
 use crate::v1::*;
 

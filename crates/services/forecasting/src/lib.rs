@@ -30,16 +30,4 @@ pub use outlook::DEFAULT_HANDLE_S;
 pub use service::register;
 pub use settings::staffing_model;
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.forecasting.v1.rs"));
-}
-
-#[allow(clippy::all, reason = "generated code")]
-mod store {
-    pub mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/antiphon.forecasting.store.v1.rs"));
-    }
-}
-use store::v1 as stored;
+service_kit::include_messages!("antiphon.forecasting", stored);

@@ -11,7 +11,6 @@ use jiff::{SignedDuration, Timestamp};
 
 pub(crate) const SLOTS: usize = 48;
 pub(crate) const SLOT_MS: u64 = 1_800_000;
-pub(crate) const DAY_MS: u64 = 86_400_000;
 const EPOCH: Date = Date::constant(1970, 1, 1);
 
 /// A local date, as the number of days since 1970-01-01.

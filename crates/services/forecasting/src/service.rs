@@ -10,12 +10,9 @@ use jiff::tz::TimeZone;
 use parking_lot::Mutex;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{
-    RefusalExt as _, field_invalid, no_routing_config, permission_denied, refusal,
-};
-use requests::methods::Handlers;
+use requests::errors::{RefusalExt as _, field_invalid, permission_denied, refusal};
 use service_kit::{
-    CONTROL_GROUP, Entity, Event, Forecasts, HistoryRows, IntervalNeed, QueueDemand, QueueNeed,
+    CONTROL_GROUP, DAY_MS, Event, Forecasts, HistoryRows, IntervalNeed, QueueDemand, QueueNeed,
     RegionFacts, RegionWaits, Registry, ServiceContext, Transaction, principal,
 };
 use tokio::sync::Semaphore;
@@ -24,7 +21,7 @@ use types::routing_config::{RoutingConfig, ServiceLevel};
 
 use crate::import;
 use crate::outlook::Outlook;
-use crate::series::{self, DAY_MS, SLOT_MS, Series};
+use crate::series::{self, SLOT_MS, Series};
 use crate::settings::{self, PATIENCE_S_MAX, WITHIN_S_MAX};
 use crate::stored::{ImportedHistory, QueueSettings};
 use crate::v1::{self, ForecastSettings, StaffingSettings};
@@ -36,25 +33,19 @@ pub(crate) const CACHE_MS: u64 = 60_000;
 /// The most forecasts that a node computes at once.
 const JOBS_MAX: usize = 2;
 
-impl Entity for QueueSettings {
+impl service_kit::Settings for QueueSettings {
     const KIND: &'static str = "forecast_settings";
 
-    fn id(&self) -> String {
-        self.queue.clone()
+    fn scope(&self) -> &str {
+        &self.queue
     }
 }
 
-impl Entity for ImportedHistory {
-    const KIND: &'static str = "forecast_history";
-
-    fn id(&self) -> String {
-        self.queue.clone()
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.expires_wall_ms
-    }
-}
+service_kit::entity!(|history| ImportedHistory {
+    kind: "forecast_history",
+    id: history.queue.clone(),
+    expires_at_ms: history.expires_wall_ms,
+});
 
 /// Rows of history, and when they were read.
 type Reading<T> = (Arc<HistoryRows<T>>, u64);
@@ -84,7 +75,7 @@ impl<T> Cache<T> {
 }
 
 /// The service's state on one node.
-struct Forecaster {
+pub(crate) struct Forecaster {
     context: ServiceContext,
     demand: Cache<QueueDemand>,
     waits: Cache<RegionWaits>,
@@ -102,6 +93,7 @@ struct Profile {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
+    service_kit::use_links!(registry, context.links, [history, regions]);
     let service = Arc::new(Forecaster {
         context: context.clone(),
         demand: Cache::default(),
@@ -109,24 +101,15 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
         jobs: Semaphore::new(JOBS_MAX),
     });
     context.links.forecasts.set(&(service.clone() as _));
-    registry.methods.add_schema(&v1::SCHEMA);
-    (registry.methods).add_local(Handlers::new(&[declare]), service);
+    registry.serve(&v1::SCHEMA, &[declare], service);
 }
 
-fn declare(handlers: &mut Handlers<Arc<Forecaster>>) {
-    handlers.add::<v1::GetForecastRequest>(|forecaster, request, call| {
-        Box::pin(forecaster.get(request, call))
-    });
-    handlers.add::<v1::GetForecastSettingsRequest>(|forecaster, request, call| {
-        Box::pin(forecaster.get_settings(request, call))
-    });
-    handlers.add::<v1::SetForecastSettingsRequest>(|forecaster, request, call| {
-        Box::pin(forecaster.set_settings(request, call))
-    });
-    handlers.add::<v1::ImportForecastHistoryRequest>(|forecaster, request, call| {
-        Box::pin(forecaster.import(request, call))
-    });
-}
+service_kit::declare_handlers!(|forecaster: &Arc<Forecaster>, request, call| {
+    v1::GetForecastRequest => forecaster.get(request, call).await,
+    v1::GetForecastSettingsRequest => forecaster.get_settings(request, call).await,
+    v1::SetForecastSettingsRequest => forecaster.set_settings(request, call).await,
+    v1::ImportForecastHistoryRequest => forecaster.import(request, call).await,
+});
 
 /// Returns a queue's customer regions, largest first: those with at least a tenth of its recent
 /// conversations, or else those of the accounts that fall back to it.
@@ -197,12 +180,8 @@ fn changed(queue: &str, what: &str) -> Event {
 }
 
 impl Forecaster {
-    fn config(&self) -> Result<Arc<RoutingConfig>, Refusal> {
-        (self.context.cluster.routing_config()).ok_or_else(no_routing_config)
-    }
-
     fn service_level(&self, queue: &str) -> Result<ServiceLevel, Refusal> {
-        let config = self.config()?;
+        let config = self.context.routing_config()?;
         let id = QueueId::new(queue).ok();
         let found = id.and_then(|id| config.queues.get(&id));
         found.map(|queue| queue.service_level.clone()).ok_or_else(|| {
@@ -212,7 +191,6 @@ impl Forecaster {
     }
 
     fn authorize(&self, queue: &str, call: &ForwardCall) -> Result<(), Refusal> {
-        requests::validate::name("queue", queue)?;
         let allowed = &principal(call)?.queues;
         if !allowed.is_empty() && !allowed.iter().any(|name| name == queue) {
             return Err(permission_denied(format!("you do not supervise the queue {queue}")));
@@ -236,18 +214,17 @@ impl Forecaster {
 
     async fn profile(&self, queue: &str) -> Result<Profile, Refusal> {
         let links = &self.context.links;
-        let config = self.config()?;
+        let config = self.context.routing_config()?;
         let history = links.history.get()?;
-        let now_ms = self.context.env.clock.now_ms();
+        let now_ms = self.context.now_ms();
         let waits = history.waits(now_ms.saturating_sub(28 * DAY_MS)..now_ms);
         let (waits, _) = self.waits.get("", now_ms, waits).await?;
         let names = regions_of(queue, &waits.rows, &config);
         let mut regions = links.regions.get()?.list()?;
         regions.retain(|region| names.contains(&region.region));
-        let records = self.context.store.local_control();
-        let settings = records.get::<QueueSettings>(queue)?;
-        let settings = settings.and_then(|stored| stored.value.settings).unwrap_or_default();
-        let imported = records.get::<ImportedHistory>(queue)?;
+        let store = &self.context.store;
+        let settings = store.local_settings::<QueueSettings>(queue)?.settings.unwrap_or_default();
+        let imported = store.local_control().get::<ImportedHistory>(queue)?;
         let imported = imported.map(|stored| stored.value).unwrap_or_default();
         let is_largest = |name: &str| names.first().is_some_and(|largest| largest == name);
         let region = regions.iter().find(|region| is_largest(&region.region));
@@ -273,7 +250,7 @@ impl Forecaster {
     ) -> Result<T, Refusal> {
         let profile = self.profile(queue).await?;
         let history = self.context.links.history.get()?;
-        let now_ms = self.context.env.clock.now_ms();
+        let now_ms = self.context.now_ms();
         let end_ms = (now_ms + 1).next_multiple_of(SLOT_MS);
         let demand = history.demand(queue, end_ms.saturating_sub(HISTORY_DAYS * DAY_MS)..end_ms);
         let demand = self.demand.get(queue, now_ms, demand).await?;
@@ -288,13 +265,7 @@ impl Forecaster {
         self.authorize(&request.queue, call)?;
         let first = Some(&request.start_date).filter(|date| !date.is_empty());
         let first = (first.map(|date| settings::day("start_date", date))).transpose()?;
-        let days = match request.days {
-            0 => 7,
-            days @ 1..=RANGE_DAYS_MAX => days as i32,
-            _ => {
-                return Err(field_invalid("days", format!("must be at most {RANGE_DAYS_MAX}")));
-            }
-        };
+        let days = if request.days == 0 { 7 } else { request.days as i32 };
         let report = move |outlook: Outlook| {
             let first = first.unwrap_or(outlook.today());
             outlook.report(first..first + days)
@@ -308,12 +279,9 @@ impl Forecaster {
         call: &ForwardCall,
     ) -> Result<v1::GetForecastSettingsResponse, Refusal> {
         self.authorize(&request.queue, call)?;
-        let store = &self.context.store;
-        let read = (store.get::<QueueSettings>(CONTROL_GROUP, &request.queue)).await?;
-        Ok(v1::GetForecastSettingsResponse {
-            revision: read.as_ref().map_or(0, |stored| stored.revision),
-            settings: Some(read.and_then(|stored| stored.value.settings).unwrap_or_default()),
-        })
+        let read = self.context.store.settings::<QueueSettings>(&request.queue).await?;
+        let settings = Some(read.value.settings.unwrap_or_default());
+        Ok(v1::GetForecastSettingsResponse { settings, revision: read.revision })
     }
 
     async fn set_settings(
@@ -325,16 +293,10 @@ impl Forecaster {
         let store = &self.context.store;
         self.authorize_write(queue, call)?;
         let given = request.settings.as_ref();
-        settings::validate(given.ok_or_else(|| field_invalid("settings", "is required"))?)?;
+        given.map_or(Ok(()), settings::validate)?;
         let record = QueueSettings { queue: queue.clone(), settings: given.cloned() };
         let rule = || async {
-            let read = store.get::<QueueSettings>(CONTROL_GROUP, queue).await?;
-            if read.as_ref().map_or(0, |stored| stored.revision) != request.revision {
-                let message = "the forecast settings have changed; read them and try again";
-                return Err(refusal(ErrorReason::Conflict, message));
-            }
-            let mut writes = Transaction::default();
-            writes.create_or_update(read.as_ref(), &record);
+            let mut writes = store.replace(&record, request.revision).await?;
             writes.event(changed(queue, "settings"));
             Ok((writes, v1::SetForecastSettingsResponse {}))
         };
@@ -367,7 +329,7 @@ impl Forecaster {
                 queue: queue.clone(),
                 time_zone: time_zone.clone(),
                 days: import::pack(&series),
-                expires_wall_ms: self.context.env.clock.now_ms() + import::DAYS_MAX as u64 * DAY_MS,
+                expires_wall_ms: self.context.now_ms() + import::DAYS_MAX as u64 * DAY_MS,
             };
             let mut writes = Transaction::default();
             match series.is_empty() {
@@ -420,7 +382,7 @@ impl Forecasts for Forecaster {
             let problem = format!("must be at most {RANGE_DAYS_MAX} days");
             return Err(field_invalid("range", problem));
         }
-        let config = self.config()?;
+        let config = self.context.routing_config()?;
         let wall_ms = wall_ms.start / SLOT_MS * SLOT_MS..wall_ms.end;
         let need = |queue: &QueueId| self.need(queue.as_str().to_owned(), wall_ms.clone());
         let needs: Vec<_> = config.queues.keys().map(need).collect();

@@ -11,11 +11,11 @@ use proto_api::v1::{ErrorReason, Refusal};
 use requests::methods::{Dispatch, MethodTable};
 use service_kit::testing::{self, FixedCluster};
 use service_kit::{
-    AgentTotals, HandledConversation, History, HistoryRows, QueueDemand, RegionFacts, RegionWaits,
-    Regions, Registry, ServiceContext, StatusPeriod,
+    AgentTotals, DAY_MS, HandledConversation, History, HistoryRows, QueueDemand, RegionFacts,
+    RegionWaits, Regions, Registry, ServiceContext, StatusPeriod,
 };
 
-use crate::series::{DAY_MS, SLOT_MS};
+use crate::series::SLOT_MS;
 use crate::v1::{self, ForecastSettings};
 
 const QUEUE: &str = "account-de";
@@ -294,6 +294,12 @@ async fn site_limited_supervisor_cannot_write() {
         response.err().map(|refused| refused.reason())
     }
     let denied = Some(ErrorReason::PermissionDenied);
-    assert_eq!(refused(v1::SetForecastSettingsRequest::default()).await, denied);
-    assert_eq!(refused(v1::ImportForecastHistoryRequest::default()).await, denied);
+    let set = v1::SetForecastSettingsRequest {
+        queue: QUEUE.to_owned(),
+        settings: Some(ForecastSettings::default()),
+        ..Default::default()
+    };
+    assert_eq!(refused(set).await, denied);
+    let import = v1::ImportForecastHistoryRequest { queue: QUEUE.to_owned(), ..Default::default() };
+    assert_eq!(refused(import).await, denied);
 }

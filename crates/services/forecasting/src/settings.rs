@@ -7,14 +7,11 @@ use jiff::civil::Time;
 use jiff::tz::TimeZone;
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
-use requests::validate::max_bytes;
 
-use crate::import::{CONTACTS_MAX, HANDLE_S_MAX};
+use crate::import::HANDLE_S_MAX;
 use crate::series::{self, Day, SLOTS};
 use crate::v1::{ForecastCampaign, ForecastOverride, ForecastSettings, StaffingSettings};
 
-const ENTRIES_MAX: usize = 200;
-const NAME_BYTES_MAX: usize = 100;
 const CAMPAIGN_DAYS_MAX: Day = 90;
 pub(crate) const PATIENCE_S_MAX: f64 = 3_600.0;
 pub(crate) const WITHIN_S_MAX: f64 = 86_400.0;
@@ -91,32 +88,14 @@ pub(crate) fn validate(settings: &ForecastSettings) -> Result<(), Refusal> {
         return Err(field_invalid("time_zone", problem));
     }
     staffing_model(&settings.staffing.unwrap_or_default())?;
-    for (field, count) in [
-        ("holidays", settings.holidays.len()),
-        ("campaigns", settings.campaigns.len()),
-        ("overrides", settings.overrides.len()),
-    ] {
-        if count > ENTRIES_MAX {
-            let problem = format!("must have at most {ENTRIES_MAX} entries");
-            return Err(field_invalid(field, problem));
-        }
-    }
     for holiday in &settings.holidays {
         day("holidays.date", &holiday.date)?;
-        max_bytes("holidays.name", &holiday.name, NAME_BYTES_MAX)?;
     }
     for campaign in &settings.campaigns {
         campaign.days()?;
-        max_bytes("campaigns.name", &campaign.name, NAME_BYTES_MAX)?;
-        if campaign.name.is_empty() {
-            return Err(field_invalid("campaigns.name", "is required"));
-        }
-        within("campaigns.uplift_percent", Some(campaign.uplift_percent), -100.0, 1e3)?;
     }
     for adjustment in &settings.overrides {
         adjustment.slots()?;
-        within("overrides.contacts", adjustment.contacts, 0.0, CONTACTS_MAX)?;
-        within("overrides.handle_s", adjustment.handle_s, 1.0, HANDLE_S_MAX)?;
         if adjustment.contacts.or(adjustment.handle_s).is_none() {
             return Err(field_invalid("overrides", "must set contacts or handle_s"));
         }

@@ -3,19 +3,18 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use service_kit::CircuitBreaker;
+
 /// How often a PBX is probed. A probe that is unanswered when the next is due has failed.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of consecutive failed probes after which a PBX receives no calls.
 const FAILURES_MAX: u32 = 3;
-/// The number of consecutive successful probes after which it receives calls again.
-const SUCCESSES_MIN: u32 = 2;
 
 /// The state of one PBX.
 pub(crate) struct Health {
     pub(crate) address: SocketAddr,
-    pub(crate) is_responding: bool,
-    /// The number of consecutive results that contradict `is_responding`.
-    streak: u32,
+    /// Open while the PBX receives no calls.
+    pub(crate) breaker: CircuitBreaker,
     /// The `Call-ID` of the unanswered probe. It is random, so an answer is hard to forge.
     pending: Option<String>,
 }
@@ -24,7 +23,11 @@ impl Health {
     /// A new PBX counts as responding until its first probe fails, so that a node refuses no calls
     /// just after it has started.
     pub(crate) fn new(address: SocketAddr) -> Self {
-        Self { address, is_responding: true, streak: FAILURES_MAX - 1, pending: None }
+        let mut breaker = CircuitBreaker::for_probes(FAILURES_MAX);
+        for _ in 1..FAILURES_MAX {
+            breaker.record_failure();
+        }
+        Self { address, breaker, pending: None }
     }
 
     /// Records that a probe was sent.
@@ -43,21 +46,14 @@ impl Health {
     }
 
     fn record(&mut self, is_success: bool) {
-        if is_success == self.is_responding {
-            self.streak = 0;
-            return;
-        }
-        self.streak += 1;
         let address = self.address;
-        match is_success {
-            true if self.streak >= SUCCESSES_MIN => {
+        let was_open = self.breaker.is_open();
+        if is_success {
+            if self.breaker.record_success() && was_open {
                 tracing::info!(%address, "a PBX answers again, and receives calls");
             }
-            false if self.streak >= FAILURES_MAX => {
-                tracing::warn!(%address, "a PBX fails its OPTIONS probes, and receives no calls");
-            }
-            _ => return,
+        } else if self.breaker.record_failure() {
+            tracing::warn!(%address, "a PBX fails its OPTIONS probes, and receives no calls");
         }
-        (self.is_responding, self.streak) = (is_success, 0);
     }
 }

@@ -20,21 +20,11 @@ use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use requests::methods::Handlers;
 use service_kit::{Registry, ServiceContext};
 
 use crate::redirector::Redirector;
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.hotline.v1.rs"));
-}
-
-#[allow(clippy::all, reason = "generated code")]
-mod stored {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.hotline.store.v1.rs"));
-}
+service_kit::include_messages!("antiphon.hotline", stored);
 
 /// The state of the service on one node. Cheap to clone.
 #[derive(Clone)]
@@ -65,6 +55,7 @@ pub fn register(
     registry: &mut Registry,
     listen: Option<SocketAddr>,
 ) -> io::Result<()> {
+    service_kit::use_links!(registry, context.links, [incidents]);
     let socket = listen.map(bind).transpose()?;
     let address = socket.as_ref().map(UdpSocket::local_addr).transpose()?;
     let hotlines = Hotlines::new(context, address);
@@ -73,9 +64,7 @@ pub fn register(
         let task = server::run(hotlines.clone(), socket);
         context.env.edge.spawn("hotline", task).detach();
     }
-    let handlers = Handlers::new(&[settings::declare]);
-    registry.methods.add_schema(&v1::SCHEMA);
-    registry.methods.add_local(handlers, hotlines);
+    registry.serve(&v1::SCHEMA, &[settings::declare], hotlines);
     Ok(())
 }
 

@@ -40,7 +40,8 @@ pub(crate) fn parse_source(text: &str) -> Option<IpNet> {
 /// Returns a queue's opening hours. As in routing, a queue without valid hours is always open.
 fn hours_of(config: &RoutingConfig, queue: &str) -> Option<Hours> {
     let queue = config.queues.get(&QueueId::new(queue).ok()?)?;
-    router::parse_hours(config.hours.get(queue.hours.as_ref()?)?).ok()
+    let schedule = config.hours.get(queue.hours.as_ref()?)?;
+    Hours::from_config(&schedule.time_zone, &schedule.open).ok()
 }
 
 impl Target {

@@ -99,7 +99,7 @@ impl Redirector {
         let config = self.config.as_deref();
         let known = self.plan_of(account);
         let plan = Plan::new(account.to_owned(), settings.clone(), config, known);
-        let now_ms = self.context.env.clock.now_ms();
+        let now_ms = self.context.now_ms();
         let nodes = self.context.cluster.nodes();
         let state = |target: &Target| v1::HotlineTargetState {
             site: target.site.clone(),
@@ -140,7 +140,7 @@ impl Redirector {
         if let Some(uri) = announcement_uri(&self.context, &plan.account) {
             return Answer::Redirect(vec![uri.into()]);
         }
-        let now_ms = self.context.env.clock.now_ms();
+        let now_ms = self.context.now_ms();
         let nodes = self.context.cluster.nodes();
         let uris = plan.distribute(|target| {
             target.is_open(now_ms, &nodes) && is_responding(&self.health, target)
@@ -185,7 +185,7 @@ impl Redirector {
 }
 
 fn is_responding(health: &BTreeMap<Arc<str>, Health>, target: &Target) -> bool {
-    health.get(&target.uri).is_some_and(|health| health.is_responding)
+    health.get(&target.uri).is_some_and(|health| !health.breaker.is_open())
 }
 
 /// Returns the announcement that an incident redirects this account's calls to.

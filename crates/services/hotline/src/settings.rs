@@ -4,11 +4,12 @@ use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{
-    RefusalExt as _, already_exists, field_invalid, internal, no_routing_config, not_found, refusal,
+    RefusalExt as _, already_exists, field_invalid, internal, not_found, refusal,
 };
-use requests::methods::Handlers;
-use requests::validate;
-use service_kit::{CONTROL_GROUP, Entity, Order, Scan, Store, Stored, Transaction, principal};
+use service_kit::{
+    CONTROL_GROUP, Entity as _, Order, Scan, Store, Stored, Transaction, allows, check_revision,
+    principal,
+};
 use types::ids::{AccountId, QueueId, SiteId};
 use types::routing_config::RoutingConfig;
 
@@ -19,22 +20,12 @@ use crate::{Hotlines, sip, v1};
 
 /// Maximum number of hotlines. With the other limits, they fit in one page of a scan.
 const HOTLINES_MAX: usize = 64;
-const NUMBER_BYTES_MAX: usize = 64;
-const SOURCES_MAX: usize = 64;
-const TARGETS_MAX: usize = 16;
-const WEIGHT_MAX: u32 = 1_000;
 
-impl Entity for Hotline {
-    const KIND: &'static str = "hotline";
-
-    fn id(&self) -> String {
-        self.account.clone()
-    }
-
-    fn unique_keys(&self) -> Vec<String> {
-        vec![self.number.clone()]
-    }
-}
+service_kit::entity!(|hotline| Hotline {
+    kind: "hotline",
+    id: hotline.account.clone(),
+    unique_keys: vec![hotline.number.clone()],
+});
 
 impl Hotline {
     pub(crate) fn decode_settings(&self) -> Result<v1::HotlineSettings, Refusal> {
@@ -43,15 +34,11 @@ impl Hotline {
     }
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Hotlines>) {
-    handlers.add::<v1::ListHotlinesRequest>(|service, _, call| Box::pin(list(service, call)));
-    handlers.add::<v1::SetHotlineRequest>(|service, request, call| {
-        Box::pin(set(service, request, call))
-    });
-    handlers.add::<v1::DeleteHotlineRequest>(|service, request, call| {
-        Box::pin(delete(&service.context.store, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Hotlines, request, call| {
+    v1::ListHotlinesRequest => list(service, call).await,
+    v1::SetHotlineRequest => set(service, request, call).await,
+    v1::DeleteHotlineRequest => delete(&service.context.store, request, call).await,
+});
 
 async fn read_all(store: &Store) -> Result<Vec<Stored<Hotline>>, Refusal> {
     let scan = Scan::prefix(Hotline::KIND, Order::Id, "");
@@ -67,7 +54,6 @@ async fn list(service: &Hotlines, call: &ForwardCall) -> Result<v1::ListHotlines
     for stored in stored.or_else(|_| store.local_control().all())? {
         let mut settings = stored.value.decode_settings()?;
         let account = stored.value.account;
-        let allows = |limit: &[String], name: &String| limit.is_empty() || limit.contains(name);
         settings.targets.retain(|target| {
             allows(&caller.sites, &target.site)
                 && (target.queue.is_empty() || allows(&caller.queues, &target.queue))
@@ -100,9 +86,7 @@ async fn set(
 ) -> Result<v1::SetHotlineResponse, Refusal> {
     let account = &request.account;
     let store = &service.context.store;
-    validate::name("account", account)?;
-    let settings = request.settings.as_ref();
-    let settings = settings.ok_or_else(|| field_invalid("settings", "is required"))?;
+    let settings = &request.settings.clone().unwrap_or_default();
     check(settings)?;
     let hotline = Hotline {
         account: account.clone(),
@@ -110,15 +94,12 @@ async fn set(
         settings: settings.encode_to_vec().into(),
     };
     let rule = || async {
-        let config = service.context.cluster.routing_config();
-        check_names(&*config.ok_or_else(no_routing_config)?, account, settings)?;
+        let config = service.context.routing_config()?;
+        check_names(&config, account, settings)?;
         let stored = read_all(store).await?.into_iter();
         let (own, others): (Vec<_>, Vec<_>) =
             stored.partition(|stored| stored.value.account == *account);
-        if own.first().map_or(0, |own| own.revision) != request.revision {
-            let message = "the hotline has changed; read it and try again";
-            return Err(refusal(ErrorReason::Conflict, message));
-        }
+        check_revision(Hotline::KIND, own.first().map_or(0, |own| own.revision), request.revision)?;
         if others.iter().any(|other| other.value.number == hotline.number) {
             return Err(already_exists("hotline", &hotline.number));
         }
@@ -140,7 +121,6 @@ async fn delete(
     call: &ForwardCall,
 ) -> Result<v1::DeleteHotlineResponse, Refusal> {
     let account = &request.account;
-    validate::name("account", account)?;
     let rule = || async {
         let found = store.get::<Hotline>(CONTROL_GROUP, account).await?;
         let found = found.ok_or_else(|| not_found(Hotline::KIND, account))?;
@@ -153,22 +133,13 @@ async fn delete(
 }
 
 fn check(settings: &v1::HotlineSettings) -> Result<(), Refusal> {
-    let number = &settings.number;
-    let sources = &settings.sources;
     let targets = &settings.targets;
     let is_number_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"+-._*".contains(&byte);
-    if !(1..=NUMBER_BYTES_MAX).contains(&number.len()) || !number.bytes().all(is_number_byte) {
-        let problem = format!("must be 1 to {NUMBER_BYTES_MAX} digits, letters or +-._*");
-        return Err(field_invalid("settings.number", problem));
+    if !settings.number.bytes().all(is_number_byte) {
+        return Err(field_invalid("settings.number", "may have only digits, letters and +-._*"));
     }
-    let are_sources = sources.iter().all(|source| parse_source(source).is_some());
-    if !(1..=SOURCES_MAX).contains(&sources.len()) || !are_sources {
-        let problem = format!("must be 1 to {SOURCES_MAX} IP addresses or CIDR ranges");
-        return Err(field_invalid("settings.sources", problem));
-    }
-    if !(1..=TARGETS_MAX).contains(&targets.len()) {
-        let problem = format!("must have 1 to {TARGETS_MAX} entries");
-        return Err(field_invalid("settings.targets", problem));
+    if !settings.sources.iter().all(|source| parse_source(source).is_some()) {
+        return Err(field_invalid("settings.sources", "must be IP addresses or CIDR ranges"));
     }
     for (index, target) in targets.iter().enumerate() {
         if sip::pbx_address(&target.uri).is_none() {
@@ -177,10 +148,6 @@ fn check(settings: &v1::HotlineSettings) -> Result<(), Refusal> {
         }
         if targets[..index].iter().any(|other| other.uri == target.uri) {
             return Err(field_invalid("settings.targets.uri", "is listed twice"));
-        }
-        if !(1..=WEIGHT_MAX).contains(&target.weight) {
-            let problem = format!("must be between 1 and {WEIGHT_MAX}");
-            return Err(field_invalid("settings.targets.weight", problem));
         }
     }
     Ok(())

@@ -2,39 +2,28 @@
 
 use proto_api::v1::{Principal, Refusal, Role};
 use requests::errors::{field_invalid, no_routing_config, permission_denied};
-use requests::validate;
+use service_kit::account_config;
 use types::ids::{QueueId, SiteId};
 use types::routing_config::{QueueConfig, RoutingConfig};
 
-use crate::model::{account_config, contains};
-use crate::v1::{IncidentDetails, IncidentKind, IncidentScope, Notice, Severity};
+use crate::model::contains;
+use crate::v1::{IncidentDetails, IncidentScope, Notice};
 use crate::{Service, texts};
-
-const SCOPE_ENTRIES_MAX: usize = 64;
-const RESPONDERS_MAX: usize = 32;
-/// The end of the year 2200, in Unix milliseconds.
-const WALL_MS_MAX: u64 = 7_289_654_400_000;
 
 pub(crate) fn queue_config<'c>(config: &'c RoutingConfig, queue: &str) -> Option<&'c QueueConfig> {
     config.queues.get(&QueueId::new(queue).ok()?)
 }
 
-/// Checks that a list has at most `max` names, and that all of them are known.
+/// Checks that all names in a list are known.
 pub(crate) fn check_names(
-    (field, names): (&'static str, &[String]),
-    max: usize,
+    field: &str,
+    names: &[String],
     is_known: impl Fn(&str) -> bool,
 ) -> Result<(), Refusal> {
-    if names.len() > max {
-        return Err(field_invalid(field, format!("has more than {max} entries")));
+    match names.iter().find(|name| !is_known(name)) {
+        Some(name) => Err(field_invalid(field, format!("has the unknown name {name}"))),
+        None => Ok(()),
     }
-    for name in names {
-        validate::name(field, name)?;
-        if !is_known(name) {
-            return Err(field_invalid(field, format!("has the unknown name {name}")));
-        }
-    }
-    Ok(())
 }
 
 /// Returns true if the caller may affect a whole queue, at every site.
@@ -73,31 +62,18 @@ impl Service {
         }
     }
 
-    /// Returns the details of a request if they are valid, and if the caller may set them.
-    pub(crate) fn check_details<'d>(
+    /// Checks that the details of a request are valid, and that the caller may set them.
+    pub(crate) fn check_details(
         &self,
         caller: &Principal,
-        details: Option<&'d IncidentDetails>,
-    ) -> Result<&'d IncidentDetails, Refusal> {
-        let details = details.ok_or_else(|| field_invalid("details", "is required"))?;
-        texts::check_required("details.title", &details.title, 256)?;
-        validate::max_bytes("details.description", &details.description, 4_096)?;
-        validate::name_or_empty("details.playbook", &details.playbook)?;
-        if details.kind() == IncidentKind::Unspecified {
-            return Err(field_invalid("details.kind", "is required"));
-        }
-        if details.severity() == Severity::Unspecified {
-            return Err(field_invalid("details.severity", "is required"));
-        }
+        details: &IncidentDetails,
+    ) -> Result<(), Refusal> {
         let is_staff = |name: &str| matches!(self.staff.get(name), Ok(Some(_)));
-        let responders = ("details.responders", &*details.responders);
-        check_names(responders, RESPONDERS_MAX, is_staff)?;
+        check_names("details.responders", &details.responders, is_staff)?;
         (details.scope.iter()).try_for_each(|scope| self.check_scope(scope))?;
         details.notice.iter().try_for_each(check_notice)?;
-        check_time("details.starts_wall_ms", details.starts_wall_ms)?;
-        check_time("details.ends_wall_ms", details.ends_wall_ms)?;
         let ends_ms = details.ends_wall_ms;
-        if ends_ms > 0 && ends_ms <= details.starts_wall_ms.max(self.now_ms()) {
+        if ends_ms > 0 && ends_ms <= details.starts_wall_ms.max(self.context.now_ms()) {
             let problem = "must be in the future, and after the start";
             return Err(field_invalid("details.ends_wall_ms", problem));
         }
@@ -107,7 +83,7 @@ impl Service {
             let message = "only a supervisor can schedule an incident or choose its playbook";
             return Err(permission_denied(message));
         }
-        Ok(details)
+        Ok(())
     }
 
     fn check_scope(&self, scope: &IncidentScope) -> Result<(), Refusal> {
@@ -119,26 +95,15 @@ impl Service {
         };
         let is_account = |account: &str| account_config(&config, account).is_some();
         let is_queue = |queue: &str| queue_config(&config, queue).is_some();
-        let max = SCOPE_ENTRIES_MAX;
-        check_names(("details.scope.sites", &scope.sites), max, is_site)?;
-        check_names(("details.scope.accounts", &scope.accounts), max, is_account)?;
-        check_names(("details.scope.queues", &scope.queues), max, is_queue)
-    }
-}
-
-fn check_time(field: &'static str, wall_ms: u64) -> Result<(), Refusal> {
-    match wall_ms <= WALL_MS_MAX {
-        true => Ok(()),
-        false => Err(field_invalid(field, "is too far in the future")),
+        check_names("details.scope.sites", &scope.sites, is_site)?;
+        check_names("details.scope.accounts", &scope.accounts, is_account)?;
+        check_names("details.scope.queues", &scope.queues, is_queue)
     }
 }
 
 fn check_notice(notice: &Notice) -> Result<(), Refusal> {
-    texts::check("details.notice.texts", &notice.texts, 1_024)?;
-    texts::check("details.notice.workarounds", &notice.workarounds, 1_024)?;
-    let recovery_ms = notice.expected_recovery_wall_ms;
-    check_time("details.notice.expected_recovery_wall_ms", recovery_ms)?;
-    validate::name_or_empty("details.notice.hotline", &notice.hotline)?;
+    texts::check_languages("details.notice.texts", &notice.texts)?;
+    texts::check_languages("details.notice.workarounds", &notice.workarounds)?;
     // The hotline copies the URI into a SIP header.
     let uri = &notice.announcement_uri;
     let target = uri.strip_prefix("sip:").or(uri.strip_prefix("sips:"));

@@ -8,21 +8,21 @@ use std::sync::Arc;
 
 use futures::StreamExt as _;
 use proto_api::v1::{
-    ConversationState, ConversationSummary, ErrorReason, GetConversationRequest,
-    ListConversationsRequest, PostNoticeRequest, Refusal,
+    ConversationState, ConversationSummary, ErrorReason, ListConversationsRequest,
+    PostNoticeRequest, Refusal,
 };
 use records::Record;
-use requests::errors::{outcome_unknown, quorum_lost};
+use requests::errors::outcome_unknown;
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    Address, DataSubject, Entity, FeedEvent, PersonalData, Scan, Snapshot, Stored, Timer,
-    Transaction,
+    Address, DAY_MS, DataSubject, Entity as _, FeedEvent, PersonalData, Scan, Snapshot, Stored,
+    Timer, Transaction, is_transient, locales,
 };
 
 use crate::notices::{self, Shown};
 use crate::stored::{Affected, IncidentRecord, Sighting, Sweep};
-use crate::{DAY_MS, Service, model, promptly, texts};
+use crate::{Service, model, promptly, texts};
 
 /// How long an affected customer is kept, in milliseconds.
 pub(crate) const RETENTION_MS: u64 = 90 * DAY_MS;
@@ -39,49 +39,29 @@ pub(crate) fn identity_key(account: &str, customer: &str) -> String {
     format!("{}:{account}/{customer}", account.len())
 }
 
-impl Entity for Affected {
-    const KIND: &'static str = "affected_customer";
+service_kit::entity!(|affected| Affected {
+    kind: "affected_customer",
+    id: {
+        let identity = identity_key(&affected.account, &affected.customer);
+        format!("{}/{identity}", model::record_id(affected.incident))
+    },
+    index_keys: vec![identity_key(&affected.account, &affected.customer)],
+    unique_keys: {
+        let key = || format!("person/{}/{}", affected.incident, affected.person);
+        (!affected.person.is_empty()).then(key).into_iter().collect()
+    },
+    due_at_ms: affected.send_wall_ms,
+    expires_at_ms: affected.wall_ms + RETENTION_MS,
+});
 
-    fn id(&self) -> String {
-        let identity = identity_key(&self.account, &self.customer);
-        format!("{}/{identity}", model::record_id(self.incident))
-    }
-
-    fn index_keys(&self) -> Vec<String> {
-        vec![identity_key(&self.account, &self.customer)]
-    }
-
-    fn unique_keys(&self) -> Vec<String> {
-        let key = || format!("person/{}/{}", self.incident, self.person);
-        (!self.person.is_empty()).then(key).into_iter().collect()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.send_wall_ms
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.wall_ms + RETENTION_MS
-    }
-}
-
-impl Entity for Sighting {
-    const KIND: &'static str = "incident_sighting";
+service_kit::entity!(|sighting| Sighting {
+    kind: "incident_sighting",
     // A full store must not block the worker's cursor.
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        self.conversation_id.clone()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.wall_ms + if self.moved { MOVE_DELAY_MS } else { 0 }
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.wall_ms + DAY_MS
-    }
-}
+    reserved: true,
+    id: sighting.conversation_id.clone(),
+    due_at_ms: sighting.wall_ms + if sighting.moved { MOVE_DELAY_MS } else { 0 },
+    expires_at_ms: sighting.wall_ms + DAY_MS,
+});
 
 /// Leaves a sighting for an event of a cell's feed that concerns an open incident.
 pub(crate) fn handle_event(
@@ -159,21 +139,11 @@ pub(crate) async fn conversation(
     service: &Service,
     id: &str,
 ) -> Result<Option<ConversationSummary>, Refusal> {
-    let request = GetConversationRequest { conversation_id: id.to_owned() };
-    match service.context.api.call_as_system(&request).await {
-        Ok(found) => Ok(found.conversation),
+    match service.context.api.conversation_as_system(id).await {
+        Ok(found) => Ok(Some(found)),
         Err(refused) if is_transient(&refused) => Err(refused),
         Err(_) => Ok(None),
     }
-}
-
-/// Returns true if the same call may succeed later.
-pub(crate) fn is_transient(refused: &Refusal) -> bool {
-    refused.retry_after_ms > 0
-        || matches!(
-            refused.reason(),
-            ErrorReason::OutcomeUnknown | ErrorReason::QuorumLost | ErrorReason::NodeUnreachable
-        )
 }
 
 /// Records the customers of the sweep's next page, and returns what remains of the sweep. The page
@@ -240,7 +210,7 @@ async fn record(
         display_name: found.customer_display_name.clone(),
         language: found.language.clone(),
         conversation_id: found.conversation_id.clone(),
-        wall_ms: service.now_ms(),
+        wall_ms: service.context.now_ms(),
         ..Affected::default()
     };
     let before = promptly(store.get::<Affected>(cell, &new.id())).await?;
@@ -263,7 +233,7 @@ async fn post_notice(
     shown: &Shown,
     found: &ConversationSummary,
 ) -> Result<bool, Refusal> {
-    let language = texts::language_index(&found.language);
+    let language = locales::closest(&found.language);
     let record = &shown.record;
     let state = found.state();
     let is_source = (record.source.as_ref()).is_some_and(|source| source.account == found.account);
@@ -292,17 +262,7 @@ impl Service {
     /// Returns an identity's records in every cell.
     async fn records_of(&self, identity: &Address) -> Result<Vec<(u32, Affected)>, Refusal> {
         let key = identity_key(&identity.account, &identity.customer);
-        let mut all = Vec::new();
-        let cells = self.cells();
-        if cells.is_empty() {
-            return Err(quorum_lost());
-        }
-        for cell in cells {
-            let scan = Scan::index_key(Affected::KIND, &key);
-            let found: Vec<Affected> = model::scan_all(&self.context.store, cell, scan).await?;
-            all.extend(found.into_iter().map(|found| (cell, found)));
-        }
-        Ok(all)
+        self.context.store.scan_cells(Scan::index_key(Affected::KIND, &key)).await
     }
 }
 

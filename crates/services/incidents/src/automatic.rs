@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use proto_api::v1::Refusal;
 use records::Record;
-use service_kit::{CONTROL_GROUP, ClusterNode, Entity, Event, Stored, Timer, Transaction};
+use service_kit::{CONTROL_GROUP, ClusterNode, Entity as _, Event, Stored, Timer, Transaction};
 use tokio::time::{Instant, sleep};
 
 use crate::edit::Edit;
@@ -24,19 +24,13 @@ const SITE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A failure this soon after an incident was resolved reopens it, in milliseconds.
 const REOPEN_MS: u64 = 15 * 60_000;
 
-impl Entity for Outage {
-    const KIND: &'static str = "outage";
+service_kit::entity!(|outage| Outage {
+    kind: "outage",
     // A full store must not block the worker's cursor.
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        self.source.as_ref().map(Source::key).unwrap_or_default()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        u64::from(!self.is_handled)
-    }
-}
+    reserved: true,
+    id: outage.source.as_ref().map(Source::key).unwrap_or_default(),
+    due_at_ms: u64::from(!outage.is_handled),
+});
 
 fn outage(account: &str, site: &str, is_down: bool) -> Outage {
     Outage {

@@ -55,7 +55,7 @@ impl Edit {
             number: last,
             details: Some(details),
             opened_by: caller.map_or(SYSTEM, |caller| &caller.name).to_owned(),
-            opened_wall_ms: service.now_ms(),
+            opened_wall_ms: service.context.now_ms(),
             ..IncidentRecord::default()
         };
         Ok(Self::new(service, record, writes, caller))
@@ -70,7 +70,7 @@ impl Edit {
         Self {
             record,
             writes,
-            now_ms: service.now_ms(),
+            now_ms: service.context.now_ms(),
             era: service.context.store.era(),
             by: caller.map_or(SYSTEM, |caller| &caller.name).to_owned(),
             principal: caller.map_or_else(|| SYSTEM.to_owned(), Principal::label),

@@ -8,12 +8,14 @@ use std::sync::Arc;
 
 use proto_api::v1::Refusal;
 use records::Record;
-use service_kit::{Address, Entity, Scan, Stored, Timer, Transaction};
+use service_kit::{
+    Address, DAY_MS, Entity as _, RetryPolicy, Scan, Stored, Timer, Transaction, is_transient,
+};
 
-use crate::affected::{RETENTION_MS, identity_key, is_transient};
+use crate::affected::{RETENTION_MS, identity_key};
 use crate::stored::{Affected, IncidentRecord, Mailing};
 use crate::v1::FollowUpState;
-use crate::{DAY_MS, Service, model, overrides, texts};
+use crate::{Service, model, overrides, texts};
 
 /// The time between a cell's messages, in milliseconds.
 const SPACING_MS: u64 = 100;
@@ -21,26 +23,15 @@ const SPACING_MS: u64 = 100;
 const PAGE_SPAN_MS: u64 = PAGE_ITEMS as u64 * SPACING_MS;
 const PAGE_ITEMS: u32 = 50;
 const CONCURRENT_SENDS_MAX: usize = 8;
-/// The delay after a first failure, in milliseconds. It doubles with each attempt.
-const RETRY_MS: u64 = 30_000;
-/// The number of attempts, which span about 34 hours.
-const ATTEMPTS_MAX: u32 = 13;
+/// The attempts of a message, which span about 34 hours.
+const RETRY: RetryPolicy = RetryPolicy::growing(30_000, DAY_MS).with_attempts(13);
 
-impl Entity for Mailing {
-    const KIND: &'static str = "incident_mailing";
-
-    fn id(&self) -> String {
-        model::record_id(self.incident)
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.due_wall_ms
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.wall_ms + RETENTION_MS + DAY_MS
-    }
-}
+service_kit::entity!(|mailing| Mailing {
+    kind: "incident_mailing",
+    id: model::record_id(mailing.incident),
+    due_at_ms: mailing.due_wall_ms,
+    expires_at_ms: mailing.wall_ms + RETENTION_MS + DAY_MS,
+});
 
 /// Copies a pending follow-up to the cells, once the list of customers is complete. Returns true if
 /// every cell has it.
@@ -54,7 +45,7 @@ pub(crate) async fn distribute(service: &Service, incident: &IncidentRecord) -> 
         follow_up: incident.follow_up.clone(),
         cursor: String::new(),
         due_wall_ms: 1,
-        wall_ms: service.now_ms(),
+        wall_ms: service.context.now_ms(),
     });
     overrides::commit_in_all_cells(service, &writes).await
 }
@@ -83,7 +74,7 @@ impl Timer for MailingTimer {
         let page = store.scan::<Affected>(group, scan).await?;
         let compensation = mailing.follow_up.clone().unwrap_or_default().compensation;
         let mut writes = Transaction::default();
-        let mut at_ms = self.0.now_ms();
+        let mut at_ms = self.0.context.now_ms();
         for found in &page.items {
             let scheduled = Affected {
                 follow_up: FollowUpState::Pending.into(),
@@ -147,7 +138,7 @@ impl SendTimer {
         let id = model::record_id(found.incident);
         let mailing = store.get::<Mailing>(cell, &id).await?;
         let follow_up = mailing.and_then(|stored| stored.value.follow_up).unwrap_or_default();
-        let text = texts::pick(&follow_up.texts, texts::language_index(&language));
+        let text = texts::pick(&follow_up.texts, &language);
         // An address receives a key once, even if records in several cells lead to it.
         let key = format!("follow-up-{}", found.incident);
         let is_sent = !text.is_empty() && self.send(&addresses, &key, &text).await?;
@@ -161,9 +152,9 @@ impl SendTimer {
 
     /// Returns the record of a customer whose attempt has failed.
     fn postponed(&self, mut next: Affected) -> Affected {
-        next.send_wall_ms = self.0.now_ms() + (RETRY_MS << next.attempts.min(ATTEMPTS_MAX));
         next.attempts += 1;
-        if next.attempts >= ATTEMPTS_MAX {
+        next.send_wall_ms = RETRY.due_ms(next.attempts, self.0.context.now_ms());
+        if RETRY.is_exhausted(next.attempts) {
             next.set_follow_up(FollowUpState::Unreachable);
             next.send_wall_ms = 0;
         }
@@ -178,7 +169,7 @@ impl Timer for SendTimer {
     }
 
     fn horizon_ms(&self) -> Option<u64> {
-        Some(PAGE_SPAN_MS.max(RETRY_MS << ATTEMPTS_MAX))
+        Some(PAGE_SPAN_MS.max(RETRY.delay_ms_max))
     }
 
     fn is_outbound(&self) -> bool {

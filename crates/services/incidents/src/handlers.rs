@@ -6,14 +6,14 @@ use std::sync::Arc;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found, refusal};
-use requests::methods::Handlers;
-use requests::validate;
-use service_kit::{CONTROL_GROUP, Entity, Page, Scan, agent_profile, principal};
+use service_kit::{
+    CONTROL_GROUP, Entity, Page, Scan, account_config, agent_profile, check_revision, principal,
+};
 use types::routing_config::{AgentProfile, RoutingConfig};
 
 use crate::access::queue_config;
 use crate::edit::Edit;
-use crate::model::{self, account_config, contains, label, part_id, parts_of};
+use crate::model::{self, contains, label, part_id, parts_of};
 use crate::stored::{EntryRecord, IncidentRecord, ScriptRecord};
 use crate::v1::{self, IncidentDetails, IncidentState};
 use crate::{Service, playbooks, promptly, texts};
@@ -23,35 +23,19 @@ const ACTIVE_MAX: usize = 50;
 /// The length of a timeline at which notes are refused.
 const NOTES_MAX: usize = 500;
 const SCRIPTS_MAX: usize = 50;
-const TEXT_BYTES_MAX: usize = 4_096;
 const PAGE_ITEMS: u32 = 50;
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::OpenIncidentRequest>(|service, request, call| {
-        Box::pin(open(service, request, call))
-    });
-    handlers.add::<v1::UpdateIncidentRequest>(|service, request, call| {
-        Box::pin(update(service, request, call))
-    });
-    handlers.add::<v1::ResolveIncidentRequest>(|service, request, call| {
-        Box::pin(resolve(service, request, call))
-    });
-    handlers.add::<v1::AddIncidentNoteRequest>(|service, request, call| {
-        Box::pin(add_note(service, request, call))
-    });
-    handlers.add::<v1::ProposeScriptRequest>(|service, request, call| {
-        Box::pin(propose(service, request, call))
-    });
-    handlers.add::<v1::ApproveScriptRequest>(|service, request, call| {
-        Box::pin(approve(service, request, call))
-    });
-    handlers
-        .add::<v1::ListIncidentsRequest>(|service, request, _| Box::pin(list(service, request)));
-    handlers.add::<v1::GetIncidentRequest>(|service, request, _| Box::pin(get(service, request)));
-    handlers.add::<v1::ListDeskIncidentsRequest>(|service, _, call| {
-        Box::pin(async move { list_for_desk(service, principal(call)?) })
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::OpenIncidentRequest => open(service, request, call).await,
+    v1::UpdateIncidentRequest => update(service, request, call).await,
+    v1::ResolveIncidentRequest => resolve(service, request, call).await,
+    v1::AddIncidentNoteRequest => add_note(service, request, call).await,
+    v1::ProposeScriptRequest => propose(service, request, call).await,
+    v1::ApproveScriptRequest => approve(service, request, call).await,
+    v1::ListIncidentsRequest => list(service, request).await,
+    v1::GetIncidentRequest => get(service, request).await,
+    v1::ListDeskIncidentsRequest => list_for_desk(service, principal(call)?),
+});
 
 impl Service {
     /// Starts a caller's change to an incident.
@@ -77,9 +61,9 @@ impl Service {
     /// Returns an incident's timeline or scripts.
     pub(crate) async fn parts<E: Entity>(&self, number: u64) -> Result<Vec<E>, Refusal> {
         let store = &self.context.store;
-        let read = model::scan_all(store, CONTROL_GROUP, parts_of::<E>(number));
+        let read = store.scan_values(CONTROL_GROUP, parts_of::<E>(number));
         let found = promptly(read).await;
-        found.or_else(|_| model::scan_local(&store.local_control(), parts_of::<E>(number)))
+        found.or_else(|_| store.local_control().scan_values(parts_of::<E>(number)))
     }
 
     /// Reads an incident through the control leader, or else from the local replica.
@@ -130,7 +114,8 @@ async fn open(
 ) -> Result<v1::OpenIncidentResponse, Refusal> {
     let caller = principal(call)?;
     let rule = || async {
-        let details = service.check_details(caller, request.details.as_ref())?;
+        let details = &request.details.clone().unwrap_or_default();
+        service.check_details(caller, details)?;
         let is_report = caller.role() == Role::Agent;
         let mut edit = Edit::create(service, details.clone(), Some(caller)).await?;
         check_room(service, is_report).await?;
@@ -173,7 +158,8 @@ async fn update(
 ) -> Result<v1::UpdateIncidentResponse, Refusal> {
     let caller = principal(call)?;
     let rule = || async {
-        let after = service.check_details(caller, request.details.as_ref())?;
+        let after = &request.details.clone().unwrap_or_default();
+        service.check_details(caller, after)?;
         let mut edit = service.edit(&request.incident_id, call).await?;
         edit.require_active()?;
         // A report affects nothing yet, so a supervisor may narrow it to their own limits.
@@ -181,10 +167,7 @@ async fn update(
             IncidentState::Reported => check_room(service, false).await?,
             _ => service.require_control(caller, edit.record.scope())?,
         }
-        if edit.record.revision != request.revision {
-            let message = "the incident has changed since it was read; read it again";
-            return Err(refusal(ErrorReason::Conflict, message));
-        }
+        check_revision("incident", edit.record.revision, request.revision)?;
         let before = edit.record.details.replace(after.clone());
         let before = before.unwrap_or_default();
         edit.revise();
@@ -217,7 +200,6 @@ async fn resolve(
     request: &v1::ResolveIncidentRequest,
     call: &ForwardCall,
 ) -> Result<v1::ResolveIncidentResponse, Refusal> {
-    validate::max_bytes("resolution", &request.resolution, TEXT_BYTES_MAX)?;
     let rule = || async {
         let mut edit = service.manage(&request.incident_id, call).await?;
         edit.require_active()?;
@@ -233,7 +215,6 @@ async fn add_note(
     request: &v1::AddIncidentNoteRequest,
     call: &ForwardCall,
 ) -> Result<v1::AddIncidentNoteResponse, Refusal> {
-    texts::check_required("text", &request.text, TEXT_BYTES_MAX)?;
     let rule = || async {
         let mut edit = service.edit(&request.incident_id, call).await?;
         if edit.record.entries as usize >= NOTES_MAX {
@@ -251,7 +232,7 @@ async fn propose(
     request: &v1::ProposeScriptRequest,
     call: &ForwardCall,
 ) -> Result<v1::ProposeScriptResponse, Refusal> {
-    texts::check_some("texts", &request.texts, TEXT_BYTES_MAX)?;
+    texts::check_languages("texts", &request.texts)?;
     let rule = || async {
         let mut edit = service.edit(&request.incident_id, call).await?;
         edit.require_active()?;
@@ -303,7 +284,6 @@ async fn list(
     service: &Service,
     request: &v1::ListIncidentsRequest,
 ) -> Result<v1::ListIncidentsResponse, Refusal> {
-    validate::max_bytes("page_token", &request.page_token, 2_048)?;
     let prefix = match request.active_only {
         true => model::ACTIVE,
         false => model::LISTED,
@@ -376,8 +356,7 @@ fn list_for_desk(
         }
     };
     let local = service.context.store.local_control();
-    let mut records: Vec<IncidentRecord> =
-        model::scan_local(&local, model::newest(model::ACTIVE, 0))?;
+    let mut records: Vec<IncidentRecord> = local.scan_values(model::newest(model::ACTIVE, 0))?;
     records.retain(is_shown);
     records.sort_by_key(|record| Reverse(record.severity()));
     let incidents = records.into_iter().map(IncidentRecord::into_api).collect();

@@ -35,28 +35,12 @@ use std::time::Duration;
 
 use proto_api::v1::Refusal;
 use requests::errors::quorum_lost;
-use requests::methods::Handlers;
 use service_kit::{
     CONTROL_GROUP, Incidents, PersonalData, Registry, ServiceContext, StaffDirectory,
 };
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.incidents.v1.rs"));
-}
+service_kit::include_messages!("antiphon.incidents", stored);
 
-/// The stored messages, nested as their package is, because they refer to those of the API.
-#[allow(clippy::all, reason = "generated code")]
-mod store {
-    pub mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/antiphon.incidents.store.v1.rs"));
-    }
-}
-
-use store::v1 as stored;
-
-const DAY_MS: u64 = 86_400_000;
 /// How long a call waits for a group's leader before it continues without that leader.
 const LEADER_WAIT: Duration = Duration::from_secs(2);
 /// The name under which the service itself acts.
@@ -71,6 +55,7 @@ struct Service {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
+    service_kit::use_links!(registry, context.links, [channels, customers]);
     let service =
         Arc::new(Service { context: context.clone(), staff, board: notices::Board::default() });
     let links = &context.links;
@@ -98,22 +83,8 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     };
     context.env.edge.spawn("incidents", task).detach();
 
-    let handlers =
-        Handlers::new(&[handlers::declare, playbooks::declare, notices::declare, review::declare]);
-    registry.methods.add_schema(&v1::SCHEMA);
-    registry.methods.add_local(handlers, service);
-}
-
-impl Service {
-    fn now_ms(&self) -> u64 {
-        self.context.env.clock.now_ms()
-    }
-
-    fn cells(&self) -> Vec<u32> {
-        let mut groups = self.context.store.groups();
-        groups.retain(|group| *group != CONTROL_GROUP);
-        groups
-    }
+    let handlers = [handlers::declare, playbooks::declare, notices::declare, review::declare];
+    registry.serve(&v1::SCHEMA, &handlers, service);
 }
 
 /// Fails with `QUORUM_LOST` if a call to a group's leader takes longer than [`LEADER_WAIT`].

@@ -2,11 +2,9 @@
 
 use proto_api::v1::Refusal;
 use requests::errors::{field_invalid, not_found};
-use service_kit::{CONTROL_GROUP, Entity, Order, Scan, Snapshot, Store, Stored};
-use types::ids::AccountId;
-use types::routing_config::{ChannelAccountConfig, RoutingConfig};
+use service_kit::{CONTROL_GROUP, DAY_MS, Entity, Order, Scan, Store, Stored, account_config};
+use types::routing_config::RoutingConfig;
 
-use crate::DAY_MS;
 use crate::stored::{Counter, EntryRecord, IncidentRecord, ScriptRecord, Source};
 use crate::v1::{self, IncidentDetails, IncidentScope, IncidentState};
 
@@ -37,39 +35,9 @@ pub(crate) fn newest(prefix: &str, limit: u32) -> Scan {
     Scan { reverse: true, limit, ..Scan::prefix(IncidentRecord::KIND, Order::IndexKey, prefix) }
 }
 
-/// Returns every record of a scan. The caller must bound their number.
-pub(crate) async fn scan_all<E: Entity>(
-    store: &Store,
-    group: u32,
-    mut scan: Scan,
-) -> Result<Vec<E>, Refusal> {
-    let mut all = Vec::new();
-    loop {
-        let page = store.scan::<E>(group, scan.clone()).await?;
-        all.extend(page.items.into_iter().map(|found| found.value));
-        if page.next_cursor.is_empty() {
-            return Ok(all);
-        }
-        scan.cursor = page.next_cursor;
-    }
-}
-
-/// Like [`scan_all`], in a local replica.
-pub(crate) fn scan_local<E: Entity>(local: &Snapshot, mut scan: Scan) -> Result<Vec<E>, Refusal> {
-    let mut all = Vec::new();
-    loop {
-        let page = local.scan::<E>(scan.clone())?;
-        all.extend(page.items.into_iter().map(|found| found.value));
-        if page.next_cursor.is_empty() {
-            return Ok(all);
-        }
-        scan.cursor = page.next_cursor;
-    }
-}
-
 /// Returns the incidents that are not resolved.
 pub(crate) async fn active(store: &Store) -> Result<Vec<IncidentRecord>, Refusal> {
-    scan_all(store, CONTROL_GROUP, newest(ACTIVE, 0)).await
+    store.scan_values(CONTROL_GROUP, newest(ACTIVE, 0)).await
 }
 
 /// Returns the number in an ID such as `INC-12`.
@@ -91,64 +59,42 @@ pub(crate) async fn read(store: &Store, number: u64) -> Result<Stored<IncidentRe
     found.ok_or_else(|| missing(number))
 }
 
-pub(crate) fn account_config<'c>(
-    config: &'c RoutingConfig,
-    account: &str,
-) -> Option<&'c ChannelAccountConfig> {
-    config.channel_accounts.get(&AccountId::new(account).ok()?)
-}
-
 pub(crate) fn contains(names: &[String], name: &str) -> bool {
     names.iter().any(|listed| listed == name)
 }
 
-impl Entity for Counter {
-    const KIND: &'static str = "incident_counter";
+service_kit::entity!(|counter| Counter { kind: "incident_counter", id: Self::KIND.to_owned() });
 
-    fn id(&self) -> String {
-        Self::KIND.to_owned()
-    }
-}
-
-impl Entity for IncidentRecord {
-    const KIND: &'static str = "incident";
-
-    fn id(&self) -> String {
-        record_id(self.number)
-    }
-
-    fn index_keys(&self) -> Vec<String> {
-        let listed = match self.state() {
-            IncidentState::Resolved => format!("{RESOLVED}{:020}", self.resolved_wall_ms),
-            _ => format!("{ACTIVE}{}", self.id()),
+service_kit::entity!(|incident| IncidentRecord {
+    kind: "incident",
+    id: record_id(incident.number),
+    index_keys: {
+        let listed = match incident.state() {
+            IncidentState::Resolved => format!("{RESOLVED}{:020}", incident.resolved_wall_ms),
+            _ => format!("{ACTIVE}{}", incident.id()),
         };
-        let by_source = |source: &Source| format!("{}/{}", source.key(), self.id());
-        let by_source = self.source.as_ref().map(by_source);
+        let by_source = |source: &Source| format!("{}/{}", source.key(), incident.id());
+        let by_source = incident.source.as_ref().map(by_source);
         by_source.into_iter().chain([listed]).collect()
-    }
+    },
+    due_at_ms: {
+        let work = incident.has_work().then_some(incident.work_wall_ms.max(1));
+        work.into_iter().chain(incident.deadline_ms()).min().unwrap_or(0)
+    },
+});
 
-    fn due_at_ms(&self) -> u64 {
-        let work = self.has_work().then_some(self.work_wall_ms.max(1));
-        work.into_iter().chain(self.deadline_ms()).min().unwrap_or(0)
-    }
-}
+service_kit::entity!(|entry| EntryRecord {
+    kind: "incident_entry",
+    id: part_id(entry.incident, entry.position),
+});
 
-impl Entity for EntryRecord {
-    const KIND: &'static str = "incident_entry";
-
-    fn id(&self) -> String {
-        part_id(self.incident, self.position)
-    }
-}
-
-impl Entity for ScriptRecord {
-    const KIND: &'static str = "incident_script";
-
-    fn id(&self) -> String {
-        let version = self.script.as_ref().map_or(0, |script| script.version);
-        part_id(self.incident, version)
-    }
-}
+service_kit::entity!(|record| ScriptRecord {
+    kind: "incident_script",
+    id: {
+        let version = record.script.as_ref().map_or(0, |script| script.version);
+        part_id(record.incident, version)
+    },
+});
 
 impl Source {
     pub(crate) fn key(&self) -> String {

@@ -7,6 +7,7 @@
 //! apart from its severity and whether it is a planned peak.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,18 +16,16 @@ use proto_api::v1::{Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::customer_access::CustomerAccess;
 use requests::errors::exhausted;
-use requests::methods::Handlers;
-use requests::validate;
-use service_kit::{CONTROL_GROUP, ChannelInfo, Incidents};
+use service_kit::{CONTROL_GROUP, ChannelInfo, DAY_MS, Incidents, locales};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use types::routing_config::RoutingConfig;
 
 use crate::model::{self, contains};
 use crate::stored::IncidentRecord;
-use crate::texts::{self, LANGUAGES};
+use crate::texts;
 use crate::v1::{self, AlternativeChannel, CustomerNotice, IncidentKind};
-use crate::{DAY_MS, Service, affected, promptly};
+use crate::{Service, affected, promptly};
 
 /// How long a call waits for a change, in milliseconds.
 const WAIT_MS: u64 = 8_000;
@@ -44,8 +43,8 @@ const REFRESH_PAUSE: Duration = Duration::from_millis(50);
 #[derive(PartialEq)]
 pub(crate) struct Shown {
     pub(crate) record: IncidentRecord,
-    /// The notice in each of [`LANGUAGES`]. Empty if customers see nothing.
-    pub(crate) notices: Vec<CustomerNotice>,
+    /// The notice by language. Empty if customers see nothing.
+    pub(crate) notices: BTreeMap<&'static str, CustomerNotice>,
     /// The accounts whose widgets show the notice because they replace a channel that is down.
     fallback_accounts: Vec<String>,
 }
@@ -80,7 +79,7 @@ impl View {
         queue: &str,
     ) -> v1::WatchNoticesResponse {
         let account = &request.account;
-        let language = texts::language_index(&request.language);
+        let language = locales::closest(&request.language);
         let shown = self.incidents.iter().filter(|shown| {
             let covers = |queue| shown.record.covers(self.config.as_deref(), account, queue);
             shown.record.is_open()
@@ -142,11 +141,10 @@ pub(crate) async fn publish_changes(service: &Service) {
 
 fn build_view(service: &Service) -> Result<View, Refusal> {
     let local = service.context.store.local_control();
-    let mut records: Vec<IncidentRecord> =
-        model::scan_local(&local, model::newest(model::ACTIVE, 0))?;
+    let mut records: Vec<IncidentRecord> = local.scan_values(model::newest(model::ACTIVE, 0))?;
     records.sort_by_key(|record| Reverse(record.severity()));
     let mut recent = model::newest(model::RESOLVED, HISTORY_ITEMS_MAX);
-    recent.start += &format!("{:020}", service.now_ms().saturating_sub(HISTORY_MS));
+    recent.start += &format!("{:020}", service.context.now_ms().saturating_sub(HISTORY_MS));
     let resolved = local.scan::<IncidentRecord>(recent)?.items;
     records.extend(resolved.into_iter().map(|found| found.value));
     records.retain(|record| record.has_opened);
@@ -187,7 +185,7 @@ pub(crate) fn show(service: &Service, record: IncidentRecord) -> Shown {
     let ask_to_return_later = playbook.is_some_and(|playbook| playbook.ask_to_return_later);
     // A playbook that addresses customers implies the standard notice.
     let standard = (offer_callback || ask_to_return_later).then(v1::Notice::default);
-    let render = |notice: &v1::Notice, language| CustomerNotice {
+    let render = |notice: &v1::Notice, language: &str| CustomerNotice {
         incident_id: model::public_id(record.number),
         severity: record.severity().into(),
         kind: kind.into(),
@@ -206,23 +204,22 @@ pub(crate) fn show(service: &Service, record: IncidentRecord) -> Shown {
         resolved_wall_ms: record.resolved_wall_ms,
     };
     let notice = record.notice().or(standard.as_ref());
-    let notices = (0..LANGUAGES.len()).filter_map(|language| Some(render(notice?, language)));
+    let languages = locales::languages().into_iter();
+    let notices = languages.filter_map(|language| Some((language, render(notice?, language))));
     Shown { notices: notices.collect(), fallback_accounts: down.fallback_accounts, record }
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::WatchNoticesRequest>(|service, request, call| {
-        Box::pin(wait(service, request, call))
-    });
-    handlers.add::<v1::GetStatusPageRequest>(|service, request, _| {
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::WatchNoticesRequest => wait(service, request, call).await,
+    v1::GetStatusPageRequest => {
         let view = service.board.view();
-        let language = texts::language_index(&request.language);
+        let language = locales::closest(&request.language);
         let notices = view.incidents.iter();
         let notices = notices.filter_map(|shown| shown.notices.get(language).cloned());
         let notices = notices.collect();
-        Box::pin(async { Ok(v1::GetStatusPageResponse { notices }) })
-    });
-}
+        Ok(v1::GetStatusPageResponse { notices })
+    },
+});
 
 /// Returns the queue of the request's conversation if the caller is its customer. All other callers
 /// receive the same notices as they would without a conversation.
@@ -247,10 +244,6 @@ async fn wait(
     request: &v1::WatchNoticesRequest,
     call: &ForwardCall,
 ) -> Result<v1::WatchNoticesResponse, Refusal> {
-    validate::name("account", &request.account)?;
-    validate::name_or_empty("conversation_id", &request.conversation_id)?;
-    validate::name_or_empty("language", &request.language)?;
-    validate::name_or_empty("version", &request.version)?;
     let wait_ms = match call.deadline_ms {
         0 => WAIT_MS,
         deadline_ms => WAIT_MS.min(deadline_ms * 9 / 10),

@@ -8,25 +8,22 @@ use futures::future::join_all;
 use proto_api::v1::{
     ErrorReason, GetQueueRequest, PauseQueueRequest, QueueOverride, Refusal, ResumeQueueRequest,
 };
-use service_kit::{Entity, Transaction};
+use service_kit::{Entity as _, Transaction};
 use types::routing_config::QUEUE_REINFORCEMENT;
 
 use crate::stored::{ReinforcementRecord, Step};
-use crate::{SYSTEM, Service, model, promptly};
+use crate::{SYSTEM, Service, model};
 
 /// The start of the reason for a pause. The incident's ID follows.
 const PAUSE_REASON: &str = "playbook of incident ";
 /// The deadline of a call to the cells, in milliseconds.
 const DEADLINE_MS: u64 = 3_000;
 
-impl Entity for ReinforcementRecord {
-    const KIND: &'static str = QUEUE_REINFORCEMENT;
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        format!("{}/{}/{}", self.incident, self.pool, self.queue)
-    }
-}
+service_kit::entity!(|reinforcement| ReinforcementRecord {
+    kind: QUEUE_REINFORCEMENT,
+    reserved: true,
+    id: format!("{}/{}/{}", reinforcement.incident, reinforcement.pool, reinforcement.queue),
+});
 
 impl Step {
     pub(crate) fn is_same_override(&self, other: &Self) -> bool {
@@ -90,9 +87,8 @@ async fn reinforce(service: &Service, incident: u64, steps: Vec<Step>) -> Vec<(S
 
 /// Returns true if every cell has committed the transaction or found a precondition false.
 pub(crate) async fn commit_in_all_cells(service: &Service, writes: &Transaction) -> bool {
-    let commit = |cell| promptly(service.context.store.commit(cell, writes.clone()));
-    let results = join_all(service.cells().into_iter().map(commit)).await;
-    !results.is_empty() && results.iter().all(Result::is_ok)
+    let store = &service.context.store;
+    store.ask_cells(|cell| store.commit(cell, writes.clone())).await.require_all().is_ok()
 }
 
 async fn pause(service: &Service, incident: u64, queue: &str) -> Result<&'static str, Refusal> {

@@ -5,33 +5,29 @@ use std::sync::Arc;
 
 use proto_api::v1::{ErrorReason, Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, no_routing_config, not_found, permission_denied, refusal};
-use requests::methods::Handlers;
-use requests::validate;
-use service_kit::{CONTROL_GROUP, Entity, Order, Scan, Stored, Transaction, principal};
+use requests::errors::{field_invalid, not_found, permission_denied, refusal};
+use service_kit::{
+    CONTROL_GROUP, Entity as _, Order, Scan, Stored, Transaction, check_revision, principal,
+};
 use types::routing_config::{Pool, RoutingConfig};
 
-use crate::Service;
 use crate::access::{check_names, controls_queue, queue_config};
 use crate::edit::Edit;
 use crate::handlers::too_many;
 use crate::model;
 use crate::stored::{PlaybookRecord, Step};
 use crate::v1::{self, IncidentState, Playbook};
+use crate::{Service, promptly};
 
 const PLAYBOOKS_MAX: usize = 100;
-const PAUSES_MAX: usize = 64;
-/// Maximum number of reinforcements, and of queues in each.
-const REINFORCEMENTS_MAX: usize = 16;
 
-impl Entity for PlaybookRecord {
-    const KIND: &'static str = "playbook";
-
-    fn id(&self) -> String {
-        let name = self.playbook.as_ref().map(|playbook| playbook.name.clone());
+service_kit::entity!(|record| PlaybookRecord {
+    kind: "playbook",
+    id: {
+        let name = record.playbook.as_ref().map(|playbook| playbook.name.clone());
         name.unwrap_or_default()
-    }
-}
+    },
+});
 
 impl Playbook {
     /// Returns the distinct overrides that the playbook sets.
@@ -52,18 +48,12 @@ impl Playbook {
     }
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::ListPlaybooksRequest>(|service, _, _| Box::pin(list(service)));
-    handlers.add::<v1::SetPlaybookRequest>(|service, request, call| {
-        Box::pin(set(service, request, call))
-    });
-    handlers.add::<v1::DeletePlaybookRequest>(|service, request, call| {
-        Box::pin(delete(service, request, call))
-    });
-    handlers.add::<v1::ApplyPlaybookRequest>(|service, request, call| {
-        Box::pin(apply(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::ListPlaybooksRequest => list(service).await,
+    v1::SetPlaybookRequest => set(service, request, call).await,
+    v1::DeletePlaybookRequest => delete(service, request, call).await,
+    v1::ApplyPlaybookRequest => apply(service, request, call).await,
+});
 
 fn require_control(caller: &Principal, playbook: Option<&Playbook>) -> Result<(), Refusal> {
     let steps = playbook.map(Playbook::steps).unwrap_or_default();
@@ -80,7 +70,6 @@ async fn read(
     caller: &Principal,
     name: &str,
 ) -> Result<Option<Stored<PlaybookRecord>>, Refusal> {
-    validate::name("name", name)?;
     let store = &service.context.store;
     let found = store.get::<PlaybookRecord>(CONTROL_GROUP, name).await?;
     let playbook = found.as_ref().and_then(|stored| stored.value.playbook.as_ref());
@@ -119,50 +108,36 @@ fn all() -> Scan {
 }
 
 async fn list(service: &Service) -> Result<v1::ListPlaybooksResponse, Refusal> {
-    let mut scan = all();
-    let mut playbooks = Vec::new();
-    loop {
-        let page = service.scan_control::<PlaybookRecord>(scan.clone()).await?;
-        playbooks.extend(page.items.into_iter().map(|found| Playbook {
-            revision: found.revision,
-            ..found.value.playbook.unwrap_or_default()
-        }));
-        if page.next_cursor.is_empty() {
-            return Ok(v1::ListPlaybooksResponse { playbooks });
-        }
-        scan.cursor = page.next_cursor;
-    }
+    let store = &service.context.store;
+    let found = promptly(store.scan_all::<PlaybookRecord>(CONTROL_GROUP, all())).await;
+    let found = found.or_else(|_| store.local_control().all())?;
+    let playbooks = found.into_iter().map(|found| Playbook {
+        revision: found.revision,
+        ..found.value.playbook.unwrap_or_default()
+    });
+    Ok(v1::ListPlaybooksResponse { playbooks: playbooks.collect() })
 }
 
 fn check(playbook: &Playbook, config: &RoutingConfig) -> Result<(), Refusal> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-    if !(1..=64).contains(&playbook.name.len()) || !playbook.name.bytes().all(is_allowed) {
-        let problem = "must be 1 to 64 letters, digits, hyphens and underscores";
+    if !playbook.name.bytes().all(is_allowed) {
+        let problem = "may have only letters, digits, hyphens and underscores";
         return Err(field_invalid("playbook.name", problem));
     }
-    validate::max_bytes("playbook.description", &playbook.description, 1_024)?;
     let is_queue = |queue: &str| queue_config(config, queue).is_some();
     let is_pool = |pool: &str| Pool::from_name(pool).is_some_and(|pool| pool != Pool::Frontline);
-    let pauses = ("playbook.pause_queues", &*playbook.pause_queues);
-    check_names(pauses, PAUSES_MAX, is_queue)?;
-    let invalid = |problem: String| Err(field_invalid("playbook.reinforcements", problem));
-    if playbook.reinforcements.len() > REINFORCEMENTS_MAX {
-        return invalid(format!("has more than {REINFORCEMENTS_MAX} entries"));
-    }
+    check_names("playbook.pause_queues", &playbook.pause_queues, is_queue)?;
     for v1::Reinforcement { queues, pools } in &playbook.reinforcements {
-        if queues.is_empty() || pools.is_empty() {
-            return invalid("needs a queue and a pool in every entry".to_owned());
-        }
-        let field = "playbook.reinforcements.queues";
-        check_names((field, queues), REINFORCEMENTS_MAX, is_queue)?;
-        check_names(("playbook.reinforcements.pools", pools), 3, is_pool)?;
+        check_names("playbook.reinforcements.queues", queues, is_queue)?;
+        check_names("playbook.reinforcements.pools", pools, is_pool)?;
     }
     for Step { queue, pool, .. } in playbook.steps() {
         let both = queue_config(config, &queue).zip(Pool::from_name(&pool));
         if both.is_some_and(|(rules, pool)| rules.step_admitting(pool).is_none()) {
-            return invalid(format!(
+            let problem = format!(
                 "needs an overflow step of the queue {queue} that admits the pool {pool}; add one to the routing configuration"
-            ));
+            );
+            return Err(field_invalid("playbook.reinforcements", problem));
         }
     }
     Ok(())
@@ -175,17 +150,17 @@ async fn set(
 ) -> Result<v1::SetPlaybookResponse, Refusal> {
     let store = &service.context.store;
     let caller = principal(call)?;
-    let playbook = request.playbook.as_ref();
-    let playbook = playbook.ok_or_else(|| field_invalid("playbook", "is required"))?;
+    let playbook = &request.playbook.clone().unwrap_or_default();
     let rule = || async {
-        let config = service.context.cluster.routing_config();
-        check(playbook, &*config.ok_or_else(no_routing_config)?)?;
+        let config = service.context.routing_config()?;
+        check(playbook, &config)?;
         require_control(caller, Some(playbook))?;
         let found = read(service, caller, &playbook.name).await?;
-        if found.as_ref().map_or(0, |found| found.revision) != playbook.revision {
-            let message = "the playbook has changed since it was read; read it again";
-            return Err(refusal(ErrorReason::Conflict, message));
-        }
+        check_revision(
+            PlaybookRecord::KIND,
+            found.as_ref().map_or(0, |found| found.revision),
+            playbook.revision,
+        )?;
         if found.is_none() && list(service).await?.playbooks.len() >= PLAYBOOKS_MAX {
             return Err(too_many("playbooks", PLAYBOOKS_MAX));
         }

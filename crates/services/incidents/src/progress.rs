@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use proto_api::v1::Refusal;
 use records::Record;
-use service_kit::{CONTROL_GROUP, Entity, Stored, Timer, Transaction};
+use service_kit::{CONTROL_GROUP, Entity, RetryPolicy, Stored, Timer, Transaction};
 
 use crate::edit::Edit;
 use crate::model::{self, part_id};
@@ -13,8 +13,7 @@ use crate::stored::{EntryRecord, IncidentRecord, ScriptRecord, Step};
 use crate::v1::IncidentState;
 use crate::{Service, affected, follow_up, overrides};
 
-/// The delay before work that failed is tried again, in milliseconds.
-const RETRY_MS: u64 = 5_000;
+const RETRY: RetryPolicy = RetryPolicy::fixed(5_000);
 
 pub(crate) struct IncidentTimer(pub(crate) Arc<Service>);
 
@@ -49,7 +48,7 @@ impl Timer for IncidentTimer {
             return Ok(());
         }
         let deadline_ms = found.value.deadline_ms();
-        let writes = match deadline_ms.is_some_and(|at_ms| at_ms <= service.now_ms()) {
+        let writes = match deadline_ms.is_some_and(|at_ms| at_ms <= service.context.now_ms()) {
             true => meet_deadline(service, found).await?,
             false => work(service, &found.value).await?,
         };
@@ -111,6 +110,7 @@ async fn work(service: &Service, before: &IncidentRecord) -> Result<Transaction,
         edit.record.sweep = next;
     }
     edit.record.is_follow_up_pending &= !is_mailed;
-    edit.record.work_wall_ms = edit.now_ms + if can_continue { 0 } else { RETRY_MS };
+    edit.record.work_wall_ms =
+        if can_continue { edit.now_ms } else { RETRY.due_ms(1, edit.now_ms) };
     Ok(edit.finish())
 }

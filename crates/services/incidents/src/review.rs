@@ -1,45 +1,28 @@
 //! The RPCs for the time after an incident: its customers, the follow-up and the review.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use futures::future::join_all;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{already_exists, field_invalid};
-use requests::methods::Handlers;
-use requests::validate;
-use service_kit::{CONTROL_GROUP, Scan, group_name, principal};
+use requests::errors::already_exists;
+use service_kit::{Answers, CONTROL_GROUP, Scan, ask_groups_within, principal};
 
+use crate::Service;
 use crate::model::{self, label, parts_of};
 use crate::stored::{Affected, EntryRecord, IncidentRecord};
 use crate::texts::{self, format_time};
 use crate::v1::{self, FollowUpState, Impact, IncidentState};
-use crate::{Service, promptly};
 
 const PAGE_ITEMS: u32 = 200;
+/// How long a cell that keeps answering may take to return all of its affected customers.
+const COUNT_WAIT: Duration = Duration::from_secs(60);
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::ListAffectedCustomersRequest>(|service, request, call| {
-        Box::pin(list(service, request, call))
-    });
-    handlers.add::<v1::SendFollowUpRequest>(|service, request, call| {
-        Box::pin(send(service, request, call))
-    });
-    handlers.add::<v1::GetIncidentReviewRequest>(|service, request, _| {
-        Box::pin(review(service, request))
-    });
-}
-
-/// Splits a page token into a cell and that cell's cursor.
-fn parse_token(token: &str) -> Result<(u32, &str), Refusal> {
-    if token.is_empty() {
-        return Ok((0, ""));
-    }
-    validate::max_bytes("page_token", token, 4_096)?;
-    let parts = token.split_once(':');
-    let parts = parts.and_then(|(cell, cursor)| Some((cell.parse().ok()?, cursor)));
-    parts.ok_or_else(|| field_invalid("page_token", "is not the token of a previous page"))
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::ListAffectedCustomersRequest => list(service, request, call).await,
+    v1::SendFollowUpRequest => send(service, request, call).await,
+    v1::GetIncidentReviewRequest => review(service, request).await,
+});
 
 async fn list(
     service: &Service,
@@ -48,30 +31,15 @@ async fn list(
 ) -> Result<v1::ListAffectedCustomersResponse, Refusal> {
     let incident = service.incident(&request.incident_id).await?;
     service.require_control(principal(call)?, incident.scope())?;
-    let (first, cursor) = parse_token(&request.page_token)?;
-    let mut listed = v1::ListAffectedCustomersResponse::default();
-    for cell in service.cells().into_iter().filter(|cell| *cell >= first) {
-        let scan = Scan {
-            cursor: if cell == first { cursor } else { "" }.to_owned(),
-            limit: PAGE_ITEMS.saturating_sub(listed.customers.len() as u32),
-            ..parts_of::<Affected>(incident.number)
-        };
-        if scan.limit == 0 {
-            listed.next_page_token = format!("{cell}:");
-            break;
-        }
-        let Ok(page) = promptly(service.context.store.scan::<Affected>(cell, scan)).await else {
-            listed.missing_cells.push(group_name(cell));
-            continue;
-        };
-        let customers = page.items.into_iter().map(|stored| to_api(stored.value, &incident));
-        listed.customers.extend(customers);
-        if !page.next_cursor.is_empty() {
-            listed.next_page_token = format!("{cell}:{}", page.next_cursor);
-            break;
-        }
-    }
-    Ok(listed)
+    let store = &service.context.store;
+    let scan = Scan { limit: PAGE_ITEMS, ..parts_of::<Affected>(incident.number) };
+    let (page, missing_cells) =
+        store.scan_in_turn::<Affected>(store.cells(), scan, &request.page_token).await?;
+    Ok(v1::ListAffectedCustomersResponse {
+        customers: page.items.into_iter().map(|stored| to_api(stored.value, &incident)).collect(),
+        next_page_token: page.next_cursor,
+        missing_cells,
+    })
 }
 
 fn to_api(mut found: Affected, incident: &IncidentRecord) -> v1::AffectedCustomer {
@@ -96,10 +64,8 @@ async fn send(
     request: &v1::SendFollowUpRequest,
     call: &ForwardCall,
 ) -> Result<v1::SendFollowUpResponse, Refusal> {
-    let follow_up = request.follow_up.as_ref();
-    let follow_up = follow_up.ok_or_else(|| field_invalid("follow_up", "is required"))?;
-    texts::check_some("follow_up.texts", &follow_up.texts, 2_048)?;
-    validate::max_bytes("follow_up.compensation", &follow_up.compensation, 256)?;
+    let follow_up = &request.follow_up.clone().unwrap_or_default();
+    texts::check_languages("follow_up.texts", &follow_up.texts)?;
     let rule = || async {
         let mut edit = service.manage(&request.incident_id, call).await?;
         if edit.record.state() != IncidentState::Resolved {
@@ -116,23 +82,19 @@ async fn send(
     service.context.store.write(call, target, rule).await
 }
 
-/// Counts an incident's customers in one cell.
+/// Counts the affected customers of one cell, a page at a time, because there can be very many.
 async fn count(service: &Service, cell: u32, incident: u64) -> Result<Impact, Refusal> {
-    let mut scan = parts_of::<Affected>(incident);
+    let mut pages = service.context.store.pages(cell, parts_of::<Affected>(incident));
     let mut impact = Impact::default();
-    loop {
-        let page = promptly(service.context.store.scan::<Affected>(cell, scan.clone())).await?;
-        for found in page.items.iter().map(|found| &found.value) {
+    while let Some(page) = crate::promptly(pages.next_page::<Affected>()).await? {
+        for affected in page.iter().map(|stored| &stored.value) {
             impact.customers += 1;
-            impact.abandoned += u64::from(found.abandoned);
-            impact.moved += u64::from(found.moved);
-            impact.follow_ups_sent += u64::from(found.follow_up() == FollowUpState::Sent);
+            impact.abandoned += u64::from(affected.abandoned);
+            impact.moved += u64::from(affected.moved);
+            impact.follow_ups_sent += u64::from(affected.follow_up() == FollowUpState::Sent);
         }
-        if page.next_cursor.is_empty() {
-            return Ok(impact);
-        }
-        scan.cursor = page.next_cursor;
     }
+    Ok(impact)
 }
 
 async fn review(
@@ -142,20 +104,16 @@ async fn review(
     let incident = service.incident(&request.incident_id).await?;
     let entries = service.parts::<EntryRecord>(incident.number).await?;
     let end_ms = match incident.state() {
-        IncidentState::Open => service.now_ms(),
+        IncidentState::Open => service.context.now_ms(),
         _ if incident.has_opened => incident.resolved_wall_ms,
         _ => 0,
     };
     let mut impact =
         Impact { duration_ms: end_ms.saturating_sub(incident.opened_wall_ms), ..Impact::default() };
-    let cells = service.cells();
-    let mut missing_cells = Vec::new();
-    let counts = (cells.iter()).map(|cell| count(service, *cell, incident.number));
-    for (cell, counted) in cells.iter().zip(join_all(counts).await) {
-        let Ok(counted) = counted else {
-            missing_cells.push(group_name(*cell));
-            continue;
-        };
+    let cells = service.context.store.cells();
+    let read = |cell| count(service, cell, incident.number);
+    let Answers { found, missing_cells, .. } = ask_groups_within(COUNT_WAIT, &cells, read).await;
+    for counted in found {
         impact.customers += counted.customers;
         impact.abandoned += counted.abandoned;
         impact.moved += counted.moved;

@@ -16,13 +16,12 @@ use requests::errors::{quorum_lost, refusal};
 use requests::methods::{Dispatch, Handlers, MethodTable};
 use service_kit::testing::{FixedStaff, MemoryStore, context, serve_api};
 use service_kit::{
-    Address, ChannelInfo, Channels, ClusterNode, ClusterView, CustomerProfile, Customers,
+    Address, ChannelInfo, Channels, ClusterNode, ClusterView, CustomerProfile, Customers, DAY_MS,
     DataSubject, Dispatcher, Event, Registry, Runner, ServiceContext, Snapshot,
 };
 use tokio::time::{Instant, sleep};
 use types::routing_config::{Pool, Requirement, RoutingConfig};
 
-use crate::DAY_MS;
 use crate::stored::{EntryRecord, ReinforcementRecord};
 use crate::texts::Texts;
 use crate::v1::*;
@@ -214,7 +213,7 @@ impl Fixture {
     }
 
     fn now_ms(&self) -> u64 {
-        self.context.env.clock.now_ms()
+        self.context.now_ms()
     }
 
     /// Advances the paused timers and the wall clock together.

@@ -10,9 +10,10 @@ use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use records::{Key, Query};
 use requests::errors::{already_exists, field_invalid, not_found, refusal};
-use requests::methods::Handlers;
 use requests::validate;
-use service_kit::{CONTROL_GROUP, Entity as _, Event, Stored, Transaction, principal};
+use service_kit::{
+    CONTROL_GROUP, Entity as _, Event, Stored, Transaction, check_revision, principal,
+};
 
 use crate::model::{self, DRAFT, Edit, text_id};
 use crate::stored::{Article, Publication, Text, Votes};
@@ -23,17 +24,11 @@ pub(crate) const ARTICLES_MAX: u64 = 20_000;
 /// How long a response waits for the local replica to contain the change.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(1);
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::SaveArticleRequest>(|service, request, call| {
-        Box::pin(service.save(request, call))
-    });
-    handlers.add::<v1::ChangeArticleRequest>(|service, request, call| {
-        Box::pin(service.change(request, call))
-    });
-    handlers.add::<v1::DeleteArticleRequest>(|service, request, call| {
-        Box::pin(service.delete(request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::SaveArticleRequest => service.save(request, call).await,
+    v1::ChangeArticleRequest => service.change(request, call).await,
+    v1::DeleteArticleRequest => service.delete(request, call).await,
+});
 
 impl Service {
     async fn save(
@@ -47,8 +42,7 @@ impl Service {
             Ok(action @ (Action::Unspecified | Action::Submit | Action::Publish)) => action,
             _ => return Err(field_invalid("action", "must be SUBMIT, PUBLISH or unset")),
         };
-        let content = request.content.clone();
-        let content = content.ok_or_else(|| field_invalid("content", "is required"))?;
+        let content = request.content.clone().unwrap_or_default();
         let text = (self.context.env.compute).run(move || model::draft(&content));
         let text = text.await?;
         let is_new = request.article_id.is_empty();
@@ -70,8 +64,11 @@ impl Service {
             images::claim(&self.context, &text.image_ids, &mut writes).await?;
             let mut after = before.clone();
             after.save(text.clone(), caller);
-            let event =
-                after.apply((action, ""), caller, (self.now_ms(), self.context.store.era()))?;
+            let event = after.apply(
+                (action, ""),
+                caller,
+                (self.context.now_ms(), self.context.store.era()),
+            )?;
             writes_between(&before, &after, &mut writes);
             announce(event, &after.article, &caller.label(), &mut writes);
             let article = Some(self.summary_of(&after)?);
@@ -89,9 +86,6 @@ impl Service {
         call: &ForwardCall,
     ) -> Result<v1::ChangeArticleResponse, Refusal> {
         let caller = principal(call)?;
-        if request.action() == Action::Unspecified {
-            return Err(field_invalid("action", "is required"));
-        }
         let note = model::line("note", &request.note, 1_000)?;
         let rule = || async {
             let mut writes = Transaction::default();
@@ -100,7 +94,7 @@ impl Service {
             let event = after.apply(
                 (request.action(), &note),
                 caller,
-                (self.now_ms(), self.context.store.era()),
+                (self.context.now_ms(), self.context.store.era()),
             )?;
             writes_between(&before, &after, &mut writes);
             announce(event, &after.article, &caller.label(), &mut writes);
@@ -153,10 +147,7 @@ impl Service {
         let store = &self.context.store;
         let found = store.get::<Article>(CONTROL_GROUP, id).await?;
         let found = found.ok_or_else(|| not_found(Article::KIND, id))?;
-        if found.value.revision != revision {
-            let message = "the article has changed since it was read; read it and try again";
-            return Err(refusal(ErrorReason::Conflict, message));
-        }
+        check_revision(Article::KIND, found.value.revision, revision)?;
         writes.require_unchanged(&found);
         let text = async |version| {
             let found = store.get::<Text>(CONTROL_GROUP, &text_id(id, version)).await;

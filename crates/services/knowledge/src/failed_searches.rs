@@ -9,13 +9,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::no_routing_config;
-use requests::methods::Handlers;
-use requests::{limits, normalize};
-use service_kit::{CONTROL_GROUP, Entity, Order, Scan, Transaction, group_name, principal};
+use requests::normalize;
+use service_kit::{Entity as _, Order, Scan, Transaction, allows, principal};
 use tokio::time::timeout;
 use types::ids::AccountId;
 
@@ -31,23 +29,15 @@ const LISTED_MAX: usize = 500;
 /// How long a search waits for its failure to be stored.
 const WRITE_WAIT: Duration = Duration::from_millis(400);
 
-impl Entity for FailedSearch {
-    const KIND: &'static str = "failed_search";
+service_kit::entity!(|search| FailedSearch {
+    kind: "failed_search",
+    id: search.slot.to_string(),
+    expires_at_ms: search.last_wall_ms + RETENTION_MS,
+});
 
-    fn id(&self) -> String {
-        self.slot.to_string()
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.last_wall_ms + RETENTION_MS
-    }
-}
-
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::ListFailedSearchesRequest>(|service, _, call| {
-        Box::pin(service.list_failed(call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::ListFailedSearchesRequest => service.list_failed(call).await,
+});
 
 /// Returns a query in lowercase, without the words that contain `@` or a digit.
 fn masked(query: &str) -> String {
@@ -84,7 +74,7 @@ impl Service {
             query,
             language: language::normalize(tag).unwrap_or_default(),
             count: 1,
-            last_wall_ms: self.now_ms(),
+            last_wall_ms: self.context.now_ms(),
         };
         let stored = timeout(WRITE_WAIT, self.store_failure(failed)).await;
         if !matches!(stored, Ok(Ok(()))) {
@@ -95,9 +85,9 @@ impl Service {
     async fn store_failure(&self, mut failed: FailedSearch) -> Result<(), Refusal> {
         let store = &self.context.store;
         let cluster = &self.context.cluster;
-        let is_local = |cell: &u32| *cell != CONTROL_GROUP && store.replica(*cell).is_some();
+        let is_local = |cell: &u32| store.replica(*cell).is_some();
         let cell = match failed.account.is_empty() {
-            true => (store.groups().into_iter().find(is_local))
+            true => (store.cells().into_iter().find(is_local))
                 .or(cluster.first_cell())
                 .ok_or_else(no_routing_config)?,
             // The query stands in for the customer, so that its repeats reach one cell.
@@ -121,30 +111,20 @@ impl Service {
         call: &ForwardCall,
     ) -> Result<v1::ListFailedSearchesResponse, Refusal> {
         let caller = principal(call)?;
-        let mut cells = self.context.store.groups();
-        cells.retain(|group| *group != CONTROL_GROUP);
-        let read = |cell: &u32| timeout(limits::CELLS_WAIT, self.failures_in(*cell, caller));
-        let results = join_all(cells.iter().map(read)).await;
-        let mut response = v1::ListFailedSearchesResponse::default();
+        let answers = self.context.store.ask_cells(|cell| self.failures_in(cell, caller)).await;
         let mut merged: BTreeMap<String, v1::FailedSearch> = BTreeMap::new();
-        for (cell, result) in cells.into_iter().zip(results) {
-            let Ok(Ok(found)) = result else {
-                response.missing_cells.push(group_name(cell));
-                continue;
-            };
-            for failed in found {
-                let total = merged.entry(failed.query.clone()).or_default();
-                total.count = total.count.saturating_add(failed.count);
-                if failed.last_wall_ms >= total.last_wall_ms {
-                    (total.query, total.language) = (failed.query, failed.language);
-                    total.last_wall_ms = failed.last_wall_ms;
-                }
+        for failed in answers.found.into_iter().flatten() {
+            let total = merged.entry(failed.query.clone()).or_default();
+            total.count = total.count.saturating_add(failed.count);
+            if failed.last_wall_ms >= total.last_wall_ms {
+                (total.query, total.language) = (failed.query, failed.language);
+                total.last_wall_ms = failed.last_wall_ms;
             }
         }
-        response.searches = merged.into_values().collect();
-        (response.searches).sort_by_key(|search| Reverse((search.count, search.last_wall_ms)));
-        response.searches.truncate(LISTED_MAX);
-        Ok(response)
+        let mut searches = Vec::from_iter(merged.into_values());
+        searches.sort_by_key(|search| Reverse((search.count, search.last_wall_ms)));
+        searches.truncate(LISTED_MAX);
+        Ok(v1::ListFailedSearchesResponse { searches, missing_cells: answers.missing_cells })
     }
 
     async fn failures_in(
@@ -157,22 +137,13 @@ impl Service {
             let id = AccountId::new(&failed.account).ok();
             let account =
                 (config.as_ref().zip(id)).and_then(|(config, id)| config.channel_accounts.get(&id));
-            let allows = |limit: &[String], name: Option<&str>| {
-                limit.is_empty() || limit.iter().any(|allowed| Some(allowed.as_str()) == name)
-            };
-            allows(&caller.sites, account.map(|account| account.site.as_str()))
-                && allows(&caller.queues, account.map(|account| account.queue.as_str()))
+            allows(&caller.sites, account.map_or("", |account| account.site.as_str()))
+                && allows(&caller.queues, account.map_or("", |account| account.queue.as_str()))
         };
-        let mut scan = Scan::prefix(FailedSearch::KIND, Order::Id, "");
-        let mut found = Vec::new();
-        loop {
-            let page = self.context.store.scan(cell, scan.clone()).await?;
-            found.extend(page.items.into_iter().map(|stored| stored.value).filter(is_visible));
-            if page.next_cursor.is_empty() {
-                return Ok(found);
-            }
-            scan.cursor = page.next_cursor;
-        }
+        let scan = Scan::prefix(FailedSearch::KIND, Order::Id, "");
+        let mut found = self.context.store.scan_values(cell, scan).await?;
+        found.retain(is_visible);
+        Ok(found)
     }
 }
 

@@ -8,7 +8,6 @@
 
 mod html;
 mod pages;
-mod texts;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

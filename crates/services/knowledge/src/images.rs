@@ -11,9 +11,8 @@ use proto_api::v1::{ErrorReason, Refusal};
 use records::Record;
 use requests::errors::{RefusalExt as _, field_invalid, message_too_large, not_found, refusal};
 use requests::limits;
-use requests::methods::Handlers;
 use ring::{digest, hmac};
-use service_kit::{CONTROL_GROUP, Entity, ServiceContext, Stored, Timer, Transaction};
+use service_kit::{CONTROL_GROUP, Entity as _, ServiceContext, Stored, Timer, Transaction, hex};
 
 use crate::markdown::{IMAGE_PATH, image_id};
 use crate::stored::{Article, Image, Text};
@@ -28,39 +27,25 @@ const CHECK_INTERVAL_MS: u64 = 7 * 86_400_000;
 const SIGNATURE_PERIOD_MS: u64 = 3_600_000;
 const SIGNATURE_PURPOSE: &str = "article image";
 
-impl Entity for Image {
-    const KIND: &'static str = "article_image";
+service_kit::entity!(|image| Image {
+    kind: "article_image",
+    id: image.id.clone(),
+    due_at_ms: image.check_wall_ms,
+});
 
-    fn id(&self) -> String {
-        self.id.clone()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.check_wall_ms
-    }
-}
-
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::UploadArticleImageRequest>(|service, request, _| {
-        Box::pin(service.upload(request))
-    });
-    handlers.add::<v1::GetArticleImageRequest>(|service, request, _| {
-        Box::pin(async {
-            let (content_type, data) = service.image(&request.image_id).await?;
-            Ok(v1::GetArticleImageResponse { content_type, data })
-        })
-    });
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::UploadArticleImageRequest => service.upload(request).await,
+    v1::GetArticleImageRequest => {
+        let (content_type, data) = service.image(&request.image_id).await?;
+        Ok(v1::GetArticleImageResponse { content_type, data })
+    },
+});
 
 /// Returns the record of an image that is kept for another interval.
 fn renewed(context: &ServiceContext, id: &str) -> Image {
     Image {
         id: id.to_owned(),
-        check_wall_ms: context.env.clock.now_ms() + CHECK_INTERVAL_MS,
+        check_wall_ms: context.now_ms() + CHECK_INTERVAL_MS,
         is_deleting: false,
     }
 }
@@ -126,7 +111,7 @@ impl Service {
     pub(crate) fn sign_images(&self, nodes: &mut [Markup]) {
         for node in nodes {
             if let Some(id) = image_id(&node.url).filter(|_| node.kind() == MarkupKind::Image) {
-                let signed = format!("{id}/{}", self.now_ms() / SIGNATURE_PERIOD_MS);
+                let signed = format!("{id}/{}", self.context.now_ms() / SIGNATURE_PERIOD_MS);
                 let tag = hmac::sign(&self.key(SIGNATURE_PURPOSE), signed.as_bytes());
                 node.url = format!("{}?signature={}", node.url, hex(tag.as_ref()));
             }
@@ -140,7 +125,7 @@ impl Service {
         let tag: Option<Vec<u8>> = signature.as_bytes().chunks(2).map(byte).collect();
         let key = self.key(SIGNATURE_PURPOSE);
         let tag = tag.unwrap_or_default();
-        let now = self.now_ms() / SIGNATURE_PERIOD_MS;
+        let now = self.context.now_ms() / SIGNATURE_PERIOD_MS;
         // The node that signed may have a clock that is ahead.
         let mut periods = now.saturating_sub(1)..=now + 1;
         if periods

@@ -25,6 +25,21 @@ pub(crate) fn primary(tag: &str) -> &str {
     tag.split('-').next().unwrap_or_default()
 }
 
+/// Returns a language's name in that language, or else its tag.
+pub(crate) fn name(tag: &str) -> &str {
+    match tag {
+        "en" => "English",
+        "de" => "Deutsch",
+        "es" => "Español",
+        "fr" => "Français",
+        "ja" => "日本語",
+        "zh" => "中文",
+        "zh-Hans" | "zh-CN" => "简体中文",
+        "zh-Hant" | "zh-TW" => "繁體中文",
+        other => other,
+    }
+}
+
 /// Returns true if a normalized tag implies Traditional Chinese characters.
 pub(crate) fn is_traditional(tag: &str) -> bool {
     matches!(tag.split('-').nth(1), Some("Hant" | "TW" | "HK" | "MO"))

@@ -28,7 +28,6 @@ mod votes;
 
 use std::sync::Arc;
 
-use requests::methods::Handlers;
 use ring::hmac;
 use service_kit::{Knowledge, Registry, ServiceContext, StaffDirectory};
 
@@ -37,16 +36,7 @@ pub use document::Document;
 pub use evaluation::{Evaluation, evaluate};
 pub use markdown::{IMAGE_PATH, image_sources};
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.knowledge.v1.rs"));
-}
-
-#[allow(clippy::all, reason = "generated code")]
-mod stored {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.knowledge.store.v1.rs"));
-}
+service_kit::include_messages!("antiphon.knowledge", stored);
 
 /// The state of the service on one node.
 struct Service {
@@ -58,26 +48,24 @@ struct Service {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
+    service_kit::use_links!(registry, context.links, [kept_files, models]);
     let service = Service::new(context, staff);
     let link: Arc<dyn Knowledge> = service.clone();
     context.links.knowledge.set(&link);
     context.problems.add_source(&service);
-    registry.methods.add_schema(&v1::SCHEMA);
-    registry.methods.add_local(handlers(), service.clone());
+    registry.serve(&v1::SCHEMA, HANDLERS, service.clone());
     registry.routes.push(help::router(service));
     (registry.timers).push(Arc::new(images::Sweeper(context.clone())));
 }
 
-fn handlers() -> Handlers<Arc<Service>> {
-    Handlers::new(&[
-        edit::declare,
-        failed_searches::declare,
-        images::declare,
-        read::declare,
-        search::declare,
-        votes::declare,
-    ])
-}
+const HANDLERS: &[service_kit::Declare<Arc<Service>>] = &[
+    edit::declare,
+    failed_searches::declare,
+    images::declare,
+    read::declare,
+    search::declare,
+    votes::declare,
+];
 
 impl Service {
     fn new(context: &ServiceContext, staff: Arc<dyn StaffDirectory>) -> Arc<Self> {
@@ -87,10 +75,6 @@ impl Service {
             cache: search::Cache::default(),
             budgets: budget::Budgets::default(),
         })
-    }
-
-    fn now_ms(&self) -> u64 {
-        self.context.env.clock.now_ms()
     }
 
     /// Returns the origin at which browsers reach this node.

@@ -3,7 +3,7 @@
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use requests::errors::{field_invalid, permission_denied, refusal};
 use requests::{normalize, validate};
-use service_kit::{Entity, Era};
+use service_kit::Era;
 
 use crate::stored::{Article, Publication, Text, Version};
 use crate::v1::{ArticleAction as Action, ArticleContent, ArticleState};
@@ -19,34 +19,19 @@ const SLUG_BYTES_MAX: usize = 64;
 /// Each image is an index key, of which a record has at most 32.
 const IMAGES_MAX: usize = 30;
 
-impl Entity for Article {
-    const KIND: &'static str = "article";
+service_kit::entity!(|article| Article { kind: "article", id: article.id.clone() });
 
-    fn id(&self) -> String {
-        self.id.clone()
-    }
-}
+service_kit::entity!(|text| Text {
+    kind: "article_text",
+    id: text_id(&text.article_id, text.version),
+    index_keys: text.image_ids.clone(),
+});
 
-impl Entity for Text {
-    const KIND: &'static str = "article_text";
-
-    fn id(&self) -> String {
-        text_id(&self.article_id, self.version)
-    }
-
-    fn index_keys(&self) -> Vec<String> {
-        self.image_ids.clone()
-    }
-}
-
-impl Entity for Publication {
-    const KIND: &'static str = "article_publication";
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        "latest".to_owned()
-    }
-}
+service_kit::entity!(|publication| Publication {
+    kind: "article_publication",
+    reserved: true,
+    id: "latest".to_owned(),
+});
 
 pub(crate) fn text_id(article_id: &str, version: u32) -> String {
     format!("{article_id}/{version}")

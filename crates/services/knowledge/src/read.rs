@@ -6,7 +6,6 @@ use std::sync::Arc;
 use proto_api::v1::Refusal;
 use requests::errors::not_found;
 use requests::limits::PageLimits;
-use requests::methods::Handlers;
 use service_kit::{Entity as _, Order, Scan, Snapshot, Stored};
 
 use crate::budget::Turn;
@@ -18,19 +17,16 @@ use crate::{Service, language, markdown};
 const PAGE: PageLimits = PageLimits { default: 100, max: 500 };
 const CATEGORIES_MAX: usize = 500;
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::ListArticlesRequest>(|service, request, _| {
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::ListArticlesRequest => {
         let owned = service.clone();
         let request = request.clone();
-        Box::pin((service.context.env.compute).run(move || owned.list(&request)))
-    });
-    handlers.add::<v1::GetArticleRequest>(|service, request, _| Box::pin(service.get(request)));
-    handlers.add::<v1::GetHelpArticleRequest>(|service, request, _| {
-        Box::pin(service.get_help(request))
-    });
-    handlers
-        .add::<v1::PreviewArticleRequest>(|service, request, _| Box::pin(service.preview(request)));
-}
+        (service.context.env.compute).run(move || owned.list(&request)).await
+    },
+    v1::GetArticleRequest => service.get(request).await,
+    v1::GetHelpArticleRequest => service.get_help(request).await,
+    v1::PreviewArticleRequest => service.preview(request).await,
+});
 
 /// Returns the text that readers see, if the article is published.
 pub(crate) fn published(records: &Snapshot, id: &str) -> Result<Option<Stored<Text>>, Refusal> {

@@ -10,13 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use proto_api::v1::{ErrorReason, GetConversationRequest, Refusal};
+use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use records::Key;
 use requests::errors::{RefusalExt as _, internal, refusal};
 use requests::limits::{self, PageLimits};
-use requests::methods::Handlers;
-use requests::validate;
 use service_kit::{
     ArticleMatch, ArticleQuery, Entity as _, Knowledge, Snapshot, Stored, principal,
 };
@@ -61,12 +59,10 @@ pub(crate) enum Scope<'a> {
     Account(&'a str),
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::SearchHelpRequest>(|service, request, _| Box::pin(service.help(request)));
-    handlers.add::<v1::SearchArticlesRequest>(|service, request, call| {
-        Box::pin(service.search_for_staff(request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::SearchHelpRequest => service.help(request).await,
+    v1::SearchArticlesRequest => service.search_for_staff(request, call).await,
+});
 
 fn publication_revision(records: &Snapshot) -> u64 {
     let key = Key::new(Publication::KIND, &Publication {}.id());
@@ -235,7 +231,6 @@ impl Service {
         &self,
         request: &v1::SearchHelpRequest,
     ) -> Result<v1::SearchHelpResponse, Refusal> {
-        validate::name_or_empty("account", &request.account)?;
         let turn = Turn::wait(&self.budgets.reads).await;
         let scope = match request.account.as_str() {
             "" => Scope::Unknown,
@@ -268,9 +263,8 @@ impl Service {
         principal(call)?;
         let mut account = None;
         if !request.conversation_id.is_empty() {
-            let read = GetConversationRequest { conversation_id: request.conversation_id.clone() };
-            let found = self.context.api.call_as_caller(&read, call).await?;
-            account = Some(found.conversation.unwrap_or_default().account);
+            let found = self.context.api.conversation_as_caller(&request.conversation_id, call);
+            account = Some(found.await?.account);
         }
         let search = Search {
             text: request.query.clone(),

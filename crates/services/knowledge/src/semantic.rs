@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use proto_api::v1::Refusal;
 use requests::errors::internal;
-use service_kit::{Models, Snapshot};
+use service_kit::{Models, RetryPolicy, Snapshot};
 use tokio::time::{sleep, timeout};
 
 use crate::catalog::Entry;
@@ -28,7 +28,7 @@ const ARTICLES_PER_CALL: usize = 4;
 const QUESTION_WAIT: Duration = Duration::from_millis(600);
 const ARTICLES_WAIT: Duration = Duration::from_secs(30);
 /// The pause after a failure, before a search can start another attempt.
-const FAILURE_PAUSE: Duration = Duration::from_secs(10);
+const RETRY: RetryPolicy = RetryPolicy::fixed(10_000);
 
 /// A vector of unit length, or an empty one for an article that the endpoint has rejected.
 #[derive(Clone)]
@@ -120,7 +120,7 @@ impl Service {
                     Err(refused) => {
                         let reason = refused.reason().as_str_name();
                         tracing::warn!(reason, "cannot embed the articles; search uses keywords");
-                        sleep(FAILURE_PAUSE).await;
+                        sleep(RETRY.delay(1)).await;
                     }
                 }
             };

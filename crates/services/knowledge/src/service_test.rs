@@ -15,6 +15,7 @@ use proto_api::rpc::{Rpc, decode_response};
 use proto_api::v1::{Attachment, ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{internal, not_found};
+use requests::methods::Handlers;
 use service_kit::testing::{self, FixedStaff, MemoryStore};
 use service_kit::{
     Address, ArticleQuery, ChatReply, ChatRequest, Embeddings, Entity as _, KeptFiles,
@@ -24,7 +25,7 @@ use tower::ServiceExt as _;
 
 use crate::stored::{Image, Text};
 use crate::v1::{self, ArticleAction as Action, ArticleState};
-use crate::{Service, budget, evaluate, handlers, help, images, model};
+use crate::{Service, budget, evaluate, help, images, model};
 
 const STAFF: FixedStaff =
     FixedStaff(&[("mia", Role::Agent), ("noah", Role::Agent), ("sam", Role::Supervisor)]);
@@ -116,7 +117,7 @@ fn content(title: &str, body: &str) -> v1::ArticleContent {
 impl Fixture {
     async fn call_as<R: Rpc>(&self, caller: Principal, request: R) -> Result<R::Response, Refusal> {
         let call = ForwardCall { principal: Some(Box::new(caller)), ..ForwardCall::new(&request) };
-        decode_response(handlers().call(&self.service, &call).await)
+        decode_response(Handlers::new(crate::HANDLERS).call(&self.service, &call).await)
     }
 
     async fn call<R: Rpc>(&self, user: &str, request: R) -> Result<R::Response, Refusal> {

@@ -9,9 +9,8 @@ use std::sync::Arc;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{exhausted, not_found};
-use requests::methods::Handlers;
 use ring::hmac;
-use service_kit::{CONTROL_GROUP, Entity, Transaction, principal};
+use service_kit::{CONTROL_GROUP, Entity as _, Transaction, principal};
 
 use crate::stored::{Article, Votes};
 use crate::{Service, budget, read, v1};
@@ -20,13 +19,7 @@ use crate::{Service, budget, read, v1};
 const RECENT_MAX: usize = 250;
 const ATTEMPTS_MAX: usize = 4;
 
-impl Entity for Votes {
-    const KIND: &'static str = "article_votes";
-
-    fn id(&self) -> String {
-        self.article_id.clone()
-    }
-}
+service_kit::entity!(|votes| Votes { kind: "article_votes", id: votes.article_id.clone() });
 
 impl Votes {
     /// Counts a vote in place of the voter's earlier one. Its lowest bit is set if it is positive.
@@ -50,15 +43,13 @@ impl Votes {
     }
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::VoteArticleRequest>(|service, request, call| {
-        Box::pin(async {
-            let voter = voter(call)?;
-            (service.vote(&request.article_id, &voter, request.helpful)).await?;
-            Ok(v1::VoteArticleResponse {})
-        })
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::VoteArticleRequest => {
+        let voter = voter(call)?;
+        (service.vote(&request.article_id, &voter, request.helpful)).await?;
+        Ok(v1::VoteArticleResponse {})
+    },
+});
 
 /// Identifies a customer. An anonymous visitor can get any number of tokens, so their address counts.
 fn voter(call: &ForwardCall) -> Result<String, Refusal> {

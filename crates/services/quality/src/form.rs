@@ -1,12 +1,9 @@
 //! Scorecard forms, the settings that contain them, and the formula of the score.
 
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
 
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
-use requests::validate;
-use text::is_blank;
 
 use crate::v1::{QualitySettings, ReviewAnswer, ReviewForm, ReviewQuestion};
 
@@ -20,28 +17,6 @@ const DEFAULT_QUESTIONS: [(&str, u32); 7] = [
     ("Protected the customer's personal and payment data", 0),
     ("Stayed respectful throughout", 0),
 ];
-
-/// Checks that a text is not blank and has at most `bytes_max` bytes.
-pub(crate) fn check_text(field: &'static str, text: &str, bytes_max: usize) -> Result<(), Refusal> {
-    validate::max_bytes(field, text, bytes_max)?;
-    match is_blank(text) {
-        true => Err(field_invalid(field, "must not be blank")),
-        false => Ok(()),
-    }
-}
-
-/// Checks that a list's length is within `range`.
-pub(crate) fn check_count<T>(
-    field: &str,
-    items: &[T],
-    range: RangeInclusive<usize>,
-) -> Result<(), Refusal> {
-    let count = items.len();
-    let min = range.start();
-    let max = range.end();
-    let problem = || format!("must have from {min} to {max} entries, but has {count}");
-    (range.contains(&count).then_some(())).ok_or_else(|| field_invalid(field, problem()))
-}
 
 impl ReviewAnswer {
     /// Returns the share of a question's weight that the answer earns, if it counts.
@@ -87,18 +62,9 @@ impl ReviewForm {
     }
 
     fn check(&self) -> Result<(), Refusal> {
-        check_text("forms.name", &self.name, 100)?;
-        check_count("forms.queues", &self.queues, 0..=100)?;
-        check_count("forms.questions", &self.questions, 1..=30)?;
-        for queue in &self.queues {
-            validate::name("forms.queues", queue)?;
-        }
-        for question in &self.questions {
-            check_text("forms.questions.text", &question.text, 300)?;
-            if question.weight > 100 || (question.weight == 0 && !question.critical) {
-                let problem = "must be from 1 to 100, or 0 for a critical question";
-                return Err(field_invalid("forms.questions.weight", problem));
-            }
+        if self.questions.iter().any(|question| question.weight == 0 && !question.critical) {
+            let problem = "may be 0 only for a critical question";
+            return Err(field_invalid("forms.questions.weight", problem));
         }
         match self.questions.iter().any(|question| question.weight > 0) {
             true => Ok(()),
@@ -141,20 +107,6 @@ impl QualitySettings {
 
     /// Validates the settings.
     pub(crate) fn check(&self) -> Result<(), Refusal> {
-        for (field, value, min, max) in [
-            ("random_percent", self.random_percent, 0, 100),
-            ("new_agent_percent", self.new_agent_percent, 0, 100),
-            ("low_csat_max", self.low_csat_max, 0, 4),
-            ("backlog_max", self.backlog_max, 0, 1_000),
-            ("appeal_days", self.appeal_days, 1, 90),
-            ("retention_days", self.retention_days, 90, 1_825),
-        ] {
-            if !(min..=max).contains(&value) {
-                let problem = format!("must be from {min} to {max}, but is {value}");
-                return Err(field_invalid(field, problem));
-            }
-        }
-        check_count("forms", &self.forms, 1..=10)?;
         let mut names = BTreeSet::new();
         let mut queues = BTreeSet::new();
         for form in &self.forms {

@@ -5,53 +5,42 @@ use std::sync::Arc;
 
 use proto_api::v1::transcript_item::Content;
 use proto_api::v1::{
-    self as api, ConversationState, ConversationSummary, Principal, Refusal, author,
+    self as api, ConversationState, ConversationSummary, Principal, Refusal, Role, author,
 };
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found, permission_denied};
-use requests::methods::Handlers;
 use requests::validate;
 use service_kit::{
-    Address, Entity as _, Stored, TrainingTask, Transaction, agent_profile, principal,
+    Address, DAY_MS, Entity as _, Stored, TrainingTask, Transaction, agent_profile, not_allowed,
+    principal,
 };
 
-use crate::model::{self, UNTOUCHED_MS, not_allowed};
-use crate::store::v1::StoredReview;
+use crate::Reviews;
+use crate::model::{self, UNTOUCHED_MS};
+use crate::stored::StoredReview;
 use crate::v1::{self, QualityReview, ReviewReason, ReviewState};
-use crate::{DAY_MS, Reviews};
 
 /// The most pages of 1,000 items that are read to check an evaluation against its transcript.
 const TRANSCRIPT_PAGES_MAX: usize = 20;
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Reviews>>) {
-    handlers.add::<v1::CreateReviewRequest>(|service, request, call| {
-        Box::pin(create(service, request, call))
-    });
-    handlers.add::<v1::GetReviewRequest>(|service, request, call| {
-        Box::pin(get(service, request, call))
-    });
-    handlers.add::<v1::GetReviewTranscriptRequest>(|service, request, call| {
-        Box::pin(transcript(service, request, call))
-    });
-    handlers.add::<v1::ScoreReviewRequest>(|service, request, call| {
-        Box::pin(score(service, request, call))
-    });
-    handlers.add::<v1::RespondToReviewRequest>(|service, request, call| {
-        Box::pin(respond(service, request, call))
-    });
-    handlers.add::<v1::CloseReviewRequest>(|service, request, call| {
-        Box::pin(close(service, request, call))
-    });
-    handlers.add::<v1::AssignReviewTrainingRequest>(|service, request, call| {
-        Box::pin(assign_training(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Reviews>, request, call| {
+    v1::CreateReviewRequest => create(service, request, call).await,
+    v1::GetReviewRequest => get(service, request, call).await,
+    v1::GetReviewTranscriptRequest => transcript(service, request, call).await,
+    v1::ScoreReviewRequest => score(service, request, call).await,
+    v1::RespondToReviewRequest => respond(service, request, call).await,
+    v1::CloseReviewRequest => close(service, request, call).await,
+    v1::AssignReviewTrainingRequest => assign_training(service, request, call).await,
+});
 
 impl Reviews {
+    /// Returns true if the caller may read the review.
     pub(crate) fn may_see(&self, caller: &Principal, review: &QualityReview) -> bool {
-        let config = self.context.cluster.routing_config();
-        let profile = (config.as_deref()).and_then(|config| agent_profile(config, &review.agent));
-        review.is_visible(caller, profile.map_or("", |profile| profile.site.as_str()))
+        if review.is_about(caller) {
+            return review.score.is_some();
+        }
+        caller.role() != Role::Agent
+            && self.context.is_within_limits(caller, &review.queue, &review.site, &review.agent)
     }
 
     /// Fills in the names for display.
@@ -106,7 +95,7 @@ impl Reviews {
             let record = StoredReview {
                 review: Some(review),
                 customer_key,
-                expires_wall_ms: self.now_ms() + kept_ms,
+                expires_wall_ms: self.context.now_ms() + kept_ms,
             };
             writes.update(&read, &record);
             Ok((writes, response))
@@ -182,9 +171,7 @@ async fn create(
     let caller = principal(call)?;
     let context = &service.context;
     let id = validate::conversation(&request.conversation_id)?;
-    let get = api::GetConversationRequest { conversation_id: id.to_string() };
-    let found = context.api.call_as_caller(&get, call).await?;
-    let conversation = found.conversation.unwrap_or_default();
+    let conversation = context.api.conversation_as_caller(&id.to_string(), call).await?;
     let has_ended =
         [ConversationState::Closed, ConversationState::WrapUp].contains(&conversation.state());
     if !has_ended || conversation.agent.is_empty() {
@@ -196,9 +183,9 @@ async fn create(
         false => ReviewReason::Manual,
     };
     let settings = service.settings()?;
-    let now_ms = service.now_ms();
+    let now_ms = service.context.now_ms();
     let facts = [conversation.agent.as_str(), &conversation.queue, &conversation.site];
-    let new = QualityReview::new(&get.conversation_id, facts, reason, (&settings, now_ms));
+    let new = QualityReview::new(&id.to_string(), facts, reason, (&settings, now_ms));
     if new.is_about(caller) {
         return Err(permission_denied("you cannot review your own conversation"));
     }
@@ -230,7 +217,7 @@ async fn get(
     call: &ForwardCall,
 ) -> Result<v1::GetReviewResponse, Refusal> {
     let caller = principal(call)?;
-    let now_ms = service.now_ms();
+    let now_ms = service.context.now_ms();
     let (mut review, _) = service.read(caller, &request.review_id).await?;
     review.redact(caller);
     service.add_names(&mut review)?;
@@ -273,7 +260,7 @@ async fn score(
     }
     let rule = |review: &mut QualityReview, customer_key: &mut String| {
         customer_key.clone_from(&key);
-        let event = review.evaluate(caller, request, (&settings, service.now_ms()))?;
+        let event = review.evaluate(caller, request, (&settings, service.context.now_ms()))?;
         let revision = service.context.store.era().next(review.revision);
         Ok((event, v1::ScoreReviewResponse { revision }))
     };
@@ -287,7 +274,7 @@ async fn respond(
 ) -> Result<v1::RespondToReviewResponse, Refusal> {
     let caller = principal(call)?;
     let rule = |review: &mut QualityReview, _: &mut String| {
-        let event = review.respond(caller, request.appeal.as_deref(), service.now_ms())?;
+        let event = review.respond(caller, request.appeal.as_deref(), service.context.now_ms())?;
         Ok((Some(event), v1::RespondToReviewResponse {}))
     };
     (service.change(call, (&request.review_id, &request.request_id), rule)).await

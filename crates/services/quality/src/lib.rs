@@ -25,23 +25,9 @@ mod settings;
 
 use std::sync::Arc;
 
-use requests::methods::Handlers;
 use service_kit::{PersonalData, Quality, Registry, ServiceContext, StaffDirectory};
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.quality.v1.rs"));
-}
-
-#[allow(clippy::all, reason = "generated code")]
-mod store {
-    pub(crate) mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/antiphon.quality.store.v1.rs"));
-    }
-}
-
-const DAY_MS: u64 = 86_400_000;
+service_kit::include_messages!("antiphon.quality", stored);
 
 /// The service's state on one node.
 struct Reviews {
@@ -51,6 +37,7 @@ struct Reviews {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
+    service_kit::use_links!(registry, context.links, [coaching]);
     let links = &context.links;
     let context = context.clone();
     let service = Arc::new(Reviews { context, staff });
@@ -58,20 +45,5 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     let personal_data: Arc<dyn PersonalData> = service.clone();
     (links.personal_data.lock()).push(Arc::downgrade(&personal_data));
     registry.workers.push(service.clone());
-    let handlers = Handlers::new(&[handlers::declare, listing::declare, settings::declare]);
-    registry.methods.add_schema(&v1::SCHEMA);
-    registry.methods.add_local(handlers, service);
-}
-
-impl Reviews {
-    fn now_ms(&self) -> u64 {
-        self.context.env.clock.now_ms()
-    }
-
-    /// Returns the running cells.
-    fn cells(&self) -> Vec<u32> {
-        let mut cells = self.context.store.groups();
-        cells.retain(|group| *group != service_kit::CONTROL_GROUP);
-        cells
-    }
+    registry.serve(&v1::SCHEMA, &[handlers::declare, listing::declare, settings::declare], service);
 }

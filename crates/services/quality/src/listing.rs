@@ -4,17 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use futures::future::join_all;
 use proto_api::v1::{GetLayoutRequest, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::methods::Handlers;
-use requests::{limits, validate};
-use service_kit::{Entity as _, HistoryRows, Order, Quality, Scan, group_name, principal};
-use tokio::time::timeout;
+use service_kit::{Answers, Entity as _, HistoryRows, Order, Quality, Scan, merge_runs, principal};
 
 use crate::Reviews;
 use crate::model::{SUBMITTED, list_prefix};
-use crate::store::v1::StoredReview;
+use crate::stored::StoredReview;
 use crate::v1::{self, QualityReview, ReviewEvaluation, ReviewState};
 
 const PAGE_SIZE: usize = 50;
@@ -25,32 +21,11 @@ const LAYOUT_WAIT_MS: u64 = 1_000;
 /// The latest time whose index key sorts correctly.
 const WALL_MS_MAX: u64 = 9_999_999_999_999;
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Reviews>>) {
-    handlers.add::<v1::ListReviewsRequest>(|service, request, call| {
-        Box::pin(list(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Reviews>, request, call| {
+    v1::ListReviewsRequest => list(service, request, call).await,
+});
 
 impl Reviews {
-    /// Reads every cell. Returns the results, and the home sites of the cells that gave none in time.
-    async fn read_cells<T, F: Future<Output = Result<T, Refusal>>>(
-        &self,
-        read: impl Fn(u32) -> F,
-    ) -> (Vec<T>, Vec<String>) {
-        let cells = self.cells();
-        let reads =
-            Vec::from_iter(cells.iter().map(|cell| timeout(limits::CELLS_WAIT, read(*cell))));
-        let mut found = Vec::new();
-        let mut missing = Vec::new();
-        for (cell, result) in cells.into_iter().zip(join_all(reads).await) {
-            match result {
-                Ok(Ok(result)) => found.push(result),
-                _ => missing.push(group_name(cell)),
-            }
-        }
-        (found, self.home_sites(missing).await)
-    }
-
     /// Returns the home sites of the named cells, or their names if the layout cannot be read.
     async fn home_sites(&self, cells: Vec<String>) -> Vec<String> {
         if cells.is_empty() {
@@ -66,24 +41,15 @@ impl Reviews {
         Vec::from_iter(BTreeSet::from_iter(cells.into_iter().map(home)))
     }
 
-    /// Reads a scan to its end, and converts each review.
-    pub(crate) async fn scan_all<T>(
-        &self,
-        cell: u32,
-        mut scan: Scan,
-        convert: fn(QualityReview) -> T,
-    ) -> Result<Vec<T>, Refusal> {
-        let store = &self.context.store;
-        let mut all = Vec::new();
-        loop {
-            let page = store.scan::<StoredReview>(cell, scan.clone()).await?;
-            let reviews = page.items.into_iter().filter_map(|stored| stored.value.review);
-            all.extend(reviews.map(convert));
-            if page.next_cursor.is_empty() {
-                return Ok(all);
-            }
-            scan.cursor = page.next_cursor;
+    /// Returns the agent and the score of each review of a scan.
+    async fn scores(&self, cell: u32, scan: Scan) -> Result<Vec<(String, f64)>, Refusal> {
+        let mut pages = self.context.store.pages(cell, scan);
+        let mut scores = Vec::new();
+        while let Some(page) = pages.next_page::<StoredReview>().await? {
+            let reviews = page.into_iter().filter_map(|stored| stored.value.review);
+            scores.extend(reviews.map(|review| (review.agent, review.score.unwrap_or_default())));
         }
+        Ok(scores)
     }
 }
 
@@ -95,8 +61,6 @@ async fn list(
     let caller = principal(call)?;
     let state = request.state();
     let store = &service.context.store;
-    validate::name_or_empty("agent", &request.agent)?;
-    validate::name_or_empty("page_token", &request.page_token)?;
     let is_own = caller.role() == Role::Agent;
     let agent = if is_own { &caller.agent } else { &request.agent };
     if is_own && (agent.is_empty() || request.calibration) {
@@ -108,25 +72,19 @@ async fn list(
     if !request.page_token.is_empty() {
         scan.end = prefix + &request.page_token;
     }
-    let read = |cell| store.scan::<StoredReview>(cell, scan.clone());
-    let (pages, missing_sites) = service.read_cells(read).await;
-    // Below the highest position at which a cell stopped, that cell may have unread reviews.
-    let unfinished = pages.iter().filter(|page| !page.next_cursor.is_empty());
-    let ends = unfinished.filter_map(|page| page.items.last()?.value.review.as_ref());
-    let mut next = ends.map(QualityReview::position).max().unwrap_or_default();
-    let records = pages.into_iter().flat_map(|page| page.items);
-    let mut reviews = Vec::from_iter(records.filter_map(|stored| stored.value.review));
-    reviews.retain(|review| {
-        (state == ReviewState::Unspecified || review.state() == state)
-            && (agent.is_empty() || review.agent == *agent)
-            && review.position() >= next
-            && service.may_see(caller, review)
-    });
-    reviews.sort_by_cached_key(|review| std::cmp::Reverse(review.position()));
-    if reviews.len() > PAGE_SIZE {
-        reviews.truncate(PAGE_SIZE);
-        next = reviews[PAGE_SIZE - 1].position();
-    }
+    let position = |stored: &StoredReview| {
+        stored.review.as_ref().map(QualityReview::position).unwrap_or_default()
+    };
+    let select = |stored: StoredReview| {
+        stored.review.filter(|review| {
+            (state == ReviewState::Unspecified || review.state() == state)
+                && (agent.is_empty() || review.agent == *agent)
+                && service.may_see(caller, review)
+        })
+    };
+    let read = |cell| store.scan_run(cell, scan.clone(), 1, position, select);
+    let Answers { found, missing_cells, .. } = store.ask_cells(read).await;
+    let (mut reviews, next_page_token) = merge_runs(found, PAGE_SIZE);
     for review in &mut reviews {
         review.redact(caller);
         let evaluations = review.evaluations.iter();
@@ -135,7 +93,7 @@ async fn list(
         review.appeal.clear();
         service.add_names(review)?;
     }
-    Ok(v1::ListReviewsResponse { reviews, next_page_token: next, missing_sites })
+    Ok(v1::ListReviewsResponse { reviews, next_page_token, missing_cells })
 }
 
 #[async_trait::async_trait]
@@ -150,12 +108,12 @@ impl Quality for Reviews {
             end: key(wall_ms.end.max(wall_ms.start)),
             ..Scan::prefix(StoredReview::KIND, Order::IndexKey, SUBMITTED)
         };
-        let read = |cell| self.scan_all(cell, scan.clone(), |review| (review.agent, review.score));
-        let (cells, missing_sites) = self.read_cells(read).await;
+        let answers = self.context.store.ask_cells(|cell| self.scores(cell, scan.clone())).await;
+        let missing_sites = self.home_sites(answers.missing_cells).await;
         let mut totals = BTreeMap::<String, (f64, f64)>::new();
-        for (agent, score) in cells.into_iter().flatten() {
+        for (agent, score) in answers.found.into_iter().flatten() {
             let total = totals.entry(agent).or_default();
-            *total = (total.0 + score.unwrap_or_default(), total.1 + 1.0);
+            *total = (total.0 + score, total.1 + 1.0);
         }
         let mean = |(agent, (sum, count)): (String, (f64, f64))| (agent, sum / count);
         Ok(HistoryRows {

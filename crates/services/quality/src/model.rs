@@ -3,14 +3,13 @@
 //! Invariants: a submitted evaluation never changes. An agent sees neither drafts nor calibrations
 //! of their own conversations. A reviewer sees no other answers in a calibration before they submit.
 
-use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
-use requests::errors::{field_invalid, permission_denied, refusal};
+use proto_api::v1::{Principal, Refusal, Role};
+use requests::errors::{field_invalid, permission_denied};
 use requests::validate;
-use service_kit::{Address, Entity, Event};
+use service_kit::{Address, DAY_MS, Event, check_revision, not_allowed};
+use text::is_blank;
 
-use crate::DAY_MS;
-use crate::form::{check_count, check_text};
-use crate::store::v1::StoredReview;
+use crate::stored::StoredReview;
 use crate::v1::{
     QualityReview, QualitySettings, ReviewAnswer, ReviewEvaluation, ReviewReason, ReviewState,
     ScoreReviewRequest,
@@ -26,7 +25,6 @@ pub(crate) const SUBMITTED: &str = "submitted/";
 pub(crate) const UNTOUCHED_MS: u64 = 14 * DAY_MS;
 /// With the limits of the texts, this keeps a calibration within the size limit of a record.
 const REVIEWERS_MAX: usize = 10;
-const FEEDBACK_BYTES_MAX: usize = 3_000;
 
 /// Returns a review's cell, and its ID in canonical form.
 pub(crate) fn locate(id: &str) -> Result<(u32, String), Refusal> {
@@ -51,26 +49,18 @@ pub(crate) fn list_prefix(calibration: bool, agent: &str, state: ReviewState) ->
     }
 }
 
-pub(crate) fn not_allowed(message: &str) -> Refusal {
-    refusal(ErrorReason::NotAllowed, message)
-}
-
-impl Entity for StoredReview {
-    const KIND: &'static str = "quality_review";
-
-    fn id(&self) -> String {
-        (self.review.as_ref()).map_or_else(String::new, |review| review.review_id.clone())
-    }
-
-    fn index_keys(&self) -> Vec<String> {
-        let Some(review) = &self.review else {
+service_kit::entity!(|record| StoredReview {
+    kind: "quality_review",
+    id: (record.review.as_ref()).map_or_else(String::new, |review| review.review_id.clone()),
+    index_keys: {
+        let Some(review) = &record.review else {
             return Vec::new();
         };
         let state = review.state();
         let calibration = review.is_calibration();
         let key = |agent, state| list_prefix(calibration, agent, state) + &review.position();
         let mut keys = vec![key("", ReviewState::Unspecified)];
-        keys.extend(Some(self.customer_key.clone()).filter(|key| !key.is_empty()));
+        keys.extend(Some(record.customer_key.clone()).filter(|key| !key.is_empty()));
         if !calibration {
             keys.extend([key("", state), key(&review.agent, state)]);
             keys.extend((state == ReviewState::Pending).then(|| BACKLOG.to_owned()));
@@ -80,12 +70,9 @@ impl Entity for StoredReview {
             );
         }
         keys
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.expires_wall_ms
-    }
-}
+    },
+    expires_at_ms: record.expires_wall_ms,
+});
 
 impl ReviewEvaluation {
     fn is_submitted(&self) -> bool {
@@ -140,18 +127,6 @@ impl QualityReview {
         caller.agent == self.agent
     }
 
-    /// Returns true if the caller may read the review. `agent_site` is its agent's site, if known.
-    pub(crate) fn is_visible(&self, caller: &Principal, agent_site: &str) -> bool {
-        let allows =
-            |limit: &[String], name: &str| limit.is_empty() || limit.iter().any(|l| l == name);
-        if self.is_about(caller) {
-            return self.score.is_some();
-        }
-        caller.role() != Role::Agent
-            && allows(&caller.queues, &self.queue)
-            && (allows(&caller.sites, &self.site) || allows(&caller.sites, agent_site))
-    }
-
     /// Removes the evaluations that the caller may not see yet.
     pub(crate) fn redact(&mut self, caller: &Principal) {
         if self.is_about(caller) {
@@ -200,7 +175,7 @@ impl QualityReview {
                 let own = (self.evaluations.iter())
                     .position(|evaluation| evaluation.reviewer == caller.name);
                 let slot = Some(own.unwrap_or(self.evaluations.len()));
-                let full = || not_allowed(&format!("{REVIEWERS_MAX} reviewers already take part"));
+                let full = || not_allowed(format!("{REVIEWERS_MAX} reviewers already take part"));
                 slot.filter(|slot| *slot < REVIEWERS_MAX).ok_or_else(full)
             }
             (ReviewState::Pending, false) => Ok(0),
@@ -213,9 +188,7 @@ impl QualityReview {
     }
 
     pub(crate) fn require_revision(&self, revision: u64) -> Result<(), Refusal> {
-        let message = "someone else has changed the review; read it and try again";
-        ((self.revision == revision).then_some(()))
-            .ok_or_else(|| refusal(ErrorReason::Conflict, message))
+        check_revision("review", self.revision, revision)
     }
 
     /// Stores the caller's evaluation, and returns the type of the event to emit, if any.
@@ -261,13 +234,8 @@ impl QualityReview {
             let problem = format!("must have one valid answer for each of the {count} questions");
             return Err(field_invalid("answers", problem));
         }
-        validate::max_bytes("summary", &request.summary, FEEDBACK_BYTES_MAX)?;
-        if self.state() == ReviewState::Appealed && !request.draft {
-            check_text("summary", &request.summary, FEEDBACK_BYTES_MAX)?;
-        }
-        check_count("comments", &request.comments, 0..=20)?;
-        for comment in &request.comments {
-            check_text("comments.text", &comment.text, 900)?;
+        if self.state() == ReviewState::Appealed && !request.draft && is_blank(&request.summary) {
+            return Err(field_invalid("summary", "is required for the decision on an appeal"));
         }
         let result = (!request.draft).then(|| form.score(&answers)).transpose()?;
         Ok(ReviewEvaluation {
@@ -312,7 +280,6 @@ impl QualityReview {
             self.set_state(ReviewState::Acknowledged);
             return Ok("review.acknowledged");
         };
-        check_text("appeal", appeal, FEEDBACK_BYTES_MAX)?;
         self.appeal = appeal.trim().to_owned();
         self.set_state(ReviewState::Appealed);
         Ok("review.appealed")

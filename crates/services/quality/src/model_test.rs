@@ -1,7 +1,10 @@
 //! Tests of the score and of the validation of forms.
 
+use proto_api::rpc::Rpc as _;
+use proto_api::v1::Refusal;
+
 use crate::v1::ReviewAnswer::{No, NotApplicable as Na, Partly, Unspecified, Yes};
-use crate::v1::{QualitySettings, ReviewForm};
+use crate::v1::{QualitySettings, ReviewForm, SetQualitySettingsRequest};
 
 #[test]
 fn score_weighs_the_applicable_questions() {
@@ -13,6 +16,14 @@ fn score_weighs_the_applicable_questions() {
     assert_eq!(score([Yes, Yes, Yes, Yes, Yes, No, Yes]), Some((0.0, true)));
     assert_eq!(score([Na, Na, Na, Na, Na, Yes, Yes]), None);
     assert_eq!(score([Yes, Unspecified, Yes, Yes, Yes, Yes, Yes]), None);
+}
+
+/// Applies the declared limits and the rules, as `SetQualitySettings` does.
+fn check(settings: QualitySettings) -> Result<(), Refusal> {
+    let request =
+        SetQualitySettingsRequest { settings: Some(settings.clone()), ..Default::default() };
+    request.check_limits(requests::field_limits::check)?;
+    settings.check()
 }
 
 fn with_sales_form() -> QualitySettings {
@@ -28,7 +39,7 @@ fn with_sales_form() -> QualitySettings {
 #[test]
 fn queue_uses_its_own_form_or_the_general_one() {
     let settings = with_sales_form();
-    settings.check().unwrap();
+    check(settings.clone()).unwrap();
     assert_eq!(settings.form_for("sales").unwrap().name, "Sales");
     assert_eq!(settings.form_for("other").unwrap().name, "Standard");
 }
@@ -48,6 +59,6 @@ fn invalid_settings_are_refused() {
     for (index, change) in changes.into_iter().enumerate() {
         let mut settings = with_sales_form();
         change(&mut settings);
-        assert!(settings.check().is_err(), "change {index}");
+        assert!(check(settings).is_err(), "change {index}");
     }
 }

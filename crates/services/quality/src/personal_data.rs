@@ -8,7 +8,7 @@ use service_kit::{DataSubject, Entity as _, PersonalData, Scan, Transaction};
 
 use crate::Reviews;
 use crate::model::{customer_key, locate};
-use crate::store::v1::StoredReview;
+use crate::stored::StoredReview;
 use crate::v1::{QualityReview, ReviewEvaluation};
 
 fn of_customer(subject: &DataSubject) -> Scan {
@@ -33,17 +33,15 @@ fn exported(review: QualityReview) -> (&'static str, Value) {
 #[async_trait::async_trait]
 impl PersonalData for Reviews {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
-        let mut all = Vec::new();
-        for cell in self.cells() {
-            all.extend(self.scan_all(cell, of_customer(subject), exported).await?);
-        }
-        Ok(all)
+        let found = self.context.store.scan_cells::<StoredReview>(of_customer(subject)).await?;
+        Ok(found.into_iter().filter_map(|(_, stored)| stored.review).map(exported).collect())
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
-        for cell in self.cells() {
-            let keyed = self.scan_all(cell, of_customer(subject), |review| review.review_id);
-            let mut ids = BTreeSet::from_iter(keyed.await?);
+        let store = &self.context.store;
+        for cell in store.cells() {
+            let keyed = store.scan_values::<StoredReview>(cell, of_customer(subject)).await?;
+            let mut ids = BTreeSet::from_iter(keyed.iter().map(StoredReview::id));
             // A sampled review has no customer key until it has an evaluation.
             let located = subject.conversation_ids.iter().flat_map(|id| locate(id));
             ids.extend(located.filter(|location| location.0 == cell).map(|location| location.1));
@@ -52,7 +50,7 @@ impl PersonalData for Reviews {
                 for id in batch {
                     writes.delete::<StoredReview>(id);
                 }
-                self.context.store.commit(cell, writes).await?;
+                store.commit(cell, writes).await?;
             }
         }
         Ok(())

@@ -6,29 +6,21 @@
 use proto_api::v1::Refusal;
 use requests::validate;
 use ring::digest::{SHA256, digest};
-use service_kit::{Entity, Event, FeedEvent, Snapshot, Transaction, Worker};
+use service_kit::{Entity as _, Event, FeedEvent, Snapshot, Transaction, Worker, event_fact};
 
 use crate::Reviews;
 use crate::model::{BACKLOG, UNTOUCHED_MS};
-use crate::store::v1::{SamplingBatch, StoredReview};
+use crate::stored::{SamplingBatch, StoredReview};
 use crate::v1::{QualityReview, QualitySettings, ReviewReason};
 
 const COMPLETED: &str = "conversation.completed";
 const SCORED: &str = "survey.scored";
 const BATCH_ID: &str = "latest";
 
-impl Entity for SamplingBatch {
-    const KIND: &'static str = "quality_sampling_batch";
-
-    fn id(&self) -> String {
-        BATCH_ID.to_owned()
-    }
-}
-
-fn fact<'a>(event: &'a Event, name: &str) -> &'a str {
-    let found = event.data.iter().find(|fact| fact.0 == name);
-    found.map_or("", |fact| fact.1.as_str())
-}
+service_kit::entity!(|batch| SamplingBatch {
+    kind: "quality_sampling_batch",
+    id: BATCH_ID.to_owned(),
+});
 
 /// Returns a number in `0..100` that is uniformly distributed over conversations.
 fn draw(cluster_id: &str, conversation_id: &str) -> u32 {
@@ -44,14 +36,16 @@ fn select(
     event: &Event,
     (draw, is_new_agent): (u32, bool),
 ) -> Option<(ReviewReason, u32)> {
-    let number = |name| fact(event, name).parse::<u64>().unwrap_or_default();
+    let number = |name| event_fact(event, name).parse::<u64>().unwrap_or_default();
     let all = settings.backlog_max;
     let half = settings.backlog_max.div_ceil(2);
     let long_ms = u64::from(settings.long_wait_seconds) * 1_000;
     if event.kind == SCORED {
         let is_low = (1..=u64::from(settings.low_csat_max)).contains(&number("score"));
         is_low.then_some((ReviewReason::LowCsat, all))
-    } else if (1..=number("waitMs")).contains(&long_ms) && fact(event, "asynchronous").is_empty() {
+    } else if (1..=number("waitMs")).contains(&long_ms)
+        && event_fact(event, "asynchronous").is_empty()
+    {
         Some((ReviewReason::LongWait, all))
     } else if is_new_agent && draw < settings.new_agent_percent {
         Some((ReviewReason::NewAgent, half))
@@ -74,10 +68,10 @@ impl Worker for Reviews {
     ) -> Result<(), Refusal> {
         let event = &entry.event;
         let id = &entry.event.subject;
-        let facts @ [agent, ..] = ["agent", "queue", "site"].map(|name| fact(event, name));
+        let facts @ [agent, ..] = ["agent", "queue", "site"].map(|name| event_fact(event, name));
         if ![COMPLETED, SCORED].contains(&event.kind.as_str())
             || agent.is_empty()
-            || !fact(event, "synthetic").is_empty()
+            || !event_fact(event, "synthetic").is_empty()
             || !validate::conversation(id).is_ok_and(|id| id.cell.0 == group)
         {
             return Ok(());

@@ -13,11 +13,10 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::methods::{Dispatch, Handlers, MethodTable};
 use service_kit::testing::{self, FixedStaff, MemoryStore};
 use service_kit::{
-    Address, Coaching, DataSubject, Dispatcher, Event, Registry, Runner, ServiceContext,
+    Address, Coaching, DAY_MS, DataSubject, Dispatcher, Event, Registry, Runner, ServiceContext,
     TrainingTask,
 };
 
-use crate::DAY_MS;
 use crate::v1::ReviewAnswer::{self, No, Partly, Yes};
 use crate::v1::{self, QualityReview, QualitySettings, ReviewReason, ReviewState};
 
@@ -422,14 +421,16 @@ async fn random_sample_takes_its_share_and_leaves_half_of_the_backlog() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn list_names_a_site_that_does_not_respond() {
+async fn list_names_a_missing_cell_and_scores_name_its_site() {
     let fixture = Fixture::start();
     fixture.submit(ID, Yes).await;
     fixture.memory.groups[2].set_quorum(false);
     let listed = fixture.call("sue", v1::ListReviewsRequest::default());
     let listed = listed.await.unwrap();
     assert_eq!(listed.reviews.len(), 1);
-    assert_eq!(listed.missing_sites, ["sha"]);
+    assert_eq!(listed.missing_cells, ["c2"]);
+    let link = fixture.context.links.quality.get().unwrap();
+    assert_eq!(link.agent_scores(0..u64::MAX).await.unwrap().missing_sites, ["sha"]);
 }
 
 #[tokio::test(start_paused = true)]

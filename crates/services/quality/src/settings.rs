@@ -2,50 +2,45 @@
 
 use std::sync::Arc;
 
-use proto_api::v1::{ErrorReason, Refusal};
+use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, permission_denied, refusal};
-use requests::methods::Handlers;
-use service_kit::{CONTROL_GROUP, Entity, Stored, Transaction, principal};
+use requests::errors::permission_denied;
+use service_kit::principal;
 
 use crate::Reviews;
-use crate::store::v1::StoredQualitySettings;
+use crate::stored::StoredQualitySettings;
 use crate::v1::{self, QualitySettings};
 
-const ID: &str = "settings";
+const SETTINGS_ID: &str = "settings";
 
-impl Entity for StoredQualitySettings {
+impl service_kit::Settings for StoredQualitySettings {
     const KIND: &'static str = "quality_settings";
 
-    fn id(&self) -> String {
-        ID.to_owned()
+    fn scope(&self) -> &str {
+        SETTINGS_ID
+    }
+
+    fn defaults() -> Self {
+        Self { settings: Some(QualitySettings::initial()) }
     }
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Reviews>>) {
-    handlers.add::<v1::GetQualitySettingsRequest>(|service, _, _| Box::pin(get(service)));
-    handlers.add::<v1::SetQualitySettingsRequest>(|service, request, call| {
-        Box::pin(set(service, request, call))
-    });
-}
-
-/// Returns the settings and their revision.
-fn or_initial(read: Option<Stored<StoredQualitySettings>>) -> (QualitySettings, u64) {
-    let stored = read.and_then(|read| Some((read.value.settings?, read.revision)));
-    stored.unwrap_or_else(|| (QualitySettings::initial(), 0))
-}
+service_kit::declare_handlers!(|service: &Arc<Reviews>, request, call| {
+    v1::GetQualitySettingsRequest => get(service).await,
+    v1::SetQualitySettingsRequest => set(service, request, call).await,
+});
 
 impl Reviews {
     /// Returns the settings from the local replica.
     pub(crate) fn settings(&self) -> Result<QualitySettings, Refusal> {
-        Ok(or_initial(self.context.store.local_control().get(ID)?).0)
+        let stored = self.context.store.local_settings::<StoredQualitySettings>(SETTINGS_ID)?;
+        Ok(stored.settings.unwrap_or_default())
     }
 }
 
 async fn get(service: &Reviews) -> Result<v1::GetQualitySettingsResponse, Refusal> {
-    let (settings, revision) = or_initial(service.context.store.get(CONTROL_GROUP, ID).await?);
-    let settings = Some(settings);
-    Ok(v1::GetQualitySettingsResponse { settings, revision })
+    let read = service.context.store.settings::<StoredQualitySettings>(SETTINGS_ID).await?;
+    Ok(v1::GetQualitySettingsResponse { settings: read.value.settings, revision: read.revision })
 }
 
 async fn set(
@@ -59,22 +54,12 @@ async fn set(
         let problem = "the quality settings apply to all sites and queues, but you are limited";
         return Err(permission_denied(problem));
     }
-    let given = request.settings.as_ref();
-    let given = given.ok_or_else(|| field_invalid("settings", "is required"))?;
+    let given = &request.settings.clone().unwrap_or_default();
     given.check()?;
-    let rule = || async {
-        let read = store.get(CONTROL_GROUP, ID).await?;
-        let (previous, revision) = or_initial(read.clone());
-        if revision != request.revision {
-            let message = "the quality settings have changed; read them and try again";
-            return Err(refusal(ErrorReason::Conflict, message));
-        }
-        let mut settings = given.clone();
-        let mut writes = Transaction::default();
-        settings.set_versions(&previous);
-        let settings = Some(settings);
-        writes.create_or_update(read.as_ref(), &StoredQualitySettings { settings });
-        Ok((writes, v1::SetQualitySettingsResponse {}))
-    };
-    (store.write(call, (CONTROL_GROUP, &request.request_id), rule)).await
+    // If these are not the settings that the caller has read, the write fails.
+    let previous = store.settings::<StoredQualitySettings>(SETTINGS_ID).await?.value;
+    let mut settings = given.clone();
+    settings.set_versions(&previous.settings.unwrap_or_default());
+    let record = StoredQualitySettings { settings: Some(settings) };
+    store.set_settings(call, &request.request_id, &record, request.revision).await
 }

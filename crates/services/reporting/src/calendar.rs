@@ -10,9 +10,10 @@ use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan as _, Zoned};
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
+use service_kit::{DAY_MS, HOUR_MS, MINUTE_MS};
 
+use crate::RETENTION_DAYS;
 use crate::v1::{ReportInterval, ReportQuery};
-use crate::{DAY_MS, HOUR_MS, MINUTE_MS, RETENTION_DAYS};
 
 /// The most rows of a report, and therefore the most intervals.
 pub(crate) const ROWS_MAX: usize = 10_000;

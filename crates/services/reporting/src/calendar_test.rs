@@ -1,8 +1,9 @@
 //! Tests of periods and intervals.
 
+use service_kit::{DAY_MS, HOUR_MS};
+
 use crate::calendar::Calendar;
 use crate::v1::{ReportInterval, ReportQuery};
-use crate::{DAY_MS, HOUR_MS};
 
 fn period(zone: &str, from: &str, to: &str) -> (Calendar, std::ops::Range<u64>) {
     let query = ReportQuery {

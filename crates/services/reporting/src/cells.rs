@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
 use prost::Message as _;
 use proto_api::v1::Refusal;
 use records::{Key, Query};
-use requests::errors::{message_malformed, not_leader};
-use requests::limits;
-use service_kit::{Entity as _, PEER_PAYLOAD_BYTES_MAX, PeerHandler, Snapshot, group_name};
+use requests::errors::{message_malformed, not_leader, read_timed_out};
+use service_kit::{
+    CELL_WAIT, Entity as _, PEER_PAYLOAD_BYTES_MAX, PeerHandler, Snapshot, ask_groups_within,
+    group_name,
+};
 use tokio::time::timeout;
 
 use crate::Reporting;
@@ -26,8 +27,8 @@ use crate::v1::ReportGap;
 pub(crate) const METHOD: &str = "reporting.scan";
 /// How long a replica may take to catch up with its leader.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-/// The limit for one call to another node.
-const PEER_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a cell may take for a whole scan, including the wait for other scans.
+const SCAN_WAIT: Duration = Duration::from_secs(5);
 
 /// Where the cells are.
 pub trait Placement: Send + Sync {
@@ -71,20 +72,17 @@ impl Gathered {
 impl Reporting {
     /// Scans all cells. Fails only if the result has too many rows.
     pub(crate) async fn gather(&self, scan: &CellScan) -> Result<Gathered, Refusal> {
-        let cells = self.cells();
-        let mut all = Gathered::default();
-        let ask = |cell: &u32| timeout(limits::CELLS_WAIT, self.scan_cell(*cell, scan.clone()));
-        for (cell, result) in cells.iter().zip(join_all(cells.iter().map(ask)).await) {
-            let site = self.placement.home_site(*cell);
-            let site = site.unwrap_or_else(|| group_name(*cell));
-            let Ok(Some(found)) = result else {
-                all.missing_sites.insert(site);
-                continue;
-            };
+        let cells = self.context.store.cells();
+        let read = |cell| self.scan_cell(cell, scan.clone());
+        let answers = ask_groups_within(SCAN_WAIT, &cells, read).await;
+        let site_of = |cell| self.placement.home_site(cell).unwrap_or_else(|| group_name(cell));
+        let missing = cells.into_iter().filter(|cell| !answers.cells.contains(cell));
+        let missing_sites = missing.map(site_of).collect();
+        let mut all = Gathered { missing_sites, ..Gathered::default() };
+        for (cell, found) in answers.cells.into_iter().zip(answers.found) {
             let gaps = found.gaps.iter().flat_map(|gap| ReportGap::decode(&**gap));
             for gap in gaps.filter(|gap| gap.affects(&scan.period())) {
-                let site = site.clone();
-                all.gaps.push(ReportGap { site, ..gap });
+                all.gaps.push(ReportGap { site: site_of(cell), ..gap });
             }
             if found.is_too_large {
                 return Err(too_many_rows());
@@ -97,13 +95,14 @@ impl Reporting {
         Ok(all)
     }
 
-    async fn scan_cell(&self, cell: u32, mut scan: CellScan) -> Option<CellRows> {
+    async fn scan_cell(&self, cell: u32, mut scan: CellScan) -> Result<CellRows, Refusal> {
         let context = &self.context;
         let nothing = Query::Get(Key::new(FactBlock::KIND, "none"));
-        let latest = context.store.query(cell, nothing, None).await.ok()?;
+        let latest = timeout(CELL_WAIT, context.store.query(cell, nothing, None)).await;
+        let latest = latest.map_err(|_| read_timed_out())??;
         (scan.cell, scan.revision) = (cell, latest.revision);
         if let Ok(found) = self.scan_here(scan.clone()).await {
-            return Some(found);
+            return Ok(found);
         }
         let hosts = self.placement.hosts(cell);
         let mut nodes = context.cluster.nodes();
@@ -112,10 +111,10 @@ impl Reporting {
         nodes.sort_by_key(|node| node.site != context.site);
         for node in nodes {
             if let Some(found) = self.scan_at(&node.name, scan.clone()).await {
-                return Some(found);
+                return Ok(found);
             }
         }
-        None
+        Err(not_leader(None))
     }
 
     /// Reads all pages of a scan from another node.
@@ -123,7 +122,7 @@ impl Reporting {
         let mut rows = Vec::new();
         loop {
             let request = scan.encode_to_vec().into();
-            let call = self.context.peers.call(node, METHOD, request, PEER_TIMEOUT);
+            let call = self.context.peers.call(node, METHOD, request, CELL_WAIT);
             let mut page = CellRows::decode(call.await.ok()?).ok()?;
             scan.limit = scan.limit.saturating_sub(page.rows.len() as u32);
             scan.after = page.rows.last().cloned();
@@ -149,7 +148,7 @@ impl Reporting {
         // The job keeps the permit, because it runs to its end even if the caller has left.
         let permit = self.scans.clone().acquire_owned().await;
         let records = replica.records();
-        let now_ms = self.now_ms();
+        let now_ms = self.context.now_ms();
         let gaps = self.gaps(scan.cell, &Snapshot(records.clone()))?;
         let job = move || {
             let _permit = permit;

@@ -10,11 +10,11 @@
 use prost::Message as _;
 use proto_api::v1::Refusal;
 use requests::errors::internal;
-use service_kit::{Entity, Snapshot, Transaction};
+use service_kit::{DAY_MS, Snapshot, Transaction};
 
+use crate::RETENTION_DAYS;
 use crate::stored::{Fact, FactBlock, FactTable, Presence, StatusChange, StatusDay};
 use crate::v1::ReportGrouping;
-use crate::{DAY_MS, RETENTION_DAYS};
 
 /// The most facts in a block. With eight names each, a name's position fits into a byte.
 pub(crate) const BLOCK_FACTS_MAX: usize = 31;
@@ -157,17 +157,11 @@ impl FactBlock {
     }
 }
 
-impl Entity for FactBlock {
-    const KIND: &'static str = "report_facts";
-
-    fn id(&self) -> String {
-        self.id.clone()
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.last_wall_ms.saturating_add(RETENTION_DAYS * DAY_MS)
-    }
-}
+service_kit::entity!(|block| FactBlock {
+    kind: "report_facts",
+    id: block.id.clone(),
+    expires_at_ms: block.last_wall_ms.saturating_add(RETENTION_DAYS * DAY_MS),
+});
 
 /// Changes a fact, which starts empty if it is new, and replaces some of its names. Nothing is
 /// written if `change` returns false.
@@ -223,15 +217,11 @@ impl StatusDay {
     }
 }
 
-impl Entity for StatusDay {
-    const KIND: &'static str = "report_statuses";
-
-    fn id(&self) -> String {
-        let prefix = if self.is_sample { SAMPLE_PREFIX } else { "r" };
-        format!("{prefix}/{}/{:06}", self.agent, self.day)
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        (u64::from(self.day) + 1 + RETENTION_DAYS) * DAY_MS
-    }
-}
+service_kit::entity!(|day| StatusDay {
+    kind: "report_statuses",
+    id: {
+        let prefix = if day.is_sample { SAMPLE_PREFIX } else { "r" };
+        format!("{prefix}/{}/{:06}", day.agent, day.day)
+    },
+    expires_at_ms: (u64::from(day.day) + 1 + RETENTION_DAYS) * DAY_MS,
+});

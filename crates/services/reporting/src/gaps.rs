@@ -3,12 +3,12 @@
 use std::ops::Range;
 
 use proto_api::v1::Refusal;
-use service_kit::{Snapshot, WorkerBacklog};
+use service_kit::{DAY_MS, Snapshot, WorkerBacklog};
 
+use crate::Reporting;
 use crate::recorder::HISTORY_ID;
 use crate::stored::Trimmed;
 use crate::v1::{ReportGap, ReportGapCause};
-use crate::{DAY_MS, Reporting};
 
 /// The time that recording an event may take before a report mentions it.
 const DELAY_MS_MAX: u64 = 3_000;
@@ -38,7 +38,7 @@ impl Reporting {
             to_wall_ms,
         };
         let backlog = WorkerBacklog::of(self, cell, records)?;
-        let now_ms = self.now_ms();
+        let now_ms = self.context.now_ms();
         let mut gaps = Vec::new();
         if let Some(trimmed) = records.get::<Trimmed>(HISTORY_ID)? {
             let through_ms = trimmed.value.through_wall_ms;

@@ -5,7 +5,8 @@ use std::ops::Range;
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
 use service_kit::{
-    AgentTotals, HandledConversation, History, HistoryRows, QueueDemand, RegionWaits, StatusPeriod,
+    AgentTotals, DAY_MS, HandledConversation, History, HistoryRows, MINUTE_MS, QueueDemand,
+    RegionWaits, StatusPeriod,
 };
 
 use crate::cells::Gathered;
@@ -14,7 +15,7 @@ use crate::scan::SEPARATOR;
 use crate::stored::{CellScan, NameFilter, Output, Row};
 use crate::v1::ReportGapCause;
 use crate::v1::ReportGrouping::{self, Agent, Queue, Region};
-use crate::{DAY_MS, MINUTE_MS, RETENTION_DAYS, Reporting};
+use crate::{RETENTION_DAYS, Reporting};
 
 const HALF_HOUR_MS: u64 = 30 * MINUTE_MS;
 /// The most conversations that `handled` returns from one cell.

@@ -38,27 +38,14 @@ mod subscriptions;
 
 use std::sync::Arc;
 
-use requests::methods::Handlers;
 use service_kit::{Registry, ServiceContext, StaffDirectory};
 use tokio::sync::Semaphore;
 
 pub use cells::Placement;
 pub use export::{format_value, warnings};
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.reporting.v1.rs"));
-}
+service_kit::include_messages!("antiphon.reporting", stored);
 
-#[allow(clippy::all, reason = "generated code")]
-mod stored {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.reporting.store.v1.rs"));
-}
-
-const MINUTE_MS: u64 = 60_000;
-const HOUR_MS: u64 = 60 * MINUTE_MS;
-const DAY_MS: u64 = 24 * HOUR_MS;
 /// How long history is kept, which is also the longest period of a report.
 const RETENTION_DAYS: u64 = 400;
 /// The number of scans that may occupy a node's compute threads at the same time.
@@ -79,6 +66,7 @@ pub fn register(
     staff: Arc<dyn StaffDirectory>,
     placement: Arc<dyn Placement>,
 ) {
+    service_kit::use_links!(registry, context.links, [channels]);
     let service = Arc::new(Reporting {
         context: context.clone(),
         staff,
@@ -93,20 +81,6 @@ pub fn register(
     registry.timers.push(Arc::new(trimmer));
     let sender = subscriptions::Sender(service.clone());
     registry.timers.push(Arc::new(sender));
-    let handlers = Handlers::new(&[reports::declare, subscriptions::declare, sample::declare]);
-    registry.methods.add_schema(&v1::SCHEMA);
-    registry.methods.add_local(handlers, service);
-}
-
-impl Reporting {
-    fn now_ms(&self) -> u64 {
-        self.context.env.clock.now_ms()
-    }
-
-    /// Returns the running cells.
-    fn cells(&self) -> Vec<u32> {
-        let mut cells = self.context.store.groups();
-        cells.retain(|group| *group != service_kit::CONTROL_GROUP);
-        cells
-    }
+    let handlers = [reports::declare, subscriptions::declare, sample::declare];
+    registry.serve(&v1::SCHEMA, &handlers, service);
 }

@@ -6,11 +6,13 @@
 use std::collections::HashMap;
 use std::ops::{Index, IndexMut};
 
+use service_kit::DAY_MS;
+
 use crate::stored::Fact;
 use crate::v1::ReportUnit::{self, Count, Ratio, Seconds};
 
 /// How soon after a conversation the customer's next one shows that it was not resolved.
-pub(crate) const REPEAT_WINDOW_MS: u64 = crate::DAY_MS;
+pub(crate) const REPEAT_WINDOW_MS: u64 = DAY_MS;
 /// The lowest score of a satisfied customer.
 const SATISFIED_SCORE_MIN: u32 = 4;
 

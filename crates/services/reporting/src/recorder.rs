@@ -3,22 +3,21 @@
 //! Invariant: the history stays within a quarter of a cell's quota, apart from the moment that it
 //! takes to delete the oldest records.
 
-use acd::queue_stats::Totals;
-use acd::service_level::service_level_bp;
 use proto_api::v1::Refusal;
 use records::{Record, Records};
 use service_kit::{
-    CONTROL_GROUP, Entity, Event, FeedEvent, ProblemSource, Quota, Snapshot, Store, Timer,
-    Transaction, Worker, agent_profile, group_name,
+    CONTROL_GROUP, DAY_MS, Entity as _, Event, FeedEvent, ProblemSource, Quota, Snapshot, Store,
+    Timer, Transaction, Worker, agent_profile, group_name,
 };
 use types::ids::{AccountId, ChannelId};
 use types::routing_config::{RoutingConfig, ServiceLevelDefinition};
+use types::service_level::{Totals, service_level_bp};
 
 use crate::facts::{self, Series};
 use crate::measures::REPEAT_WINDOW_MS;
 use crate::stored::{Fact, FactBlock, Presence, StatusDay, Trim, Trimmed};
 use crate::v1::ReportGrouping::{Agent, Channel, Disposition, Queue, Region, Site, Team, Topic};
-use crate::{DAY_MS, RETENTION_DAYS, Reporting};
+use crate::{RETENTION_DAYS, Reporting};
 
 /// The history may use a cell's quota divided by this number.
 const QUOTA_DIVISOR: u64 = 4;
@@ -33,8 +32,7 @@ struct Data<'a>(&'a Event);
 
 impl<'a> Data<'a> {
     fn text(self, name: &str) -> &'a str {
-        let found = self.0.data.iter().find(|fact| fact.0 == name);
-        found.map_or("", |fact| fact.1.as_str())
+        service_kit::event_fact(self.0, name)
     }
 
     fn flag(self, name: &str) -> bool {
@@ -286,30 +284,14 @@ impl ProblemSource for Reporting {
     }
 }
 
-impl Entity for Trimmed {
-    const KIND: &'static str = "report_trimmed";
-    const RESERVED: bool = true;
+service_kit::entity!(|trimmed| Trimmed {
+    kind: "report_trimmed",
+    reserved: true,
+    id: HISTORY_ID.to_owned(),
+    expires_at_ms: trimmed.through_wall_ms + RETENTION_DAYS * DAY_MS,
+});
 
-    fn id(&self) -> String {
-        HISTORY_ID.to_owned()
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.through_wall_ms + RETENTION_DAYS * DAY_MS
-    }
-}
-
-impl Entity for Trim {
-    const KIND: &'static str = "report_trim";
-
-    fn id(&self) -> String {
-        HISTORY_ID.to_owned()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        1
-    }
-}
+service_kit::entity!(|trim| Trim { kind: "report_trim", id: HISTORY_ID.to_owned(), due_at_ms: 1 });
 
 /// Deletes a cell's oldest history while it is too large.
 pub(crate) struct Trimmer(pub(crate) Store);

@@ -1,7 +1,6 @@
 //! The RPCs that compute reports: figures, comparisons, rising topics, drill-downs and exports.
 
 use std::collections::BTreeMap;
-use std::future::ready;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -9,9 +8,8 @@ use futures::future::try_join;
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
-use requests::methods::Handlers;
-use requests::validate;
-use service_kit::principal;
+use requests::limits::PageLimits;
+use service_kit::{invalid_page_token, principal};
 
 use crate::calendar::{Calendar, Intervals, ROWS_MAX, too_many_rows};
 use crate::cells::Gathered;
@@ -22,40 +20,30 @@ use crate::stored::{CellScan, NameFilter, Output, Row};
 use crate::v1::{self, ReportGrouping, ReportInterval, ReportLine, ReportQuery};
 use crate::{Reporting, export};
 
-const FILTERS_MAX: usize = 16;
-const FILTER_VALUES_MAX: usize = 100;
-const PAGE_SIZE_MAX: u32 = 200;
+const PAGE: PageLimits = PageLimits { default: 50, max: 200 };
 const RISING_TOPICS_MAX: usize = 10;
 /// The growth of a rising topic, in standard deviations. Chance exceeds it for about one in 160.
 const RISING_Z_MIN: f64 = 2.5;
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Reporting>>) {
-    handlers.add::<v1::ListReportMeasuresRequest>(|_, _, _| Box::pin(ready(Ok(measures()))));
-    handlers.add::<v1::RunReportRequest>(|service, request, call| {
-        Box::pin(async move {
-            let plan = Plan::of_call(service, request.query.as_ref(), call)?;
-            service.report(&plan, request.compare).await
+service_kit::declare_handlers!(|service: &Arc<Reporting>, request, call| {
+    v1::ListReportMeasuresRequest => Ok(measures()),
+    v1::RunReportRequest => {
+        let plan = Plan::of_call(service, request.query.as_ref(), call)?;
+        service.report(&plan, request.compare).await
+    },
+    v1::ExportReportRequest => {
+        let plan = Plan::of_call(service, request.query.as_ref(), call)?;
+        let report = service.report(&plan, false).await?;
+        Ok(v1::ExportReportResponse {
+            csv: export::csv(&plan, &report),
+            missing_sites: report.missing_sites,
+            has_sample: report.has_sample,
+            gaps: report.gaps,
         })
-    });
-    handlers.add::<v1::ExportReportRequest>(|service, request, call| {
-        Box::pin(async move {
-            let plan = Plan::of_call(service, request.query.as_ref(), call)?;
-            let report = service.report(&plan, false).await?;
-            Ok(v1::ExportReportResponse {
-                csv: export::csv(&plan, &report),
-                missing_sites: report.missing_sites,
-                has_sample: report.has_sample,
-                gaps: report.gaps,
-            })
-        })
-    });
-    handlers.add::<v1::ListRisingTopicsRequest>(|service, request, call| {
-        Box::pin(rising_topics(service, request, call))
-    });
-    handlers.add::<v1::DrillDownReportRequest>(|service, request, call| {
-        Box::pin(drill_down(service, request, call))
-    });
-}
+    },
+    v1::ListRisingTopicsRequest => rising_topics(service, request, call).await,
+    v1::DrillDownReportRequest => drill_down(service, request, call).await,
+});
 
 fn measures() -> v1::ListReportMeasuresResponse {
     let measures = MEASURES.iter().map(|measure| v1::ReportMeasure {
@@ -87,7 +75,7 @@ impl Plan {
         call: &ForwardCall,
     ) -> Result<Self, Refusal> {
         let query = query.cloned().unwrap_or_default();
-        Self::new(query, principal(call)?, service.now_ms())
+        Self::new(query, principal(call)?, service.context.now_ms())
     }
 
     pub(crate) fn new(
@@ -97,24 +85,10 @@ impl Plan {
     ) -> Result<Self, Refusal> {
         let calendar = Calendar::named(&query.time_zone)?;
         let period = calendar.period(&query, now_ms)?;
-        let unknown = |field: &str| field_invalid(field, "is not a known value");
-        let group_by = (query.group_by.try_into()).map_err(|_| unknown("query.group_by"))?;
-        let interval = (query.interval.try_into()).map_err(|_| unknown("query.interval"))?;
-        let is_valid = |filter: &v1::ReportFilter| {
-            filter.property() != ReportGrouping::Unspecified
-                && (1..=FILTER_VALUES_MAX).contains(&filter.values.len())
-        };
-        if query.filters.len() > FILTERS_MAX || !query.filters.iter().all(is_valid) {
-            let each = format!("each with a property and 1 to {FILTER_VALUES_MAX} values");
-            let problem = format!("must have at most {FILTERS_MAX} filters, {each}");
-            return Err(field_invalid("query.filters", problem));
-        }
+        let group_by = query.group_by();
+        let interval = query.interval();
         let mut filters = Vec::new();
-        for v1::ReportFilter { property, values } in query.filters {
-            for value in &values {
-                validate::name_or_empty("query.filters.values", value)?;
-            }
-            let names = values;
+        for v1::ReportFilter { property, values: names } in query.filters {
             filters.push(NameFilter { property, names });
         }
         filters.extend((!caller.queues.is_empty()).then(|| NameFilter {
@@ -282,24 +256,20 @@ async fn drill_down(
     Measure::find(&request.measure).ok_or_else(|| field_invalid("measure", problem))?;
     plan.interval = match request.hour_of_week {
         None => ReportInterval::Unspecified,
-        Some(..168) => ReportInterval::HourOfWeek,
-        Some(_) => return Err(field_invalid("hour_of_week", "must be less than 168")),
+        Some(_) => ReportInterval::HourOfWeek,
     };
-    let size = match request.page_size {
-        0 => 50,
-        size => size.min(PAGE_SIZE_MAX),
-    };
+    let size = PAGE.size(request.page_size);
     let mut scan = CellScan {
         output: Output::Facts.into(),
         measure: request.measure.clone(),
-        limit: size + 1,
+        limit: size as u32 + 1,
         after: parse_token(&request.page_token)?,
         ..plan.scan(&plan.period)?
     };
     let is_other = |slot: &&mut u32| request.hour_of_week.is_some_and(|hour| hour != **slot);
     (scan.slots.iter_mut().filter(is_other)).for_each(|slot| *slot = SKIPPED);
     let found = service.gather(&scan).await?;
-    let (page, rest) = found.rows.split_at(found.rows.len().min(size as usize));
+    let (page, rest) = found.rows.split_at(found.rows.len().min(size));
     let last = page.last().filter(|_| !rest.is_empty());
     Ok(v1::DrillDownReportResponse {
         conversations: page.iter().map(describe).collect(),
@@ -312,12 +282,9 @@ async fn drill_down(
 }
 
 fn parse_token(token: &str) -> Result<Option<Row>, Refusal> {
-    validate::name_or_empty("page_token", token)?;
     let parts = token.split_once('/');
     match parts.and_then(|(position, key)| Some(Row::new(position.parse().ok()?, key, &[]))) {
-        None if !token.is_empty() => {
-            Err(field_invalid("page_token", "is not from a previous page"))
-        }
+        None if !token.is_empty() => Err(invalid_page_token()),
         after => Ok(after),
     }
 }

@@ -14,10 +14,9 @@ use platform::Random;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use records::{Query, limits};
-use requests::errors::{field_invalid, no_routing_config};
-use requests::methods::Handlers;
+use requests::errors::no_routing_config;
 use requests::validate;
-use service_kit::{Entity, Order, Scan, Transaction};
+use service_kit::{DAY_MS, Entity, HOUR_MS, MINUTE_MS, Order, Scan, Transaction};
 use types::ids::SiteId;
 use types::routing_config::{AgentProfile, ChannelAccountConfig, Pool, QueueConfig, RoutingConfig};
 
@@ -25,10 +24,9 @@ use crate::calendar::Calendar;
 use crate::facts::{BLOCK_FACTS_MAX, Entry, Names, SAMPLE_PREFIX, Series};
 use crate::recorder::load_permille;
 use crate::stored::{Fact, FactBlock, Presence, StatusDay};
-use crate::{DAY_MS, HOUR_MS, MINUTE_MS, Reporting, v1};
+use crate::{Reporting, v1};
 
 const DEFAULT_DAYS: u32 = 63;
-const DAYS_MAX: u32 = 120;
 /// The conversations per agent and calendar day, unless that would exceed [`CONVERSATIONS_MAX`].
 const AGENT_DAILY: f64 = 24.0;
 const CONVERSATIONS_MAX: f64 = 200_000.0;
@@ -58,19 +56,14 @@ const RISING_DAYS: f64 = 10.0;
 const DISPOSITIONS: [&str; 6] =
     ["resolved", "resolved", "resolved", "resolved", "follow-up", "escalated"];
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Reporting>>) {
-    handlers.add::<v1::CreateSampleHistoryRequest>(|service, request, call| {
-        Box::pin(create(service, request, call))
-    });
-    handlers.add::<v1::DeleteSampleHistoryRequest>(|service, request, call| {
-        Box::pin(async move {
-            let cell = clear(service, &request.request_id).await?;
-            let done =
-                || async { Ok((Transaction::default(), v1::DeleteSampleHistoryResponse {})) };
-            (service.context.store.write(call, (cell, &request.request_id), done)).await
-        })
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Reporting>, request, call| {
+    v1::CreateSampleHistoryRequest => create(service, request, call).await,
+    v1::DeleteSampleHistoryRequest => {
+        let cell = clear(service, &request.request_id).await?;
+        let done = || async { Ok((Transaction::default(), v1::DeleteSampleHistoryResponse {})) };
+        (service.context.store.write(call, (cell, &request.request_id), done)).await
+    },
+});
 
 /// Deletes the sample history, and returns its cell.
 async fn clear(service: &Reporting, request_id: &str) -> Result<u32, Refusal> {
@@ -100,14 +93,10 @@ async fn create(
     request: &v1::CreateSampleHistoryRequest,
     call: &ForwardCall,
 ) -> Result<v1::CreateSampleHistoryResponse, Refusal> {
-    let days = match request.days {
-        0 => DEFAULT_DAYS,
-        days @ ..=DAYS_MAX => days,
-        _ => return Err(field_invalid("days", format!("must be at most {DAYS_MAX}"))),
-    };
+    let days = if request.days == 0 { DEFAULT_DAYS } else { request.days };
     let context = &service.context;
-    let now_ms = service.now_ms();
-    let config = (context.cluster.routing_config()).ok_or_else(no_routing_config)?;
+    let now_ms = service.context.now_ms();
+    let config = context.routing_config()?;
     let period = now_ms.saturating_sub(u64::from(days) * DAY_MS)..now_ms;
     // The rule does not run for a repeated request.
     let cell = context.cluster.first_cell().ok_or_else(no_routing_config)?;

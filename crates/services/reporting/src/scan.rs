@@ -5,9 +5,8 @@ use std::ops::Range;
 
 use proto_api::v1::Refusal;
 use records::Records;
-use service_kit::{Entity as _, Stored};
+use service_kit::{DAY_MS, Entity as _, Stored};
 
-use crate::DAY_MS;
 use crate::calendar::WALL_MS_MAX;
 use crate::facts::{Entry, Names, Series, describes_agents};
 use crate::measures::{Measure, Sum, Sums};

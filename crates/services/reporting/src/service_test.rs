@@ -16,12 +16,12 @@ use requests::errors::quorum_lost;
 use requests::methods::{Dispatch, MethodTable};
 use service_kit::testing::{self, FixedCluster, FixedStaff, MemoryStore};
 use service_kit::{
-    Address, ChannelInfo, Channels, Entity as _, Event, Registry, Runner, ServiceContext,
+    Address, ChannelInfo, Channels, DAY_MS, Entity as _, Event, HOUR_MS, MINUTE_MS, Registry,
+    Runner, ServiceContext,
 };
 
 use crate::stored::{CellRows, CellScan, FactBlock, Subscription};
 use crate::v1::{self, ReportGrouping as By, ReportInterval, ReportQuery, RunReportResponse};
-use crate::{DAY_MS, HOUR_MS, MINUTE_MS};
 
 /// Monday, 2026-12-21 at 12:00 UTC.
 const NOW_MS: u64 = 20_808 * DAY_MS + 12 * HOUR_MS;
@@ -286,8 +286,8 @@ async fn drill_down_pages_through_dense_blocks_without_repeats() {
         fixture.pass(0).await;
     }
     let mut ids = Vec::new();
-    let mut request = v1::DrillDownReportRequest::default();
-    request.measure = "aht".to_owned();
+    let mut request =
+        v1::DrillDownReportRequest { measure: "aht".to_owned(), ..Default::default() };
     for _ in 0..3 {
         let page = fixture.call(request.clone()).await.unwrap();
         assert_eq!(page.total, 130);

@@ -10,52 +10,36 @@ use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use records::Record;
 use requests::errors::{field_invalid, internal, not_found, permission_denied, refusal};
-use requests::methods::Handlers;
-use requests::validate;
 use service_kit::{
-    Address, CONTROL_GROUP, Entity, Order, Scan, Stored, Timer, Transaction, principal,
+    Address, CONTROL_GROUP, DAY_MS, Entity as _, MINUTE_MS, Order, RetryPolicy, Scan, Stored,
+    Timer, Transaction, principal,
 };
 
 use crate::calendar::Calendar;
 use crate::reports::Plan;
 use crate::stored::Subscription;
 use crate::v1::{self, ReportInterval, ReportQuery, ReportSubscription};
-use crate::{DAY_MS, MINUTE_MS, Reporting, export};
+use crate::{Reporting, export};
 
 const SUBSCRIPTIONS_MAX: usize = 100;
-const RECIPIENTS_MAX: usize = 20;
 /// The most bytes of a subscription's settings, so that all subscriptions fit into one page.
 const SETTINGS_BYTES_MAX: usize = 8 * 1024;
-/// The delay after a failure that may pass.
-const RETRY_MS: u64 = 10 * MINUTE_MS;
-/// How long after the end of a period such failures are retried.
-const RETRY_WINDOW_MS: u64 = 2 * DAY_MS;
+/// The attempts after a failure that may pass. The window starts at the end of the period.
+const RETRY: RetryPolicy = RetryPolicy::fixed(10 * MINUTE_MS).with_window_ms(2 * DAY_MS);
 /// How often a subscription is checked, in case the clock has stepped back since it was scheduled.
 const CHECK_INTERVAL_MS: u64 = DAY_MS;
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Reporting>>) {
-    handlers.add::<v1::ListReportSubscriptionsRequest>(|service, _, call| {
-        Box::pin(list(service, call))
-    });
-    handlers.add::<v1::SetReportSubscriptionRequest>(|service, request, call| {
-        Box::pin(set(service, request, call))
-    });
-    handlers.add::<v1::DeleteReportSubscriptionRequest>(|service, request, call| {
-        Box::pin(delete(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Reporting>, request, call| {
+    v1::ListReportSubscriptionsRequest => list(service, call).await,
+    v1::SetReportSubscriptionRequest => set(service, request, call).await,
+    v1::DeleteReportSubscriptionRequest => delete(service, request, call).await,
+});
 
-impl Entity for Subscription {
-    const KIND: &'static str = "report_subscription";
-
-    fn id(&self) -> String {
-        self.name.clone()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.due_wall_ms.min(self.check_wall_ms.max(1))
-    }
-}
+service_kit::entity!(|subscription| Subscription {
+    kind: "report_subscription",
+    id: subscription.name.clone(),
+    due_at_ms: subscription.due_wall_ms.min(subscription.check_wall_ms.max(1)),
+});
 
 impl Subscription {
     fn view(&self) -> Result<ReportSubscription, Refusal> {
@@ -118,30 +102,23 @@ impl Reporting {
 
     fn check(&self, settings: &ReportSubscription, caller: &Principal) -> Result<(), Refusal> {
         use ReportInterval::{Day, Month, Week};
-        validate::name("subscription.name", &settings.name)?;
         let is_address = |address: &String| {
             let parts = address.split_once('@');
             let is_plain = |c: char| c.is_ascii_graphic() && !"<>,;\"".contains(c);
             parts.is_some_and(|parts| {
                 !parts.0.is_empty() && !parts.1.is_empty() && !parts.1.contains('@')
             }) && address.chars().all(is_plain)
-                && validate::customer_id(address).is_ok()
         };
-        let recipients = &settings.recipients;
         let (field, problem) = if !matches!(settings.period(), Day | Week | Month) {
             ("period", "must be a day, a week or a month".to_owned())
-        } else if settings.send_hour > 23 {
-            ("send_hour", "must be from 0 to 23".to_owned())
-        } else if !(1..=RECIPIENTS_MAX).contains(&recipients.len())
-            || !recipients.iter().all(is_address)
-        {
-            ("recipients", format!("must be 1 to {RECIPIENTS_MAX} email addresses"))
+        } else if !settings.recipients.iter().all(is_address) {
+            ("recipients", "must be email addresses".to_owned())
         } else if !self.email_accounts()?.contains(&settings.account) {
             ("account", "must be a channel account that sends email".to_owned())
         } else if settings.encoded_len() > SETTINGS_BYTES_MAX {
             ("query", format!("must be smaller than {SETTINGS_BYTES_MAX} bytes"))
         } else {
-            return settings.plan(self.now_ms(), caller, self.now_ms()).map(drop);
+            return settings.plan(self.context.now_ms(), caller, self.context.now_ms()).map(drop);
         };
         Err(field_invalid(&format!("subscription.{field}"), problem))
     }
@@ -163,7 +140,7 @@ impl Reporting {
             ..Principal::default()
         };
         let last_ms = due.period_end_wall_ms.saturating_sub(1);
-        let plan = settings.plan(last_ms, &owner, self.now_ms())?;
+        let plan = settings.plan(last_ms, &owner, self.context.now_ms())?;
         let report = self.report(&plan, true).await?;
         let mut nodes = context.cluster.nodes().into_iter();
         let here = nodes.find(|node| node.name == context.node_name);
@@ -204,8 +181,7 @@ async fn set(
     call: &ForwardCall,
 ) -> Result<v1::SetReportSubscriptionResponse, Refusal> {
     let caller = principal(call)?;
-    let given = request.subscription.as_ref();
-    let settings = given.ok_or_else(|| field_invalid("subscription", "is required"))?;
+    let settings = &request.subscription.clone().unwrap_or_default();
     service.check(settings, caller)?;
     let user = match caller.role() {
         Role::Integration => None,
@@ -240,7 +216,7 @@ async fn set(
             ..Subscription::default()
         };
         // The email about the period that has just ended may still be ahead.
-        let now_ms = service.now_ms();
+        let now_ms = service.context.now_ms();
         record.schedule(now_ms.saturating_sub(DAY_MS))?;
         if record.due_wall_ms <= now_ms {
             record.schedule(now_ms)?;
@@ -262,7 +238,6 @@ async fn delete(
     let caller = principal(call)?;
     let store = &service.context.store;
     let name = &request.name;
-    validate::name("name", name)?;
     let rule = || async {
         let read = store.get::<Subscription>(CONTROL_GROUP, name).await?;
         let read = read.filter(|stored| stored.value.is_visible_to(caller));
@@ -299,9 +274,9 @@ impl Timer for Sender {
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
         let due = Stored::<Subscription>::decode(due)?;
-        if due.value.due_wall_ms > self.0.now_ms() {
+        if due.value.due_wall_ms > self.0.context.now_ms() {
             let mut next = due.value.clone();
-            let now_ms = self.0.now_ms();
+            let now_ms = self.0.context.now_ms();
             if next.period_end_wall_ms > now_ms {
                 next.schedule(now_ms)?;
             }
@@ -312,13 +287,13 @@ impl Timer for Sender {
         }
         let failure = self.0.send(&due.value).await.err();
         let mut next = due.value.clone();
-        let now_ms = self.0.now_ms();
-        let is_recent = now_ms < next.period_end_wall_ms + RETRY_WINDOW_MS;
+        let now_ms = self.0.context.now_ms();
+        let is_recent = !RETRY.has_expired(next.period_end_wall_ms, now_ms);
         match failure.as_ref().is_some_and(|refusal| !is_final(refusal)) && is_recent {
-            true => next.due_wall_ms = now_ms + RETRY_MS,
+            true => next.due_wall_ms = RETRY.due_ms(1, now_ms),
             // After a long outage, the periods that ended during it are skipped.
             false => {
-                let oldest_ms = now_ms.saturating_sub(RETRY_WINDOW_MS);
+                let oldest_ms = now_ms.saturating_sub(RETRY.window_ms);
                 next.schedule(next.period_end_wall_ms.max(oldest_ms))?;
             }
         }

@@ -8,29 +8,23 @@ use futures::future::join_all;
 use proto_api::v1::transcript_item::Content;
 use proto_api::v1::{ErrorReason, Refusal, SupervisorServiceGetTranscriptRequest};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::field_invalid;
-use requests::methods::Handlers;
-use requests::validate;
-use service_kit::{CONTROL_GROUP, group_name, principal};
+use requests::limits::PageLimits;
+use service_kit::{group_name, principal};
 use tokio::time::{Instant, timeout_at};
 
 use crate::stored::IndexQuery;
 use crate::transcript_index::TRANSCRIPTS;
 use crate::{Service, model, v1};
 
-const QUERY_BYTES_MAX: usize = 512;
-const RESULTS_DEFAULT: u32 = 20;
-const RESULTS_MAX: u32 = 50;
+const RESULTS: PageLimits = PageLimits { default: 20, max: 50 };
 /// How many hits are fetched for each result, because the caller may not be able to read them all.
 const HITS_PER_RESULT: u32 = 2;
 /// The limit for reading all hits.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Service>>) {
-    handlers.add::<v1::SearchTranscriptsRequest>(|service, request, call| {
-        Box::pin(search(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {
+    v1::SearchTranscriptsRequest => search(service, request, call).await,
+});
 
 async fn search(
     service: &Service,
@@ -39,57 +33,43 @@ async fn search(
 ) -> Result<v1::SearchTranscriptsResponse, Refusal> {
     let caller = principal(call)?;
     let text = request.query.as_str();
-    validate::max_bytes("query", text, QUERY_BYTES_MAX)?;
-    if text.trim().is_empty() {
-        return Err(field_invalid("query", "is required"));
-    }
-    let limit = match request.limit {
-        0 => RESULTS_DEFAULT,
-        limit => limit.min(RESULTS_MAX),
-    };
+    let limit = RESULTS.size(request.limit);
     let config = service.context.cluster.routing_config();
     let filters = model::filters(caller, config.as_deref());
-    let mut cells = service.context.store.groups();
-    cells.retain(|cell| *cell != CONTROL_GROUP);
-    let lookups = cells.iter().map(|cell| {
+    let lookup = |cell| {
         service.lookup(IndexQuery {
-            cell: *cell,
+            cell,
             index: TRANSCRIPTS.to_owned(),
             text: text.to_owned(),
             filters: filters.clone(),
-            limit: limit * HITS_PER_RESULT,
+            limit: limit as u32 * HITS_PER_RESULT,
             agent: caller.agent.clone(),
         })
-    });
+    };
+    let answers = service.context.store.ask_cells(lookup).await;
+    let mut missing = BTreeSet::from_iter(answers.missing_cells);
     let mut hits = Vec::new();
-    let mut missing = BTreeSet::new();
-    for (cell, found) in cells.iter().zip(join_all(lookups).await) {
-        match found {
-            Ok(found) => hits.extend(found.into_iter().map(|hit| (*cell, hit))),
-            Err(_) => drop(missing.insert(*cell)),
-        }
+    for (cell, found) in answers.cells.into_iter().zip(answers.found) {
+        hits.extend(found.into_iter().map(|hit| (cell, hit)));
     }
     hits.sort_by(|(_, a), (_, b)| (a.archived.cmp(&b.archived)).then(b.score.total_cmp(&a.score)));
 
     // Every read is audited, so no more hits are read than can be returned.
     let mut matches = Vec::new();
     let deadline = Instant::now() + READ_TIMEOUT;
-    while !hits.is_empty() && matches.len() < limit as usize {
-        let batch = Vec::from_iter(hits.drain(..hits.len().min(limit as usize - matches.len())));
+    while !hits.is_empty() && matches.len() < limit {
+        let batch = Vec::from_iter(hits.drain(..hits.len().min(limit - matches.len())));
         let reads = batch.iter().map(|(_, hit)| read(service, &hit.id, text, call));
         let results = join_all(reads.map(|read| timeout_at(deadline, read))).await;
         for ((cell, _), result) in batch.iter().zip(results) {
             match result {
                 Ok(Ok(found)) => matches.push(found),
                 Ok(Err(refused)) if refused.reason() == ErrorReason::ConversationNotFound => {}
-                _ => drop(missing.insert(*cell)),
+                _ => drop(missing.insert(group_name(*cell))),
             }
         }
     }
-    Ok(v1::SearchTranscriptsResponse {
-        matches,
-        missing_cells: missing.into_iter().map(group_name).collect(),
-    })
+    Ok(v1::SearchTranscriptsResponse { matches, missing_cells: Vec::from_iter(missing) })
 }
 
 /// Reads a hit with the caller's rights. An erased conversation is not found either.

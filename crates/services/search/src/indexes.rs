@@ -13,7 +13,7 @@ use futures::FutureExt as _;
 use parking_lot::Mutex;
 use platform::Compute;
 use records::Records;
-use service_kit::{CONTROL_GROUP, SearchSource, ServiceContext, group_name};
+use service_kit::{SearchSource, ServiceContext, group_name};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -204,7 +204,7 @@ impl Indexes {
         loop {
             sleep(DISCOVERY_INTERVAL).await;
             let mut local = Vec::new();
-            for cell in store.groups().into_iter().filter(|group| *group != CONTROL_GROUP) {
+            for cell in store.cells() {
                 let Some(replica) = store.replica(cell) else {
                     continue;
                 };

@@ -20,21 +20,11 @@ mod transcript_index;
 
 use std::sync::Arc;
 
-use requests::methods::Handlers;
 use service_kit::{PeerHandler, Registry, Search, ServiceContext};
 
 pub use cells::{ArchivePage, Cells, Conversation, Conversations, Heading, Position, Retained};
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.search.v1.rs"));
-}
-
-#[allow(clippy::all, reason = "generated code")]
-mod stored {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.search.store.v1.rs"));
-}
+service_kit::include_messages!("antiphon.search", stored);
 
 struct Service {
     context: ServiceContext,
@@ -45,9 +35,7 @@ struct Service {
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, cells: Arc<dyn Cells>) {
     let service = start(context, cells);
-    registry.methods.add_schema(&v1::SCHEMA);
-    let handlers = Handlers::new(&[handlers::declare]);
-    registry.methods.add_local(handlers, service);
+    registry.serve(&v1::SCHEMA, &[handlers::declare], service);
 }
 
 fn start(context: &ServiceContext, cells: Arc<dyn Cells>) -> Arc<Service> {

@@ -9,10 +9,7 @@
 //!   their configured shift. An agent whose record has no shifts is off shift for the whole range.
 //! - [`AgentDevelopment`] holds an agent's concurrency cap, daily load limit and earned skills.
 
-use codec::records::{AGENT_DEVELOPMENT_KIND, AGENT_DUTY_KIND};
 pub use proto_internal::store::v1::{AgentDevelopment, AgentDuty, DutyPeriod, EarnedSkill};
-
-use crate::Entity;
 
 /// How long an [`AgentDuty`] outlives its range. This exceeds the longest shift.
 const DUTY_RETENTION_MS: u64 = 2 * 24 * 60 * 60 * 1_000;
@@ -22,22 +19,25 @@ pub fn duty_id(agent: &str, start_wall_ms: u64) -> String {
     format!("{start_wall_ms:013}/{agent}")
 }
 
-impl Entity for AgentDuty {
-    const KIND: &'static str = AGENT_DUTY_KIND;
+crate::entity!(|duty| AgentDuty {
+    kind: "agent_duty",
+    id: duty_id(&duty.agent, duty.start_wall_ms),
+    expires_at_ms: duty.end_wall_ms.saturating_add(DUTY_RETENTION_MS),
+});
 
-    fn id(&self) -> String {
-        duty_id(&self.agent, self.start_wall_ms)
-    }
+crate::entity!(|development| AgentDevelopment {
+    kind: "agent_development",
+    id: development.agent.clone(),
+});
 
-    fn expires_at_ms(&self) -> u64 {
-        self.end_wall_ms.saturating_add(DUTY_RETENTION_MS)
-    }
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Entity as _;
 
-impl Entity for AgentDevelopment {
-    const KIND: &'static str = AGENT_DEVELOPMENT_KIND;
-
-    fn id(&self) -> String {
-        self.agent.clone()
+    #[test]
+    fn kinds_are_those_that_the_router_reads() {
+        assert_eq!(AgentDuty::KIND, codec::records::AGENT_DUTY_KIND);
+        assert_eq!(AgentDevelopment::KIND, codec::records::AGENT_DEVELOPMENT_KIND);
     }
 }

@@ -2,11 +2,12 @@
 
 use std::sync::{Arc, Weak};
 
+use futures::future::BoxFuture;
 use ports::CallResult;
 use proto_api::rpc::{Rpc, decode_response};
-use proto_api::v1::{Principal, Refusal, Role};
+use proto_api::v1::{ConversationSummary, GetConversationRequest, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::not_leader;
+use requests::errors::{internal, not_leader};
 use tokio::sync::SetOnce;
 
 /// Executes calls to the node's method table.
@@ -39,14 +40,7 @@ impl ApiClient {
         request: &R,
         parent: &ForwardCall,
     ) -> Result<R::Response, Refusal> {
-        let call = ForwardCall {
-            principal: parent.principal.clone(),
-            client_address: parent.client_address.clone(),
-            traceparent: parent.traceparent.clone(),
-            deadline_ms: parent.deadline_ms,
-            ..ForwardCall::new(request)
-        };
-        decode_response(self.dispatch(call).await)
+        decode_response(self.dispatch_as_caller(ForwardCall::new(request), parent).await)
     }
 
     /// Calls an RPC with an admin's rights. The service must decide what its own caller may see of
@@ -55,7 +49,7 @@ impl ApiClient {
     /// # Errors
     /// Returns the RPC's refusal.
     pub async fn call_as_system<R: Rpc>(&self, request: &R) -> Result<R::Response, Refusal> {
-        self.call_as_system_with_deadline(request, 0).await
+        decode_response(self.dispatch_as_system(ForwardCall::new(request)).await)
     }
 
     /// Like [`Self::call_as_system`], with a deadline in milliseconds from now. 0 selects the
@@ -87,14 +81,52 @@ impl ApiClient {
         decode_response(self.dispatch_as_system(call).await)
     }
 
-    async fn dispatch_as_system(&self, call: ForwardCall) -> CallResult {
+    /// Returns a conversation that the caller of `parent` may read.
+    ///
+    /// # Errors
+    /// Returns `CONVERSATION_NOT_FOUND` for any other, or a failure to reach its cell.
+    pub async fn conversation_as_caller(
+        &self,
+        id: &str,
+        parent: &ForwardCall,
+    ) -> Result<ConversationSummary, Refusal> {
+        // The engine does not restrict a call without a principal.
+        crate::principal(parent)?;
+        let request = GetConversationRequest { conversation_id: id.to_owned() };
+        self.call_as_caller(&request, parent).await?.conversation.ok_or_else(no_conversation)
+    }
+
+    /// Returns a conversation, with an admin's rights.
+    ///
+    /// # Errors
+    /// Returns `CONVERSATION_NOT_FOUND`, or a failure to reach its cell.
+    pub async fn conversation_as_system(&self, id: &str) -> Result<ConversationSummary, Refusal> {
+        let request = GetConversationRequest { conversation_id: id.to_owned() };
+        self.call_as_system(&request).await?.conversation.ok_or_else(no_conversation)
+    }
+
+    fn dispatch_as_caller(
+        &self,
+        call: ForwardCall,
+        parent: &ForwardCall,
+    ) -> BoxFuture<'_, CallResult> {
+        Box::pin(self.dispatch(ForwardCall {
+            principal: parent.principal.clone(),
+            client_address: parent.client_address.clone(),
+            traceparent: parent.traceparent.clone(),
+            deadline_ms: parent.deadline_ms,
+            ..call
+        }))
+    }
+
+    fn dispatch_as_system(&self, call: ForwardCall) -> BoxFuture<'_, CallResult> {
         let principal = Principal {
             role: Role::Admin.into(),
             name: "system".to_owned(),
             ..Principal::default()
         };
         let call = ForwardCall { principal: Some(Box::new(principal)), ..call };
-        self.dispatch(call).await
+        Box::pin(self.dispatch(call))
     }
 
     async fn dispatch(&self, call: ForwardCall) -> CallResult {
@@ -103,4 +135,8 @@ impl ApiClient {
         let dispatcher = dispatcher.ok_or_else(|| not_leader(None))?;
         dispatcher.dispatch(call).await
     }
+}
+
+fn no_conversation() -> Refusal {
+    internal("the response has no conversation")
 }

@@ -2,7 +2,7 @@
 
 use proto_api::v1::Refusal;
 
-use crate::{Entity, Snapshot, Transaction, Worker};
+use crate::{Snapshot, Transaction, Worker};
 
 /// The number of gaps that a cursor tells apart. Beyond it, the two oldest become one.
 const GAPS_MAX: usize = 16;
@@ -37,14 +37,7 @@ pub(crate) struct Cursor {
     gaps: Vec<FeedGap>,
 }
 
-impl Entity for Cursor {
-    const KIND: &'static str = "cursor";
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        self.worker.clone()
-    }
-}
+crate::entity!(|cursor| Cursor { kind: "cursor", reserved: true, id: cursor.worker.clone() });
 
 impl Cursor {
     /// Notes that the events between the cursor and the oldest one in `records` are gone.

@@ -5,9 +5,14 @@
 
 use std::sync::Arc;
 
-use proto_api::v1::{Refusal, Role};
-use types::ids::AgentId;
-use types::routing_config::{AgentProfile, RoutingConfig};
+use proto_api::v1::{ErrorReason, Refusal, Role};
+use requests::errors::{RefusalExt as _, no_routing_config, refusal};
+use types::ids::{AccountId, AgentId, QueueId};
+use types::routing_config::{
+    AgentProfile, ChannelAccountConfig, OverflowStep, Pool, Requirement, RoutingConfig,
+};
+
+use crate::ServiceContext;
 
 /// An enabled staff user.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,4 +86,56 @@ pub struct ClusterNode {
 /// Returns the configured profile of the agent with this ID.
 pub fn agent_profile<'a>(config: &'a RoutingConfig, agent: &str) -> Option<&'a AgentProfile> {
     config.agents.get(&AgentId::new(agent).ok()?)
+}
+
+/// Returns the configuration of the channel account with this name.
+pub fn account_config<'a>(
+    config: &'a RoutingConfig,
+    account: &str,
+) -> Option<&'a ChannelAccountConfig> {
+    config.channel_accounts.get(&AccountId::new(account).ok()?)
+}
+
+/// Returns true if schedules count the agent toward a queue: they are eligible before its
+/// service-level threshold has passed. Later overflow steps may only admit their site or the reserve
+/// pool, because the last step often admits everyone. Every channel account that defaults to the
+/// queue must allow their site.
+pub fn staffs(config: &RoutingConfig, agent: &AgentProfile, queue: &str) -> bool {
+    let id = QueueId::new(queue).ok();
+    let Some(rules) = id.and_then(|id| config.queues.get(&id)) else {
+        return false;
+    };
+    let is_in_time = |step: &&OverflowStep| step.after_ms <= rules.service_level.threshold_ms;
+    let steps = rules.overflow.iter().take_while(is_in_time).count();
+    let is_met = |requirement: &Requirement| match requirement {
+        Requirement::Sites(_) => true,
+        Requirement::Pools(_) if agent.pool == Pool::Reserve => true,
+        _ => requirement.is_met_by(agent),
+    };
+    let mut accounts = config.channel_accounts.values();
+    rules.is_eligible(agent)
+        && rules.requirements_at(steps).iter().all(is_met)
+        && accounts
+            .all(|account| account.queue.as_str() != queue || account.residency.allows(&agent.site))
+}
+
+impl ServiceContext {
+    /// Returns the active routing configuration.
+    ///
+    /// # Errors
+    /// Returns a refusal with a retry hint while the cluster is forming.
+    pub fn routing_config(&self) -> Result<Arc<RoutingConfig>, Refusal> {
+        self.cluster.routing_config().ok_or_else(no_routing_config)
+    }
+
+    /// Returns a channel account's entry in the routing configuration.
+    ///
+    /// # Errors
+    /// Returns `ACCOUNT_NOT_FOUND`, or a refusal with a retry hint while the cluster is forming.
+    pub fn channel_account(&self, account: &str) -> Result<ChannelAccountConfig, Refusal> {
+        account_config(&*self.routing_config()?, account).cloned().ok_or_else(|| {
+            let message = format!("the routing configuration has no channel account {account}");
+            refusal(ErrorReason::AccountNotFound, message).with("account", account)
+        })
+    }
 }

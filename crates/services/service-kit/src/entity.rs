@@ -1,10 +1,12 @@
 //! Typed records: protobuf messages that declare their own keys.
 
+use std::sync::Arc;
+
 use proto_api::v1::Refusal;
 use records::{Key, Query, QueryResult, Record, Records, Scan};
 use requests::errors::internal;
 
-/// A protobuf message that is stored as a record.
+/// A protobuf message that is stored as a record. [`entity!`](crate::entity!) implements it.
 pub trait Entity: prost::Message + Default + Clone + 'static {
     /// The record kind, unique among all services, such as `api_key`. Errors show it to clients.
     const KIND: &'static str;
@@ -37,6 +39,51 @@ pub trait Entity: prost::Message + Default + Clone + 'static {
     }
 }
 
+/// Implements [`Entity`] for a message.
+///
+/// Each field gives the value of the trait's item with that name, in the trait's order. Only `kind`
+/// and `id` are required.
+///
+/// ```text
+/// service_kit::entity!(|reminder| Reminder {
+///     kind: "reminder",
+///     id: reminder.conversation_id.clone(),
+///     due_at_ms: reminder.due_wall_ms,
+/// });
+/// ```
+#[macro_export]
+macro_rules! entity {
+    (|$entity:ident| $type:ident {
+        kind: $kind:expr
+        $(, reserved: $reserved:expr)?
+        , id: $id:expr
+        $(, index_keys: $index_keys:expr)?
+        $(, unique_keys: $unique_keys:expr)?
+        $(, due_at_ms: $due_at_ms:expr)?
+        $(, expires_at_ms: $expires_at_ms:expr)?
+        $(,)?
+    }) => {
+        impl $crate::Entity for $type {
+            const KIND: &'static str = $kind;
+            $(const RESERVED: bool = $reserved;)?
+
+            $crate::entity!(@method $entity, id, String, $id);
+            $($crate::entity!(@method $entity, index_keys, Vec<String>, $index_keys);)?
+            $($crate::entity!(@method $entity, unique_keys, Vec<String>, $unique_keys);)?
+            $($crate::entity!(@method $entity, due_at_ms, u64, $due_at_ms);)?
+            $($crate::entity!(@method $entity, expires_at_ms, u64, $expires_at_ms);)?
+        }
+    };
+    (@method $entity:ident, $name:ident, $output:ty, $value:expr) => {
+        fn $name(&self) -> $output {
+            let $entity = self;
+            // A constant value does not use the entity.
+            let _ = $entity;
+            $value
+        }
+    };
+}
+
 /// An entity as it was read, with the revision that a later update must match.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Stored<E> {
@@ -52,10 +99,20 @@ impl<E: Entity> Stored<E> {
     /// # Errors
     /// Returns `INTERNAL` if the value is not an `E`.
     pub fn decode(record: &Record) -> Result<Self, Refusal> {
-        let value = E::decode(&*record.value)
-            .map_err(|_| internal(format!("a stored {} is corrupt", E::KIND)))?;
-        Ok(Self { value, revision: record.revision })
+        match E::decode(&*record.value) {
+            Ok(value) => Ok(Self { value, revision: record.revision }),
+            Err(_) => Err(corrupt(E::KIND)),
+        }
     }
+
+    pub(crate) fn decode_found(found: Option<Arc<Record>>) -> Result<Option<Self>, Refusal> {
+        let Some(record) = found else { return Ok(None) };
+        Ok(Some(Self::decode(&record)?))
+    }
+}
+
+fn corrupt(kind: &str) -> Refusal {
+    internal(format!("a stored {kind} is corrupt"))
 }
 
 /// One page of a scan.
@@ -69,8 +126,12 @@ pub struct Page<E> {
 
 impl<E: Entity> Page<E> {
     pub(crate) fn decode(result: QueryResult) -> Result<Self, Refusal> {
-        let items = result.records.iter().map(|record| Stored::decode(record));
-        Ok(Self { items: items.collect::<Result<_, _>>()?, next_cursor: result.next_cursor })
+        // A loop compiles to much less code for each entity than `collect`.
+        let mut items = Vec::with_capacity(result.records.len());
+        for record in &result.records {
+            items.push(Stored::decode(record)?);
+        }
+        Ok(Self { items, next_cursor: result.next_cursor })
     }
 }
 
@@ -83,12 +144,12 @@ pub struct Snapshot(pub Records);
 impl Snapshot {
     /// Returns the entity with this ID.
     pub fn get<E: Entity>(&self, id: &str) -> Result<Option<Stored<E>>, Refusal> {
-        self.0.get(&Key::new(E::KIND, id)).map(|record| Stored::decode(record)).transpose()
+        Stored::decode_found(self.0.get(&Key::new(E::KIND, id)).cloned())
     }
 
     /// Returns the first entity that has this index key.
     pub fn find<E: Entity>(&self, index_key: &str) -> Result<Option<Stored<E>>, Refusal> {
-        self.0.find(E::KIND, index_key).next().map(|record| Stored::decode(record)).transpose()
+        Stored::decode_found(self.0.find(E::KIND, index_key).next().cloned())
     }
 
     /// Returns every entity of a kind, ordered by ID. The caller must bound the kind's size.
@@ -99,5 +160,18 @@ impl Snapshot {
     /// Returns one page of a scan.
     pub fn scan<E: Entity>(&self, scan: Scan) -> Result<Page<E>, Refusal> {
         Page::decode(self.0.query(&Query::Scan(scan)))
+    }
+
+    /// Returns the entities of every page of a scan. The caller must bound their number.
+    pub fn scan_values<E: Entity>(&self, mut scan: Scan) -> Result<Vec<E>, Refusal> {
+        let mut all = Vec::new();
+        loop {
+            let page = self.scan::<E>(scan.clone())?;
+            all.extend(page.items.into_iter().map(|stored| stored.value));
+            if page.next_cursor.is_empty() {
+                return Ok(all);
+            }
+            scan.cursor = page.next_cursor;
+        }
     }
 }

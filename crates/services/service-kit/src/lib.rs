@@ -1,25 +1,50 @@
 //! What a service crate needs: a typed client for the record store, encrypted secrets, background
 //! workers and timers.
 //!
-//! A service declares its data as [`Entity`] types, reads and writes them through [`Store`], and adds
-//! its RPCs, [`Worker`]s and [`Timer`]s to the node's [`Registry`]. Handlers run on the node that
-//! receives the call, and the store forwards each read and transaction to the group's leader. Workers
-//! and timers run on the leader. [`testing`] provides the same interfaces in memory.
+//! A service declares its data as [`Entity`] and [`Settings`] types, reads and writes them through
+//! [`Store`], and adds its RPCs, [`Worker`]s and [`Timer`]s to the node's [`Registry`]. Handlers run on
+//! the node that receives the call, and the store forwards each read and transaction to the group's
+//! leader. Workers and timers run on the leader. [`testing`] provides the same interfaces in memory.
 //!
 //! `docs/contributing/add-a-service.md` has a complete example.
 
+mod access;
 pub mod agent_plans;
 mod api;
+mod breaker;
+#[cfg(test)]
+mod breaker_test;
+mod cells;
+#[cfg(test)]
+mod cells_test;
 mod cursor;
 mod deletion_log;
 mod directory;
 mod entity;
+mod idle;
 mod links;
+#[cfg(test)]
+mod links_test;
+pub mod locales;
+#[cfg(test)]
+mod locales_test;
+mod paging;
+#[cfg(test)]
+mod paging_test;
 mod pause;
 mod peers;
+mod registry;
+#[cfg(test)]
+mod registry_test;
+mod retry;
+#[cfg(test)]
+mod retry_test;
 mod runner;
 #[cfg(test)]
 mod runner_test;
+mod settings;
+#[cfg(test)]
+mod settings_test;
 pub mod spreadsheet;
 #[cfg(test)]
 mod spreadsheet_test;
@@ -36,15 +61,20 @@ use std::sync::Arc;
 use config::Config;
 use keyring::Keyring;
 use platform::Env;
-use proto_api::v1::{Principal, Refusal};
+use proto_api::v1::{ErrorReason, Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::methods::MethodTable;
+use requests::errors::{RefusalExt as _, refusal};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+pub use access::allows;
 pub use api::{ApiClient, Dispatcher};
+pub use breaker::CircuitBreaker;
+pub use cells::{Answers, CELL_WAIT, ask_groups, ask_groups_within};
 pub use cursor::{FeedGap, WorkerBacklog};
-pub use directory::{ClusterNode, ClusterView, StaffDirectory, StaffUser, agent_profile};
+pub use directory::{
+    ClusterNode, ClusterView, StaffDirectory, StaffUser, account_config, agent_profile, staffs,
+};
 pub use entity::{Entity, Page, Snapshot, Stored};
 pub use links::{
     Address, AgentTotals, ArticleMatch, ArticleQuery, ChannelInfo, Channels, ChatMessage,
@@ -55,15 +85,29 @@ pub use links::{
     Search, SearchDocument, SearchHit, SearchQuery, SearchSource, StatusPeriod, StoredFile,
     StoredFiles, TicketOrigin, TicketSummary, Tickets, TrainingTask, VisitorTokens,
 };
+pub use paging::{Pages, Run, invalid_page_token, merge_runs};
 pub use pause::OutboundPause;
 pub use peers::{PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers};
 pub use ports::{ProblemSource, Quota};
 pub use records::{Era, Event, FeedEvent, Order, Scan};
+pub use registry::{Declare, Registry};
 pub use requests::CONTROL_GROUP;
+pub use retry::{RetryPolicy, is_transient};
 pub use runner::{METRICS, Runner, Timer, Worker};
+pub use settings::{Settings, check_revision};
 pub use store::Store;
 pub use transaction::{Headroom, Transaction};
 pub use vault::{SealedValue, Vault};
+// For `declare_handlers!`.
+#[doc(hidden)]
+pub use {proto_api::rpc::Rpc, requests::methods};
+
+/// One minute, in milliseconds.
+pub const MINUTE_MS: u64 = 60_000;
+/// One hour, in milliseconds.
+pub const HOUR_MS: u64 = 60 * MINUTE_MS;
+/// 24 hours, in milliseconds.
+pub const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// The facilities that a node provides to its services. Cheap to clone.
 #[derive(Clone)]
@@ -100,21 +144,17 @@ pub struct ServiceContext {
     pub stop: CancellationToken,
 }
 
-/// Everything that the services add to a node.
-#[derive(Default)]
-pub struct Registry {
-    /// The RPCs and their schemas.
-    pub methods: MethodTable,
-    /// The consumers of the event feeds.
-    pub workers: Vec<Arc<dyn Worker>>,
-    /// The handlers of due records.
-    pub timers: Vec<Arc<dyn Timer>>,
-    /// Plain HTTP routes on the API port, such as a provider's webhook. They bypass authentication
-    /// and rate limits, so each one checks its own signature and bounds its own work. The cluster's
-    /// own pages may call them across origins.
-    pub routes: Vec<axum::Router>,
-    /// The node's metrics registry.
-    pub metrics: telemetry::metrics::Registry,
+impl ServiceContext {
+    /// Returns the node's wall-clock time, in Unix milliseconds.
+    pub fn now_ms(&self) -> u64 {
+        self.env.clock.now_ms()
+    }
+}
+
+/// Returns the value that an event has for `name`, which is empty if it has none.
+pub fn event_fact<'a>(event: &'a Event, name: &str) -> &'a str {
+    let found = event.data.iter().find(|fact| fact.0 == name);
+    found.map_or("", |fact| fact.1.as_str())
 }
 
 /// Returns the authenticated caller of a call.
@@ -132,4 +172,29 @@ pub fn group_name(group: u32) -> String {
         CONTROL_GROUP => "control".to_owned(),
         cell => format!("c{cell}"),
     }
+}
+
+/// Returns a conversation's cell, and its ID in the canonical form that record IDs use.
+///
+/// # Errors
+/// Returns the refusal of [`requests::validate::conversation`] if the ID is malformed.
+pub fn locate_conversation(conversation_id: &str) -> Result<(u32, String), Refusal> {
+    let id = requests::validate::conversation(conversation_id)?;
+    Ok((id.cell.0, id.to_string()))
+}
+
+/// Returns `NOT_ALLOWED`, for a valid request that a rule forbids.
+pub fn not_allowed(message: impl Into<String>) -> Refusal {
+    refusal(ErrorReason::NotAllowed, message)
+}
+
+/// Returns `CONFLICT` with a retry hint, for a write whose preconditions other requests broke.
+pub fn contended() -> Refusal {
+    let message = "other requests kept changing the same records; retry after a short delay";
+    refusal(ErrorReason::Conflict, message).retry(requests::limits::RETRY_BUSY_MS)
+}
+
+/// Encodes bytes as lowercase hexadecimal digits.
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -1,10 +1,15 @@
 //! The traits through which services use each other without depending on each other's crates.
+//!
+//! A service provides a link with [`Link::set`], and declares those that it uses with
+//! [`use_links!`](crate::use_links). The node starts only if every declared link is provided.
 
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use proto_api::v1::{Attachment, Refusal};
 use requests::errors::not_leader;
+
+use crate::Registry;
 
 mod history;
 mod knowledge;
@@ -56,7 +61,7 @@ pub struct Links {
     pub search: Link<dyn Search>,
     /// Provided by `reporting`.
     pub history: Link<dyn History>,
-    /// Provided by `regions`.
+    /// Provided by `customer-regions`.
     pub regions: Link<dyn Regions>,
     /// Provided by `forecasting`.
     pub forecasts: Link<dyn Forecasts>,
@@ -101,6 +106,51 @@ impl<T: ?Sized> Link<T> {
     pub fn get(&self) -> Result<Arc<T>, Refusal> {
         let service = self.0.get().and_then(Weak::upgrade);
         service.ok_or_else(|| not_leader(None))
+    }
+}
+
+/// Declares the fields of [`Links`] that the calling service uses, for [`Registry::check_links`]:
+/// `use_links!(registry, context.links, [channels, customers])`.
+///
+/// A test of this crate fails if the list differs from the links that the service's code uses.
+#[macro_export]
+macro_rules! use_links {
+    ($registry:expr, $links:expr, [$($link:ident),+ $(,)?]) => {
+        $($registry.use_link(env!("CARGO_PKG_NAME"), stringify!($link), &$links.$link);)+
+    };
+}
+
+/// A link that a service has declared.
+pub(crate) struct UsedLink {
+    service: &'static str,
+    name: &'static str,
+    is_provided: Box<dyn Fn() -> bool + Send + Sync>,
+}
+
+impl Registry {
+    /// Records that `service` uses the link `name`. Services call it through [`use_links!`].
+    pub fn use_link<T>(&mut self, service: &'static str, name: &'static str, link: &Link<T>)
+    where
+        T: ?Sized + Send + Sync + 'static,
+    {
+        let link = link.clone();
+        let is_provided = Box::new(move || link.get().is_ok());
+        self.used_links.push(UsedLink { service, name, is_provided });
+    }
+
+    /// Checks that every declared link has a provider. The node calls this after it has registered
+    /// all services. A test of one service does not, so it can leave links out.
+    ///
+    /// # Errors
+    /// Returns a message that names the first missing link and the service that needs it.
+    pub fn check_links(&self) -> Result<(), String> {
+        match self.used_links.iter().find(|link| !(link.is_provided)()) {
+            Some(UsedLink { service, name, .. }) => Err(format!(
+                "the service `{service}` needs the link `{name}`, which no service provides; \
+                 register its provider, and keep the provider alive"
+            )),
+            None => Ok(()),
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 
 use records::{Era, Key, Txn};
 
-use crate::{Entity, Store, Transaction};
+use crate::{Entity as _, Store, Transaction};
 
 /// While this record exists in the control group, channels are not polled or probed, and
 /// [outbound timers](crate::Timer::is_outbound) do not fire.
@@ -26,13 +26,7 @@ impl OutboundPause {
     }
 }
 
-impl Entity for OutboundPause {
-    const KIND: &'static str = "outbound_pause";
-
-    fn id(&self) -> String {
-        Self::ID.to_owned()
-    }
-}
+crate::entity!(|pause| OutboundPause { kind: "outbound_pause", id: Self::ID.to_owned() });
 
 impl Store {
     /// Returns the cluster's era. Every counter whose values clients see must advance with it.

@@ -25,6 +25,8 @@ use crate::ServiceContext;
 use crate::cursor::Cursor;
 use crate::deletion_log::DeletionLog;
 use crate::entity::Snapshot;
+use crate::idle::IdleLoops;
+use crate::retry::RetryPolicy;
 use crate::transaction::{Headroom, Transaction};
 
 /// How often the leader looks for new events and due timers. Polling batches the work, so that a
@@ -32,8 +34,6 @@ use crate::transaction::{Headroom, Transaction};
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a node checks which groups it leads, and how often a leader deletes expired data.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
-/// The delay after a worker or a timer has failed.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of events or expired records in one transaction.
 const BATCH_MAX: usize = 1_000;
 /// The number of consumed events that the feed retains for `antiphon event tail`. It is also how far
@@ -204,17 +204,27 @@ impl Runner {
     }
 
     async fn lead(self: Arc<Self>, group: u32, replica: Arc<dyn RecordReplica>) {
-        let mut loops: Vec<BoxFuture<'_, ()>> = vec![Box::pin(self.run_upkeep(group, &*replica))];
+        let idle = IdleLoops::default();
+        let mut loops: Vec<BoxFuture<'_, ()>> = vec![
+            Box::pin(self.run_upkeep(group, &*replica)),
+            Box::pin(idle.watch(&*replica, &*self.context.env.clock, POLL_INTERVAL)),
+        ];
         for worker in &self.workers {
-            loops.push(Box::pin(self.run_worker(group, &*replica, &**worker)));
+            loops.push(Box::pin(self.run_worker(group, &*replica, &**worker, &idle)));
         }
         for timer in &self.timers {
-            loops.push(Box::pin(self.run_timer(group, &*replica, &**timer)));
+            loops.push(Box::pin(self.run_timer(group, &*replica, &**timer, &idle)));
         }
         join_all(loops).await;
     }
 
-    async fn run_worker(&self, group: u32, replica: &dyn RecordReplica, worker: &dyn Worker) {
+    async fn run_worker(
+        &self,
+        group: u32,
+        replica: &dyn RecordReplica,
+        worker: &dyn Worker,
+        idle: &IdleLoops,
+    ) {
         let mut position = 0;
         let log = platform::Throttle::default();
         loop {
@@ -227,20 +237,25 @@ impl Runner {
                 }
                 _ => self.stalls.lock().remove(&(group, worker.name())),
             };
-            let delay = match handled {
+            let feed_end = *records.0.feed_range().end();
+            let revision = records.0.revision();
+            drop(records);
+            match handled {
                 Ok(handled) => {
-                    let has_backlog = position < handled && handled < *records.0.feed_range().end();
+                    let has_advanced = position < handled;
                     position = handled;
                     self.positions.lock().insert((group, worker.name()), position);
-                    if has_backlog { Duration::from_millis(1) } else { POLL_INTERVAL }
+                    match (handled < feed_end, has_advanced) {
+                        (true, true) => sleep(Duration::from_millis(1)).await,
+                        (true, false) => sleep(POLL_INTERVAL).await,
+                        (false, _) => idle.wait(revision, None).await,
+                    }
                 }
                 Err(refused) => {
                     log_failure(&log, (group, worker.name()), &refused);
-                    RETRY_INTERVAL
+                    sleep(RetryPolicy::RUNNER.delay(1)).await;
                 }
-            };
-            drop(records);
-            sleep(delay).await;
+            }
         }
     }
 
@@ -300,7 +315,13 @@ impl Runner {
         Ok(cursor.sequence)
     }
 
-    async fn run_timer(&self, group: u32, replica: &dyn RecordReplica, timer: &dyn Timer) {
+    async fn run_timer(
+        &self,
+        group: u32,
+        replica: &dyn RecordReplica,
+        timer: &dyn Timer,
+        idle: &IdleLoops,
+    ) {
         let clock = &self.context.env.clock;
         // Only a restore creates the pause, so it cannot begin later.
         while timer.is_outbound() && self.context.store.is_outbound_paused() {
@@ -313,7 +334,8 @@ impl Runner {
         let mut failed = BTreeSet::<Key>::new();
         loop {
             let records = replica.records();
-            let due = due_timers(&records, timer, &**clock);
+            let mut due = due_timers(&records, timer, &**clock).peekable();
+            let has_due = due.peek().is_some();
             let waiting = due.filter(|record| !failed.contains(&record.key));
             for record in waiting.take(10 * BATCH_MAX) {
                 if running.len() == CONCURRENT_TIMERS_MAX {
@@ -333,14 +355,20 @@ impl Runner {
                     let latest = replica.records().get(&record.key).map(|now| now.revision);
                     let has_failed = latest == Some(record.revision);
                     if has_failed {
-                        sleep(RETRY_INTERVAL).await;
+                        sleep(RetryPolicy::RUNNER.delay(1)).await;
                     }
                     (record, has_failed)
                 });
             }
+            let revision = records.revision();
+            let next_due_ms = records.timers(timer.kind()).next().map(|record| record.due_at_ms);
             drop(records);
             if running.len() < CONCURRENT_TIMERS_MAX {
                 failed.clear();
+            }
+            if running.is_empty() && !has_due {
+                idle.wait(revision, next_due_ms).await;
+                continue;
             }
             let next_poll = Instant::now() + POLL_INTERVAL;
             while let Ok(Some(fired)) = tokio::time::timeout_at(next_poll, firing.next()).await {
@@ -457,7 +485,7 @@ impl Runner {
 
     /// Adds the [`METRICS`] of the local replicas to a page.
     pub fn write_metrics(&self, page: &mut MetricsPage) {
-        let now_ms = self.context.env.clock.now_ms();
+        let now_ms = self.context.now_ms();
         let mut samples: Vec<(MetricDesc, Vec<String>, f64)> = Vec::new();
         for (group, replica) in self.replicas() {
             let records = Snapshot(replica.records());

@@ -251,7 +251,7 @@ async fn nothing_is_deleted_while_the_date_is_in_doubt() {
 #[tokio::test(start_paused = true)]
 async fn timer_that_was_set_before_the_clock_stepped_back_fires() {
     let (context, memory) = context(platform::memory::env(1), Config::default());
-    let now_ms = context.env.clock.now_ms();
+    let now_ms = context.now_ms();
     let mut writes = Transaction::default();
     for (name, ahead_ms) in [("misdated", 7_200_000), ("soon", 60_000)] {
         writes.put(&Item { due_at_ms: now_ms + ahead_ms, ..item(name) });

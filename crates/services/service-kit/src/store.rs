@@ -1,16 +1,21 @@
 //! The typed client for the record stores of all Raft groups.
+//!
+//! Generic methods are compiled for each type, and an `async fn` in each crate that awaits it. They
+//! therefore only convert, and leave the work to functions that return boxed futures.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use config::Config;
+use futures::future::BoxFuture;
 use keyring::Keyring;
 use ports::{RecordReplica, RecordStore};
 use prost::Message;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use records::{Key, Query, QueryResult, Scan, Txn, TxnCommitted, TxnError};
+use records::{Key, Query, QueryResult, Record, Scan, Txn, TxnCommitted, TxnError};
 use requests::errors::{RefusalExt as _, field_invalid, internal, refusal};
-use requests::{CONTROL_GROUP, limits, validate};
+use requests::{CONTROL_GROUP, validate};
 use ring::{digest, hmac};
 use tokio::sync::watch;
 
@@ -21,6 +26,11 @@ use crate::transaction::Transaction;
 const ATTEMPTS_MAX: usize = 8;
 /// The length of a request's fingerprint: the cluster key's ID and a truncated HMAC.
 const FINGERPRINT_BYTES: usize = 20;
+/// How long [`Store::get_or_local`] waits for the control leader.
+const LEADER_WAIT: Duration = Duration::from_secs(2);
+
+/// A future that is compiled once, in this crate.
+type Pending<'a, T> = BoxFuture<'a, Result<T, Refusal>>;
 
 /// Reads and writes entities in any Raft group. Cheap to clone.
 ///
@@ -45,6 +55,13 @@ impl Store {
     /// Returns the control group and every running cell, in ascending order.
     pub fn groups(&self) -> Vec<u32> {
         self.records.groups()
+    }
+
+    /// Returns the running cells, in ascending order. A node that is starting may know none.
+    pub fn cells(&self) -> Vec<u32> {
+        let mut cells = self.groups();
+        cells.retain(|group| *group != CONTROL_GROUP);
+        cells
     }
 
     /// Returns this node's replica of a group, if it has one.
@@ -76,19 +93,24 @@ impl Store {
 
     /// Runs an untyped query. If `newer_than` is set, it first waits up to 3 s for a later revision,
     /// which makes it a watch.
-    pub async fn query(
+    pub fn query(
         &self,
         group: u32,
         query: Query,
         newer_than: Option<u64>,
-    ) -> Result<QueryResult, Refusal> {
-        self.records.query(group, query, newer_than).await
+    ) -> Pending<'_, QueryResult> {
+        self.records.query(group, query, newer_than)
     }
 
     /// Returns the entity with this ID.
     pub async fn get<E: Entity>(&self, group: u32, id: &str) -> Result<Option<Stored<E>>, Refusal> {
-        let result = self.query(group, Query::Get(Key::new(E::KIND, id)), None).await?;
-        Ok(Page::decode(result)?.items.pop())
+        Stored::decode_found(self.record(group, Query::Get(Key::new(E::KIND, id))).await?)
+    }
+
+    /// Returns the control group's entity with this ID. If the leader does not respond within 2 s, it
+    /// comes from the local replica, and may be stale.
+    pub async fn get_or_local<E: Entity>(&self, id: &str) -> Result<Option<Stored<E>>, Refusal> {
+        Stored::decode_found(self.record_or_local(Key::new(E::KIND, id)).await)
     }
 
     /// Returns the first entity that has this index key.
@@ -98,7 +120,21 @@ impl Store {
         index_key: &str,
     ) -> Result<Option<Stored<E>>, Refusal> {
         let scan = Scan { limit: 1, ..Scan::index_key(E::KIND, index_key) };
-        Ok(self.scan(group, scan).await?.items.pop())
+        Stored::decode_found(self.record(group, Query::Scan(scan)).await?)
+    }
+
+    fn record(&self, group: u32, query: Query) -> Pending<'_, Option<Arc<Record>>> {
+        Box::pin(async move { Ok(self.query(group, query, None).await?.records.pop()) })
+    }
+
+    fn record_or_local(&self, key: Key) -> BoxFuture<'_, Option<Arc<Record>>> {
+        Box::pin(async move {
+            let from_leader = self.record(CONTROL_GROUP, Query::Get(key.clone()));
+            match tokio::time::timeout(LEADER_WAIT, from_leader).await {
+                Ok(Ok(found)) => found,
+                _ => self.local_control().0.get(&key).cloned(),
+            }
+        })
     }
 
     /// Returns one page of a scan.
@@ -126,42 +162,14 @@ impl Store {
         R: Message + Default,
         F: Future<Output = Result<(Transaction, R), Refusal>>,
     {
-        validate::request_id(request_id)?;
-        let request_id = scoped_request_id(call, request_id);
-        let attached = match call.attached_txn.is_empty() {
-            true => Txn::default(),
-            false => codec::records::decode_txn(&call.attached_txn)
-                .map_err(|error| internal(error.to_string()))?,
-        };
-        let receipt = || self.query(group, Query::Receipt(request_id.clone()), None);
-        if let Some(earlier) = receipt().await?.response {
-            return self.replay(call, &earlier);
-        }
-        for _ in 0..ATTEMPTS_MAX {
-            let (transaction, response) = match rule().await {
-                Ok(decided) => decided,
-                // The rule may have seen the effect of a concurrent attempt of the same request.
-                Err(refused) => {
-                    let earlier = receipt().await?.response.ok_or(refused)?;
-                    return self.replay(call, &earlier);
-                }
-            };
-            let mut txn = self.finish(group, transaction);
-            txn.quota_bytes += attached.bytes();
-            txn.puts.extend(attached.puts.iter().cloned());
-            txn.request_id.clone_from(&request_id);
-            txn.response = self.fingerprint(self.keyring.active(), call).unwrap_or_default();
-            txn.response.extend(response.encode_to_vec());
-            match self.send(group, txn).await? {
-                Some(TxnCommitted { earlier_response: Some(earlier), .. }) => {
-                    return self.replay(call, &earlier);
-                }
-                Some(_) => return Ok(response),
-                None => {}
+        let mut write = Write::begin(self, call, group, request_id).await?;
+        loop {
+            if let Some(response) = &write.response {
+                return R::decode(response.as_slice()).map_err(|_| corrupt_response());
             }
+            let decided = rule().await.map(|(writes, response)| (writes, response.encode_to_vec()));
+            write.attempt(decided).await?;
         }
-        let message = "other requests kept changing the same records; retry after a short delay";
-        Err(refusal(ErrorReason::Conflict, message).retry(limits::RETRY_BUSY_MS))
     }
 
     /// Commits a transaction that no client requested, and returns the new revision. Returns `None`
@@ -170,19 +178,17 @@ impl Store {
     /// # Errors
     /// Returns `RECORD_QUOTA_EXCEEDED`, or a failure to reach the leader. After `OUTCOME_UNKNOWN`,
     /// the transaction may have committed.
-    pub async fn commit(
-        &self,
-        group: u32,
-        transaction: Transaction,
-    ) -> Result<Option<u64>, Refusal> {
-        let committed = self.send(group, self.finish(group, transaction)).await?;
-        Ok(committed.map(|committed| committed.revision))
+    pub fn commit(&self, group: u32, transaction: Transaction) -> Pending<'_, Option<u64>> {
+        Box::pin(async move {
+            let committed = self.send(group, self.finish(group, transaction)).await?;
+            Ok(committed.map(|committed| committed.revision))
+        })
     }
 
     /// Encodes a transaction for `ForwardCall.attached_txn`, so that it commits in the same log entry
     /// as that call's command to `group`.
     pub fn attachment(&self, group: u32, transaction: Transaction) -> Vec<u8> {
-        codec::records::encode_txn(&self.finish(group, transaction))
+        self.records.encode_txn(&self.finish(group, transaction))
     }
 
     /// Sets the quota of a transaction.
@@ -234,21 +240,101 @@ impl Store {
     }
 
     /// Returns the stored response of an earlier attempt, if that attempt was the same request.
-    fn replay<R: Message + Default>(
-        &self,
-        call: &ForwardCall,
-        earlier: &[u8],
-    ) -> Result<R, Refusal> {
-        let corrupt = || internal("the stored response is corrupt");
+    fn replay(&self, call: &ForwardCall, earlier: &[u8]) -> Result<Vec<u8>, Refusal> {
         let (fingerprint, response) =
-            earlier.split_at_checked(FINGERPRINT_BYTES).ok_or_else(corrupt)?;
-        let key_id = keyring::KeyId::from_be_bytes(*fingerprint.first_chunk().ok_or_else(corrupt)?);
+            earlier.split_at_checked(FINGERPRINT_BYTES).ok_or_else(corrupt_response)?;
+        let key_id = fingerprint.first_chunk().ok_or_else(corrupt_response)?;
+        let key_id = keyring::KeyId::from_be_bytes(*key_id);
         if self.fingerprint(key_id, call).is_some_and(|own| own != fingerprint) {
             let message = "this request ID was already used for a different request; use a new one";
             return Err(refusal(ErrorReason::RequestIdReused, message));
         }
-        R::decode(response).map_err(|_| corrupt())
+        Ok(response.to_vec())
     }
+}
+
+/// The progress of a [`Store::write`].
+struct Write<'a> {
+    store: &'a Store,
+    call: &'a ForwardCall,
+    group: u32,
+    request_id: String,
+    /// The call's audit entry.
+    attached: Txn,
+    conflicts: usize,
+    /// The encoded response, once this or an earlier attempt of the request has committed.
+    response: Option<Vec<u8>>,
+}
+
+impl<'a> Write<'a> {
+    /// Validates the request ID, and looks for the response of an earlier attempt.
+    fn begin(
+        store: &'a Store,
+        call: &'a ForwardCall,
+        group: u32,
+        request_id: &'a str,
+    ) -> Pending<'a, Self> {
+        Box::pin(async move {
+            validate::request_id(request_id)?;
+            let request_id = scoped_request_id(call, request_id);
+            let attached = match call.attached_txn.is_empty() {
+                true => Txn::default(),
+                false => store.records.decode_txn(&call.attached_txn)?,
+            };
+            let mut write =
+                Self { store, call, group, request_id, attached, conflicts: 0, response: None };
+            write.response = write.earlier_response().await?;
+            Ok(write)
+        })
+    }
+
+    async fn earlier_response(&self) -> Result<Option<Vec<u8>>, Refusal> {
+        let receipt = Query::Receipt(self.request_id.clone());
+        let earlier = self.store.query(self.group, receipt, None).await?.response;
+        earlier.map(|earlier| self.store.replay(self.call, &earlier)).transpose()
+    }
+
+    /// Acts on what the rule has decided. The response stays unset if the rule must run again.
+    fn attempt(&mut self, decided: Result<(Transaction, Vec<u8>), Refusal>) -> Pending<'_, ()> {
+        Box::pin(async move {
+            self.response = match decided {
+                Ok((transaction, response)) => self.commit(transaction, response).await?,
+                // The rule may have seen the effect of a concurrent attempt of the same request.
+                Err(refused) => Some(self.earlier_response().await?.ok_or(refused)?),
+            };
+            Ok(())
+        })
+    }
+
+    /// Returns the response to send, or `None` if a precondition does not hold.
+    async fn commit(
+        &mut self,
+        transaction: Transaction,
+        response: Vec<u8>,
+    ) -> Result<Option<Vec<u8>>, Refusal> {
+        let store = self.store;
+        let mut txn = store.finish(self.group, transaction);
+        txn.quota_bytes += self.attached.bytes();
+        txn.puts.extend(self.attached.puts.iter().cloned());
+        txn.request_id.clone_from(&self.request_id);
+        txn.response = store.fingerprint(store.keyring.active(), self.call).unwrap_or_default();
+        txn.response.extend(&response);
+        if let Some(committed) = store.send(self.group, txn).await? {
+            return match committed.earlier_response {
+                Some(earlier) => store.replay(self.call, &earlier).map(Some),
+                None => Ok(Some(response)),
+            };
+        }
+        self.conflicts += 1;
+        if self.conflicts < ATTEMPTS_MAX {
+            return Ok(None);
+        }
+        Err(crate::contended())
+    }
+}
+
+fn corrupt_response() -> Refusal {
+    internal("the stored response is corrupt")
 }
 
 /// Makes a request ID specific to the method and the caller, so that no caller receives the stored
@@ -260,6 +346,5 @@ fn scoped_request_id(call: &ForwardCall, request_id: &str) -> String {
         caller.map_or((0, "", ""), |(role, account, name)| (role, account, name));
     let scope = format!("{}\0{role}\0{account}\0{name}", call.method);
     let scope = digest::digest(&digest::SHA256, scope.as_bytes());
-    let hex: String = scope.as_ref()[..12].iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("{hex}/{request_id}")
+    format!("{}/{request_id}", crate::hex(&scope.as_ref()[..12]))
 }

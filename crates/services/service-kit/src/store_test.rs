@@ -5,7 +5,7 @@ use proto_api::v1::{CloseRequest, ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 
 use crate::testing::{admin_call, context};
-use crate::{CONTROL_GROUP, Entity, Store, Transaction};
+use crate::{CONTROL_GROUP, Store, Transaction};
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Item {
@@ -21,21 +21,12 @@ pub(crate) struct Item {
     pub(crate) expires_at_ms: u64,
 }
 
-impl Entity for Item {
-    const KIND: &'static str = "item";
-
-    fn id(&self) -> String {
-        self.name.clone()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.due_at_ms
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.expires_at_ms
-    }
-}
+crate::entity!(|item| Item {
+    kind: "item",
+    id: item.name.clone(),
+    due_at_ms: item.due_at_ms,
+    expires_at_ms: item.expires_at_ms,
+});
 
 pub(crate) fn item(name: &str) -> Item {
     Item { name: name.to_owned(), ..Item::default() }

@@ -61,6 +61,8 @@ pub struct MemoryStore {
     /// The groups, by number.
     pub groups: [Arc<MemoryGroup>; 3],
     clock: Arc<dyn WallClock>,
+    /// The transactions that were attached to calls. A call carries a position in this list.
+    attached: Mutex<Vec<Txn>>,
 }
 
 impl MemoryStore {
@@ -100,6 +102,18 @@ impl RecordStore for MemoryStore {
 
     fn replica(&self, group: u32) -> Option<Arc<dyn RecordReplica>> {
         Some(self.groups.get(group as usize)?.clone())
+    }
+
+    fn encode_txn(&self, txn: &Txn) -> Vec<u8> {
+        let mut attached = self.attached.lock();
+        attached.push(txn.clone());
+        (attached.len() - 1).to_le_bytes().to_vec()
+    }
+
+    fn decode_txn(&self, bytes: &[u8]) -> Result<Txn, Refusal> {
+        let position = bytes.try_into().ok().map(usize::from_le_bytes);
+        let txn = position.and_then(|position| self.attached.lock().get(position).cloned());
+        txn.ok_or_else(|| requests::errors::internal("the attached transaction is unknown"))
     }
 }
 
@@ -198,8 +212,11 @@ pub fn context(env: Env, config: Config) -> (ServiceContext, Arc<MemoryStore>) {
             has_quorum: AtomicBool::new(true),
         })
     };
-    let memory =
-        Arc::new(MemoryStore { groups: std::array::from_fn(group), clock: env.clock.clone() });
+    let memory = Arc::new(MemoryStore {
+        groups: std::array::from_fn(group),
+        clock: env.clock.clone(),
+        attached: Mutex::default(),
+    });
     let keyring = Keyring::generate(&env.random);
     let config = watch::channel(config).1;
     let store = Store::new(memory.clone(), keyring.clone(), config.clone());
@@ -232,13 +249,7 @@ struct Filler {
     padding: Vec<u8>,
 }
 
-impl crate::Entity for Filler {
-    const KIND: &'static str = "filler";
-
-    fn id(&self) -> String {
-        self.number.to_string()
-    }
-}
+crate::entity!(|filler| Filler { kind: "filler", id: filler.number.to_string() });
 
 /// Adds records to a group until not even a small one fits within `headroom`.
 pub async fn fill(store: &Store, group: u32, headroom: crate::Headroom) {

@@ -60,18 +60,28 @@ impl Transaction {
 
     /// Writes an entity whether or not it exists, provided that its unique keys are free.
     pub fn put<E: Entity>(&mut self, entity: &E) -> &mut Self {
-        let key = Key::new(E::KIND, &entity.id());
-        self.adds_data = self.adds_data || !(E::RESERVED || self.requires_existing(&key));
-        let unique = entity.unique_keys();
-        let unused =
-            |index_key: &String| Precondition::IndexKeyUnused(key.clone(), index_key.clone());
-        self.txn.preconditions.extend(unique.iter().map(unused));
-        self.txn.puts.push(Record {
-            index_keys: entity.index_keys().into_iter().chain(unique).map(Box::from).collect(),
+        let record = Record {
             due_at_ms: entity.due_at_ms(),
             expires_at_ms: entity.expires_at_ms(),
-            ..Record::new(key, entity.encode_to_vec())
-        });
+            ..Record::new(Key::new(E::KIND, &entity.id()), entity.encode_to_vec())
+        };
+        self.put_record(record, E::RESERVED, entity.index_keys(), entity.unique_keys())
+    }
+
+    fn put_record(
+        &mut self,
+        mut record: Record,
+        is_reserved: bool,
+        index_keys: Vec<String>,
+        unique_keys: Vec<String>,
+    ) -> &mut Self {
+        let key = &record.key;
+        self.adds_data = self.adds_data || !(is_reserved || self.requires_existing(key));
+        let unused =
+            |index_key: &String| Precondition::IndexKeyUnused(key.clone(), index_key.clone());
+        self.txn.preconditions.extend(unique_keys.iter().map(unused));
+        record.index_keys = index_keys.into_iter().chain(unique_keys).map(Box::from).collect();
+        self.txn.puts.push(record);
         self
     }
 

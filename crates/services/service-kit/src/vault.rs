@@ -7,7 +7,6 @@ use platform::Env;
 use proto_api::v1::Refusal;
 use requests::errors::internal;
 
-use crate::entity::Entity;
 use crate::store::Store;
 
 /// An encrypted value.
@@ -24,13 +23,7 @@ pub struct SealedValue {
     pub updated_wall_ms: u64,
 }
 
-impl Entity for SealedValue {
-    const KIND: &'static str = "sealed_value";
-
-    fn id(&self) -> String {
-        self.name.clone()
-    }
-}
+crate::entity!(|value| SealedValue { kind: "sealed_value", id: value.name.clone() });
 
 /// Encrypts and decrypts [`SealedValue`]s. Cheap to clone.
 #[derive(Clone)]

@@ -2,50 +2,41 @@
 
 use std::sync::Arc;
 
-use proto_api::v1::{ConversationState, ErrorReason, GetConversationRequest, RateRequest, Refusal};
+use proto_api::v1::{ConversationState, ErrorReason, RateRequest, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::customer_access::CustomerAccess;
 use requests::errors::{RefusalExt as _, not_found, refusal};
 use requests::limits::RETRY_BUSY_MS;
-use requests::methods::Handlers;
-use service_kit::{Entity as _, Stored, Transaction};
+use service_kit::{DAY_MS, Entity as _, Stored, Transaction};
 
 use crate::model::{self, OPEN_MS};
 use crate::stored::Survey;
 use crate::v1::{self, CustomerSurvey, SurveyAnswers};
-use crate::{DAY_MS, Surveys, link};
+use crate::{Surveys, link};
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Surveys>>) {
-    handlers.add::<v1::GetSurveyRequest>(|service, request, call| {
-        Box::pin(async move {
-            let claim = Claim::of_caller(&request.survey_id, call)?;
-            let survey = Some(service.show(&claim).await?);
-            Ok(v1::GetSurveyResponse { survey })
-        })
-    });
-    handlers.add::<v1::GetLinkedSurveyRequest>(|service, request, _| {
-        Box::pin(async move {
-            let survey = Some(service.show(&Claim::of_link(&request.token)?).await?);
-            Ok(v1::GetLinkedSurveyResponse { survey })
-        })
-    });
-    handlers.add::<v1::AnswerSurveyRequest>(|service, request, call| {
-        Box::pin(async move {
-            let claim = Claim::of_caller(&request.survey_id, call)?;
-            let given = (request.request_id.as_str(), request.answers.as_ref());
-            let survey = Some(service.answer(&claim, given, call).await?);
-            Ok(v1::AnswerSurveyResponse { survey })
-        })
-    });
-    handlers.add::<v1::AnswerLinkedSurveyRequest>(|service, request, call| {
-        Box::pin(async move {
-            let claim = Claim::of_link(&request.token)?;
-            let given = (request.request_id.as_str(), request.answers.as_ref());
-            let survey = Some(service.answer(&claim, given, call).await?);
-            Ok(v1::AnswerLinkedSurveyResponse { survey })
-        })
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Surveys>, request, call| {
+    v1::GetSurveyRequest => {
+        let claim = Claim::of_caller(&request.survey_id, call)?;
+        let survey = Some(service.show(&claim).await?);
+        Ok(v1::GetSurveyResponse { survey })
+    },
+    v1::GetLinkedSurveyRequest => {
+        let survey = Some(service.show(&Claim::of_link(&request.token)?).await?);
+        Ok(v1::GetLinkedSurveyResponse { survey })
+    },
+    v1::AnswerSurveyRequest => {
+        let claim = Claim::of_caller(&request.survey_id, call)?;
+        let given = (request.request_id.as_str(), request.answers.as_ref());
+        let survey = Some(service.answer(&claim, given, call).await?);
+        Ok(v1::AnswerSurveyResponse { survey })
+    },
+    v1::AnswerLinkedSurveyRequest => {
+        let claim = Claim::of_link(&request.token)?;
+        let given = (request.request_id.as_str(), request.answers.as_ref());
+        let survey = Some(service.answer(&claim, given, call).await?);
+        Ok(v1::AnswerLinkedSurveyResponse { survey })
+    },
+});
 
 /// The survey that a caller asks for, and their proof that it is theirs.
 struct Claim<'a> {
@@ -101,10 +92,8 @@ impl Surveys {
         known: Option<Survey>,
     ) -> Result<Option<Survey>, Refusal> {
         use ConversationState::{Abandoned, Closed, WrapUp};
-        let conversation_id = id.to_owned();
-        let request = GetConversationRequest { conversation_id };
-        let found = match self.context.api.call_as_system(&request).await {
-            Ok(found) => found.conversation,
+        let found = match self.context.api.conversation_as_system(id).await {
+            Ok(found) => Some(found),
             Err(refused) if refused.reason() == ErrorReason::ConversationNotFound => None,
             Err(refused) => return Err(refused),
         };
@@ -119,11 +108,11 @@ impl Surveys {
             ..SurveyAnswers::default()
         };
         let ended_ms = match found.ended_wall_ms {
-            0 => self.now_ms(),
+            0 => self.context.now_ms(),
             ended_ms => ended_ms,
         };
         let mut survey = known.unwrap_or(Survey {
-            id: request.conversation_id,
+            id: id.to_owned(),
             account: found.account,
             customer: found.customer,
             customer_name: found.customer_display_name,
@@ -148,7 +137,7 @@ impl Surveys {
         if survey.answers() != before.answers() {
             let days = self.context.config.borrow().storage.archive_retention_days;
             let settings = self.settings(&survey.account)?;
-            let terms = (&settings, self.now_ms(), u64::from(days) * DAY_MS);
+            let terms = (&settings, self.context.now_ms(), u64::from(days) * DAY_MS);
             survey.conclude(&before, terms, &mut writes);
             writes.create_or_update(stored.as_ref(), survey);
             writes.use_headroom(service_kit::Headroom::Upkeep);
@@ -173,7 +162,7 @@ impl Surveys {
 
     async fn show(&self, claim: &Claim<'_>) -> Result<CustomerSurvey, Refusal> {
         let survey = self.claimed(claim).await?.survey;
-        Ok(survey.for_customer(self.now_ms()))
+        Ok(survey.for_customer(self.context.now_ms()))
     }
 
     async fn answer(
@@ -189,14 +178,14 @@ impl Surveys {
         let rule = || async {
             let mut current = self.claimed(claim).await?;
             let survey = &mut current.survey;
-            survey.admit(&given, self.now_ms())?;
+            survey.admit(&given, self.context.now_ms())?;
             let is_first_score = survey.score == 0 && given.score != 0;
             survey.fill(&given, &self.settings(&survey.account)?);
             if is_first_score && !model::is_ticket(&survey.id) {
                 self.rate(survey).await?;
             }
             let writes = self.save(&mut current)?;
-            Ok((writes, current.survey.for_customer(self.now_ms())))
+            Ok((writes, current.survey.for_customer(self.context.now_ms())))
         };
         let store = &self.context.store;
         store.write(call, (claim.cell, request_id), rule).await

@@ -67,7 +67,7 @@ fn open<'a>(service: &Surveys, token: &'a str) -> Option<(hmac::Key, u64, &'a st
 /// Refuses a token that is forged or has expired. This reads no record.
 pub(crate) fn check(service: &Surveys, token: &str) -> Result<(), Refusal> {
     let (_, expiry_s, _) = open(service, token).ok_or_else(invalid)?;
-    match service.now_ms() / 1_000 < expiry_s {
+    match service.context.now_ms() / 1_000 < expiry_s {
         true => Ok(()),
         false => Err(refusal(ErrorReason::TokenExpired, "the survey has closed")),
     }

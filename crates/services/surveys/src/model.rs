@@ -5,16 +5,15 @@
 
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{RefusalExt as _, field_invalid, refusal};
-use requests::{CONTROL_GROUP, limits, validate};
-use service_kit::{Address, Entity, Event, Transaction};
+use requests::{CONTROL_GROUP, validate};
+use service_kit::{Address, DAY_MS, Event, RetryPolicy, Transaction};
 use text::is_blank;
 
-use crate::DAY_MS;
 use crate::stored::{Delivery, QuietPeriod, Settings, Step, Survey, Task};
 use crate::v1::{CustomerSurvey, SurveyAnswers};
 
-/// The longest delay before a task is tried again.
-pub(crate) const RETRY_MS_MAX: u64 = 600_000;
+/// The delays before a task is tried again.
+pub(crate) const RETRY: RetryPolicy = RetryPolicy::growing(1_000, 600_000);
 /// How long answers are accepted after a conversation has ended or a ticket was resolved.
 pub(crate) const OPEN_MS: u64 = 14 * DAY_MS;
 /// The lowest overall score that receives thanks.
@@ -51,7 +50,6 @@ pub(crate) fn customer_key(address: &Address) -> String {
 /// Validates a request's answers, and returns them with a trimmed comment.
 pub(crate) fn checked(given: Option<&SurveyAnswers>) -> Result<SurveyAnswers, Refusal> {
     let mut given = given.cloned().unwrap_or_default();
-    validate::max_bytes("answers.comment", &given.comment, limits::COMMENT_BYTES_MAX)?;
     given.comment = trimmed(&given.comment);
     let scores = [given.score, given.speed, given.resolution, given.attitude];
     if let Some((name, score)) = QUESTIONS.into_iter().zip(scores).find(|answer| answer.1 > 5) {
@@ -196,23 +194,16 @@ impl Survey {
     }
 }
 
-impl Entity for Survey {
-    const KIND: &'static str = "survey";
-
-    fn id(&self) -> String {
-        self.id.clone()
-    }
-
-    fn index_keys(&self) -> Vec<String> {
-        let mut keys = vec![customer_key(&self.address())];
-        keys.extend((self.answered_wall_ms != 0).then(|| self.position()));
+service_kit::entity!(|survey| Survey {
+    kind: "survey",
+    id: survey.id.clone(),
+    index_keys: {
+        let mut keys = vec![customer_key(&survey.address())];
+        keys.extend((survey.answered_wall_ms != 0).then(|| survey.position()));
         keys
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.expires_wall_ms
-    }
-}
+    },
+    expires_at_ms: survey.expires_wall_ms,
+});
 
 impl Task {
     pub(crate) fn new(survey_id: &str, step: Step, wall_ms: u64) -> Self {
@@ -224,29 +215,19 @@ impl Task {
         }
     }
 
-    /// Returns the task after a failure. The delay is a quarter of its age, from 1 s to 10 min.
+    /// Returns the task after a failure.
     pub(crate) fn postponed(&self, now_ms: u64) -> Self {
-        let delay_ms = (now_ms.saturating_sub(self.created_wall_ms) / 4).clamp(1_000, RETRY_MS_MAX);
-        Self { due_wall_ms: now_ms + delay_ms, ..self.clone() }
+        Self { due_wall_ms: RETRY.due_by_age_ms(self.created_wall_ms, now_ms), ..self.clone() }
     }
 }
 
-impl Entity for Task {
-    const KIND: &'static str = "survey_task";
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        format!("{}/{}", self.survey_id, self.step)
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.due_wall_ms
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.created_wall_ms + OPEN_MS
-    }
-}
+service_kit::entity!(|task| Task {
+    kind: "survey_task",
+    reserved: true,
+    id: format!("{}/{}", task.survey_id, task.step),
+    due_at_ms: task.due_wall_ms,
+    expires_at_ms: task.created_wall_ms + OPEN_MS,
+});
 
 impl From<Task> for Delivery {
     fn from(task: Task) -> Self {
@@ -254,31 +235,16 @@ impl From<Task> for Delivery {
     }
 }
 
-impl Entity for Delivery {
-    const KIND: &'static str = "survey_delivery";
-    const RESERVED: bool = true;
+service_kit::entity!(|delivery| Delivery {
+    kind: "survey_delivery",
+    reserved: true,
+    id: delivery.task.as_ref().map(Task::id).unwrap_or_default(),
+    due_at_ms: delivery.task.as_ref().map_or(0, Task::due_at_ms),
+    expires_at_ms: delivery.task.as_ref().map_or(0, |task| task.created_wall_ms) + DAY_MS,
+});
 
-    fn id(&self) -> String {
-        self.task.as_ref().map(Task::id).unwrap_or_default()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.task.as_ref().map_or(0, Task::due_at_ms)
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.task.as_ref().map_or(0, |task| task.created_wall_ms) + DAY_MS
-    }
-}
-
-impl Entity for QuietPeriod {
-    const KIND: &'static str = "survey_quiet_period";
-
-    fn id(&self) -> String {
-        self.customer_key.clone()
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.until_wall_ms
-    }
-}
+service_kit::entity!(|period| QuietPeriod {
+    kind: "survey_quiet_period",
+    id: period.customer_key.clone(),
+    expires_at_ms: period.until_wall_ms,
+});

@@ -1,38 +1,30 @@
 //! Lists and summarizes the answered surveys of all cells for supervisors.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures::future::join_all;
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::field_invalid;
-use requests::methods::Handlers;
-use requests::{limits, validate};
-use service_kit::{Entity as _, Order, Scan, agent_profile, group_name, principal};
-use tokio::time::{Instant, timeout};
+use requests::limits::PageLimits;
+use service_kit::{
+    Answers, Entity as _, Order, Run, Scan, agent_profile, ask_groups, invalid_page_token,
+    merge_runs, principal,
+};
 use types::routing_config::RoutingConfig;
 
 use crate::model::{self, ANSWERED};
 use crate::stored::Survey;
 use crate::{Surveys, v1};
 
-const PAGE_SIZE_MAX: u32 = 200;
-/// The most pages of 1,000 records that one request reads from a cell.
+const PAGE: PageLimits = PageLimits { default: 50, max: 200 };
+/// The most pages that one request reads from a cell.
 const PAGES_MAX: usize = 100;
-/// How long a request keeps reading further pages. It is well within [`limits::CELLS_WAIT`].
-const READ_TIME: Duration = Duration::from_secs(3);
 /// The latest time whose index key sorts correctly.
 const WALL_MS_MAX: u64 = 9_999_999_999_999;
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Surveys>>) {
-    handlers.add::<v1::ListSurveysRequest>(|service, request, call| {
-        Box::pin(list(service, request, call))
-    });
-    handlers.add::<v1::SummarizeSurveysRequest>(|service, request, call| {
-        Box::pin(summarize(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Surveys>, request, call| {
+    v1::ListSurveysRequest => list(service, request, call).await,
+    v1::SummarizeSurveysRequest => summarize(service, request, call).await,
+});
 
 /// The surveys that a caller asks for and may see.
 struct Selection<'a> {
@@ -51,14 +43,7 @@ impl<'a> Selection<'a> {
         call: &'a ForwardCall,
     ) -> Result<Self, Refusal> {
         let filter = filter.cloned().unwrap_or_default();
-        validate::name_or_empty("filter.account", &filter.account)?;
-        validate::name_or_empty("filter.queue", &filter.queue)?;
-        validate::name_or_empty("filter.agent", &filter.agent)?;
-        if filter.scores.len() > 5 || filter.scores.iter().any(|score| !(1..=5).contains(score)) {
-            let problem = "must have at most five scores from 1 to 5";
-            return Err(field_invalid("filter.scores", problem));
-        }
-        let mut cells = service.cells();
+        let mut cells = service.context.store.cells();
         let mut scan = Scan {
             start: format!("{ANSWERED}{:013}", filter.from_wall_ms.min(WALL_MS_MAX)),
             reverse: true,
@@ -84,12 +69,9 @@ impl<'a> Selection<'a> {
 
     fn contains(&self, survey: &Survey) -> bool {
         let filter = &self.filter;
-        let caller = self.caller;
+        let context = &self.service.context;
         let at_ms = survey.answered_wall_ms;
         let is = |wanted: &str, value: &str| wanted.is_empty() || wanted == value;
-        let allows =
-            |limit: &[String], name: &str| limit.is_empty() || limit.iter().any(|l| l == name);
-        let agent = || agent_profile(self.config.as_deref()?, &survey.agent);
         at_ms >= filter.from_wall_ms.max(1)
             && (filter.to_wall_ms == 0 || at_ms < filter.to_wall_ms)
             && is(&filter.account, &survey.account)
@@ -97,62 +79,16 @@ impl<'a> Selection<'a> {
             && is(&filter.agent, &survey.agent)
             && (filter.scores.is_empty() || filter.scores.contains(&survey.score))
             && !(filter.commented && survey.comment.is_empty())
-            && allows(&caller.queues, &survey.queue)
-            && (allows(&caller.sites, &survey.site)
-                || agent().is_some_and(|agent| allows(&caller.sites, agent.site.as_str())))
+            && context.is_within_limits(self.caller, &survey.queue, &survey.site, &survey.agent)
     }
 
-    /// Converts up to about `wanted` of a cell's surveys, newest first. If more may follow, it also
-    /// returns the position of the last record that it has read.
-    async fn read<T>(
-        &self,
-        cell: u32,
-        wanted: usize,
-        convert: fn(Survey) -> T,
-    ) -> Result<(Vec<T>, Option<String>), Refusal> {
+    /// Reads and converts the selected surveys of each cell, newest first.
+    async fn read<T: Send>(&self, convert: fn(Survey) -> T) -> Answers<Run<T>> {
         let store = &self.service.context.store;
-        let deadline = Instant::now() + READ_TIME;
-        let mut scan = self.scan.clone();
-        let mut found = Vec::new();
-        let mut last = None;
-        for _ in 0..PAGES_MAX {
-            let page = store.scan::<Survey>(cell, scan.clone()).await?;
-            last = page.items.last().map(|stored| stored.value.position());
-            let surveys = page.items.into_iter().map(|stored| stored.value);
-            found.extend(surveys.filter(|survey| self.contains(survey)).map(convert));
-            if page.next_cursor.is_empty() {
-                return Ok((found, None));
-            }
-            if found.len() >= wanted || deadline <= Instant::now() {
-                break;
-            }
-            (scan.cursor, scan.limit) = (page.next_cursor, 0);
-        }
-        Ok((found, last))
-    }
-
-    /// Reads all cells. Returns the surveys, the position down to which every cell was read unless
-    /// all were read to their end, and the cells that did not respond.
-    async fn read_all<T>(
-        &self,
-        wanted: usize,
-        convert: fn(Survey) -> T,
-    ) -> (Vec<T>, Option<String>, Vec<String>) {
-        let read = |cell: &u32| timeout(limits::CELLS_WAIT, self.read(*cell, wanted, convert));
-        let results = join_all(self.cells.iter().map(read)).await;
-        let mut all = Vec::new();
-        let mut frontier = None;
-        let mut missing = Vec::new();
-        for (cell, result) in self.cells.iter().zip(results) {
-            match result {
-                Ok(Ok((found, last))) => {
-                    all.extend(found);
-                    frontier = frontier.max(last);
-                }
-                _ => missing.push(group_name(*cell)),
-            }
-        }
-        (all, frontier, missing)
+        let select = |survey: Survey| self.contains(&survey).then(|| convert(survey));
+        let position = |survey: &Survey| survey.position();
+        let read = |cell| store.scan_run(cell, self.scan.clone(), PAGES_MAX, position, select);
+        ask_groups(&self.cells, read).await
     }
 
     fn for_staff(&self, survey: Survey) -> Result<v1::Survey, Refusal> {
@@ -186,29 +122,19 @@ async fn list(
     let mut selection = Selection::new(service, request.filter.as_ref(), call)?;
     let scan = &mut selection.scan;
     let token = &request.page_token;
-    validate::name_or_empty("page_token", token)?;
     if token.starts_with(ANSWERED) && scan.order == Order::IndexKey {
         scan.end = token.min(&scan.end).clone();
     } else if !token.is_empty() {
-        return Err(field_invalid("page_token", "is not from a previous page"));
+        return Err(invalid_page_token());
     }
-    scan.limit = match request.page_size {
-        0 => 50,
-        size => size.min(PAGE_SIZE_MAX),
-    };
-    let size = scan.limit as usize;
-    let (mut found, mut next, missing_cells) = selection.read_all(size, |survey| survey).await;
-    // Below the frontier, one of the cells may have newer surveys than those that were read.
-    found.retain(|survey| Some(survey.position()) >= next);
-    found.sort_by_cached_key(|survey| std::cmp::Reverse(survey.position()));
-    if found.len() > size {
-        found.truncate(size);
-        next = found.last().map(Survey::position);
-    }
+    let size = PAGE.size(request.page_size);
+    scan.limit = size as u32;
+    let Answers { found, missing_cells, .. } = selection.read(|survey| survey).await;
+    let (found, next_page_token) = merge_runs(found, size);
     let surveys = found.into_iter().map(|survey| selection.for_staff(survey));
     Ok(v1::ListSurveysResponse {
         surveys: surveys.collect::<Result<_, _>>()?,
-        next_page_token: next.unwrap_or_default(),
+        next_page_token,
         missing_cells,
     })
 }
@@ -220,7 +146,10 @@ async fn summarize(
 ) -> Result<v1::SummarizeSurveysResponse, Refusal> {
     let selection = Selection::new(service, request.filter.as_ref(), call)?;
     let figures = |survey: Survey| (survey.scores(), survey.needs_follow_up);
-    let (found, frontier, missing_cells) = selection.read_all(usize::MAX, figures).await;
+    let Answers { found, missing_cells, .. } = selection.read(figures).await;
+    let truncated = found.iter().any(|run| !run.frontier.is_empty());
+    let entries = found.into_iter().flat_map(|run| run.entries);
+    let found = Vec::from_iter(entries.map(|(_, answer)| answer));
     let summary = |question: usize| {
         let count =
             |score| found.iter().filter(|answer| answer.0[question] == score).count() as u32;
@@ -237,7 +166,7 @@ async fn summarize(
         speed: summary(1),
         resolution: summary(2),
         attitude: summary(3),
-        truncated: frontier.is_some(),
+        truncated,
         missing_cells,
     })
 }

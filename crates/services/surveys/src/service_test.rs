@@ -16,11 +16,10 @@ use requests::errors::{quorum_lost, refusal};
 use requests::methods::{Dispatch, Handlers, MethodTable};
 use service_kit::testing::{self, FixedCluster, FixedStaff, MemoryStore};
 use service_kit::{
-    Address, ChannelInfo, Channels, DataSubject, Dispatcher, Event, NewTicket, Registry, Runner,
-    ServiceContext, TicketSummary, Tickets, Transaction,
+    Address, ChannelInfo, Channels, DAY_MS, DataSubject, Dispatcher, Event, NewTicket, Registry,
+    Runner, ServiceContext, TicketSummary, Tickets, Transaction,
 };
 
-use crate::DAY_MS;
 use crate::model::OPEN_MS;
 use crate::stored::Survey;
 use crate::tasks::INVITATION_DELAY_MS;

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use proto_api::v1::{ErrorReason, Refusal};
 use records::Record;
 use service_kit::{
-    Entity, FeedEvent, NewTicket, Registry, Snapshot, Stored, TicketOrigin, Timer, Transaction,
-    Worker,
+    Entity, FeedEvent, HOUR_MS, NewTicket, Registry, Snapshot, Stored, TicketOrigin, Timer,
+    Transaction, Worker, locales,
 };
 
 use crate::answers::Current;
-use crate::model::{self, OPEN_MS, RETRY_MS_MAX};
+use crate::model::{self, OPEN_MS, RETRY};
 use crate::stored::{Delivery, QuietPeriod, Step, Survey, Task};
-use crate::{HOUR_MS, Surveys, link, texts};
+use crate::{Surveys, link};
 
 /// The delay of an invitation, so that it follows the last reply or the notice of a resolution.
 pub(crate) const INVITATION_DELAY_MS: u64 = 3_000;
@@ -38,10 +38,7 @@ impl Worker for Surveys {
         writes: &mut Transaction,
     ) -> Result<(), Refusal> {
         let event = &entry.event;
-        let fact = |name: &str| {
-            let found = event.data.iter().find(|fact| fact.0 == name);
-            found.map_or("", |fact| fact.1.as_str())
-        };
+        let fact = |name: &str| service_kit::event_fact(event, name);
         let step = match event.kind.as_str() {
             "conversation.rated" => Step::Import,
             "conversation.closed" if self.settings(fact("account"))?.invitations => Step::Open,
@@ -68,7 +65,7 @@ impl Timer for Tasks {
     }
 
     fn horizon_ms(&self) -> Option<u64> {
-        Some(RETRY_MS_MAX)
+        Some(RETRY.delay_ms_max)
     }
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
@@ -80,7 +77,7 @@ impl Timer for Tasks {
             Step::FollowUp => service.follow_up(cell, &task.survey_id).await,
             _ => service.import(cell, &task.survey_id).await,
         };
-        let retry = task.postponed(service.now_ms());
+        let retry = task.postponed(service.context.now_ms());
         service.settle(cell, (&due, &retry), result).await
     }
 }
@@ -94,7 +91,7 @@ impl Timer for Deliveries {
     }
 
     fn horizon_ms(&self) -> Option<u64> {
-        Some(RETRY_MS_MAX)
+        Some(RETRY.delay_ms_max)
     }
 
     fn is_outbound(&self) -> bool {
@@ -106,7 +103,7 @@ impl Timer for Deliveries {
         let due = Stored::<Delivery>::decode(due)?;
         let task = due.value.task.clone().unwrap_or_default();
         let result = service.deliver(cell, &task).await;
-        let retry = task.postponed(service.now_ms()).into();
+        let retry = task.postponed(service.context.now_ms()).into();
         let result = result.map(|()| Transaction::default());
         service.settle(cell, (&due, &retry), result).await
     }
@@ -203,7 +200,7 @@ impl Surveys {
         writes: &mut Transaction,
     ) -> Result<bool, Refusal> {
         let settings = self.settings(&survey.account)?;
-        let now_ms = self.now_ms();
+        let now_ms = self.context.now_ms();
         if !settings.invitations {
             return Ok(false);
         }
@@ -240,14 +237,14 @@ impl Surveys {
                 customer_name: survey.customer_name.clone(),
                 language: survey.language.clone(),
                 conversation_id: if model::is_ticket(id) { "" } else { id }.to_owned(),
-                subject: texts::follow_up_subject(&survey),
-                description: texts::follow_up_description(&survey),
+                subject: format!("Survey score {} of 5 for {}", survey.score, survey.id),
+                description: follow_up_description(&survey),
             };
             survey.follow_up_ticket_id = context.links.tickets.get()?.create(&ticket).await?;
             writes.update(&read, &survey).use_reserve();
         }
         if survey.is_comment_late {
-            let text = texts::quoted_comment(&survey);
+            let text = quoted_comment(&survey);
             let tickets = context.links.tickets.get()?;
             let ticket_id = &survey.follow_up_ticket_id;
             let request_id = format!("survey/{ticket_id}");
@@ -274,11 +271,14 @@ impl Surveys {
             let profile = customers.find(&survey.address()).await?;
             survey.language = profile.unwrap_or_default().language;
         }
+        let language = &survey.language;
         let text = match task.step() {
             _ if !self.settings(&survey.account)?.invitations => None,
-            Step::Thank => Some(texts::thanks(&survey.language)),
+            Step::Thank => Some(locales::text(language, "server.surveys.thanks").to_owned()),
             _ if survey.answered_wall_ms != 0 => None,
-            _ => link::url(self, &survey).map(|url| texts::invitation(&survey.language, &url)),
+            _ => link::url(self, &survey).map(|url| {
+                locales::format(language, "server.surveys.invitation", &[("url", &url)])
+            }),
         };
         let Some(text) = text else {
             return Ok(());
@@ -290,4 +290,21 @@ impl Surveys {
             sent => sent,
         }
     }
+}
+
+fn follow_up_description(survey: &Survey) -> String {
+    let id = &survey.id;
+    let score = survey.score;
+    let summary = format!("The customer gave {id} an overall score of {score} of 5.");
+    match survey.comment.is_empty() || survey.is_comment_late {
+        true => summary,
+        false => format!("{summary}\n\n{}", quoted_comment(survey)),
+    }
+}
+
+/// Returns the comment for a ticket. A full-width `＠` keeps it from mentioning staff, which would
+/// notify them and give them access.
+fn quoted_comment(survey: &Survey) -> String {
+    let comment = survey.comment.replace('@', "＠");
+    format!("The customer's comment in the survey:\n{comment}")
 }

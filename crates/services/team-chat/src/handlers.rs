@@ -7,7 +7,6 @@ use futures::future::{try_join, try_join3};
 use proto_api::v1::{ErrorReason, Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, message_too_large, no_routing_config};
-use requests::methods::Handlers;
 use requests::validate;
 use service_kit::{Entity, Order, Scan, Stored, Transaction, principal};
 
@@ -25,18 +24,12 @@ const POST_ROUNDS_MAX: usize = 8;
 /// The longest random pause between those rounds, in milliseconds.
 const POST_PAUSE_MS_MAX: u64 = 50;
 
-pub(crate) fn declare(handlers: &mut Handlers<TeamChat>) {
-    handlers.add::<v1::ListRoomsRequest>(|chat, _, call| Box::pin(chat.list_rooms(call)));
-    handlers.add::<v1::ListTeamMessagesRequest>(|chat, request, call| {
-        Box::pin(chat.list_messages(request, call))
-    });
-    handlers.add::<v1::PostTeamMessageRequest>(|chat, request, call| {
-        Box::pin(chat.post(request, call))
-    });
-    handlers.add::<v1::MarkRoomReadRequest>(|chat, request, call| {
-        Box::pin(chat.mark_read(request, call))
-    });
-}
+service_kit::declare_handlers!(|chat: &TeamChat, request, call| {
+    v1::ListRoomsRequest => chat.list_rooms(call).await,
+    v1::ListTeamMessagesRequest => chat.list_messages(request, call).await,
+    v1::PostTeamMessageRequest => chat.post(request, call).await,
+    v1::MarkRoomReadRequest => chat.mark_read(request, call).await,
+});
 
 /// Returns a copy of the caller's stored read positions, or empty ones.
 fn positions_of(caller: &Principal, found: Option<&Stored<ReadPositions>>) -> ReadPositions {
@@ -49,10 +42,6 @@ fn positions_of(caller: &Principal, found: Option<&Stored<ReadPositions>>) -> Re
 impl TeamChat {
     fn cell(&self) -> Result<u32, Refusal> {
         self.context.cluster.first_cell().ok_or_else(no_routing_config)
-    }
-
-    fn now_ms(&self) -> u64 {
-        self.context.env.clock.now_ms()
     }
 
     /// Lists the rooms with two index scans and one lookup, which run concurrently.
@@ -72,7 +61,7 @@ impl TeamChat {
         )
         .await?;
         let positions = positions_of(caller, positions.as_ref());
-        let now_ms = self.now_ms();
+        let now_ms = self.context.now_ms();
         let mut members = vec![Room::All];
         members.extend(self.teams_of(caller)?.into_iter().map(Room::Team));
         let others = direct.items.iter().flat_map(|head| &head.value.users);
@@ -125,7 +114,7 @@ impl TeamChat {
             ..Scan::default()
         };
         let page = self.context.store.scan::<Post>(self.cell()?, scan).await?;
-        let now_ms = self.now_ms();
+        let now_ms = self.context.now_ms();
         let posts = page.items.into_iter();
         let mut messages: Vec<_> = posts.filter_map(|post| post.value.into_api(now_ms)).collect();
         if reverse {
@@ -184,7 +173,7 @@ impl TeamChat {
             users: room.users(caller),
             ..found_head.clone().map(|found| found.value).unwrap_or_default()
         };
-        let now_ms = self.now_ms();
+        let now_ms = self.context.now_ms();
         let post = Post {
             request_id: request.request_id.clone(),
             user: caller.name.clone(),
@@ -220,9 +209,9 @@ impl TeamChat {
             .await?;
             let mut positions = positions_of(caller, found.as_ref());
             let mut writes = Transaction::default();
-            if head
-                .is_some_and(|head| positions.advance(&head.value, request.number, self.now_ms()))
-            {
+            if head.is_some_and(|head| {
+                positions.advance(&head.value, request.number, self.context.now_ms())
+            }) {
                 writes.create_or_update(found.as_ref(), &positions);
             }
             Ok((writes, v1::MarkRoomReadResponse {}))

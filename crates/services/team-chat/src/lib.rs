@@ -14,19 +14,9 @@ mod service_test;
 
 use std::sync::Arc;
 
-use requests::methods::Handlers;
 use service_kit::{Registry, ServiceContext, StaffDirectory};
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.teamchat.v1.rs"));
-}
-
-#[allow(clippy::all, reason = "generated code")]
-mod stored {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.teamchat.store.v1.rs"));
-}
+service_kit::include_messages!("antiphon.teamchat", stored);
 
 /// The service's state on one node.
 struct TeamChat {
@@ -39,6 +29,5 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     let chat = TeamChat { context: context.clone(), staff };
     let eraser = model::PreviewEraser(context.store.clone());
     registry.timers.push(Arc::new(eraser));
-    registry.methods.add_schema(&v1::SCHEMA);
-    registry.methods.add_local(Handlers::new(&[handlers::declare]), chat);
+    registry.serve(&v1::SCHEMA, &[handlers::declare], chat);
 }

@@ -5,12 +5,11 @@
 
 use proto_api::v1::Refusal;
 use records::Record;
-use service_kit::{Entity, Era, Store, Stored, Timer, Transaction};
+use service_kit::{DAY_MS, Entity as _, Era, Store, Stored, Timer, Transaction};
 
 use crate::stored::{Day, Post, ReadPosition, ReadPositions, RoomHead};
 use crate::v1::TeamMessage;
 
-pub(crate) const DAY_MS: u64 = 86_400_000;
 /// The number of days that a message is kept after the end of its UTC day.
 const RETENTION_DAYS: u64 = 30;
 /// How long a silent room keeps its numbering, in milliseconds. Its messages and read positions
@@ -32,56 +31,38 @@ pub(crate) fn post_id(room: &str, number: u64) -> String {
     format!("{}:{room}/{number:020}", room.len())
 }
 
-impl Entity for Post {
-    const KIND: &'static str = "team_message";
+service_kit::entity!(|post| Post {
+    kind: "team_message",
+    id: post_id(&post.room, post.number),
+    expires_at_ms: (post.wall_ms / DAY_MS + 1 + RETENTION_DAYS) * DAY_MS,
+});
 
-    fn id(&self) -> String {
-        post_id(&self.room, self.number)
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        (self.wall_ms / DAY_MS + 1 + RETENTION_DAYS) * DAY_MS
-    }
-}
-
-impl Entity for RoomHead {
-    const KIND: &'static str = "team_room";
-
-    fn id(&self) -> String {
-        self.room.clone()
-    }
-
-    fn index_keys(&self) -> Vec<String> {
-        if self.users.is_empty() {
+service_kit::entity!(|head| RoomHead {
+    kind: "team_room",
+    id: head.room.clone(),
+    index_keys: {
+        if head.users.is_empty() {
             return vec![SHARED_ROOMS.to_owned()];
         }
-        let key = |user: &String| format!("{}{:020}", direct_rooms_of(user), self.last_wall_ms());
-        self.users.iter().map(key).collect()
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.last_wall_ms() + HEAD_RETENTION_MS
-    }
-
-    /// The timer erases the copy of the newest message when that message expires.
-    fn due_at_ms(&self) -> u64 {
-        let last = self.last.as_ref().filter(|last| !last.text.is_empty());
+        let key = |user: &String| format!("{}{:020}", direct_rooms_of(user), head.last_wall_ms());
+        head.users.iter().map(key).collect()
+    },
+    // The timer erases the copy of the newest message when that message expires.
+    due_at_ms: {
+        let last = head.last.as_ref().filter(|last| !last.text.is_empty());
         last.map_or(0, Post::expires_at_ms)
-    }
-}
+    },
+    expires_at_ms: head.last_wall_ms() + HEAD_RETENTION_MS,
+});
 
-impl Entity for ReadPositions {
-    const KIND: &'static str = "team_read_positions";
-
-    fn id(&self) -> String {
-        self.user.clone()
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        let expiries = self.positions.iter().map(|position| position.expires_wall_ms);
+service_kit::entity!(|positions| ReadPositions {
+    kind: "team_read_positions",
+    id: positions.user.clone(),
+    expires_at_ms: {
+        let expiries = positions.positions.iter().map(|position| position.expires_wall_ms);
         expiries.max().unwrap_or(1)
-    }
-}
+    },
+});
 
 impl Post {
     /// Converts the message, unless it has expired and only awaits deletion.

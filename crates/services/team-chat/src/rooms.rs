@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use proto_api::v1::{Principal, Refusal, Role};
-use requests::errors::{field_invalid, no_routing_config, not_found, permission_denied};
+use requests::errors::{field_invalid, not_found, permission_denied};
 use requests::validate;
 use service_kit::agent_profile;
 
@@ -12,8 +12,6 @@ use crate::TeamChat;
 const ALL: &str = "all";
 const TEAM_PREFIX: &str = "team:";
 const USER_PREFIX: &str = "user:";
-/// Maximum length of a room's ID, which keeps record IDs within the store's limit.
-const ROOM_BYTES_MAX: usize = 256;
 
 /// A room, from the point of view of one of its members.
 pub(crate) enum Room {
@@ -61,8 +59,7 @@ fn supervises(caller: &Principal) -> bool {
 impl TeamChat {
     /// Returns the names of the teams whose rooms the caller is in.
     pub(crate) fn teams_of(&self, caller: &Principal) -> Result<BTreeSet<String>, Refusal> {
-        let config = self.context.cluster.routing_config();
-        let config = config.ok_or_else(no_routing_config)?;
+        let config = self.context.routing_config()?;
         let agents: Vec<_> = match supervises(caller) {
             true => config.agents.values().collect(),
             false => Vec::from_iter(agent_profile(&config, &caller.agent)),
@@ -73,7 +70,6 @@ impl TeamChat {
 
     /// Parses a room's ID. A team room that the caller is not in is `NOT_FOUND`.
     pub(crate) fn room(&self, caller: &Principal, id: &str) -> Result<Room, Refusal> {
-        validate::max_bytes("room", id, ROOM_BYTES_MAX)?;
         if id == ALL {
             return Ok(Room::All);
         }

@@ -10,9 +10,8 @@ use proto_internal::raft::v1::ForwardCall;
 use records::{Key, Query};
 use requests::methods::Dispatch;
 use service_kit::testing::{FixedCluster, FixedStaff, context};
-use service_kit::{Entity as _, Registry, ServiceContext};
+use service_kit::{DAY_MS, Entity as _, Registry, ServiceContext};
 
-use crate::model::DAY_MS;
 use crate::stored::RoomHead;
 use crate::v1::*;
 

@@ -3,22 +3,14 @@
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
 use requests::{normalize, validate};
-use text::is_blank;
 
 use crate::model::Policy;
-use crate::v1::{
-    CustomField, FieldKind, TicketChanges, TicketConditions, TicketPriority, TicketSource,
-    TicketStatus,
-};
+use crate::v1::{CustomField, FieldKind, TicketChanges, TicketConditions};
 
 pub(crate) const TAGS_MAX: usize = 16;
-/// Maximum number of entries in a list of the settings or of a condition.
-pub(crate) const LIST_MAX: usize = 50;
 pub(crate) const SUBJECT_BYTES_MAX: usize = 256;
 pub(crate) const COMMENT_BYTES_MAX: usize = 16 * 1024;
-const NOTE_BYTES_MAX: usize = 1_024;
 const TAG_BYTES_MAX: usize = 64;
-const FIELD_BYTES_MAX: usize = 512;
 
 /// Returns `FIELD_INVALID` with this problem unless `is_valid`.
 pub(crate) fn require(is_valid: bool, field: &str, problem: &str) -> Result<(), Refusal> {
@@ -33,26 +25,8 @@ pub(crate) fn count(field: &str, entries: usize, limit: usize) -> Result<(), Ref
     require(entries <= limit, field, &problem)
 }
 
-/// Checks a required reason or note.
-pub(crate) fn note(field: &'static str, text: &str) -> Result<(), Refusal> {
-    optional_note(field, text)?;
-    require(!is_blank(text), field, "is required")
-}
-
-pub(crate) fn optional_note(field: &'static str, text: &str) -> Result<(), Refusal> {
-    validate::max_bytes(field, text, NOTE_BYTES_MAX)
-}
-
-pub(crate) fn subject(text: &str) -> Result<(), Refusal> {
-    validate::max_bytes("subject", text, SUBJECT_BYTES_MAX)?;
-    require(!is_blank(text), "subject", "is required")?;
-    let is_line = !text.contains(char::is_control);
-    require(is_line, "subject", "must not contain control characters")
-}
-
 /// Checks that a name is that of an enabled staff user.
 pub(crate) fn user(policy: &Policy, field: &'static str, name: &str) -> Result<(), Refusal> {
-    validate::name(field, name)?;
     let problem = format!("names {name}, who is not an enabled staff user");
     require(policy.user(name).is_some(), field, &problem)
 }
@@ -70,20 +44,12 @@ pub(crate) fn eligible(
 }
 
 fn tags(field: &'static str, tags: &mut [String]) -> Result<(), Refusal> {
-    count(field, tags.len(), TAGS_MAX)?;
     tags.iter_mut().try_for_each(|tag| {
         *tag = normalize::tag(tag);
         validate::max_bytes(field, tag, TAG_BYTES_MAX)?;
         validate::name(field, tag)?;
         require(!tag.contains(','), field, "must not contain a comma")
     })
-}
-
-/// Checks that enum values are known and specified.
-fn values<E: TryFrom<i32>>(field: &str, values: &[i32]) -> Result<(), Refusal> {
-    count(field, values.len(), LIST_MAX)?;
-    let is_known = |value: &i32| *value != 0 && E::try_from(*value).is_ok();
-    require(values.iter().all(is_known), field, "has an unknown value")
 }
 
 /// Checks that `key` is one of `known`.
@@ -105,7 +71,6 @@ pub(crate) fn department_key(policy: &Policy, key: &String) -> Result<(), Refusa
 
 fn field_value(field: &CustomField, value: &String) -> Result<(), Refusal> {
     let name = format!("fields.{}", field.key);
-    validate::max_bytes("fields", value, FIELD_BYTES_MAX)?;
     match field.kind() {
         FieldKind::Text | FieldKind::Unspecified => Ok(()),
         FieldKind::Number => {
@@ -123,20 +88,13 @@ fn field_value(field: &CustomField, value: &String) -> Result<(), Refusal> {
 
 /// Checks changes against the settings. Problems and conversations are not looked up.
 pub(crate) fn changes(policy: &Policy, changes: &mut TicketChanges) -> Result<(), Refusal> {
-    changes.subject.as_deref().map_or(Ok(()), subject)?;
-    let is_known = TicketStatus::try_from(changes.status).is_ok();
-    require(is_known, "status", "has an unknown value")?;
-    let is_known = TicketPriority::try_from(changes.priority).is_ok();
-    require(is_known, "priority", "has an unknown value")?;
     (changes.r#type.iter()).try_for_each(|key| type_key(policy, key))?;
     (changes.department.iter()).try_for_each(|key| department_key(policy, key))?;
     if !changes.assignee().is_empty() {
         user(policy, "assignee", changes.assignee())?;
     }
-    validate::name_or_empty("customer_level", changes.customer_level())?;
     tags("add_tags", &mut changes.add_tags)?;
     tags("remove_tags", &mut changes.remove_tags)?;
-    count("fields", changes.fields.len(), LIST_MAX)?;
     // An empty value is accepted for any key, so that the value of a deleted field can be removed.
     for (key, value) in changes.fields.iter().filter(|(_, value)| !value.is_empty()) {
         validate::name("fields", key)?;
@@ -147,20 +105,8 @@ pub(crate) fn changes(policy: &Policy, changes: &mut TicketChanges) -> Result<()
     Ok(())
 }
 
-/// Checks the form of conditions. They may name a department or a type that no longer exists.
+/// Normalizes and checks the tags of conditions. Their departments and types need not exist.
 pub(crate) fn conditions(conditions: &mut Option<TicketConditions>) -> Result<(), Refusal> {
     let Some(conditions) = conditions else { return Ok(()) };
-    values::<TicketStatus>("statuses", &conditions.statuses)?;
-    values::<TicketPriority>("priorities", &conditions.priorities)?;
-    values::<TicketSource>("sources", &conditions.sources)?;
-    for (field, names) in [
-        ("types", &conditions.types),
-        ("departments", &conditions.departments),
-        ("customer_levels", &conditions.customer_levels),
-        ("accounts", &conditions.accounts),
-    ] {
-        count(field, names.len(), LIST_MAX)?;
-        (names.iter()).try_for_each(|name| validate::name(field, name))?;
-    }
     tags("tags", &mut conditions.tags)
 }

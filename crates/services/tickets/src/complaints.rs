@@ -7,49 +7,45 @@ use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, permission_denied};
 use requests::limits;
-use requests::methods::Handlers;
-use service_kit::{Address, Stored, principal};
+use service_kit::{Address, DAY_MS, Stored, not_allowed, principal};
 use tokio::time::timeout;
 
 use crate::check::{self, require};
 use crate::edit::{Actor, Edit};
 use crate::entities::{PAYOUT_WINDOW_MS, customer_key};
-use crate::model::{TIER_MAX, label, not_allowed};
+use crate::model::{TIER_MAX, label};
 use crate::stored::{Job, JobKind, Payout, Payouts};
 use crate::v1::{
     self, CompensationState, EntryKind, FieldChange, NotificationKind, TicketFollowUpState,
 };
-use crate::{DAY_MS, Service, Shared};
+use crate::{Service, Shared};
 
 /// Maximum number of compensations, and of follow-ups, of one ticket.
 const ITEMS_MAX: usize = 20;
-const AMOUNT_MAX: u64 = 1_000_000_000_000;
 
-pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
-    /// Declares an RPC that applies a pure rule to one ticket and returns the ticket.
-    macro_rules! change {
-        ($request:ident, $response:ident, $rule:ident) => {
-            handlers.add::<v1::$request>(|service, request, call| {
-                Box::pin(async move {
-                    let target = (request.request_id.as_str(), request.ticket_id.as_str());
-                    let ticket = service.change(call, target, |edit| $rule(edit, request));
-                    Ok(v1::$response { ticket: Some(ticket.await?) })
-                })
-            });
-        };
-    }
-    change!(EscalateTicketRequest, EscalateTicketResponse, escalate);
-    change!(ReportProblemRequest, ReportProblemResponse, report);
-    handlers.add::<v1::RequestCompensationRequest>(|service, request, call| {
-        Box::pin(request_compensation(service, request, call))
-    });
-    change!(DecideCompensationRequest, DecideCompensationResponse, decide);
-    change!(ScheduleFollowUpRequest, ScheduleFollowUpResponse, schedule);
-    change!(CancelFollowUpRequest, CancelFollowUpResponse, cancel);
+/// Applies a pure rule to the request's ticket, and responds with the ticket.
+macro_rules! change {
+    ($service:ident, $request:ident, $call:ident, $rule:ident, $response:ident) => {{
+        let target = ($request.request_id.as_str(), $request.ticket_id.as_str());
+        let ticket = $service.change($call, target, |edit| $rule(edit, $request));
+        Ok(v1::$response { ticket: Some(ticket.await?) })
+    }};
 }
 
+service_kit::declare_handlers!(|service: &Shared, request, call| {
+    v1::EscalateTicketRequest => change!(service, request, call, escalate, EscalateTicketResponse),
+    v1::ReportProblemRequest => change!(service, request, call, report, ReportProblemResponse),
+    v1::RequestCompensationRequest => request_compensation(service, request, call).await,
+    v1::DecideCompensationRequest => {
+        change!(service, request, call, decide, DecideCompensationResponse)
+    },
+    v1::ScheduleFollowUpRequest => {
+        change!(service, request, call, schedule, ScheduleFollowUpResponse)
+    },
+    v1::CancelFollowUpRequest => change!(service, request, call, cancel, CancelFollowUpResponse),
+});
+
 fn escalate(edit: &mut Edit, request: &v1::EscalateTicketRequest) -> Result<(), Refusal> {
-    check::note("reason", &request.reason)?;
     if !edit.ticket.is_active() {
         return Err(not_allowed("a resolved or closed ticket cannot be escalated"));
     }
@@ -74,7 +70,6 @@ fn escalate(edit: &mut Edit, request: &v1::EscalateTicketRequest) -> Result<(), 
 }
 
 fn report(edit: &mut Edit, request: &v1::ReportProblemRequest) -> Result<(), Refusal> {
-    check::optional_note("note", &request.note)?;
     if !edit.ticket.problem || !edit.ticket.is_active() {
         return Err(not_allowed("only an active problem can be reported"));
     }
@@ -219,9 +214,6 @@ fn compensate(
     request: &v1::RequestCompensationRequest,
     payouts: Option<&PersonPayouts>,
 ) -> Result<(), Refusal> {
-    check::note("reason", &request.reason)?;
-    let is_valid = (1..=AMOUNT_MAX).contains(&request.amount_minor);
-    require(is_valid, "amount_minor", "must be from 1 to 10^12")?;
     edit.require_editable()?;
     if !edit.ticket.parent_id.is_empty() {
         // Each sub-task would otherwise have a limit of its own.
@@ -264,7 +256,6 @@ fn compensate(
 
 /// Decides a compensation. The RPC's access rule admits only supervisors and admins.
 fn decide(edit: &mut Edit, request: &v1::DecideCompensationRequest) -> Result<(), Refusal> {
-    check::optional_note("note", &request.note)?;
     let found = (edit.ticket.compensations.iter_mut())
         .find(|compensation| compensation.number == request.number);
     let found = found.ok_or_else(|| not_found("compensation", &request.number.to_string()))?;
@@ -297,7 +288,6 @@ fn follow_up_job_id(edit: &Edit, number: u32) -> String {
 }
 
 fn schedule(edit: &mut Edit, request: &v1::ScheduleFollowUpRequest) -> Result<(), Refusal> {
-    check::note("note", &request.note)?;
     edit.require_editable()?;
     let now_ms = edit.policy.now_ms;
     // The caller's clock may be behind.

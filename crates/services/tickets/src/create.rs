@@ -1,29 +1,27 @@
 //! Creates tickets for clients, rules and other services.
 
-use proto_api::v1::{ConversationSummary, ErrorReason, GetConversationRequest, Refusal};
+use proto_api::v1::{ConversationSummary, ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, no_routing_config, permission_denied, refusal};
-use requests::methods::Handlers;
 use requests::{limits, normalize, validate};
 use service_kit::{
-    Address, Entity as _, NewTicket, TicketOrigin, TicketSummary, Tickets, principal,
+    Address, Entity as _, NewTicket, TicketOrigin, TicketSummary, Tickets, contended, not_allowed,
+    principal,
 };
 use text::is_blank;
 use tokio::time::timeout;
 
 use crate::check::{self, COMMENT_BYTES_MAX, SUBJECT_BYTES_MAX, require};
 use crate::edit::{Actor, Comment, Edit};
-use crate::model::{self, ID_NUMBERS, Policy, not_allowed, one_line, shorten};
+use crate::model::{self, ID_NUMBERS, Policy, one_line, shorten};
 use crate::stored::TicketRecord;
-use crate::update::{self, ATTEMPTS_MAX, contended};
+use crate::update::{self, ATTEMPTS_MAX};
 use crate::v1::{self, NotificationKind, Ticket, TicketChanges, TicketPriority, TicketSource};
 use crate::{Service, Shared};
 
-pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
-    handlers.add::<v1::CreateTicketRequest>(|service, request, call| {
-        Box::pin(create(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Shared, request, call| {
+    v1::CreateTicketRequest => create(service, request, call).await,
+});
 
 /// Returns the values that a ticket takes from a conversation.
 pub(crate) fn from_conversation(policy: &Policy, found: ConversationSummary) -> Ticket {
@@ -70,7 +68,8 @@ async fn origin(
     let cluster = &service.context.cluster;
     let mut ticket = Ticket::default();
     if has_conversation {
-        let found = service.conversation(&request.conversation_id, call).await?;
+        let found =
+            service.context.api.conversation_as_caller(&request.conversation_id, call).await?;
         let cell = cluster.cell_for_customer(&found.account, &found.customer)?;
         return Ok((cell, from_conversation(policy, found)));
     }
@@ -125,9 +124,6 @@ async fn create(
 ) -> Result<v1::CreateTicketResponse, Refusal> {
     let caller = principal(call)?;
     let policy = service.policy()?;
-    check::subject(&request.subject)?;
-    validate::name_or_empty("customer_name", &request.customer_name)?;
-    validate::name_or_empty("language", &request.language)?;
     let changes = request.changes.clone().unwrap_or_default();
     let mut changes = update::checked(service, changes, call).await?;
     let (cell, mut ticket) = origin(service, &policy, request, call).await?;
@@ -282,11 +278,9 @@ impl Tickets for Service {
         if !new.conversation_id.is_empty() {
             let conversation_id = validate::conversation(&new.conversation_id)?.to_string();
             ticket.conversation_ids.push(conversation_id.clone());
-            let request = GetConversationRequest { conversation_id };
+            let read = self.context.api.conversation_as_system(&conversation_id);
             // The conversation only adds details, so the ticket does not wait long for it.
-            let found =
-                timeout(limits::CELLS_WAIT, self.context.api.call_as_system(&request)).await;
-            if let Some(found) = found.ok().and_then(|response| response.ok()?.conversation) {
+            if let Ok(Ok(found)) = timeout(limits::CELLS_WAIT, read).await {
                 ticket = Ticket {
                     account: ticket.account,
                     customer: ticket.customer,

@@ -8,7 +8,6 @@ use std::cmp::Reverse;
 use futures::future::try_join_all;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::methods::Handlers;
 use service_kit::{Entity as _, Scan, principal};
 
 use crate::edit::Edit;
@@ -19,15 +18,11 @@ use crate::{Service, Shared};
 
 const LISTED_MAX: usize = 50;
 
-pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
-    handlers.add::<v1::ListMyTicketsRequest>(|service, _, call| Box::pin(list(service, call)));
-    handlers.add::<v1::GetMyTicketRequest>(|service, request, call| {
-        Box::pin(get(service, request, call))
-    });
-    handlers.add::<v1::ReplyToMyTicketRequest>(|service, request, call| {
-        Box::pin(reply(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Shared, request, call| {
+    v1::ListMyTicketsRequest => list(service, call).await,
+    v1::GetMyTicketRequest => get(service, request, call).await,
+    v1::ReplyToMyTicketRequest => reply(service, request, call).await,
+});
 
 fn summary(ticket: &Ticket, updated_wall_ms: u64) -> v1::CustomerTicket {
     v1::CustomerTicket {

@@ -9,16 +9,16 @@
 use std::collections::BTreeSet;
 
 use proto_api::v1::{Principal, Refusal, Role};
-use service_kit::{Event, Headroom, Stored, Transaction};
+use service_kit::{DAY_MS, Event, Headroom, Stored, Transaction, locales, not_allowed};
 
+use crate::check;
 use crate::entities::part_id;
-use crate::model::{Policy, is_supervisor, label, not_allowed, user_of};
+use crate::model::{Policy, is_supervisor, label, user_of};
 use crate::stored::{EntryRecord, Job, JobKind, Notification, Outgoing, SlaClock, TicketRecord};
 use crate::v1::{
     ActorKind, EntryKind, FieldChange, NotificationKind, RuleTrigger, Ticket, TicketAttachment,
     TicketChanges, TicketEntry, TicketNotification, TicketPriority, TicketSource, TicketStatus,
 };
-use crate::{DAY_MS, check, texts};
 
 const CONVERSATIONS_MAX: usize = 20;
 const INVOLVED_MAX: usize = 50;
@@ -556,7 +556,7 @@ impl<'a> Edit<'a> {
         }
         let comment = self.public_comment();
         if let Some(text) =
-            texts::progress(before, &self.ticket, comment.map(|comment| &*comment.text))
+            progress_message(before, &self.ticket, comment.map(|comment| &*comment.text))
         {
             let files = comment.iter().flat_map(|comment| &comment.attachments);
             let outgoing = Outgoing {
@@ -668,4 +668,27 @@ fn differences(before: &Ticket, after: &Ticket) -> Vec<FieldChange> {
     (pairs.filter(|(before, after)| before != after))
         .map(|((field, from), (_, to))| FieldChange { field, from, to })
         .collect()
+}
+
+/// Returns the message about a change, or `None` if the change is no news for the customer.
+fn progress_message(
+    before: Option<&Ticket>,
+    ticket: &Ticket,
+    comment: Option<&str>,
+) -> Option<String> {
+    let status = match (before.map(Ticket::status), ticket.status()) {
+        (Some(before), after) if before == after => None,
+        (None, TicketStatus::New | TicketStatus::Open) => Some("server.tickets.received"),
+        (Some(TicketStatus::Resolved), TicketStatus::Closed) => None,
+        (_, TicketStatus::Pending) => Some("server.tickets.waiting"),
+        (_, TicketStatus::Resolved) => Some("server.tickets.resolved"),
+        (_, TicketStatus::Closed) => Some("server.tickets.closed"),
+        _ => comment.is_none().then_some("server.tickets.inProgress"),
+    };
+    let status = status.map(|key| locales::text(&ticket.language, key));
+    status.or(comment)?;
+    let values = [("id", ticket.ticket_id.as_str()), ("subject", ticket.subject.as_str())];
+    let heading = locales::format(&ticket.language, "server.tickets.heading", &values);
+    let parts = [Some(&*heading), comment, status].into_iter().flatten();
+    Some(Vec::from_iter(parts.filter(|part| !part.is_empty())).join("\n\n"))
 }

@@ -9,16 +9,14 @@
 
 use std::sync::LazyLock;
 
-use service_kit::{Address, Entity};
+use service_kit::{Address, DAY_MS};
 
+use crate::model;
 use crate::stored::{
-    Audience, EntryRecord, Job, Notification, Notified, Outgoing, Payouts, SavedViews,
-    SettingsRecord, TicketRecord,
+    Audience, EntryRecord, Job, Notification, Notified, Outgoing, Payouts, SavedViews, TicketRecord,
 };
 use crate::v1::{Ticket, TicketSource, TicketStatus};
-use crate::{DAY_MS, model};
 
-pub(crate) const SETTINGS_ID: &str = "settings";
 /// The index prefix of the notifications for all supervisors.
 pub(crate) const SUPERVISORS_PREFIX: &str = "supervisors\t";
 /// How long a message on an external channel counts as a reply to a notification.
@@ -127,16 +125,12 @@ impl TicketRecord {
     }
 }
 
-impl Entity for TicketRecord {
-    const KIND: &'static str = "ticket";
-
-    fn id(&self) -> String {
-        self.ticket().ticket_id.clone()
-    }
-
-    fn index_keys(&self) -> Vec<String> {
+service_kit::entity!(|record| TicketRecord {
+    kind: "ticket",
+    id: record.ticket().ticket_id.clone(),
+    index_keys: {
         use Dimension::*;
-        let ticket = self.ticket();
+        let ticket = record.ticket();
         let customer = customer_key(&ticket.identity());
         let optional = [
             (ticket.deadline_ms() != 0, Due),
@@ -154,36 +148,28 @@ impl Entity for TicketRecord {
             optional.into_iter().filter(|(applies, _)| *applies).map(|(_, dimension)| dimension);
         let tags = ticket.tags.iter().map(|tag| Tag(tag));
         let all = [All, Assignee(&ticket.assignee)].into_iter();
-        let offline = ticket.conversation_ids.first().filter(|_| self.offline_wall_ms != 0);
+        let offline = ticket.conversation_ids.first().filter(|_| record.offline_wall_ms != 0);
         (all.chain(optional).chain(tags))
             .map(|dimension| dimension.status_prefix(ticket.status()) + &dimension.position(ticket))
             .chain(offline.map(|id| offline_key(id)))
             .collect()
-    }
+    },
+    unique_keys: Vec::from_iter((!record.cause.is_empty()).then(|| record.cause.clone())),
+    due_at_ms: record.due_wall_ms,
+});
 
-    fn unique_keys(&self) -> Vec<String> {
-        Vec::from_iter((!self.cause.is_empty()).then(|| self.cause.clone()))
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.due_wall_ms
-    }
-}
-
-impl Entity for EntryRecord {
-    const KIND: &'static str = "ticket_entry";
-
-    fn id(&self) -> String {
-        let sequence = self.entry.as_ref().map_or(0, |entry| entry.sequence);
-        part_id(&self.ticket_id, sequence)
-    }
-
-    /// Only public comments have an index key, which is the ticket's ID.
-    fn index_keys(&self) -> Vec<String> {
-        let is_public = self.entry.as_ref().is_some_and(|entry| entry.public);
-        Vec::from_iter(is_public.then(|| self.ticket_id.clone()))
-    }
-}
+service_kit::entity!(|record| EntryRecord {
+    kind: "ticket_entry",
+    id: {
+        let sequence = record.entry.as_ref().map_or(0, |entry| entry.sequence);
+        part_id(&record.ticket_id, sequence)
+    },
+    // Only public comments have an index key, which is the ticket's ID.
+    index_keys: {
+        let is_public = record.entry.as_ref().is_some_and(|entry| entry.public);
+        Vec::from_iter(is_public.then(|| record.ticket_id.clone()))
+    },
+});
 
 impl Notification {
     fn wall_ms(&self) -> u64 {
@@ -191,96 +177,49 @@ impl Notification {
     }
 }
 
-impl Entity for Notification {
-    const KIND: &'static str = "ticket_notification";
-
-    fn id(&self) -> String {
-        let content = self.notification.as_ref();
+service_kit::entity!(|notification| Notification {
+    kind: "ticket_notification",
+    id: {
+        let content = notification.notification.as_ref();
         content.map_or_else(String::new, |content| content.notification_id.clone())
-    }
+    },
+    index_keys: {
+        let users = notification.users.iter().map(|user| user_prefix(user));
+        let supervisors = notification.to_supervisors.then(|| SUPERVISORS_PREFIX.to_owned());
+        (users.chain(supervisors))
+            .map(|prefix| format!("{prefix}{:013}", notification.wall_ms()))
+            .collect()
+    },
+    expires_at_ms: notification.wall_ms() + 30 * DAY_MS,
+});
 
-    fn index_keys(&self) -> Vec<String> {
-        let users = self.users.iter().map(|user| user_prefix(user));
-        let supervisors = self.to_supervisors.then(|| SUPERVISORS_PREFIX.to_owned());
-        (users.chain(supervisors)).map(|prefix| format!("{prefix}{:013}", self.wall_ms())).collect()
-    }
+service_kit::entity!(|outgoing| Outgoing {
+    kind: "ticket_outgoing",
+    reserved: true,
+    id: part_id(&outgoing.ticket_id, outgoing.sequence),
+    due_at_ms: outgoing.due_wall_ms,
+});
 
-    fn expires_at_ms(&self) -> u64 {
-        self.wall_ms() + 30 * DAY_MS
-    }
-}
+service_kit::entity!(|notified| Notified {
+    kind: "ticket_notified",
+    reserved: true,
+    id: notified.customer_key.clone(),
+    index_keys: vec![notified.account.clone()],
+    expires_at_ms: notified.wall_ms + REPLY_WINDOW_MS,
+});
 
-impl Entity for Outgoing {
-    const KIND: &'static str = "ticket_outgoing";
-    const RESERVED: bool = true;
+service_kit::entity!(|payouts| Payouts {
+    kind: "ticket_payouts",
+    id: payouts.customer_key.clone(),
+    expires_at_ms: payouts.days.last().map_or(0, |payout| payout.wall_ms) + PAYOUT_WINDOW_MS,
+});
 
-    fn id(&self) -> String {
-        part_id(&self.ticket_id, self.sequence)
-    }
+service_kit::entity!(|job| Job {
+    kind: "ticket_job",
+    reserved: true,
+    id: job.id.clone(),
+    due_at_ms: job.due_wall_ms,
+    expires_at_ms: job.created_wall_ms + 30 * DAY_MS,
+});
 
-    fn due_at_ms(&self) -> u64 {
-        self.due_wall_ms
-    }
-}
-
-impl Entity for Notified {
-    const KIND: &'static str = "ticket_notified";
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        self.customer_key.clone()
-    }
-
-    fn index_keys(&self) -> Vec<String> {
-        vec![self.account.clone()]
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.wall_ms + REPLY_WINDOW_MS
-    }
-}
-
-impl Entity for Payouts {
-    const KIND: &'static str = "ticket_payouts";
-
-    fn id(&self) -> String {
-        self.customer_key.clone()
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.days.last().map_or(0, |payout| payout.wall_ms) + PAYOUT_WINDOW_MS
-    }
-}
-
-impl Entity for Job {
-    const KIND: &'static str = "ticket_job";
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        self.id.clone()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.due_wall_ms
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.created_wall_ms + 30 * DAY_MS
-    }
-}
-
-impl Entity for SettingsRecord {
-    const KIND: &'static str = "ticket_settings";
-
-    fn id(&self) -> String {
-        SETTINGS_ID.to_owned()
-    }
-}
-
-impl Entity for SavedViews {
-    const KIND: &'static str = "ticket_views";
-
-    fn id(&self) -> String {
-        self.owner.clone()
-    }
-}
+service_kit::entity!(|views| SavedViews { kind: "ticket_views", id: views.owner.clone() });

@@ -18,39 +18,31 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{
     REASON_HEADER, exhausted, field_invalid, not_found, permission_denied, reason_text, refusal,
 };
-use requests::methods::Handlers;
-use requests::validate;
 use ring::{digest, hmac};
 use serde_json::json;
-use service_kit::{Address, Entity as _, principal};
+use service_kit::{Address, DAY_MS, Entity as _, MINUTE_MS, not_allowed, principal};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::check::{count, require};
+use crate::check::require;
 use crate::entities::part_id;
-use crate::model::not_allowed;
 use crate::stored::{EntryRecord, UploadGrant};
 use crate::v1::{self, Ticket, TicketAttachment};
-use crate::{DAY_MS, MINUTE_MS, Service, Shared};
+use crate::{Service, Shared};
 
 const PREFIX: &str = "/ticket-files/";
 const PURPOSE: &str = "ticket upload";
 const PATH_MS: u64 = 10 * MINUTE_MS;
-const FILES_MAX: usize = 10;
 /// How long a ticket may stay active without losing a file before its retention ends.
 const ACTIVE_DAYS: u64 = 365;
 /// The number of uploads that a node holds in memory.
 const UPLOADS_MAX: usize = 8;
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
-    handlers.add::<v1::CreateTicketUploadRequest>(|service, request, call| {
-        Box::pin(create_upload(service, request, call))
-    });
-    handlers.add::<v1::GetTicketDownloadRequest>(|service, request, call| {
-        Box::pin(get_download(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Shared, request, call| {
+    v1::CreateTicketUploadRequest => create_upload(service, request, call).await,
+    v1::GetTicketDownloadRequest => get_download(service, request, call).await,
+});
 
 pub(crate) fn router(service: Shared) -> Router {
     let router = Router::new().route("/ticket-files/{token}", axum::routing::put(upload));
@@ -71,7 +63,6 @@ impl Service {
         ticket: &Ticket,
         ids: &[String],
     ) -> Result<Vec<TicketAttachment>, Refusal> {
-        count("attachment_ids", ids.len(), FILES_MAX)?;
         let mut kept = Vec::new();
         let mut seen = BTreeSet::new();
         for id in ids {
@@ -80,7 +71,7 @@ impl Service {
             let days = ACTIVE_DAYS + u64::from(self.policy()?.settings.retention_days);
             let files = self.context.links.kept_files.get()?;
             let owner = owner(ticket)?;
-            let file = files.keep(&owner, id, self.now_ms() + days * DAY_MS).await?;
+            let file = files.keep(&owner, id, self.context.now_ms() + days * DAY_MS).await?;
             kept.push(TicketAttachment {
                 id: file.id,
                 name: file.name,
@@ -98,7 +89,9 @@ impl Service {
         let (tag, payload) = rest.split_at_checked(digest::SHA256_OUTPUT_LEN)?;
         let key = self.context.keyring.derive(keyring::KeyId::from_be_bytes(*key_id), PURPOSE)?;
         hmac::verify(&hmac::Key::new(hmac::HMAC_SHA256, &key), payload, tag).ok()?;
-        UploadGrant::decode(payload).ok().filter(|grant| self.now_ms() < grant.expires_wall_ms)
+        UploadGrant::decode(payload)
+            .ok()
+            .filter(|grant| self.context.now_ms() < grant.expires_wall_ms)
     }
 }
 
@@ -107,8 +100,6 @@ async fn create_upload(
     request: &v1::CreateTicketUploadRequest,
     call: &ForwardCall,
 ) -> Result<v1::CreateTicketUploadResponse, Refusal> {
-    validate::max_bytes("name", &request.name, 255)?;
-    require(!request.name.is_empty(), "name", "is required")?;
     let (_, found) = service.visible(&request.ticket_id, principal(call)?).await?;
     owner(found.value.ticket())?;
     let limit = service.context.links.files.get()?.size_bytes_max();
@@ -120,7 +111,7 @@ async fn create_upload(
         ticket_id: found.value.id(),
         name: request.name.clone(),
         size_bytes: request.size_bytes,
-        expires_wall_ms: service.now_ms() + PATH_MS,
+        expires_wall_ms: service.context.now_ms() + PATH_MS,
     };
     let (key_id, key) = service.context.keyring.derive_active(PURPOSE);
     let payload = grant.encode_to_vec();
@@ -181,7 +172,6 @@ async fn get_download(
 ) -> Result<v1::GetTicketDownloadResponse, Refusal> {
     let caller = principal(call)?;
     let id = &request.attachment_id;
-    validate::name("attachment_id", id)?;
     let (cell, found) = service.visible(&request.ticket_id, caller).await?;
     let entry_id = part_id(&found.value.id(), request.sequence);
     let entry = service.context.store.get::<EntryRecord>(cell, &entry_id).await?;

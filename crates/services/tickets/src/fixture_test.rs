@@ -16,12 +16,13 @@ use requests::methods::Handlers;
 use service_kit::testing::{FixedCluster, FixedStaff, MemoryStore, context, serve_api};
 use service_kit::{
     Address, ChannelInfo, Channels, ClusterNode, ClusterView, ConversationTags, CustomerProfile,
-    Customers, Dispatcher, Event, Files, KeptFiles, Registry, Runner, Snapshot,
+    Customers, Dispatcher, Event, Files, KeptFiles, MINUTE_MS, Registry, Runner, Snapshot,
+    not_allowed,
 };
 use types::ids::{AccountId, HoursId};
 use types::routing_config::{HoursConfig, Residency, RoutingConfig};
 
-use crate::{MINUTE_MS, Service, Shared, v1};
+use crate::{Service, Shared, v1};
 
 /// An agent at the site `iad`.
 pub(crate) const GRACE: &str = "grace-miller";
@@ -83,7 +84,7 @@ impl Channels for Others {
             return Err(quorum_lost());
         }
         if self.is_blocked.load(Ordering::Relaxed) {
-            return Err(crate::model::not_allowed("the reply window is closed"));
+            return Err(not_allowed("the reply window is closed"));
         }
         self.sent.lock().push(text.to_owned());
         Ok(())
@@ -250,7 +251,7 @@ impl Fixture {
         Self {
             _engine: serve_api(&context, Handlers::new(&[engine]), others.clone()),
             service: Arc::new(Service { context, staff: Arc::new(STAFF) }),
-            handlers: crate::handlers(),
+            handlers: Handlers::new(crate::HANDLERS),
             memory,
             others,
             clock,
@@ -377,7 +378,7 @@ impl Fixture {
             principal: "customer".to_owned(),
             data: data.map(|&(key, value)| (key.to_owned(), value.to_owned())).collect(),
         };
-        self.memory.groups[1].append_event(event, self.service.now_ms());
+        self.memory.groups[1].append_event(event, self.service.context.now_ms());
         self.pass(0).await;
     }
 }

@@ -10,10 +10,12 @@ use proto_api::v1::{
 };
 use records::Record;
 use service_kit::{
-    Address, Entity as _, FeedEvent, Order, Scan, Snapshot, Stored, Timer, Transaction, Worker,
+    Address, Entity as _, FeedEvent, MINUTE_MS, Order, RetryPolicy, Scan, Snapshot, Stored, Timer,
+    Transaction, Worker, is_transient,
 };
 use text::is_blank;
 
+use crate::Shared;
 use crate::check::COMMENT_BYTES_MAX;
 use crate::complaints::move_follow_up;
 use crate::create::{Automatic, from_conversation};
@@ -26,8 +28,8 @@ use crate::v1::{
     ConversationTrigger, EntryKind, NotificationKind, Ticket, TicketFollowUp, TicketFollowUpState,
     TicketSource, TicketStatus,
 };
-use crate::{MINUTE_MS, Shared};
 
+const RETRY: RetryPolicy = RetryPolicy::growing(1_000, 5 * MINUTE_MS);
 /// The length of a subject that is taken from a message.
 const DERIVED_SUBJECT_BYTES: usize = 120;
 
@@ -114,7 +116,7 @@ impl Timer for Jobs {
     }
 
     fn horizon_ms(&self) -> Option<u64> {
-        Some(5 * MINUTE_MS)
+        Some(RETRY.delay_ms_max)
     }
 
     async fn fire(&self, cell: u32, due: &Record) -> Result<(), Refusal> {
@@ -131,7 +133,7 @@ impl Timer for Jobs {
             // A newer version wrote it, and runs it once it leads.
             JobKind::Unspecified => return Ok(()),
         };
-        let now_ms = self.0.now_ms();
+        let now_ms = self.0.context.now_ms();
         match result {
             // A second pass finds the tickets that were linked or changed during the first.
             Ok(()) if job.kind() == JobKind::ResolveLinked && job.number == 0 => {
@@ -139,8 +141,7 @@ impl Timer for Jobs {
                 writes.update(&due, &job)
             }
             Err(refused) if !is_permanent(&refused) => {
-                let age_ms = now_ms.saturating_sub(job.created_wall_ms);
-                job.due_wall_ms = now_ms + (age_ms / 4).clamp(1_000, 5 * MINUTE_MS);
+                job.due_wall_ms = RETRY.due_by_age_ms(job.created_wall_ms, now_ms);
                 writes.update(&due, &job)
             }
             Err(refused) => {
@@ -322,7 +323,6 @@ impl Jobs {
         let Some(agent) = user.map(|user| user.agent).filter(|agent| !agent.is_empty()) else {
             return Ok(String::new());
         };
-        let is_transient = |refusal: &Refusal| refusal.retry_after_ms > 0;
         // The agent may not be eligible for the queue, and the queue may no longer exist.
         for (agent, queue) in [(&*agent, &*ticket.queue), (&*agent, ""), ("", "")] {
             let open = OpenRequest {
@@ -361,7 +361,7 @@ impl Jobs {
             return Ok(());
         }
         let mut ranges = Vec::new();
-        for cell in self.0.cells() {
+        for cell in self.0.context.store.cells() {
             for status in ACTIVE {
                 ranges.push(self.resolve_range(job, cell, status));
             }
@@ -376,22 +376,19 @@ impl Jobs {
         status: TicketStatus,
     ) -> Result<(), Refusal> {
         let prefix = Dimension::Problem(&job.subject).status_prefix(status);
-        let mut scan = Scan::prefix(TicketRecord::KIND, Order::IndexKey, &prefix);
-        loop {
-            let page = self.0.context.store.scan::<TicketRecord>(cell, scan.clone()).await?;
+        let scan = Scan::prefix(TicketRecord::KIND, Order::IndexKey, &prefix);
+        let mut pages = self.0.context.store.pages(cell, scan);
+        while let Some(page) = pages.next_page::<TicketRecord>().await? {
             let mut updates = Vec::new();
-            for found in &page.items {
+            for found in &page {
                 updates.push(self.resolve_one(job, found.value.id()));
             }
             let results: Vec<_> =
                 stream::iter(updates).buffered(CONCURRENT_UPDATES).collect().await;
             let mut failures = results.into_iter().filter_map(Result::err);
             failures.find(|refused| !is_permanent(refused)).map_or(Ok(()), Err)?;
-            if page.next_cursor.is_empty() {
-                return Ok(());
-            }
-            scan.cursor = page.next_cursor;
         }
+        Ok(())
     }
 
     async fn resolve_one(&self, job: &Job, id: String) -> Result<(), Refusal> {

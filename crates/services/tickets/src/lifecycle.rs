@@ -58,30 +58,13 @@ fn tickets_of(subject: &DataSubject) -> Scan {
 }
 
 impl Service {
-    /// Reads every page of a scan.
-    async fn scan_all<E: Entity>(
-        &self,
-        cell: u32,
-        mut scan: Scan,
-    ) -> Result<Vec<Stored<E>>, Refusal> {
-        let mut found = Vec::new();
-        loop {
-            let page = self.context.store.scan(cell, scan.clone()).await?;
-            found.extend(page.items);
-            if page.next_cursor.is_empty() {
-                return Ok(found);
-            }
-            scan.cursor = page.next_cursor;
-        }
-    }
-
     async fn delete_parts<E: Entity>(
         &self,
         cell: u32,
         id: &str,
         last: &mut Transaction,
     ) -> Result<(), Refusal> {
-        for part in self.scan_all::<E>(cell, parts::<E>(id)).await? {
+        for part in self.context.store.scan_all::<E>(cell, parts::<E>(id)).await? {
             last.delete::<E>(&part.value.id());
             if last.bytes() > records::limits::TXN_BYTES_MAX / 2 {
                 self.context.store.commit(cell, std::mem::take(last)).await?;
@@ -131,11 +114,10 @@ fn to_json(record: &TicketRecord, entries: Vec<Stored<EntryRecord>>) -> Value {
 impl PersonalData for Service {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
         let mut exported = Vec::new();
-        for cell in self.cells() {
-            for found in self.scan_all::<TicketRecord>(cell, tickets_of(subject)).await? {
-                let entries = self.scan_all(cell, parts::<EntryRecord>(&found.value.id())).await?;
-                exported.push((TicketRecord::KIND, to_json(&found.value, entries)));
-            }
+        let store = &self.context.store;
+        for (cell, record) in store.scan_cells::<TicketRecord>(tickets_of(subject)).await? {
+            let entries = store.scan_all(cell, parts::<EntryRecord>(&record.id())).await?;
+            exported.push((TicketRecord::KIND, to_json(&record, entries)));
         }
         Ok(exported)
     }
@@ -144,7 +126,7 @@ impl PersonalData for Service {
         let store = &self.context.store;
         let key = customer_key(&subject.identity);
         let first = Scan { limit: 1, ..tickets_of(subject) };
-        for cell in self.cells() {
+        for cell in store.cells() {
             while let Some(found) = store.scan(cell, first.clone()).await?.items.pop() {
                 self.delete(cell, &found).await?;
             }

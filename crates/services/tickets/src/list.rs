@@ -8,11 +8,13 @@ use std::collections::BTreeSet;
 use futures::future::{try_join, try_join_all};
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::methods::Handlers;
+use requests::limits::PageLimits;
 use requests::{normalize, validate};
-use service_kit::{Address, Entity, Order, Scan, SearchQuery, principal};
+use service_kit::{
+    Address, Entity, Order, Run, Scan, SearchQuery, invalid_page_token, merge_runs, principal,
+};
 
-use crate::check::{self, require};
+use crate::check;
 use crate::entities::{Dimension, customer_key, part_id, parts_prefix};
 use crate::model::{self, ACTIVE, Policy, allows, user_of};
 use crate::stored::{EntryRecord, TicketRecord};
@@ -20,26 +22,18 @@ use crate::v1::{self, Ticket, TicketFilter, TicketStatus};
 use crate::{Service, Shared, search_index, views};
 
 pub(crate) const ENTRIES_PER_PAGE: u32 = 200;
-const PAGE_SIZE_MAX: usize = 100;
-const PAGE_SIZE_DEFAULT: usize = 50;
+const PAGE: PageLimits = PageLimits { default: 50, max: 100 };
 /// The number of times that a range is read to fill one page of a selective filter.
 const READS_PER_RANGE: usize = 4;
-/// The number of tickets in each read after the first.
-const READ_SIZE: u32 = 250;
 
-pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
-    handlers.add::<v1::GetTicketRequest>(|service, request, call| {
-        Box::pin(get(service, request, call))
-    });
-    handlers.add::<v1::ListTicketsRequest>(|service, request, call| {
-        Box::pin(list(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Shared, request, call| {
+    v1::GetTicketRequest => get(service, request, call).await,
+    v1::ListTicketsRequest => list(service, request, call).await,
+});
 
 /// Validates and normalizes a filter.
 pub(crate) fn check_filter(filter: &mut TicketFilter) -> Result<(), Refusal> {
     check::conditions(&mut filter.conditions)?;
-    validate::name_or_empty("assignee", filter.assignee())?;
     validate::max_bytes("query", &filter.query, 256)?;
     if !filter.account.is_empty() || !filter.customer.is_empty() {
         filter.customer = normalize::customer(&filter.customer);
@@ -66,31 +60,16 @@ pub(crate) struct Selection<'a> {
     parent_id: String,
 }
 
-/// The start of one index range.
-#[derive(Default)]
-pub(crate) struct Range {
-    /// The selected tickets with their positions.
-    found: Vec<(String, TicketRecord)>,
-    /// The last position that was read if more follow, and otherwise empty.
-    frontier: String,
-}
+/// The selected tickets at the start of one index range.
+pub(crate) type Range = Run<TicketRecord>;
 
 /// Merges ranges into one page, and returns it with the next page's token.
 pub(crate) fn merge(ranges: Vec<Vec<Range>>, size: usize) -> (Vec<TicketRecord>, String) {
-    let ranges = Vec::from_iter(ranges.into_iter().flatten());
-    // Below the highest frontier, a range may have tickets that were not read.
-    let frontiers = ranges.iter().map(|range| range.frontier.clone());
-    let mut token = frontiers.max().unwrap_or_default();
-    let mut found = Vec::from_iter(ranges.into_iter().flat_map(|range| range.found));
-    found.sort_by(|a, b| b.0.cmp(&a.0));
+    let (mut found, token) = merge_runs(ranges.into_iter().flatten().collect(), size);
     // A ticket that changes between two scans can be in both.
     let mut seen = BTreeSet::new();
-    found.retain(|(position, record)| *position >= token && seen.insert(record.id()));
-    if found.len() > size {
-        found.truncate(size);
-        token = found.last().map(|(position, _)| position.clone()).unwrap_or_default();
-    }
-    (found.into_iter().map(|(_, record)| record).collect(), token)
+    found.retain(|record| seen.insert(record.id()));
+    (found, token)
 }
 
 pub(crate) fn tickets(records: Vec<TicketRecord>) -> Vec<Ticket> {
@@ -197,22 +176,9 @@ impl<'a> Selection<'a> {
             scan.end = prefix + token;
         }
         let store = &self.service.context.store;
-        let mut range = Range::default();
-        for _ in 0..READS_PER_RANGE {
-            let page = store.scan::<TicketRecord>(cell, scan.clone()).await?;
-            let last = page.items.last().filter(|_| !page.next_cursor.is_empty());
-            range.frontier =
-                last.map_or_else(String::new, |stored| dimension.position(stored.value.ticket()));
-            let selected = page.items.into_iter().filter(|stored| self.contains(&stored.value));
-            (range.found).extend(
-                selected.map(|stored| (dimension.position(stored.value.ticket()), stored.value)),
-            );
-            if range.frontier.is_empty() || range.found.len() >= size {
-                break;
-            }
-            (scan.cursor, scan.limit) = (page.next_cursor, READ_SIZE);
-        }
-        Ok(range)
+        let position = |record: &TicketRecord| dimension.position(record.ticket());
+        let select = |record: TicketRecord| self.contains(&record).then_some(record);
+        store.scan_run(cell, scan, READS_PER_RANGE, position, select).await
     }
 
     pub(crate) fn is_search(&self) -> bool {
@@ -260,7 +226,9 @@ async fn list(
     let caller = principal(call)?;
     let token = request.page_token.as_str();
     let is_position = token.len() <= 64 && token.bytes().all(|byte| byte.is_ascii_graphic());
-    require(is_position, "page_token", "is not from an earlier response")?;
+    if !is_position {
+        return Err(invalid_page_token());
+    }
     let mut filter = request.filter.clone().unwrap_or_default();
     if !request.view_id.is_empty() {
         let saved = views::filter(service, caller, &request.view_id).await?;
@@ -268,25 +236,24 @@ async fn list(
         filter = TicketFilter { query, ..saved };
     }
     if !filter.conversation_id.is_empty() {
-        let found = service.conversation(&filter.conversation_id, call).await?;
+        let found =
+            service.context.api.conversation_as_caller(&filter.conversation_id, call).await?;
         (filter.account, filter.customer) = (found.account, found.customer);
     }
     check_filter(&mut filter)?;
-    let size = match request.page_size as usize {
-        0 => PAGE_SIZE_DEFAULT,
-        size => size.min(PAGE_SIZE_MAX),
-    };
+    let size = PAGE.size(request.page_size);
     let policy = service.policy()?;
     let selection = Selection::new(service, &policy, caller, filter);
+    let store = &service.context.store;
     let ((records, next_page_token), missing_cells) = if selection.is_search() {
-        let (found, missing) = service.ask_cells(|cell| selection.search(cell, size)).await;
-        let mut found = found.concat();
+        let answers = store.ask_cells(|cell| selection.search(cell, size)).await;
+        let mut found = answers.found.concat();
         found.sort_by(|a, b| b.0.total_cmp(&a.0));
         let best = found.into_iter().take(size).map(|(_, record)| record);
-        ((best.collect(), String::new()), missing)
+        ((best.collect(), String::new()), answers.missing_cells)
     } else {
-        let (ranges, missing) = service.ask_cells(|cell| selection.scan(cell, token, size)).await;
-        (merge(ranges, size), missing)
+        let answers = store.ask_cells(|cell| selection.scan(cell, token, size)).await;
+        (merge(answers.found, size), answers.missing_cells)
     };
     Ok(v1::ListTicketsResponse { tickets: tickets(records), next_page_token, missing_cells })
 }
@@ -316,12 +283,12 @@ async fn get(
         ..Selection::new(service, &policy, caller, TicketFilter::default())
     };
     let entries = service.context.store.scan::<EntryRecord>(cell, scan);
-    let (page, subtasks) = try_join(entries, subtasks.scan(cell, "", PAGE_SIZE_DEFAULT)).await?;
+    let (page, subtasks) = try_join(entries, subtasks.scan(cell, "", PAGE.default)).await?;
     let entries = page.items.into_iter().rev().filter_map(|stored| stored.value.entry);
     Ok(v1::GetTicketResponse {
         ticket: found.value.ticket,
         entries: entries.collect(),
         has_earlier_entries: !page.next_cursor.is_empty(),
-        subtasks: tickets(merge(vec![subtasks], PAGE_SIZE_DEFAULT).0),
+        subtasks: tickets(merge(vec![subtasks], PAGE.default).0),
     })
 }

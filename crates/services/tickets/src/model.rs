@@ -3,10 +3,10 @@
 use std::cell::LazyCell;
 use std::sync::Arc;
 
-use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
-use requests::errors::{field_invalid, refusal};
+use proto_api::v1::{Principal, Refusal, Role};
+use requests::errors::field_invalid;
 use ring::digest;
-use service_kit::{Address, StaffDirectory, StaffUser, agent_profile};
+use service_kit::{Address, StaffDirectory, StaffUser, agent_profile, hex};
 use types::ids::AccountId;
 use types::routing_config::{ChannelAccountConfig, RoutingConfig};
 
@@ -40,8 +40,7 @@ pub(crate) fn parse_id(id: &str) -> Result<(u32, String), Refusal> {
 /// Returns 24 hexadecimal digits that identify `parts`.
 pub(crate) fn hash(parts: &[&str]) -> String {
     let hash = digest::digest(&digest::SHA256, parts.join("\0").as_bytes());
-    let bytes = hash.as_ref().iter().take(12);
-    bytes.map(|byte| format!("{byte:02x}")).collect()
+    hex(&hash.as_ref()[..12])
 }
 
 /// Returns at most the first `bytes` bytes of a text.
@@ -59,16 +58,6 @@ pub(crate) fn one_line(text: &str, bytes: usize) -> String {
 /// Converts an enum value's name, such as `TICKET_STATUS_OPEN`, to its last word in lowercase.
 pub(crate) fn label(name: &str) -> String {
     name.rsplit('_').next().unwrap_or_default().to_lowercase()
-}
-
-pub(crate) fn not_allowed(message: impl Into<String>) -> Refusal {
-    refusal(ErrorReason::NotAllowed, message)
-}
-
-/// Returns `CONFLICT` for an object that has changed since the caller read it.
-pub(crate) fn conflict(what: &str) -> Refusal {
-    let message = format!("{what} has changed since you read it; read it again and retry");
-    refusal(ErrorReason::Conflict, message)
 }
 
 /// Returns the name under which a staff user or an API key appears in tickets.

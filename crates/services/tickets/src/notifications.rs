@@ -9,25 +9,20 @@ use std::collections::BTreeSet;
 use futures::future::try_join_all;
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::methods::Handlers;
-use service_kit::{Entity as _, Order, Scan, Stored, Transaction, principal};
+use service_kit::{Answers, Entity as _, Order, Scan, Stored, Transaction, contended, principal};
 
 use crate::entities::{SUPERVISORS_PREFIX, parts_prefix, user_prefix};
 use crate::model::is_supervisor;
 use crate::stored::Notification;
-use crate::update::{ATTEMPTS_MAX, contended};
+use crate::update::ATTEMPTS_MAX;
 use crate::{Service, Shared, v1};
 
 const LISTED_MAX: usize = 100;
 
-pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
-    handlers.add::<v1::ListTicketNotificationsRequest>(|service, _, call| {
-        Box::pin(list(service, call))
-    });
-    handlers.add::<v1::MarkTicketNotificationsReadRequest>(|service, request, call| {
-        Box::pin(mark_read(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Shared, request, call| {
+    v1::ListTicketNotificationsRequest => list(service, call).await,
+    v1::MarkTicketNotificationsReadRequest => mark_read(service, request, call).await,
+});
 
 /// Returns the caller's newest notifications in one cell.
 async fn newest(
@@ -64,7 +59,8 @@ async fn list(
     call: &ForwardCall,
 ) -> Result<v1::ListTicketNotificationsResponse, Refusal> {
     let caller = principal(call)?;
-    let (found, missing_cells) = service.ask_cells(|cell| newest(service, cell, caller)).await;
+    let Answers { found, missing_cells, .. } =
+        service.context.store.ask_cells(|cell| newest(service, cell, caller)).await;
     let show = |stored: Stored<Notification>| {
         let read = stored.value.read_by.contains(&caller.name);
         (stored.value.notification).map(|content| v1::TicketNotification { read, ..content })
@@ -110,7 +106,7 @@ async fn mark_read(
     let caller = principal(call)?;
     if request.ticket_id.is_empty() {
         // The list does not show what is in a cell that gives no answer, so that stays unread.
-        service.ask_cells(|cell| mark_in_cell(service, cell, caller, "")).await;
+        service.context.store.ask_cells(|cell| mark_in_cell(service, cell, caller, "")).await;
     } else {
         let (cell, id) = service.locate(&request.ticket_id)?;
         mark_in_cell(service, cell, caller, &parts_prefix(&id)).await?;

@@ -5,21 +5,20 @@
 
 use proto_api::v1::{ErrorReason, Refusal};
 use records::Record;
-use service_kit::{Address, Entity as _, Order, Scan, Stored, Timer, Transaction};
+use service_kit::{
+    Address, Entity as _, MINUTE_MS, Order, RetryPolicy, Scan, Stored, Timer, Transaction,
+};
 
+use crate::Shared;
 use crate::edit::Actor;
 use crate::entities::{REPLY_WINDOW_MS, customer_key, parts_prefix};
 use crate::jobs::is_permanent;
 use crate::model::one_line;
 use crate::stored::{Notified, Outgoing};
 use crate::v1::{EntryKind, NotificationKind};
-use crate::{MINUTE_MS, Shared};
 
-/// The delay after a first failure. It doubles with each attempt, up to [`RETRY_MAX_MS`].
-const RETRY_MS: u64 = 2_000;
-const RETRY_MAX_MS: u64 = 10 * MINUTE_MS;
-/// The number of attempts, which span about three days.
-const ATTEMPTS_MAX: u32 = 440;
+/// The attempts of a notification, which span three days.
+const RETRY: RetryPolicy = RetryPolicy::growing(2_000, 10 * MINUTE_MS).with_attempts(441);
 const CONCURRENT_SENDS_MAX: usize = 8;
 const REASON_BYTES_MAX: usize = 200;
 
@@ -73,7 +72,7 @@ impl Outbox {
             customer_key: customer_key(address),
             account: address.account.clone(),
             ticket_id: ticket_id.to_owned(),
-            wall_ms: self.0.now_ms(),
+            wall_ms: self.0.context.now_ms(),
         });
         context.store.commit(cell, writes).await.map(drop)
     }
@@ -108,7 +107,7 @@ impl Timer for Outbox {
     }
 
     fn horizon_ms(&self) -> Option<u64> {
-        Some(RETRY_MAX_MS)
+        Some(RETRY.delay_ms_max)
     }
 
     fn is_outbound(&self) -> bool {
@@ -131,19 +130,18 @@ impl Timer for Outbox {
             return Ok(());
         };
         if first != due {
-            message.due_wall_ms = first.value.due_wall_ms.max(self.0.now_ms()) + 500;
+            message.due_wall_ms = first.value.due_wall_ms.max(self.0.context.now_ms()) + 500;
             writes.update(&due, &message);
             return store.commit(cell, writes).await.map(drop);
         }
         match self.send(&message).await {
             Err(refused) if refused.reason() != ErrorReason::NotFound => {
                 let is_final = is_permanent(&refused) && !is_blocked(&refused);
-                if is_final || message.attempts >= ATTEMPTS_MAX {
+                message.attempts += 1;
+                if is_final || RETRY.is_exhausted(message.attempts) {
                     return self.report(&due, None, "").await;
                 }
-                let delay_ms = (RETRY_MS << message.attempts.min(16)).min(RETRY_MAX_MS);
-                (message.due_wall_ms, message.attempts) =
-                    (self.0.now_ms() + delay_ms, message.attempts + 1);
+                message.due_wall_ms = RETRY.due_ms(message.attempts, self.0.context.now_ms());
                 if is_blocked(&refused) && !message.is_blocked {
                     message.is_blocked = true;
                     let reason = one_line(&refused.message, REASON_BYTES_MAX);

@@ -6,9 +6,8 @@ use proto_api::v1::ErrorReason::{
     AccountNotFound, Conflict, FieldInvalid, MessageEmpty, NotAllowed, NotFound, PermissionDenied,
 };
 use proto_api::v1::Principal;
-use service_kit::{DataSubject, NewTicket, PersonalData, TicketOrigin, Tickets};
+use service_kit::{DataSubject, MINUTE_MS, NewTicket, PersonalData, TicketOrigin, Tickets};
 
-use crate::MINUTE_MS;
 use crate::fixture_test::{FELIX, Fixture, GRACE, address, customer, staff};
 use crate::v1::{NotificationKind as Kind, TicketStatus as Status, *};
 
@@ -186,7 +185,7 @@ async fn sla_counts_business_hours_and_pauses_for_the_customer() {
     let fixture = Fixture::start();
     fixture.configure(|settings| settings.sla_policies = office_policy(0, 20 * 60)).await.unwrap();
     let id = fixture.create(|_| {}).await;
-    let start_ms = fixture.service.now_ms();
+    let start_ms = fixture.service.context.now_ms();
     let minutes = |ticket: Ticket| (ticket.deadline_ms() - start_ms) / MINUTE_MS;
     // Thursday and Friday have 8 hours each.
     assert_eq!(minutes(fixture.ticket(&id).await), 4 * DAY + 13 * HOUR);
@@ -508,7 +507,7 @@ async fn compensation_above_the_total_limit_needs_another_supervisor() {
 async fn due_follow_up_opens_a_conversation_for_its_agent_unless_canceled() {
     let fixture = Fixture::start();
     let id = fixture.create(|_| {}).await;
-    let due_wall_ms = fixture.service.now_ms() + HOUR * MINUTE_MS;
+    let due_wall_ms = fixture.service.context.now_ms() + HOUR * MINUTE_MS;
     let schedule = ScheduleFollowUpRequest {
         ticket_id: id.clone(),
         due_wall_ms,

@@ -5,34 +5,39 @@ use std::collections::BTreeSet;
 use prost::Message as _;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::field_invalid;
-use requests::methods::Handlers;
-use requests::{limits, validate};
-use service_kit::{CONTROL_GROUP, Transaction};
+use requests::limits;
+use service_kit::{CONTROL_GROUP, Stored};
 use tokio::time::timeout;
 
-use crate::check::{self, LIST_MAX, count, require};
-use crate::entities::SETTINGS_ID;
-use crate::model::{Policy, conflict, is_supervisor};
+use crate::check::{self, require};
+use crate::model::{Policy, is_supervisor};
 use crate::stored::SettingsRecord;
 use crate::v1::{
-    self, ConversationTrigger, FieldKind, RuleTrigger, TicketChanges, TicketConditions,
-    TicketPriority, TicketSettings, TicketStatus,
+    self, ConversationTrigger, FieldKind, TicketChanges, TicketConditions, TicketPriority,
+    TicketSettings, TicketStatus,
 };
 use crate::{Service, Shared};
 
 const SETTINGS_BYTES_MAX: usize = 128 * 1024;
-const MEMBERS_MAX: usize = 500;
-/// Maximum number of users who receive one notification.
-const RECIPIENTS_MAX: usize = 20;
-const YEAR_MINUTES: u32 = 525_600;
 
-pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
-    handlers.add::<v1::GetTicketSettingsRequest>(|service, _, _| Box::pin(get(service)));
-    handlers.add::<v1::SetTicketSettingsRequest>(|service, request, call| {
-        Box::pin(set(service, request, call))
-    });
+pub(crate) const SETTINGS_ID: &str = "settings";
+
+impl service_kit::Settings for SettingsRecord {
+    const KIND: &'static str = "ticket_settings";
+
+    fn scope(&self) -> &str {
+        SETTINGS_ID
+    }
+
+    fn defaults() -> Self {
+        Self { settings: Some(defaults()) }
+    }
 }
+
+service_kit::declare_handlers!(|service: &Shared, request, call| {
+    v1::GetTicketSettingsRequest => get(service).await,
+    v1::SetTicketSettingsRequest => set(service, request, call).await,
+});
 
 /// Returns the settings that apply until some are stored.
 pub(crate) fn defaults() -> TicketSettings {
@@ -76,7 +81,8 @@ pub(crate) fn defaults() -> TicketSettings {
 }
 
 async fn get(service: &Service) -> Result<v1::GetTicketSettingsResponse, Refusal> {
-    let stored = service.control::<SettingsRecord>(SETTINGS_ID).await?;
+    let read = service.context.store.get_or_local::<SettingsRecord>(SETTINGS_ID).await?;
+    let stored = Stored::or_defaults(read);
     let routing = service.context.cluster.routing_config();
     let staff = service.staff.list()?.into_iter().map(|user| v1::TicketStaff {
         supervisor: is_supervisor(user.role),
@@ -86,8 +92,8 @@ async fn get(service: &Service) -> Result<v1::GetTicketSettingsResponse, Refusal
     let hours = routing.iter().flat_map(|config| config.hours.keys());
     let accounts = routing.iter().flat_map(|config| config.channel_accounts.keys());
     Ok(v1::GetTicketSettingsResponse {
-        revision: stored.as_ref().map_or(0, |stored| stored.revision),
-        settings: (stored.and_then(|stored| stored.value.settings)).or_else(|| Some(defaults())),
+        revision: stored.revision,
+        settings: stored.value.settings,
         staff: staff.collect(),
         hours: hours.map(ToString::to_string).collect(),
         accounts: accounts.map(ToString::to_string).collect(),
@@ -99,8 +105,7 @@ async fn set(
     request: &v1::SetTicketSettingsRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetTicketSettingsResponse, Refusal> {
-    let settings = request.settings.clone();
-    let mut settings = settings.ok_or_else(|| field_invalid("settings", "is required"))?;
+    let mut settings = request.settings.clone().unwrap_or_default();
     let is_small = settings.encoded_len() <= SETTINGS_BYTES_MAX;
     require(is_small, "settings", "must have at most 128 KiB")?;
     let policy = Policy { settings: settings.clone(), ..service.policy()? };
@@ -110,17 +115,7 @@ async fn set(
     let settings = Some(settings);
     let store = &service.context.store;
     let record = SettingsRecord { settings };
-    let rule = || async {
-        let read = store.get(CONTROL_GROUP, SETTINGS_ID).await?;
-        if read.as_ref().map_or(0, |read| read.revision) != request.revision {
-            return Err(conflict("the ticket configuration"));
-        }
-        let mut writes = Transaction::default();
-        writes.create_or_update(read.as_ref(), &record);
-        Ok((writes, v1::SetTicketSettingsResponse {}))
-    };
-    let target = (CONTROL_GROUP, request.request_id.as_str());
-    let response = store.write(call, target, rule).await?;
+    let response = store.set_settings(call, &request.request_id, &record, request.revision).await?;
     // Tickets use the local replica, and the caller's next request expects the new settings.
     if let Some(replica) = store.replica(CONTROL_GROUP) {
         let is_applied = || {
@@ -134,10 +129,8 @@ async fn set(
     Ok(response)
 }
 
-/// Checks that a list is short enough and that its names are valid and distinct.
+/// Checks that the names in a list are distinct.
 fn names<T>(field: &'static str, list: &[T], name: fn(&T) -> &String) -> Result<(), Refusal> {
-    count(field, list.len(), LIST_MAX)?;
-    (list.iter()).try_for_each(|element| validate::name(field, name(element)))?;
     let distinct = BTreeSet::from_iter(list.iter().map(name));
     require(distinct.len() == list.len(), field, "has a key or a name twice")
 }
@@ -145,52 +138,38 @@ fn names<T>(field: &'static str, list: &[T], name: fn(&T) -> &String) -> Result<
 fn keys<T>(field: &'static str, list: &[T], key: fn(&T) -> &String) -> Result<(), Refusal> {
     names(field, list, key)?;
     let is_part = |c: char| matches!(c, 'a'..='z' | '0'..='9' | '-' | '_');
-    let is_key = |element: &T| key(element).len() <= 64 && key(element).chars().all(is_part);
-    let problem = "must have keys of 1 to 64 lowercase letters, digits, - or _";
+    let is_key = |element: &T| key(element).chars().all(is_part);
+    let problem = "must have keys of lowercase letters, digits, - or _";
     require(list.iter().all(is_key), field, problem)
 }
 
-fn users(
-    policy: &Policy,
-    field: &'static str,
-    users: &[String],
-    limit: usize,
-) -> Result<(), Refusal> {
-    count(field, users.len(), limit)?;
-    (users.iter()).try_for_each(|user| check::user(policy, field, user))
+fn users(policy: &Policy, field: &'static str, users: &[String]) -> Result<(), Refusal> {
+    users.iter().try_for_each(|user| check::user(policy, field, user))
 }
 
 fn check_values(policy: &Policy) -> Result<(), Refusal> {
     let settings = &policy.settings;
-    require(!settings.departments.is_empty(), "departments", "must not be empty")?;
     keys("departments", &settings.departments, |department| &department.key)?;
     names("departments", &settings.departments, |department| &department.name)?;
-    require(!settings.types.is_empty(), "types", "must not be empty")?;
     keys("types", &settings.types, |ticket_type| &ticket_type.key)?;
     names("types", &settings.types, |ticket_type| &ticket_type.name)?;
     keys("fields", &settings.fields, |field| &field.key)?;
     names("fields", &settings.fields, |field| &field.name)?;
     for department in &settings.departments {
-        users(policy, "members", &department.members, MEMBERS_MAX)?;
+        users(policy, "members", &department.members)?;
         for (tier, field) in (1..).zip(["tier1", "tier2", "tier3"]) {
-            users(policy, field, department.tier(tier), RECIPIENTS_MAX)?;
+            users(policy, field, department.tier(tier))?;
         }
     }
     for field in &settings.fields {
-        require(field.kind() != FieldKind::Unspecified, "kind", "is required")?;
         names("options", &field.options, |option| option)?;
         let fits = (field.kind() == FieldKind::Choice) != field.options.is_empty();
         require(fits, "options", "must be set for a choice, and only for a choice")?;
     }
-    users(policy, "product_team", &settings.product_team, RECIPIENTS_MAX)?;
-    validate::name_or_empty("level_attribute", &settings.level_attribute)?;
+    users(policy, "product_team", &settings.product_team)?;
     let is_code =
         settings.currency.len() == 3 && settings.currency.bytes().all(|c| c.is_ascii_uppercase());
-    require(is_code, "currency", "must be a code such as EUR")?;
-    let is_valid = (1..=365).contains(&settings.close_after_days);
-    require(is_valid, "close_after_days", "must be from 1 to 365")?;
-    let is_valid = (1..=3_650).contains(&settings.retention_days);
-    require(is_valid, "retention_days", "must be from 1 to 3,650")
+    require(is_code, "currency", "must be a code such as EUR")
 }
 
 fn conditions(policy: &Policy, given: &mut Option<TicketConditions>) -> Result<(), Refusal> {
@@ -219,25 +198,18 @@ fn check_rules(policy: &Policy, settings: &mut TicketSettings) -> Result<(), Ref
         changes(policy, &mut rule.changes)?;
     }
     for rule in &mut settings.automation_rules {
-        require(rule.trigger() != RuleTrigger::Unspecified, "trigger", "is required")?;
         conditions(policy, &mut rule.conditions)?;
         changes(policy, &mut rule.changes)?;
-        users(policy, "notify", &rule.notify, RECIPIENTS_MAX)?;
+        users(policy, "notify", &rule.notify)?;
     }
     for rule in &mut settings.conversation_rules {
         match rule.trigger() {
-            ConversationTrigger::Unspecified => {
-                return Err(field_invalid("trigger", "is required"));
-            }
             ConversationTrigger::Tagged | ConversationTrigger::Disposition => {
-                validate::name("value", &rule.value)?;
+                require(!rule.value.is_empty(), "value", "is required for this trigger")?;
             }
             _ => require(rule.value.is_empty(), "value", "must be empty for this trigger")?,
         }
         names("queues", &rule.queues, |queue| queue)?;
-        if !rule.subject.is_empty() {
-            check::subject(&rule.subject)?;
-        }
         changes(policy, &mut rule.changes)?;
         // The worker copies a rule into each job, and may write only so much for one event.
         let is_small = rule.encoded_len() <= 8 * 1024;
@@ -252,14 +224,6 @@ fn check_sla(policy: &Policy, settings: &mut TicketSettings) -> Result<(), Refus
         conditions(policy, &mut sla.conditions)?;
         let is_stable = sla.conditions.iter().all(|conditions| conditions.statuses.is_empty());
         require(is_stable, "statuses", "must be empty in an SLA policy")?;
-        for (field, minutes) in [
-            ("first_response_minutes", sla.first_response_minutes),
-            ("resolution_minutes", sla.resolution_minutes),
-            ("escalation_minutes", sla.escalation_minutes),
-        ] {
-            require(minutes <= YEAR_MINUTES, field, "must be at most 525,600")?;
-        }
-        require(sla.warning_percent < 100, "warning_percent", "must be below 100")?;
         let mut known = policy.routing.iter().flat_map(|config| config.hours.keys());
         let exists = sla.hours.is_empty() || known.any(|name| name.as_str() == sla.hours);
         require(exists, "hours", "is not in the routing configuration")?;

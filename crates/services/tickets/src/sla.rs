@@ -4,6 +4,7 @@
 //! announces it, so none is repeated or lost, whichever node takes the step.
 
 use opening_hours::{Hours, OpeningState};
+use service_kit::{DAY_MS, MINUTE_MS};
 use types::ids::HoursId;
 
 use crate::edit::{Actor, Edit};
@@ -13,7 +14,6 @@ use crate::v1::{
     EntryKind, NotificationKind, RuleTrigger, SlaPolicy, SlaState, SlaTarget, TicketSla,
     TicketStatus,
 };
-use crate::{DAY_MS, MINUTE_MS};
 
 /// The number of openings and closings that one calculation follows: more than five years with two
 /// periods a day.
@@ -25,7 +25,7 @@ pub(crate) struct BusinessTime(pub(crate) Option<Hours>);
 impl BusinessTime {
     fn named(policy: &Policy, name: &str) -> Self {
         let config = || policy.routing.as_ref()?.hours.get(&HoursId::new(name).ok()?);
-        Self(config().and_then(|config| router::parse_hours(config).ok()))
+        Self(config().and_then(|config| Hours::from_config(&config.time_zone, &config.open).ok()))
     }
 
     /// Returns the open periods from `at_ms` on, as pairs of a start and an end.

@@ -3,16 +3,15 @@
 use std::collections::BTreeSet;
 
 use futures::stream::{self, StreamExt as _};
-use proto_api::v1::{ErrorReason, Refusal};
+use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{RefusalExt as _, reason_text, refusal};
-use requests::methods::Handlers;
-use requests::{limits, validate};
-use service_kit::principal;
+use requests::errors::reason_text;
+use requests::validate;
+use service_kit::{check_revision, contended, not_allowed, principal};
 
-use crate::check::{self, COMMENT_BYTES_MAX, TAGS_MAX, require};
+use crate::check::{self, TAGS_MAX, require};
 use crate::edit::{Actor, Comment, Edit};
-use crate::model::{self, Policy, conflict, not_allowed};
+use crate::model::{self, Policy};
 use crate::v1::{self, NewComment, Ticket, TicketChanges, TicketStatus};
 use crate::{Service, Shared};
 
@@ -20,22 +19,11 @@ use crate::{Service, Shared};
 pub(crate) const ATTEMPTS_MAX: usize = 8;
 /// The number of tickets that a bulk update or a problem changes at the same time.
 pub(crate) const CONCURRENT_UPDATES: usize = 16;
-const BULK_MAX: usize = 100;
 
-pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
-    handlers.add::<v1::UpdateTicketRequest>(|service, request, call| {
-        Box::pin(update(service, request, call))
-    });
-    handlers.add::<v1::BulkUpdateTicketsRequest>(|service, request, call| {
-        Box::pin(bulk_update(service, request, call))
-    });
-}
-
-/// Returns the refusal for a write that has used up its [`ATTEMPTS_MAX`].
-pub(crate) fn contended() -> Refusal {
-    let message = "other requests kept changing the same ticket; retry after a short delay";
-    refusal(ErrorReason::Conflict, message).retry(limits::RETRY_BUSY_MS)
-}
+service_kit::declare_handlers!(|service: &Shared, request, call| {
+    v1::UpdateTicketRequest => update(service, request, call).await,
+    v1::BulkUpdateTicketsRequest => bulk_update(service, request, call).await,
+});
 
 /// Validates changes, including the problem and the conversation that they link.
 pub(crate) async fn checked(
@@ -51,7 +39,7 @@ pub(crate) async fn checked(
         changes.problem_id = Some(found.ticket_id.clone());
     }
     if !changes.link_conversation_id.is_empty() {
-        let found = service.conversation(&changes.link_conversation_id, call);
+        let found = service.context.api.conversation_as_caller(&changes.link_conversation_id, call);
         changes.link_conversation_id = found.await?.conversation_id;
     }
     Ok(changes)
@@ -102,7 +90,6 @@ impl Service {
         let Some(comment) = comment else {
             return Ok(None);
         };
-        validate::max_bytes("text", &comment.text, COMMENT_BYTES_MAX)?;
         if comment.attachment_ids.is_empty() {
             validate::text(&comment.text)?;
         }
@@ -167,8 +154,8 @@ async fn execute(
         comment = service.checked_comment(found.value.ticket(), given, resolves).await?;
     }
     let change = |edit: &mut Edit| {
-        if request.changes.is_some() && edit.ticket.revision != request.revision {
-            return Err(conflict("the ticket").with("revision", edit.ticket.revision));
+        if request.changes.is_some() {
+            check_revision("ticket", edit.ticket.revision, request.revision)?;
         }
         edit.require_editable()?;
         comment.iter().try_for_each(|comment| edit.comment(comment))?;
@@ -198,8 +185,6 @@ async fn bulk_update(
     call: &ForwardCall,
 ) -> Result<v1::BulkUpdateTicketsResponse, Refusal> {
     validate::request_id(&request.request_id)?;
-    require(!request.tickets.is_empty(), "tickets", "must not be empty")?;
-    check::count("tickets", request.tickets.len(), BULK_MAX)?;
     let changes = checked_update(service, (&request.changes, &request.comment), call).await?;
     let mut ids = BTreeSet::new();
     let mut updates = Vec::new();

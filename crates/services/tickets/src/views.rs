@@ -5,14 +5,12 @@ use std::collections::BTreeSet;
 use futures::future::{join_all, try_join};
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, not_found, permission_denied};
-use requests::methods::Handlers;
-use requests::validate;
-use service_kit::{CONTROL_GROUP, Transaction, principal};
+use requests::errors::{not_found, permission_denied};
+use service_kit::{CONTROL_GROUP, Transaction, check_revision, principal};
 
 use crate::check::{count, require};
 use crate::list::{Selection, check_filter, merge};
-use crate::model::{self, ACTIVE, conflict, is_supervisor, user_of};
+use crate::model::{self, ACTIVE, is_supervisor, user_of};
 use crate::stored::SavedViews;
 use crate::v1::{self, TicketConditions, TicketFilter, TicketStatus, TicketView};
 use crate::{Service, Shared};
@@ -23,15 +21,11 @@ const SHARED: &str = "shared";
 const SAVED_MAX: usize = 20;
 const COUNT_MAX: usize = 100;
 
-pub(crate) fn declare(handlers: &mut Handlers<Shared>) {
-    handlers.add::<v1::ListTicketViewsRequest>(|service, _, call| Box::pin(list(service, call)));
-    handlers.add::<v1::SaveTicketViewRequest>(|service, request, call| {
-        Box::pin(save(service, request, call))
-    });
-    handlers.add::<v1::DeleteTicketViewRequest>(|service, request, call| {
-        Box::pin(delete(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Shared, request, call| {
+    v1::ListTicketViewsRequest => list(service, call).await,
+    v1::SaveTicketViewRequest => save(service, request, call).await,
+    v1::DeleteTicketViewRequest => delete(service, request, call).await,
+});
 
 fn standard() -> Vec<TicketView> {
     let view = |id: &str, name: &str, statuses: &[TicketStatus], narrow: fn(&mut TicketFilter)| {
@@ -68,9 +62,10 @@ fn own(caller: &Principal) -> String {
 
 /// Returns the shared views and then the caller's own.
 async fn saved(service: &Service, caller: &Principal) -> Result<Vec<TicketView>, Refusal> {
-    let shared = service.control::<SavedViews>(SHARED);
+    let shared = service.context.store.get_or_local::<SavedViews>(SHARED);
     let own = own(caller);
-    let (shared, own) = try_join(shared, service.control::<SavedViews>(&own)).await?;
+    let (shared, own) =
+        try_join(shared, service.context.store.get_or_local::<SavedViews>(&own)).await?;
     Ok(shared.into_iter().chain(own).flat_map(|stored| stored.value.views).collect())
 }
 
@@ -80,7 +75,6 @@ pub(crate) async fn filter(
     caller: &Principal,
     id: &str,
 ) -> Result<TicketFilter, Refusal> {
-    validate::name("view_id", id)?;
     let find = |views: Vec<TicketView>| views.into_iter().find(|view| view.view_id == id)?.filter;
     match find(standard()) {
         Some(filter) => Ok(filter),
@@ -94,17 +88,19 @@ async fn measure(
     selection: Selection<'_>,
     view: &mut TicketView,
 ) -> Vec<String> {
-    let ((found, has_more), missing) = if selection.is_search() {
-        let (found, missing) = service.ask_cells(|cell| selection.search(cell, COUNT_MAX)).await;
-        let found = found.iter().map(Vec::len).sum::<usize>();
-        ((found, found >= COUNT_MAX), missing)
-    } else {
-        let (ranges, missing) = service.ask_cells(|cell| selection.scan(cell, "", COUNT_MAX)).await;
-        let (found, token) = merge(ranges, COUNT_MAX);
-        ((found.len(), !token.is_empty()), missing)
-    };
-    (view.count, view.has_more) = (found.min(COUNT_MAX) as u32, has_more);
-    missing
+    let store = &service.context.store;
+    if selection.is_search() {
+        let answers = store.ask_cells(|cell| selection.search(cell, COUNT_MAX)).await;
+        let found = answers.found.iter().map(Vec::len).sum::<usize>();
+        view.count = found.min(COUNT_MAX) as u32;
+        view.has_more = found >= COUNT_MAX;
+        return answers.missing_cells;
+    }
+    let answers = store.ask_cells(|cell| selection.scan(cell, "", COUNT_MAX)).await;
+    let (found, token) = merge(answers.found, COUNT_MAX);
+    view.count = found.len() as u32;
+    view.has_more = !token.is_empty();
+    answers.missing_cells
 }
 
 async fn list(
@@ -153,10 +149,7 @@ async fn save(
     request: &v1::SaveTicketViewRequest,
     call: &ForwardCall,
 ) -> Result<v1::SaveTicketViewResponse, Refusal> {
-    let given = request.view.as_ref();
-    let given = given.ok_or_else(|| field_invalid("view", "is required"))?;
-    validate::name("name", &given.name)?;
-    validate::name_or_empty("view_id", &given.view_id)?;
+    let given = &request.view.clone().unwrap_or_default();
     let mut filter = given.filter.clone().unwrap_or_default();
     check_filter(&mut filter)?;
     // Every node has a copy of the control group, so it must hold no customer's ID.
@@ -173,8 +166,8 @@ async fn save(
             ..TicketView::default()
         };
         match views.iter_mut().find(|existing| existing.view_id == given.view_id) {
-            Some(found) if found.revision != given.revision => return Err(conflict("the view")),
             Some(found) => {
+                check_revision("view", found.revision, given.revision)?;
                 view.view_id.clone_from(&found.view_id);
                 view.revision = service.context.store.era().next(found.revision);
                 *found = view.clone();
@@ -194,7 +187,6 @@ async fn delete(
     call: &ForwardCall,
 ) -> Result<v1::DeleteTicketViewResponse, Refusal> {
     let id = &request.view_id;
-    validate::name("view_id", id)?;
     let delete = |views: &mut Vec<TicketView>| {
         let at = views.iter().position(|view| view.view_id == *id);
         views.remove(at.ok_or_else(|| not_found(KIND, id))?);

@@ -1,10 +1,11 @@
 //! The rule that derives alerts from the current figures, the latest samples and the thresholds.
 
 use proto_api::v1::{QueueView, SiteState, SiteView};
+use service_kit::MINUTE_MS;
 
 use crate::figures::Reading;
-use crate::model::{MINUTE_MS, figures_of};
-use crate::store::v1::Sample;
+use crate::model::figures_of;
+use crate::stored::Sample;
 use crate::v1::{Alert, AlertKind, Figures, Thresholds};
 
 /// The period of the samples that a drift is fitted to.

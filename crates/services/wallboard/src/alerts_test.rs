@@ -8,13 +8,13 @@ use proto_api::v1::{
 use crate::alerts::alerts;
 use crate::figures::{Reading, board};
 use crate::model;
-use crate::store::v1::{Sample, Tally};
+use crate::stored::{Sample, Tally};
 use crate::v1::{Alert, AlertKind, Figures, NamedFigures, Thresholds};
 
 const NOW_MS: u64 = 600_000;
 
 fn defaults() -> Thresholds {
-    model::thresholds(None).0
+    model::DEFAULT_THRESHOLDS
 }
 
 fn queue(waiting: u32, longest_wait_ms: u64, ready: u32) -> QueueView {

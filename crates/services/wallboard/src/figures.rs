@@ -1,23 +1,18 @@
 //! Reads the statistics and tallies of all cells, and computes the figures from them.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use futures::future::{join, join_all};
+use futures::future::join;
 use proto_api::v1::{
     CellStats, GetStatusRequest, Kpis, Occupancy, QueueView, RealtimeStats, RecentStats, Refusal,
     SiteView,
 };
 use requests::errors::quorum_lost;
-use service_kit::{CONTROL_GROUP, ServiceContext, Store};
-use tokio::time::timeout;
+use service_kit::ServiceContext;
 
 use crate::model::{SLICE_MS, WINDOW_MS, period_start, scan_since};
-use crate::store::v1::Tally;
+use crate::stored::Tally;
 use crate::v1::{Figures, GetWallboardResponse, NamedFigures, Overflow};
-
-/// How long a cell has to return its tallies before it counts as missing.
-const TALLIES_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// The state of the whole contact center at one time.
 pub(crate) struct Reading {
@@ -32,35 +27,19 @@ pub(crate) struct Reading {
 /// # Errors
 /// Returns `QUORUM_LOST` if no cell has statistics.
 pub(crate) async fn read(context: &ServiceContext) -> Result<Reading, Refusal> {
-    let wall_ms = context.env.clock.now_ms();
+    let wall_ms = context.now_ms();
     let since_ms = (period_start(wall_ms, SLICE_MS) + SLICE_MS).saturating_sub(WINDOW_MS);
-    let mut cells = context.store.groups();
-    cells.retain(|group| *group != CONTROL_GROUP);
-    let scan = |cell: &u32| timeout(TALLIES_TIMEOUT, tallies(&context.store, *cell, since_ms));
-    let scans = join_all(cells.iter().map(scan).collect::<Vec<_>>());
-    let (status, scans) = join(context.api.call_as_system(&GetStatusRequest {}), scans).await;
+    let store = &context.store;
+    let read =
+        store.ask_cells(|cell| store.scan_values::<Tally>(cell, scan_since::<Tally>(since_ms)));
+    let (status, tallies) = join(context.api.call_as_system(&GetStatusRequest {}), read).await;
     let stats = status?.stats.ok_or_else(quorum_lost)?;
-    let answers: Vec<Vec<Tally>> = scans.into_iter().flatten().flatten().collect();
-    let board = GetWallboardResponse {
-        wall_ms,
-        missing_cells: stats.missing_cells.clone(),
-        ratings_partial: answers.len() < cells.len(),
-        ..board(&stats, &answers.concat())
-    };
+    let mut missing_cells = tallies.missing_cells;
+    missing_cells.retain(|cell| !stats.missing_cells.contains(cell));
+    missing_cells.extend_from_slice(&stats.missing_cells);
+    let board =
+        GetWallboardResponse { wall_ms, missing_cells, ..board(&stats, &tallies.found.concat()) };
     Ok(Reading { stats, board })
-}
-
-async fn tallies(store: &Store, cell: u32, since_ms: u64) -> Result<Vec<Tally>, Refusal> {
-    let mut scan = scan_since::<Tally>(since_ms);
-    let mut tallies = Vec::new();
-    loop {
-        let page = store.scan::<Tally>(cell, scan.clone()).await?;
-        tallies.extend(page.items.into_iter().map(|stored| stored.value));
-        if page.next_cursor.is_empty() {
-            return Ok(tallies);
-        }
-        scan.cursor = page.next_cursor;
-    }
 }
 
 /// A number of ratings and the sum of their scores.

@@ -4,22 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cell_handlers::StaffScope;
-use proto_api::v1::{ErrorReason, Refusal};
+use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, refusal};
-use requests::methods::Handlers;
-use requests::validate;
-use service_kit::{CONTROL_GROUP, ServiceContext, Transaction, principal};
+use requests::errors::field_invalid;
+use requests::staff_scope::StaffScope;
+use service_kit::{HOUR_MS, ServiceContext, principal};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::alerts::{DRIFT_WINDOW_MS, alerts};
 use crate::figures::{self, Reading};
-use crate::model::{
-    self, HOUR_MS, SAMPLE_INTERVAL_MS, SAMPLE_RETENTION_MS, SINGLETON, figures_of, samples_since,
-};
-use crate::store::v1::{Sample, Settings};
+use crate::model::{SAMPLE_INTERVAL_MS, SETTINGS_ID, figures_of, samples_since};
+use crate::stored::{Sample, Settings};
 use crate::v1::{
     GetThresholdsRequest, GetThresholdsResponse, GetTrendRequest, GetTrendResponse,
     GetWallboardRequest, GetWallboardResponse, QueueTrend, SetThresholdsRequest,
@@ -37,16 +33,12 @@ pub(crate) struct Service {
     latest: Mutex<Option<(Instant, ReadResult)>>,
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Service>) {
-    handlers.add::<GetWallboardRequest>(|service, _, call| Box::pin(service.wallboard(call)));
-    handlers.add::<GetTrendRequest>(|service, request, call| {
-        Box::pin(async move { service.trend(request, call) })
-    });
-    handlers.add::<GetThresholdsRequest>(|service, _, _| Box::pin(service.thresholds()));
-    handlers.add::<SetThresholdsRequest>(|service, request, call| {
-        Box::pin(service.set_thresholds(request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Service, request, call| {
+    GetWallboardRequest => service.wallboard(call).await,
+    GetTrendRequest => service.trend(request, call),
+    GetThresholdsRequest => service.thresholds().await,
+    SetThresholdsRequest => service.set_thresholds(request, call).await,
+});
 
 fn scope(call: &ForwardCall) -> Result<StaffScope, Refusal> {
     Ok(StaffScope::of(Some(principal(call)?)))
@@ -73,7 +65,8 @@ impl Service {
         let scope = scope(call)?;
         let reading = self.reading().await?;
         let control = self.context.store.local_control();
-        let (thresholds, _) = model::thresholds(control.get::<Settings>(SINGLETON)?.as_ref());
+        let settings = self.context.store.local_settings::<Settings>(SETTINGS_ID)?;
+        let thresholds = settings.thresholds.unwrap_or_default();
         let since_ms = reading.board.wall_ms.saturating_sub(DRIFT_WINDOW_MS);
         let mut board = GetWallboardResponse {
             alerts: alerts(&reading, &samples_since(&control, since_ms)?, &thresholds),
@@ -98,7 +91,7 @@ impl Service {
         let scope = scope(call)?;
         let window_ms = check_trend(request, &scope)?;
         let step_ms = window_ms.div_ceil(HOUR_MS) * SAMPLE_INTERVAL_MS;
-        let since_ms = self.context.env.clock.now_ms().saturating_sub(window_ms);
+        let since_ms = self.context.now_ms().saturating_sub(window_ms);
         let samples = samples_since(&self.context.store.local_control(), since_ms)?;
         let steps = samples.chunk_by(|one, next| one.wall_ms / step_ms == next.wall_ms / step_ms);
         let samples: Vec<&Sample> = steps.filter_map(<[Sample]>::last).collect();
@@ -119,10 +112,8 @@ impl Service {
     }
 
     async fn thresholds(&self) -> Result<GetThresholdsResponse, Refusal> {
-        let store = &self.context.store;
-        let stored = store.get::<Settings>(CONTROL_GROUP, SINGLETON).await?;
-        let (thresholds, version) = model::thresholds(stored.as_ref());
-        Ok(GetThresholdsResponse { thresholds: Some(thresholds), version })
+        let read = self.context.store.settings::<Settings>(SETTINGS_ID).await?;
+        Ok(GetThresholdsResponse { thresholds: read.value.thresholds, revision: read.revision })
     }
 
     async fn set_thresholds(
@@ -132,25 +123,9 @@ impl Service {
     ) -> Result<SetThresholdsResponse, Refusal> {
         let what = "the thresholds of all sites and queues";
         StaffScope::require(scope(call)?.is_unlimited(), what)?;
-        let missing = || field_invalid("thresholds", "is required");
-        model::validate(&request.thresholds.ok_or_else(missing)?)?;
+        let settings = Settings { thresholds: request.thresholds };
         let store = &self.context.store;
-        let rule = || async {
-            let stored = store.get::<Settings>(CONTROL_GROUP, SINGLETON).await?;
-            let (_, current) = model::thresholds(stored.as_ref());
-            if current != request.expected_version {
-                let message = "someone else changed the thresholds; read them again and retry";
-                return Err(refusal(ErrorReason::Conflict, message));
-            }
-            let thresholds = request.thresholds;
-            let version = store.era().next(current);
-            let settings = Settings { thresholds, version };
-            let mut writes = Transaction::default();
-            writes.create_or_update(stored.as_ref(), &settings);
-            Ok((writes, SetThresholdsResponse { version }))
-        };
-        let key = (CONTROL_GROUP, request.request_id.as_str());
-        store.write(call, key, rule).await
+        store.set_settings(call, &request.request_id, &settings, request.revision).await
     }
 }
 
@@ -158,18 +133,12 @@ impl Service {
 fn check_trend(request: &GetTrendRequest, scope: &StaffScope) -> Result<u64, Refusal> {
     let site = &request.site;
     let queue = &request.queue;
-    validate::name_or_empty("site", site)?;
-    validate::name_or_empty("queue", queue)?;
     if !site.is_empty() && !queue.is_empty() {
         return Err(field_invalid("queue", "cannot be combined with site"));
     }
     StaffScope::require(site.is_empty() || scope.covers_site(site), "this site")?;
     StaffScope::require(queue.is_empty() || scope.covers_queue(queue), "this queue")?;
-    match request.window_ms {
-        0 => Ok(HOUR_MS),
-        window_ms @ 1..=SAMPLE_RETENTION_MS => Ok(window_ms),
-        _ => Err(field_invalid("window_ms", "must be at most 4 hours")),
-    }
+    Ok(if request.window_ms == 0 { HOUR_MS } else { request.window_ms })
 }
 
 fn queue_trends(samples: &[&Sample], scope: &StaffScope) -> Vec<QueueTrend> {

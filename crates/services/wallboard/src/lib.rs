@@ -28,22 +28,9 @@ mod service_test;
 
 use std::sync::Arc;
 
-use requests::methods::Handlers;
 use service_kit::{Registry, ServiceContext};
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.wallboard.v1.rs"));
-}
-
-/// The records. They refer to public messages, so the modules are nested like the packages.
-#[allow(clippy::all, reason = "generated code")]
-mod store {
-    pub mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/antiphon.wallboard.store.v1.rs"));
-    }
-}
+service_kit::include_messages!("antiphon.wallboard", stored);
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry) {
@@ -51,7 +38,5 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
     let sampler = recorder::Sampler(context.clone());
     registry.timers.push(Arc::new(sampler));
     let service = handlers::Service::new(context.clone());
-    let methods = &mut registry.methods;
-    methods.add_schema(&v1::SCHEMA);
-    methods.add_local(Handlers::new(&[handlers::declare]), service);
+    registry.serve(&v1::SCHEMA, &[handlers::declare], service);
 }

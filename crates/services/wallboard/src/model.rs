@@ -1,14 +1,11 @@
 //! The records, the limits and the default thresholds.
 
 use proto_api::v1::Refusal;
-use requests::errors::field_invalid;
-use service_kit::{Entity, Scan, Snapshot, Stored};
+use service_kit::{Entity, HOUR_MS, MINUTE_MS, Scan, Snapshot};
 
-use crate::store::v1::{Sample, Sampling, Settings, Tally};
+use crate::stored::{Sample, Sampling, Settings, Tally};
 use crate::v1::{Figures, NamedFigures, Thresholds};
 
-pub(crate) const MINUTE_MS: u64 = 60_000;
-pub(crate) const HOUR_MS: u64 = 60 * MINUTE_MS;
 /// The time between samples.
 pub(crate) const SAMPLE_INTERVAL_MS: u64 = 15_000;
 /// How long a sample is kept.
@@ -22,7 +19,7 @@ pub(crate) const WINDOW_MS: u64 = 6 * SLICE_MS;
 /// The ID of a record of which a group has only one.
 pub(crate) const SINGLETON: &str = "wallboard";
 
-const DEFAULT_THRESHOLDS: Thresholds = Thresholds {
+pub(crate) const DEFAULT_THRESHOLDS: Thresholds = Thresholds {
     waiting: 20,
     longest_wait_ms: 3 * MINUTE_MS,
     service_level_basis_points: 8_000,
@@ -51,16 +48,7 @@ pub(crate) fn scan_since<E: Entity>(wall_ms: u64) -> Scan {
 
 /// Returns the samples from `wall_ms` on, oldest first.
 pub(crate) fn samples_since(control: &Snapshot, wall_ms: u64) -> Result<Vec<Sample>, Refusal> {
-    let mut scan = scan_since::<Sample>(wall_ms);
-    let mut samples = Vec::new();
-    loop {
-        let page = control.scan::<Sample>(scan.clone())?;
-        samples.extend(page.items.into_iter().map(|stored| stored.value));
-        if page.next_cursor.is_empty() {
-            return Ok(samples);
-        }
-        scan.cursor = page.next_cursor;
-    }
+    control.scan_values(scan_since::<Sample>(wall_ms))
 }
 
 /// Returns the figures of a site or queue. One that is not listed had no activity.
@@ -69,80 +57,42 @@ pub(crate) fn figures_of(rows: &[NamedFigures], name: &str) -> Figures {
     row.and_then(|row| row.figures).unwrap_or_default()
 }
 
-/// Returns the active thresholds and their version.
-pub(crate) fn thresholds(stored: Option<&Stored<Settings>>) -> (Thresholds, u64) {
-    let settings = stored.map(|stored| stored.value).unwrap_or_default();
-    let thresholds = settings.thresholds.unwrap_or(DEFAULT_THRESHOLDS);
-    (thresholds, settings.version)
-}
+pub(crate) const SETTINGS_ID: &str = "wallboard";
 
-/// Checks that every threshold is within its range.
-pub(crate) fn validate(new: &Thresholds) -> Result<(), Refusal> {
-    let at_most = |name: &str, value: u64, max: u64| match value <= max {
-        true => Ok(()),
-        false => {
-            Err(field_invalid(&format!("thresholds.{name}"), format_args!("must be at most {max}")))
-        }
-    };
-    let share = |name, value: u32| at_most(name, value.into(), 10_000);
-    let week_ms = 7 * 24 * HOUR_MS;
-    at_most("waiting", new.waiting.into(), 1_000_000)?;
-    at_most("longest_wait_ms", new.longest_wait_ms, week_ms)?;
-    share("service_level_basis_points", new.service_level_basis_points)?;
-    at_most("asa_ms", new.asa_ms, week_ms)?;
-    share("abandonment_basis_points", new.abandonment_basis_points)?;
-    share("occupancy_basis_points", new.occupancy_basis_points)?;
-    at_most("csat_hundredths", new.csat_hundredths.into(), 500)?;
-    at_most("drift_horizon_ms", new.drift_horizon_ms, 30 * MINUTE_MS)?;
-    at_most("sample_size", new.sample_size.into(), 1_000_000)
-}
-
-impl Entity for Settings {
+impl service_kit::Settings for Settings {
     const KIND: &'static str = "wallboard_settings";
 
-    fn id(&self) -> String {
-        SINGLETON.to_owned()
+    fn scope(&self) -> &str {
+        SETTINGS_ID
+    }
+
+    fn defaults() -> Self {
+        Self { thresholds: Some(DEFAULT_THRESHOLDS) }
     }
 }
 
-impl Entity for Sample {
-    const KIND: &'static str = "wallboard_sample";
-
-    fn id(&self) -> String {
-        time_key(self.wall_ms)
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.wall_ms + SAMPLE_RETENTION_MS
-    }
-}
+service_kit::entity!(|sample| Sample {
+    kind: "wallboard_sample",
+    id: time_key(sample.wall_ms),
+    expires_at_ms: sample.wall_ms + SAMPLE_RETENTION_MS,
+});
 
 // The worker's records are few and may use the reserve, so a full store does not stall its cursor.
-impl Entity for Sampling {
-    const KIND: &'static str = "wallboard_sampling";
-    const RESERVED: bool = true;
+service_kit::entity!(|sampling| Sampling {
+    kind: "wallboard_sampling",
+    reserved: true,
+    id: SINGLETON.to_owned(),
+    due_at_ms: sampling.due_wall_ms,
+});
 
-    fn id(&self) -> String {
-        SINGLETON.to_owned()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.due_wall_ms
-    }
-}
-
-impl Entity for Tally {
-    const KIND: &'static str = "wallboard_tally";
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
+service_kit::entity!(|tally| Tally {
+    kind: "wallboard_tally",
+    reserved: true,
+    id: {
         // The length separates the names, whichever characters they contain.
-        let slice = time_key(self.slice_wall_ms);
-        let length = self.site.len();
-        format!("{slice}/{length}/{}/{}", self.site, self.queue)
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.slice_wall_ms + WINDOW_MS
-    }
-}
+        let slice = time_key(tally.slice_wall_ms);
+        let length = tally.site.len();
+        format!("{slice}/{length}/{}/{}", tally.site, tally.queue)
+    },
+    expires_at_ms: tally.slice_wall_ms + WINDOW_MS,
+});

@@ -8,14 +8,15 @@ use std::cmp::Reverse;
 use proto_api::v1::Refusal;
 use records::Record;
 use service_kit::{
-    CONTROL_GROUP, Entity, FeedEvent, ServiceContext, Snapshot, Stored, Timer, Transaction, Worker,
+    CONTROL_GROUP, Entity, FeedEvent, MINUTE_MS, ServiceContext, Snapshot, Stored, Timer,
+    Transaction, Worker,
 };
 
 use crate::figures;
 use crate::model::{
-    MINUTE_MS, SAMPLE_INTERVAL_MS, SAMPLE_QUEUES_MAX, SINGLETON, SLICE_MS, period_start, time_key,
+    SAMPLE_INTERVAL_MS, SAMPLE_QUEUES_MAX, SINGLETON, SLICE_MS, period_start, time_key,
 };
-use crate::store::v1::{Sample, Sampling, Tally};
+use crate::stored::{Sample, Sampling, Tally};
 use crate::v1::{Figures, GetWallboardResponse, Overflow};
 
 /// The event of a survey's overall score. It also follows each `conversation.rated`, which therefore
@@ -163,6 +164,6 @@ fn sample_of(wall_ms: u64, board: GetWallboardResponse) -> Sample {
         total: board.total,
         sites: board.sites,
         queues,
-        partial: board.ratings_partial || !board.missing_cells.is_empty(),
+        partial: !board.missing_cells.is_empty(),
     }
 }

@@ -16,9 +16,9 @@ use proto_api::v1::{
 use records::Event;
 use requests::methods::{Dispatch, Handlers, MethodTable};
 use service_kit::testing::{MemoryStore, admin_call, context, serve_api};
-use service_kit::{Dispatcher, Registry, Runner};
+use service_kit::{Dispatcher, HOUR_MS, Registry, Runner};
 
-use crate::model::{HOUR_MS, SAMPLE_INTERVAL_MS, WINDOW_MS};
+use crate::model::{SAMPLE_INTERVAL_MS, WINDOW_MS};
 use crate::v1::*;
 
 type SharedStats = Arc<Mutex<RealtimeStats>>;
@@ -238,7 +238,7 @@ async fn trend_continues_without_a_cell_and_is_readable_without_a_quorum() {
     fixture.memory.groups[1].set_quorum(false);
     fixture.intervals(1).await;
     let board = fixture.call(GetWallboardRequest {}).await.unwrap();
-    assert!(board.ratings_partial);
+    assert_eq!(board.missing_cells, ["c1"]);
 
     fixture.memory.groups[0].set_quorum(false);
     fixture.intervals(1).await;
@@ -284,11 +284,11 @@ async fn limited_supervisor_sees_only_their_sites_and_queues() {
     assert_eq!((board.sites.len(), board.overflow.len()), (1, 1));
 }
 
-fn set(request_id: &str, waiting: u32, expected_version: u64) -> SetThresholdsRequest {
+fn set(request_id: &str, waiting: u32, revision: u64) -> SetThresholdsRequest {
     SetThresholdsRequest {
         request_id: request_id.into(),
         thresholds: Some(Thresholds { waiting, ..Thresholds::default() }),
-        expected_version,
+        revision,
     }
 }
 
@@ -297,14 +297,15 @@ async fn thresholds_are_validated_and_a_concurrent_change_is_a_conflict() {
     let fixture = Fixture::start();
     fixture.set_waiting(3);
     for _retry in 0..2 {
-        assert_eq!(fixture.call(set("a", 2, 0)).await.unwrap().version, 1);
+        fixture.call(set("a", 2, 0)).await.unwrap();
     }
     let stale = fixture.call(set("b", 9, 0)).await.unwrap_err();
     assert_eq!(stale.reason(), ErrorReason::Conflict);
     let invalid = fixture.call(set("c", u32::MAX, 1)).await.unwrap_err();
     assert_eq!(invalid.reason(), ErrorReason::FieldInvalid);
     let read = fixture.call(GetThresholdsRequest {}).await.unwrap();
-    assert_eq!((read.thresholds.unwrap().waiting, read.version), (2, 1));
+    assert_eq!(read.thresholds.unwrap().waiting, 2);
+    fixture.call(set("d", 2, read.revision)).await.unwrap();
     let board = fixture.call(GetWallboardRequest {}).await.unwrap();
     assert_eq!(board.alerts.last().unwrap().kind(), AlertKind::Waiting);
 }

@@ -74,14 +74,9 @@ const TYPES: &[&str] = &[
     "training.assigned",
     "training.completed",
 ];
-const FILTERS_MAX: usize = 32;
 
 /// Checks that every filter selects at least one known type, so that a typo is not silently ignored.
 pub(crate) fn validate_filters(filters: &[String]) -> Result<(), Refusal> {
-    if filters.len() > FILTERS_MAX {
-        let problem = format!("has more than {FILTERS_MAX} entries");
-        return Err(field_invalid("event_types", problem));
-    }
     let is_known = |filter: &String| TYPES.iter().any(|kind| matches(filter, kind));
     if filters.iter().all(is_known) {
         return Ok(());

@@ -6,29 +6,27 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::{join_all, select_all};
+use futures::FutureExt as _;
+use futures::future::select_all;
 use proto_api::v1::Refusal;
 use records::Query;
 use requests::errors::field_invalid;
 use requests::limits::PageLimits;
-use requests::methods::Handlers;
-use service_kit::{ServiceContext, group_name};
-use tokio::time::{Instant, timeout, timeout_at};
+use service_kit::{Answers, ServiceContext, ask_groups, group_name};
+use tokio::time::{Instant, sleep_until};
 
 use crate::event;
+use crate::handlers::Service;
 use crate::v1::{Event, EventGap, ListEventsRequest, ListEventsResponse};
 
-/// How long a call waits for a group before reporting it as missing. It leaves a client with a 5 s
-/// timeout enough time to receive the other groups' data.
-pub(crate) const GROUP_WAIT: Duration = Duration::from_secs(3);
 /// Maximum duration of a long poll in milliseconds, which is below the deadline of a unary call.
 const WAIT_MS_MAX: u32 = 8_000;
 const CURSOR_BYTES_MAX: usize = 16 * 1024;
 const PAGE: PageLimits = PageLimits { default: 100, max: 250 };
 
-pub(crate) fn declare(handlers: &mut Handlers<ServiceContext>) {
-    handlers.add::<ListEventsRequest>(|context, request, _| Box::pin(list(context, request)));
-}
+service_kit::declare_handlers!(|service: &Service, request, call| {
+    ListEventsRequest => list(&service.context, request).await,
+});
 
 /// A reader's position in one group's feed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -70,7 +68,6 @@ struct Reader<'a> {
     request: &'a ListEventsRequest,
     group: u32,
     position: Position,
-    has_responded: bool,
     /// The store's revision, if the last read reached the end of the feed.
     caught_up_at: Option<u64>,
     events: Vec<Event>,
@@ -101,7 +98,6 @@ impl Reader<'_> {
         let reached = page.events.last().map_or(last, |entry| entry.sequence);
         self.position = Position::After(reached);
         self.caught_up_at = (reached == last).then_some(page.revision);
-        self.has_responded = true;
         for entry in &page.events {
             if event::selects(&self.request.event_types, &entry.event.kind) {
                 let cluster_id = &self.context.cluster_id;
@@ -109,10 +105,6 @@ impl Reader<'_> {
             }
         }
         Ok(())
-    }
-
-    async fn read_once(&mut self) {
-        drop(timeout(GROUP_WAIT, self.read()).await);
     }
 
     /// Reads until there is something to report. If the group fails, the next call reports it.
@@ -139,40 +131,42 @@ async fn list(
         // The group is newer than the cursor.
         (false, _) => Position::After(0),
     };
-    let mut readers = Vec::new();
-    for group in context.store.groups() {
-        readers.push(Reader {
+    let groups = context.store.groups();
+    for group in &groups {
+        positions.entry(*group).or_insert(start);
+    }
+    let read = |group: u32| {
+        let mut reader = Reader {
             context,
             request,
             group,
-            position: positions.get(&group).copied().unwrap_or(start),
-            has_responded: false,
+            position: positions[&group],
             caught_up_at: None,
             events: Vec::new(),
             missed: None,
-        });
-    }
-
-    let mut reads = Vec::new();
-    for reader in &mut readers {
-        reads.push(reader.read_once());
-    }
-    join_all(reads).await;
-    if !readers.is_empty() && !readers.iter().any(Reader::has_news) && Instant::now() < deadline {
-        let mut waits = Vec::new();
-        for reader in &mut readers {
-            waits.push(Box::pin(reader.wait_for_news()));
+        };
+        async move {
+            reader.read().await?;
+            Ok(reader)
         }
-        drop(timeout_at(deadline, select_all(waits)).await);
+    };
+    let Answers { found: mut readers, missing_cells, .. } = ask_groups(&groups, read).await;
+    if !readers.iter().any(Reader::has_news) && Instant::now() < deadline {
+        let mut waits = vec![sleep_until(deadline).boxed()];
+        for reader in &mut readers {
+            waits.push(reader.wait_for_news().boxed());
+        }
+        select_all(waits).await;
     }
 
     positions.extend(readers.iter().map(|reader| (reader.group, reader.position)));
-    Ok(merge(readers, format_cursor(&positions)))
+    let next_cursor = format_cursor(&positions);
+    Ok(ListEventsResponse { next_cursor, missing_cells, ..merge(readers) })
 }
 
 /// Merges the groups' events by time. Each group's order is kept even if its clock went backward.
-fn merge(readers: Vec<Reader<'_>>, next_cursor: String) -> ListEventsResponse {
-    let mut response = ListEventsResponse { next_cursor, ..ListEventsResponse::default() };
+fn merge(readers: Vec<Reader<'_>>) -> ListEventsResponse {
+    let mut response = ListEventsResponse::default();
     let mut timed = Vec::new();
     for reader in readers {
         let group = group_name(reader.group);
@@ -183,8 +177,6 @@ fn merge(readers: Vec<Reader<'_>>, next_cursor: String) -> ListEventsResponse {
         }
         if let Some(missed) = reader.missed {
             response.gaps.push(EventGap { group, missed });
-        } else if !reader.has_responded {
-            response.missing_groups.push(group);
         }
     }
     timed.sort_by_key(|(wall_ms, _)| *wall_ms);

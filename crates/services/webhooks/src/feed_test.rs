@@ -41,7 +41,7 @@ async fn cursor_keeps_its_position_in_a_group_that_is_down() {
     fixture.memory.groups[1].set_quorum(false);
     let page = list(&fixture, &cursor).await;
     assert!(page.events.is_empty());
-    assert_eq!(page.missing_groups, ["c1"]);
+    assert_eq!(page.missing_cells, ["c1"]);
     fixture.memory.groups[1].set_quorum(true);
     assert_eq!(list(&fixture, &page.next_cursor).await.events.len(), 1);
 }

@@ -4,24 +4,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use futures::future::{join, join_all};
+use futures::future::{join_all, try_join};
 use outbound::address_guard::Guard;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, exhausted, field_invalid, not_found, refusal};
 use requests::limits::PageLimits;
-use requests::methods::Handlers;
-use requests::validate;
 use service_kit::{
-    CONTROL_GROUP, Entity, Order, Page, Scan, SealedValue, ServiceContext, Stored, Transaction,
-    group_name,
+    Answers, CONTROL_GROUP, Entity, Order, Page, Scan, SealedValue, ServiceContext, Stored,
+    Transaction, ask_groups,
 };
 use tokio::sync::Semaphore;
 
 use crate::event;
-use crate::feed::GROUP_WAIT;
 use crate::model::{ENDPOINTS_MAX, State};
 use crate::sender::{Outcome, Sender, Target};
 use crate::stored::{Delivery, Endpoint, RemovedEndpoint};
@@ -47,25 +42,18 @@ const REPLAY_BYTES_MAX: u64 = records::limits::TXN_BYTES_MAX / 2;
 const CLEANUP_DELAY_MS: u64 = 5_000;
 const FAILURES_PAGE: PageLimits = PageLimits { default: 100, max: 1_000 };
 
-pub(crate) fn declare(handlers: &mut Handlers<Service>) {
-    handlers
-        .add::<AddWebhookRequest>(|service, request, call| Box::pin(service.add(request, call)));
-    handlers.add::<ListWebhooksRequest>(|service, _, _| Box::pin(service.list()));
-    handlers.add::<TestWebhookRequest>(|service, request, _| Box::pin(service.test(request)));
-    handlers.add::<ListFailedDeliveriesRequest>(|service, request, _| {
-        Box::pin(service.list_failed(request))
-    });
-    handlers.add::<ReplayDeliveriesRequest>(|service, request, call| {
-        Box::pin(service.replay(request, call))
-    });
-    handlers.add::<RemoveWebhookRequest>(|service, request, call| {
-        Box::pin(service.remove(request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Service, request, call| {
+    AddWebhookRequest => service.add(request, call).await,
+    ListWebhooksRequest => service.list().await,
+    TestWebhookRequest => service.test(request).await,
+    ListFailedDeliveriesRequest => service.list_failed(request).await,
+    ReplayDeliveriesRequest => service.replay(request, call).await,
+    RemoveWebhookRequest => service.remove(request, call).await,
+});
 
 /// The state of the handlers.
 pub(crate) struct Service {
-    context: ServiceContext,
+    pub(crate) context: ServiceContext,
     guard: Guard,
     sender: Arc<dyn Sender>,
     tests: Semaphore,
@@ -88,7 +76,6 @@ impl Service {
         call: &ForwardCall,
     ) -> Result<AddWebhookResponse, Refusal> {
         event::validate_filters(&request.event_types)?;
-        validate::name_or_empty("description", &request.description)?;
         let store = &self.context.store;
         let key = (CONTROL_GROUP, &*request.request_id);
         let mut response = store.write(call, key, || self.decide_add(request)).await?;
@@ -134,24 +121,17 @@ impl Service {
         endpoints.sort_by_key(|endpoint| endpoint.created_wall_ms);
         let statuses = join_all(endpoints.into_iter().map(|endpoint| self.status(endpoint))).await;
         let (webhooks, missing): (Vec<_>, Vec<_>) = statuses.into_iter().unzip();
-        let missing: BTreeSet<u32> = missing.into_iter().flatten().collect();
-        Ok(ListWebhooksResponse {
-            webhooks,
-            missing_groups: missing.into_iter().map(group_name).collect(),
-        })
+        let missing = BTreeSet::from_iter(missing.into_iter().flatten());
+        Ok(ListWebhooksResponse { webhooks, missing_cells: Vec::from_iter(missing) })
     }
 
     /// Returns an endpoint's status, and the groups that did not respond.
-    async fn status(&self, endpoint: Endpoint) -> (WebhookStatus, Vec<u32>) {
+    async fn status(&self, endpoint: Endpoint) -> (WebhookStatus, Vec<String>) {
         let mut pending = DeliveryCount::default();
         let mut failed = DeliveryCount::default();
         let mut last_error = String::new();
-        let mut missing = Vec::new();
-        for (group, backlog) in self.backlogs(&endpoint.id, COUNT_MAX).await {
-            let Some(backlog) = backlog else {
-                missing.push(group);
-                continue;
-            };
+        let backlogs = self.backlogs(&endpoint.id, COUNT_MAX).await;
+        for backlog in backlogs.found {
             for (total, page) in [(&mut pending, &backlog.pending), (&mut failed, &backlog.failed)]
             {
                 total.count += page.items.len() as u32;
@@ -169,11 +149,10 @@ impl Service {
             failed: Some(failed),
             last_error,
         };
-        (status, missing)
+        (status, backlogs.missing_cells)
     }
 
     async fn test(&self, request: &TestWebhookRequest) -> Result<TestWebhookResponse, Refusal> {
-        validate::name("webhook_id", &request.webhook_id)?;
         let permit = self.tests.try_acquire();
         let _permit = permit.map_err(|_| exhausted("webhook tests", TESTS_MAX))?;
         let target = self.target(&request.webhook_id).await?;
@@ -204,39 +183,17 @@ impl Service {
         &self,
         request: &ListFailedDeliveriesRequest,
     ) -> Result<ListFailedDeliveriesResponse, Refusal> {
-        let (first, cursor) = parse_page_token(&request.page_token)
-            .ok_or_else(|| field_invalid("page_token", "is not a token that this API returned"))?;
         self.endpoint(&request.webhook_id).await?;
+        let store = &self.context.store;
         let limit = FAILURES_PAGE.size(request.page_size) as u32;
-        let mut groups = self.context.store.groups();
-        groups.retain(|group| *group >= first);
-        let mut scans = Vec::new();
-        for &group in &groups {
-            let mut scan = State::Failed.scan(&request.webhook_id, limit);
-            if group == first {
-                scan.cursor.clone_from(&cursor);
-            }
-            scans.push(self.scan(group, scan));
-        }
-        let pages = join_all(scans).await;
-        let mut response = ListFailedDeliveriesResponse::default();
-        for (group, page) in groups.into_iter().zip(pages) {
-            match page {
-                None => response.missing_groups.push(group_name(group)),
-                Some(page) if page.items.is_empty() || !response.next_page_token.is_empty() => {}
-                Some(_) if !response.deliveries.is_empty() => {
-                    response.next_page_token = page_token(group, "");
-                }
-                Some(page) => {
-                    let items = page.items.into_iter();
-                    response.deliveries = items.map(|stored| stored.value.into()).collect();
-                    if !page.next_cursor.is_empty() {
-                        response.next_page_token = page_token(group, &page.next_cursor);
-                    }
-                }
-            }
-        }
-        Ok(response)
+        let scan = State::Failed.scan(&request.webhook_id, limit);
+        let (page, missing_cells) =
+            store.scan_in_turn::<Delivery>(store.groups(), scan, &request.page_token).await?;
+        Ok(ListFailedDeliveriesResponse {
+            deliveries: page.items.into_iter().map(|stored| stored.value.into()).collect(),
+            next_page_token: page.next_cursor,
+            missing_cells,
+        })
     }
 
     async fn replay(
@@ -276,15 +233,14 @@ impl Service {
     ) -> Result<ReplayDeliveriesResponse, Refusal> {
         let mut chosen = None;
         let mut others_remain = false;
-        let mut missing_groups = Vec::new();
-        for (group, backlog) in self.backlogs(&request.webhook_id, REPLAY_MAX).await {
-            match backlog {
-                None => missing_groups.push(group_name(group)),
-                Some(backlog) if backlog.failed.items.is_empty() => {}
-                Some(backlog) if chosen.is_none() && backlog.pending.next_cursor.is_empty() => {
-                    chosen = Some(group);
-                }
-                Some(_) => others_remain = true,
+        let backlogs = self.backlogs(&request.webhook_id, REPLAY_MAX).await;
+        for (group, backlog) in backlogs.cells.into_iter().zip(backlogs.found) {
+            if backlog.failed.items.is_empty() {
+                continue;
+            }
+            match chosen.is_none() && backlog.pending.next_cursor.is_empty() {
+                true => chosen = Some(group),
+                false => others_remain = true,
             }
         }
         // A call that replays nothing still commits its audit entry.
@@ -292,7 +248,7 @@ impl Service {
         let rule = || self.decide_replay_batch(chosen, &request.webhook_id);
         let mut response = self.context.store.write(call, key, rule).await?;
         response.more |= others_remain;
-        response.missing_groups = missing_groups;
+        response.missing_cells = backlogs.missing_cells;
         Ok(response)
     }
 
@@ -315,7 +271,7 @@ impl Service {
     fn reschedule(&self, failed: &[Stored<Delivery>]) -> (Transaction, ReplayDeliveriesResponse) {
         let mut writes = Transaction::default();
         let mut response = ReplayDeliveriesResponse::default();
-        let now_ms = self.context.env.clock.now_ms();
+        let now_ms = self.context.now_ms();
         for stored in failed {
             if writes.bytes() > REPLAY_BYTES_MAX {
                 response.more = true;
@@ -350,7 +306,7 @@ impl Service {
             .delete::<SealedValue>(&Target::vault_name(id))
             .put(&RemovedEndpoint {
                 id: id.to_owned(),
-                due_wall_ms: self.context.env.clock.now_ms() + CLEANUP_DELAY_MS,
+                due_wall_ms: self.context.now_ms() + CLEANUP_DELAY_MS,
             });
         Ok((writes, RemoveWebhookResponse {}))
     }
@@ -362,7 +318,6 @@ impl Service {
     }
 
     async fn endpoint(&self, id: &str) -> Result<Stored<Endpoint>, Refusal> {
-        validate::name("webhook_id", id)?;
         let stored = self.context.store.get::<Endpoint>(CONTROL_GROUP, id).await?;
         stored.ok_or_else(|| not_found(Endpoint::KIND, id))
     }
@@ -375,36 +330,15 @@ impl Service {
         Target::decode(&self.context.vault.open(&sealed.value)?)
     }
 
-    /// Returns an endpoint's backlog in every group, or `None` for a group that did not respond.
-    async fn backlogs(&self, endpoint_id: &str, limit: u32) -> Vec<(u32, Option<Backlog>)> {
-        let backlog = |group: u32| async move {
-            let pending = self.scan(group, State::Pending.scan(endpoint_id, limit));
-            let failed = self.scan(group, State::Failed.scan(endpoint_id, limit));
-            let (pending, failed) = join(pending, failed).await;
-            let pages = pending.zip(failed);
-            (group, pages.map(|(pending, failed)| Backlog { pending, failed }))
+    /// Returns an endpoint's backlog in every group.
+    async fn backlogs(&self, endpoint_id: &str, limit: u32) -> Answers<Backlog> {
+        let store = &self.context.store;
+        let backlog = |group| async move {
+            let pending = store.scan(group, State::Pending.scan(endpoint_id, limit));
+            let failed = store.scan(group, State::Failed.scan(endpoint_id, limit));
+            let (pending, failed) = try_join(pending, failed).await?;
+            Ok(Backlog { pending, failed })
         };
-        join_all(self.context.store.groups().into_iter().map(backlog)).await
+        ask_groups(&store.groups(), backlog).await
     }
-
-    /// Returns a page of deliveries, or `None` if the group did not respond.
-    async fn scan(&self, group: u32, scan: Scan) -> Option<Page<Delivery>> {
-        let page = self.context.store.scan::<Delivery>(group, scan);
-        tokio::time::timeout(GROUP_WAIT, page).await.ok()?.ok()
-    }
-}
-
-fn page_token(group: u32, cursor: &str) -> String {
-    URL_SAFE_NO_PAD.encode(format!("{group}:{cursor}"))
-}
-
-/// Returns the group at which a page starts, and the scan cursor within that group.
-fn parse_page_token(token: &str) -> Option<(u32, String)> {
-    if token.is_empty() {
-        return Some((CONTROL_GROUP, String::new()));
-    }
-    let text = String::from_utf8(URL_SAFE_NO_PAD.decode(token).ok()?).ok()?;
-    let (group, cursor) = text.split_once(':')?;
-    let is_bounded = cursor.len() <= records::limits::KEY_BYTES_MAX;
-    is_bounded.then_some((group.parse().ok()?, cursor.to_owned()))
 }

@@ -33,7 +33,6 @@ use std::io;
 use std::sync::Arc;
 
 use outbound::address_guard::Guard;
-use requests::methods::Handlers;
 use service_kit::{Registry, ServiceContext};
 
 pub use event::cloud_event;
@@ -43,16 +42,7 @@ use crate::handlers::Service;
 use crate::metrics::Metrics;
 use crate::sender::{HttpSender, Sender};
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.webhooks.v1.rs"));
-}
-
-#[allow(clippy::all, reason = "generated code")]
-mod stored {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.webhooks.store.v1.rs"));
-}
+service_kit::include_messages!("antiphon.webhooks", stored);
 
 /// Adds the service to a node.
 ///
@@ -83,9 +73,6 @@ fn register_with(
     }));
     let cleanup = timers::CleanupTimer(context.clone());
     registry.timers.push(Arc::new(cleanup));
-    let methods = &mut registry.methods;
-    methods.add_schema(&v1::SCHEMA);
     let service = Service::new(context.clone(), guard, sender);
-    methods.add_local(Handlers::new(&[handlers::declare]), service);
-    methods.add_local(Handlers::new(&[feed::declare]), context.clone());
+    registry.serve(&v1::SCHEMA, &[handlers::declare, feed::declare], service);
 }

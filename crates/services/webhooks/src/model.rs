@@ -3,19 +3,17 @@
 use std::time::Duration;
 
 use platform::Random;
-use service_kit::{Entity, Scan};
+use service_kit::{Entity as _, RetryPolicy, Scan};
 
 use crate::stored::{Delivery, Endpoint, RemovedEndpoint};
 use crate::v1;
 
 /// Maximum number of webhooks. Every event is matched against each of them.
 pub(crate) const ENDPOINTS_MAX: u32 = 16;
-/// The number of attempts after which a delivery fails. They span about 24 hours.
-pub(crate) const ATTEMPTS_MAX: u32 = 11;
-/// The delay after the first attempt. Each further delay is four times as long.
-const FIRST_DELAY: Duration = Duration::from_secs(2);
-/// Maximum delay between two attempts before jitter. It also limits `Retry-After`.
-pub(crate) const DELAY_MAX: Duration = Duration::from_secs(7 * 3_600);
+/// The attempts of a delivery, which span about 24 hours. The longest delay applies before jitter,
+/// and also limits `Retry-After`.
+pub(crate) const RETRY: RetryPolicy =
+    RetryPolicy::growing(2_000, 7 * 3_600_000).with_factor(4).with_attempts(11);
 /// The fraction by which a delay varies in each direction.
 const JITTER: f64 = 0.2;
 /// How long a failed delivery can be replayed, in milliseconds.
@@ -43,17 +41,11 @@ impl State {
     }
 }
 
-impl Entity for Endpoint {
-    const KIND: &'static str = "webhook";
-
-    fn id(&self) -> String {
-        self.id.clone()
-    }
-
-    fn unique_keys(&self) -> Vec<String> {
-        vec![format!("slot/{}", self.slot)]
-    }
-}
+service_kit::entity!(|endpoint| Endpoint {
+    kind: "webhook",
+    id: endpoint.id.clone(),
+    unique_keys: vec![format!("slot/{}", endpoint.slot)],
+});
 
 impl From<Endpoint> for v1::Webhook {
     fn from(endpoint: Endpoint) -> Self {
@@ -67,42 +59,24 @@ impl From<Endpoint> for v1::Webhook {
     }
 }
 
-impl Entity for RemovedEndpoint {
-    const KIND: &'static str = "removed_webhook";
-    const RESERVED: bool = true;
+service_kit::entity!(|endpoint| RemovedEndpoint {
+    kind: "removed_webhook",
+    reserved: true,
+    id: endpoint.id.clone(),
+    due_at_ms: endpoint.due_wall_ms,
+});
 
-    fn id(&self) -> String {
-        self.id.clone()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.due_wall_ms
-    }
-}
-
-impl Entity for Delivery {
-    const KIND: &'static str = "webhook_delivery";
-    const RESERVED: bool = true;
-
-    fn id(&self) -> String {
-        format!("{}/{}", self.endpoint_id, self.event_id)
-    }
-
-    fn index_keys(&self) -> Vec<String> {
-        vec![self.state().index_key(&self.endpoint_id)]
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        self.due_wall_ms
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        match self.state() {
-            State::Pending => 0,
-            State::Failed => self.failed_wall_ms + FAILURE_RETENTION_MS,
-        }
-    }
-}
+service_kit::entity!(|delivery| Delivery {
+    kind: "webhook_delivery",
+    reserved: true,
+    id: format!("{}/{}", delivery.endpoint_id, delivery.event_id),
+    index_keys: vec![delivery.state().index_key(&delivery.endpoint_id)],
+    due_at_ms: delivery.due_wall_ms,
+    expires_at_ms: match delivery.state() {
+        State::Pending => 0,
+        State::Failed => delivery.failed_wall_ms + FAILURE_RETENTION_MS,
+    },
+});
 
 impl Delivery {
     pub(crate) fn state(&self) -> State {
@@ -136,13 +110,12 @@ impl Delivery {
         now_ms: u64,
         random: &Random,
     ) -> Self {
-        let backoff = FIRST_DELAY.saturating_mul(4_u32.saturating_pow(self.attempts));
         self.attempts += 1;
-        if self.attempts >= ATTEMPTS_MAX {
+        if RETRY.is_exhausted(self.attempts) {
             return self.failed(error, now_ms);
         }
-        let delay = random.jitter(backoff.min(DELAY_MAX), JITTER);
-        let delay = delay.max(retry_after.min(DELAY_MAX));
+        let delay = random.jitter(RETRY.delay(self.attempts), JITTER);
+        let delay = delay.max(retry_after.min(Duration::from_millis(RETRY.delay_ms_max)));
         Self { due_wall_ms: now_ms + delay.as_millis() as u64, error, ..self }
     }
 }
@@ -171,7 +144,7 @@ mod tests {
             let now_ms = delivery.due_wall_ms;
             delivery = delivery.after_attempt(Default::default(), now_ms, &random);
         }
-        assert_eq!((delivery.attempts, delivery.due_at_ms()), (ATTEMPTS_MAX, 0));
+        assert_eq!((delivery.attempts, delivery.due_at_ms()), (11, 0));
         assert!((19..29).contains(&(delivery.failed_wall_ms / 3_600_000)));
     }
 
@@ -183,6 +156,6 @@ mod tests {
             Duration::from_millis(delivery.due_wall_ms)
         };
         assert_eq!(due_after(Duration::from_secs(90)), Duration::from_secs(90));
-        assert_eq!(due_after(Duration::MAX), DELAY_MAX);
+        assert_eq!(due_after(Duration::MAX), Duration::from_secs(7 * 3_600));
     }
 }

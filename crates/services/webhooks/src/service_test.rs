@@ -15,16 +15,15 @@ use proto_api::v1::{ErrorReason, Refusal};
 use records::{Event, Records};
 use requests::methods::{Dispatch, MethodTable};
 use service_kit::testing::{MemoryStore, admin_call, context};
-use service_kit::{Entity, Registry, Runner};
+use service_kit::{Entity, HOUR_MS, Registry, Runner};
 
-use crate::model::{ATTEMPTS_MAX, ENDPOINTS_MAX};
+use crate::model::{ENDPOINTS_MAX, RETRY};
 use crate::sender::{Outcome, Sender, Target};
 use crate::stored::Delivery;
 use crate::v1::*;
 
 const URL: &str = "https://8.8.8.8/hidden";
 const HANGING_URL: &str = "https://8.8.4.4/";
-const HOUR_MS: u64 = 3_600_000;
 
 /// Records the event ID of each request to [`URL`], and responds with `status`.
 struct Receiver {
@@ -173,7 +172,7 @@ async fn exhausted_delivery_is_listed_and_replayed_with_the_same_id() {
     let webhook_id = fixture.add(URL).await;
     fixture.respond_with(500);
     fixture.emit(2, "conversation.opened", 1);
-    for _ in 0..ATTEMPTS_MAX + 2 {
+    for _ in 0..RETRY.attempts_max + 2 {
         fixture.advance(9 * HOUR_MS).await;
     }
     let request = ListFailedDeliveriesRequest {
@@ -191,7 +190,7 @@ async fn exhausted_delivery_is_listed_and_replayed_with_the_same_id() {
     };
     assert_eq!(fixture.call(request).await.unwrap().replayed, 1);
     fixture.advance(0).await;
-    let expected = vec![failed.event_id; ATTEMPTS_MAX as usize + 1];
+    let expected = vec![failed.event_id; RETRY.attempts_max as usize + 1];
     assert_eq!(fixture.received(), expected);
     assert_eq!(fixture.backlog().await, (0, 0));
 }

@@ -6,11 +6,13 @@ use std::time::Duration;
 use futures::future::join_all;
 use proto_api::v1::{ErrorReason, Refusal};
 use records::Record;
-use service_kit::{CONTROL_GROUP, Entity, Order, Scan, ServiceContext, Stored, Timer, Transaction};
+use service_kit::{
+    CONTROL_GROUP, Entity, Order, RetryPolicy, Scan, ServiceContext, Stored, Timer, Transaction,
+};
 use tokio::time::Instant;
 
 use crate::metrics::Metrics;
-use crate::model::{ENDPOINTS_MAX, State};
+use crate::model::{ENDPOINTS_MAX, RETRY, State};
 use crate::sender::{Sender, Target};
 use crate::stored::{Delivery, Endpoint, RemovedEndpoint};
 
@@ -21,8 +23,8 @@ const CONCURRENT_MAX: usize = 16;
 /// The number of running timers above which an endpoint gets only one. The runner allows 64, so every
 /// endpoint can always make progress.
 const SHARED_SLOTS: usize = 64 - ENDPOINTS_MAX as usize;
-/// How long the cleanup waits for a group that did not respond, in milliseconds.
-const CLEANUP_RETRY_MS: u64 = 60_000;
+/// How long the cleanup waits for a group that did not respond.
+const CLEANUP_RETRY: RetryPolicy = RetryPolicy::fixed(60_000);
 
 /// Attempts a due delivery, and then deletes it, reschedules it or moves it to the failure list.
 pub(crate) struct DeliveryTimer {
@@ -67,7 +69,7 @@ impl Timer for DeliveryTimer {
     }
 
     fn horizon_ms(&self) -> Option<u64> {
-        Some(2 * crate::model::DELAY_MAX.as_millis() as u64)
+        Some(2 * RETRY.delay_ms_max)
     }
 
     fn is_outbound(&self) -> bool {
@@ -141,7 +143,7 @@ impl Timer for CleanupTimer {
     }
 
     fn horizon_ms(&self) -> Option<u64> {
-        Some(CLEANUP_RETRY_MS)
+        Some(CLEANUP_RETRY.delay_ms_max)
     }
 
     async fn fire(&self, group: u32, due: &Record) -> Result<(), Refusal> {
@@ -154,7 +156,7 @@ impl Timer for CleanupTimer {
         } else {
             writes.put(&RemovedEndpoint {
                 id: removed.id.clone(),
-                due_wall_ms: self.0.env.clock.now_ms() + CLEANUP_RETRY_MS,
+                due_wall_ms: CLEANUP_RETRY.due_ms(1, self.0.env.clock.now_ms()),
             });
         }
         self.0.store.commit(group, writes).await.map(drop)

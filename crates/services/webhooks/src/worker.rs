@@ -128,7 +128,7 @@ impl Worker for Dispatcher {
         }
         let failed_max = self.failed_max(group);
         let pending_max = failed_max.min(PENDING_MAX / endpoints.len() as u64);
-        let now_ms = self.context.env.clock.now_ms();
+        let now_ms = self.context.now_ms();
         let event = event::to_api(&self.context.cluster_id, group, entry);
 
         let mut counts = self.counts.lock();

@@ -17,21 +17,11 @@ mod visitors;
 
 use std::sync::Arc;
 
-use requests::methods::Handlers;
 use service_kit::{PersonalData, Registry, ServiceContext};
 use tokio::sync::watch;
 use types::routing_config::VersionedRoutingConfig;
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.widget.v1.rs"));
-}
-
-#[allow(clippy::all, reason = "generated code")]
-mod stored {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.widget.store.v1.rs"));
-}
+service_kit::include_messages!("antiphon.widget", stored);
 
 /// The service's state on one node.
 pub struct Widgets {
@@ -54,24 +44,14 @@ pub fn register(
     let personal_data: Arc<dyn PersonalData> = widgets.clone();
     let personal_data = Arc::downgrade(&personal_data);
     context.links.personal_data.lock().push(personal_data);
-    registry.methods.add_schema(&v1::SCHEMA);
-    let handlers = Handlers::new(&[declare]);
-    registry.methods.add_local(handlers, widgets.clone());
+    registry.serve(&v1::SCHEMA, &[declare], widgets.clone());
     widgets
 }
 
-fn declare(handlers: &mut Handlers<Arc<Widgets>>) {
-    handlers.add::<v1::GetWidgetRequest>(|widgets, request, _| Box::pin(widgets.get(request)));
-    handlers.add::<v1::GetWidgetSettingsRequest>(|widgets, request, _| {
-        Box::pin(widgets.get_settings(request))
-    });
-    handlers.add::<v1::SetWidgetSettingsRequest>(|widgets, request, call| {
-        Box::pin(widgets.set_settings(request, call))
-    });
-    handlers.add::<v1::GetVisitorDetailsRequest>(|widgets, request, call| {
-        Box::pin(visitors::get(&widgets.context, request, call))
-    });
-    handlers.add::<v1::SetVisitorDetailsRequest>(|widgets, request, call| {
-        Box::pin(visitors::set(&widgets.context, request, call))
-    });
-}
+service_kit::declare_handlers!(|widgets: &Arc<Widgets>, request, call| {
+    v1::GetWidgetRequest => widgets.get(request).await,
+    v1::GetWidgetSettingsRequest => widgets.get_settings(request).await,
+    v1::SetWidgetSettingsRequest => widgets.set_settings(request, call).await,
+    v1::GetVisitorDetailsRequest => visitors::get(&widgets.context, request, call).await,
+    v1::SetVisitorDetailsRequest => visitors::set(&widgets.context, request, call).await,
+});

@@ -36,7 +36,10 @@ fn engine(handlers: &mut Handlers<AtomicUsize>) {
     handlers
         .add::<api::GetTranscriptRequest>(|_, request, _| Box::pin(read(&request.conversation_id)));
     handlers.add::<api::GetConversationRequest>(|_, request, _| {
-        Box::pin(read(&request.conversation_id))
+        Box::pin(async {
+            let conversation = Some(read(&request.conversation_id).await?);
+            Ok(api::GetConversationResponse { conversation, ..Default::default() })
+        })
     });
 }
 

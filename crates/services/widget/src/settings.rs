@@ -9,27 +9,24 @@ use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, field_invalid, internal, refusal};
 use requests::validate;
-use service_kit::{CONTROL_GROUP, Entity, Transaction};
+use service_kit::{CONTROL_GROUP, Stored, locales};
 use types::ids::AccountId;
 use types::routing_config::{ChannelAccountConfig, VersionedRoutingConfig};
 
 use crate::stored::Widget;
 use crate::{Widgets, v1};
 
-const ORIGINS_MAX: usize = 32;
-const TEXT_BYTES_MAX: usize = 512;
 /// Maximum size of the logo's image, before it is encoded as a URL.
 const LOGO_BYTES_MAX: usize = 48 * 1024;
 const LOGO_TYPES: [&str; 3] = ["png", "jpeg", "webp"];
-const LANGUAGES: [&str; 4] = ["en", "de", "zh-Hans", "zh-Hant"];
 /// How long a write waits for a channel account that was just created through another node.
 const ACCOUNT_WAIT: Duration = Duration::from_secs(1);
 
-impl Entity for Widget {
+impl service_kit::Settings for Widget {
     const KIND: &'static str = "widget";
 
-    fn id(&self) -> String {
-        self.account.clone()
+    fn scope(&self) -> &str {
+        &self.account
     }
 }
 
@@ -55,9 +52,8 @@ impl Widgets {
     ) -> Result<(ChannelAccountConfig, v1::WidgetSettings), Refusal> {
         validate::name("account", account)?;
         let config = find_account(self.routing_config.borrow().as_ref(), account).cloned();
-        let stored = self.context.store.local_control().get::<Widget>(account)?;
-        let settings = stored.map(|stored| stored.value.decode_settings()).transpose()?;
-        let found = config.zip(settings.filter(|settings| settings.enabled));
+        let settings = self.context.store.local_settings::<Widget>(account)?.decode_settings()?;
+        let found = config.zip(settings.enabled.then_some(settings));
         found.ok_or_else(|| account_not_found(account, "does not exist or has no enabled widget"))
     }
 
@@ -65,13 +61,9 @@ impl Widgets {
         &self,
         request: &v1::GetWidgetSettingsRequest,
     ) -> Result<v1::GetWidgetSettingsResponse, Refusal> {
-        validate::name("account", &request.account)?;
-        let store = &self.context.store;
-        let (mut settings, revision) =
-            match store.get::<Widget>(CONTROL_GROUP, &request.account).await? {
-                Some(stored) => (stored.value.decode_settings()?, stored.revision),
-                None => (v1::WidgetSettings::default(), 0),
-            };
+        let Stored { value, revision } =
+            self.context.store.settings::<Widget>(&request.account).await?;
+        let mut settings = value.decode_settings()?;
         settings.appearance.get_or_insert_default();
         Ok(v1::GetWidgetSettingsResponse { settings: Some(settings), revision })
     }
@@ -83,22 +75,12 @@ impl Widgets {
     ) -> Result<v1::SetWidgetSettingsResponse, Refusal> {
         let account = &request.account;
         let store = &self.context.store;
-        validate::name("account", account)?;
-        let settings = request.settings.as_ref();
-        let settings = settings.ok_or_else(|| field_invalid("settings", "is required"))?;
+        let settings = &request.settings.clone().unwrap_or_default();
         check(settings)?;
         let widget = Widget { account: account.clone(), settings: settings.encode_to_vec().into() };
         let rule = || async {
             self.require_account(account).await?;
-            let mut writes = Transaction::default();
-            match store.get::<Widget>(CONTROL_GROUP, account).await? {
-                None if request.revision == 0 => writes.create(&widget),
-                Some(read) if read.revision == request.revision => writes.update(&read, &widget),
-                _ => {
-                    let message = "the widget's settings have changed; read them and try again";
-                    return Err(refusal(ErrorReason::Conflict, message));
-                }
-            };
+            let writes = store.replace(&widget, request.revision).await?;
             Ok((writes, v1::SetWidgetSettingsResponse {}))
         };
         let target = (CONTROL_GROUP, request.request_id.as_str());
@@ -131,11 +113,9 @@ fn account_not_found(account: &str, problem: &str) -> Refusal {
 fn check(settings: &v1::WidgetSettings) -> Result<(), Refusal> {
     let origins = &settings.allowed_origins;
     // The origins become part of a Content-Security-Policy header.
-    if origins.len() > ORIGINS_MAX || !origins.iter().all(|origin| config::is_origin(origin)) {
-        let problem = format!(
-            "must be at most {ORIGINS_MAX} origins such as https://www.example.com, in lowercase \
-             and without the default port or a path"
-        );
+    if !origins.iter().all(|origin| config::is_origin(origin)) {
+        let problem = "must be origins such as https://www.example.com, in lowercase and without \
+                       the default port or a path";
         return Err(field_invalid("settings.allowed_origins", problem));
     }
     let Some(appearance) = &settings.appearance else {
@@ -149,15 +129,10 @@ fn check(settings: &v1::WidgetSettings) -> Result<(), Refusal> {
         let problem = "must be a base64 data URL of a PNG, JPEG or WebP image of at most 48 KiB";
         return Err(field_invalid("settings.appearance.logo", problem));
     }
-    let field = "settings.appearance.texts";
-    for (language, texts) in &appearance.texts {
-        if !LANGUAGES.contains(&language.as_str()) {
-            let problem = format!("may have only the languages {}", LANGUAGES.join(", "));
-            return Err(field_invalid(field, problem));
-        }
-        for text in [&texts.title, &texts.greeting, &texts.closed] {
-            validate::max_bytes(field, text, TEXT_BYTES_MAX)?;
-        }
+    let languages = locales::languages();
+    if !appearance.texts.keys().all(|tag| languages.contains(&tag.as_str())) {
+        let problem = format!("may have only the languages {}", languages.join(", "));
+        return Err(field_invalid("settings.appearance.texts", problem));
     }
     Ok(())
 }

@@ -5,32 +5,26 @@
 
 use std::collections::BTreeMap;
 
-use proto_api::v1::{GetConversationRequest, GetTranscriptRequest, Refusal};
+use proto_api::v1::{GetTranscriptRequest, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
 use requests::validate;
 use serde_json::{Value, json};
-use service_kit::{DataSubject, Entity, PersonalData, ServiceContext, Transaction};
+use service_kit::{
+    DAY_MS, DataSubject, Entity as _, PersonalData, ServiceContext, Transaction,
+    locate_conversation,
+};
 
 use crate::stored::Visitor;
 use crate::{Widgets, v1};
 
-const EMAIL_BYTES_MAX: usize = 254;
-const TIME_ZONE_BYTES_MAX: usize = 64;
 const PAGE_URL_BYTES_MAX: usize = 1024;
-const DAY_MS: u64 = 86_400_000;
 
-impl Entity for Visitor {
-    const KIND: &'static str = "visitor_details";
-
-    fn id(&self) -> String {
-        self.conversation_id.clone()
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.expires_wall_ms
-    }
-}
+service_kit::entity!(|visitor| Visitor {
+    kind: "visitor_details",
+    id: visitor.conversation_id.clone(),
+    expires_at_ms: visitor.expires_wall_ms,
+});
 
 #[async_trait::async_trait]
 impl PersonalData for Widgets {
@@ -77,7 +71,7 @@ pub(crate) async fn set(
         page_url: page_address(&details.page_url)?,
         email: details.email,
         time_zone: details.time_zone,
-        expires_wall_ms: context.env.clock.now_ms() + u64::from(retention_days) * DAY_MS,
+        expires_wall_ms: context.now_ms() + u64::from(retention_days) * DAY_MS,
     };
     let read = GetTranscriptRequest {
         conversation_id: id.to_string(),
@@ -99,10 +93,9 @@ pub(crate) async fn get(
     request: &v1::GetVisitorDetailsRequest,
     call: &ForwardCall,
 ) -> Result<v1::GetVisitorDetailsResponse, Refusal> {
-    let id = validate::conversation(&request.conversation_id)?;
-    let read = GetConversationRequest { conversation_id: id.to_string() };
-    context.api.call_as_caller(&read, call).await?;
-    let stored = context.store.get::<Visitor>(id.cell.0, &read.conversation_id);
+    let (cell, id) = locate_conversation(&request.conversation_id)?;
+    context.api.conversation_as_caller(&id, call).await?;
+    let stored = context.store.get::<Visitor>(cell, &id);
     let details = stored.await?.map(|stored| v1::VisitorDetails {
         email: stored.value.email,
         time_zone: stored.value.time_zone,
@@ -114,14 +107,12 @@ pub(crate) async fn get(
 fn check(details: &v1::VisitorDetails) -> Result<(), Refusal> {
     let email = &details.email;
     let zone = &details.time_zone;
-    validate::max_bytes("details.email", email, EMAIL_BYTES_MAX)?;
     let is_email = email.trim_matches('@').contains('@')
         && !email.contains(|character: char| character.is_whitespace() || character.is_control());
     if !email.is_empty() && !is_email {
         return Err(field_invalid("details.email", "is not an email address"));
     }
     // A browser can know newer zones than this build, so only the syntax is checked.
-    validate::max_bytes("details.time_zone", zone, TIME_ZONE_BYTES_MAX)?;
     let is_zone_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"/_-+:".contains(&byte);
     if !zone.bytes().all(is_zone_byte) {
         let problem = "is not a time zone such as Europe/Berlin";

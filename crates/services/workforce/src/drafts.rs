@@ -9,27 +9,22 @@ use jiff::tz::TimeZone;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found, refusal};
-use requests::methods::Handlers;
-use service_kit::{CONTROL_GROUP, Entity as _, QueueNeed, Transaction};
+use service_kit::{CONTROL_GROUP, Entity as _, MINUTE_MS, QueueNeed, Transaction};
 use types::routing_config::AgentProfile;
 
+use crate::Workforce;
 use crate::model::{Week, instant, local_time};
 use crate::planning::{self, Board, from_planner};
 use crate::stored::AgentWeek;
 use crate::v1::{self, ScheduledShift, ShiftActivityKind};
-use crate::{MINUTE_MS, Workforce};
 
 /// The most overtime that follows a shift.
 pub(crate) const OVERTIME_MINUTES_MAX: u32 = 240;
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Workforce>>) {
-    handlers.add::<v1::SetShiftRequest>(|service, request, call| {
-        Box::pin(set_shift(service, request, call))
-    });
-    handlers.add::<v1::CopyScheduleRequest>(|service, request, call| {
-        Box::pin(copy(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Workforce>, request, call| {
+    v1::SetShiftRequest => set_shift(service, request, call).await,
+    v1::CopyScheduleRequest => copy(service, request, call).await,
+});
 
 /// Refuses to replace a published week that has begun, because payroll and adherence rest on it.
 pub(crate) fn require_replaceable(
@@ -91,18 +86,9 @@ async fn set_shift(
     request: &v1::SetShiftRequest,
     call: &ForwardCall,
 ) -> Result<v1::SetShiftResponse, Refusal> {
-    let week = Week::parse_writable(&request.week, service.now_ms())?;
-    let overtime_max = if request.reserve { 0 } else { OVERTIME_MINUTES_MAX };
-    for (field, value, max) in [
-        ("start_minute", request.start_minute(), 24 * 60 - 1),
-        ("overtime_minutes", request.overtime_minutes, overtime_max),
-    ] {
-        if value > max {
-            return Err(field_invalid(field, format!("must be at most {max}")));
-        }
-    }
-    if request.days.is_empty() || request.days.iter().any(|day| *day > 6) {
-        return Err(field_invalid("days", "must name a day, each from 0 to 6"));
+    let week = Week::parse_writable(&request.week, service.context.now_ms())?;
+    if request.reserve && request.overtime_minutes > 0 {
+        return Err(field_invalid("overtime_minutes", "must be 0 for a reserve shift"));
     }
     let dates: BTreeSet<_> = (request.days.iter()).map(|day| week.day(day.cast_signed())).collect();
     let setup = service.setup().await?;
@@ -167,7 +153,7 @@ async fn copy(
     request: &v1::CopyScheduleRequest,
     call: &ForwardCall,
 ) -> Result<v1::CopyScheduleResponse, Refusal> {
-    let week = Week::parse_writable(&request.week, service.now_ms())?;
+    let week = Week::parse_writable(&request.week, service.context.now_ms())?;
     let from = match request.from_week.as_str() {
         "" => week.plus(-1),
         text => Week::parse("from_week", text)?,
@@ -182,7 +168,7 @@ async fn copy(
             let agents = discard(&board, &selected, &mut writes);
             return Ok((writes, v1::CopyScheduleResponse { agents }));
         }
-        require_replaceable(&board, &selected, service.now_ms())?;
+        require_replaceable(&board, &selected, service.context.now_ms())?;
         let mut agents = 0;
         for source in service.rows(from..=from, None).await? {
             let Some((agent, profile)) =

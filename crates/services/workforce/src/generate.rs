@@ -8,26 +8,27 @@ use std::sync::Arc;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use records::Record;
-use requests::errors::{field_invalid, internal, refusal};
-use requests::methods::Handlers;
-use service_kit::{CONTROL_GROUP, Entity, QueueNeed, Registry, Stored, Timer, Transaction};
+use requests::errors::{internal, refusal};
+use service_kit::{
+    CONTROL_GROUP, DAY_MS, Entity as _, QueueNeed, Registry, RetryPolicy, Stored, Timer,
+    Transaction, is_transient,
+};
 use shift_planner::{Plan, Problem, Training};
 use tokio::sync::Semaphore;
 use types::routing_config::AgentProfile;
 
+use crate::Workforce;
 use crate::drafts::require_replaceable;
 use crate::model::Week;
 use crate::planning::{Board, from_planner};
 use crate::setup::{is_generated, require_unlimited};
 use crate::stored::{AgentWeek, GenerationJob};
 use crate::v1::{self, ScheduleGeneration, ScheduleGenerationState as State};
-use crate::{DAY_MS, Workforce};
 
 const DEFAULT_TIME_LIMIT_S: u32 = 60;
-const TIME_LIMIT_S_MAX: u32 = 300;
 const UNPLACED_TRAINING_MAX: usize = 50;
-/// For how long after its request a job is retried if it fails with a retry hint.
-const RETRY_WINDOW_MS: u64 = 60_000;
+/// For how long after its request a job is retried if its failure may pass.
+const RETRY: RetryPolicy = RetryPolicy::RUNNER.with_window_ms(60_000);
 
 impl GenerationJob {
     fn is_running(&self) -> bool {
@@ -35,27 +36,16 @@ impl GenerationJob {
     }
 }
 
-impl Entity for GenerationJob {
-    const KIND: &'static str = "schedule_job";
+service_kit::entity!(|job| GenerationJob {
+    kind: "schedule_job",
+    id: job.week.clone(),
+    due_at_ms: if job.is_running() { job.requested_wall_ms } else { 0 },
+    expires_at_ms: job.requested_wall_ms + 7 * DAY_MS,
+});
 
-    fn id(&self) -> String {
-        self.week.clone()
-    }
-
-    fn due_at_ms(&self) -> u64 {
-        if self.is_running() { self.requested_wall_ms } else { 0 }
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.requested_wall_ms + 7 * DAY_MS
-    }
-}
-
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Workforce>>) {
-    handlers.add::<v1::GenerateScheduleRequest>(|service, request, call| {
-        Box::pin(start(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Workforce>, request, call| {
+    v1::GenerateScheduleRequest => start(service, request, call).await,
+});
 
 pub(crate) fn register(service: &Arc<Workforce>, registry: &mut Registry) {
     registry.timers.push(Arc::new(Generator {
@@ -70,19 +60,15 @@ async fn start(
     call: &ForwardCall,
 ) -> Result<v1::GenerateScheduleResponse, Refusal> {
     require_unlimited(service_kit::principal(call)?, "generate a week for all sites")?;
-    let week = Week::parse_writable(&request.week, service.now_ms())?;
+    let week = Week::parse_writable(&request.week, service.context.now_ms())?;
     let time_limit_seconds = match request.time_limit_seconds {
         0 => DEFAULT_TIME_LIMIT_S,
-        seconds @ ..=TIME_LIMIT_S_MAX => seconds,
-        _ => {
-            let problem = format!("must be at most {TIME_LIMIT_S_MAX}");
-            return Err(field_invalid("time_limit_seconds", problem));
-        }
+        seconds => seconds,
     };
     let store = &service.context.store;
     let rule = || async {
         let board = service.board(service.setup().await?, week).await?;
-        require_replaceable(&board, &generated_agents(&board), service.now_ms())?;
+        require_replaceable(&board, &generated_agents(&board), service.context.now_ms())?;
         let read = store.get::<GenerationJob>(CONTROL_GROUP, &week.to_string()).await?;
         if read.as_ref().is_some_and(|job| job.value.is_running()) {
             let message = format!("the week of {week} is already being generated");
@@ -90,7 +76,7 @@ async fn start(
         }
         let job = GenerationJob {
             week: week.to_string(),
-            requested_wall_ms: service.now_ms(),
+            requested_wall_ms: service.context.now_ms(),
             time_limit_seconds,
             status: Some(ScheduleGeneration {
                 state: State::Running.into(),
@@ -141,7 +127,7 @@ impl Generator {
         let week = Week::parse("week", &job.week)?;
         let board = service.board(service.setup().await?, week).await?;
         let agents = generated_agents(&board);
-        require_replaceable(&board, &agents, service.now_ms())?;
+        require_replaceable(&board, &agents, service.context.now_ms())?;
         let needs = service.needs(&board.setup, week).await?;
         if needs.is_empty() {
             let message = "no queue has a forecast; import history or set the shifts by hand";
@@ -231,11 +217,12 @@ impl Timer for Generator {
     async fn fire(&self, _: u32, due: &Record) -> Result<(), Refusal> {
         let job = Stored::<GenerationJob>::decode(due)?;
         let finished = async { self.finish(&job, self.generate(&job.value).await?).await };
-        let is_recent = || self.service.now_ms() < job.value.requested_wall_ms + RETRY_WINDOW_MS;
+        let is_recent =
+            || !RETRY.has_expired(job.value.requested_wall_ms, self.service.context.now_ms());
         let error = match finished.await {
             Ok(true) => return Ok(()),
             Ok(false) => "the week was changed while it was being generated".to_owned(),
-            Err(refused) if refused.retry_after_ms > 0 && is_recent() => return Err(refused),
+            Err(refused) if is_transient(&refused) && is_recent() => return Err(refused),
             Err(refused) => refused.message,
         };
         let status = ScheduleGeneration {

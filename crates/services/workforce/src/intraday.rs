@@ -12,11 +12,11 @@
 //! Invariant: a request's last answer, the change to every schedule involved and the event commit
 //! in one transaction.
 
-mod adherence;
-mod calendar;
+pub(crate) mod adherence;
+pub(crate) mod calendar;
 mod changes;
-mod handlers;
-mod payroll;
+pub(crate) mod handlers;
+pub(crate) mod payroll;
 mod periods;
 mod request;
 #[cfg(test)]
@@ -25,31 +25,19 @@ mod service_test;
 use std::ops::Range;
 use std::sync::Arc;
 
-use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
-use requests::errors::{field_invalid, permission_denied, refusal};
-use requests::methods::Handlers;
-use service_kit::{Registry, Schedules};
+use proto_api::v1::{Principal, Refusal, Role};
+use requests::errors::{field_invalid, permission_denied};
+use service_kit::{HOUR_MS, Registry, Schedules};
 use types::routing_config::AgentProfile;
 
 use crate::setup::Setup;
-use crate::{HOUR_MS, Workforce, v1};
+use crate::{Workforce, v1};
 
-/// Adds `IntradayService`, the calendar feeds and the [`Schedules`] link to a node.
+/// Adds the calendar feeds and the [`Schedules`] link to a node.
 pub(crate) fn register(service: &Arc<Workforce>, registry: &mut Registry) {
     let schedules: Arc<dyn Schedules> = service.clone();
     service.context.links.schedules.set(&schedules);
     registry.routes.push(calendar::router(service.clone()));
-    let handlers = Handlers::new(&[
-        adherence::declare,
-        calendar::declare,
-        handlers::declare,
-        payroll::declare,
-    ]);
-    registry.methods.add_local(handlers, service.clone());
-}
-
-fn not_allowed(message: impl Into<String>) -> Refusal {
-    refusal(ErrorReason::NotAllowed, message)
 }
 
 /// Checks that a period is not empty and lasts at most `hours_max`. `field` names its end.
@@ -74,7 +62,6 @@ impl Setup {
 
     /// Returns the agent that a request names, or else the caller's own, if the caller may act for it.
     fn subject<'a>(&self, caller: &'a Principal, agent: &'a str) -> Result<&'a str, Refusal> {
-        requests::validate::name_or_empty("agent", agent)?;
         let agent = if agent.is_empty() { &caller.agent } else { agent };
         if agent.is_empty() {
             let problem = "is required, because the caller is not linked to an agent";

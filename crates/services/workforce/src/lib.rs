@@ -27,27 +27,9 @@ mod setup;
 
 use std::sync::Arc;
 
-use requests::methods::Handlers;
 use service_kit::{Registry, ServiceContext, StaffDirectory};
 
-/// The service's public API.
-#[allow(missing_docs, clippy::all, reason = "generated code")]
-pub mod v1 {
-    include!(concat!(env!("OUT_DIR"), "/antiphon.workforce.v1.rs"));
-}
-
-#[allow(clippy::all, reason = "generated code")]
-mod store {
-    pub mod v1 {
-        include!(concat!(env!("OUT_DIR"), "/antiphon.workforce.store.v1.rs"));
-    }
-}
-
-use store::v1 as stored;
-
-const MINUTE_MS: u64 = 60_000;
-const HOUR_MS: u64 = 60 * MINUTE_MS;
-const DAY_MS: u64 = 24 * HOUR_MS;
+service_kit::include_messages!("antiphon.workforce", stored);
 
 /// The service's state on one node.
 struct Workforce {
@@ -57,23 +39,23 @@ struct Workforce {
 
 /// Adds the service to a node.
 pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dyn StaffDirectory>) {
-    let context = context.clone();
-    let service = Arc::new(Workforce { context, staff });
-    intraday::register(&service, registry);
-    generate::register(&service, registry);
-    let handlers = Handlers::new(&[
+    service_kit::use_links!(registry, context.links, [coaching, forecasts, history]);
+    serve(&Arc::new(Workforce { context: context.clone(), staff }), registry);
+}
+
+fn serve(service: &Arc<Workforce>, registry: &mut Registry) {
+    intraday::register(service, registry);
+    generate::register(service, registry);
+    let handlers = [
         drafts::declare,
         generate::declare,
+        intraday::adherence::declare,
+        intraday::calendar::declare,
+        intraday::handlers::declare,
+        intraday::payroll::declare,
         published::declare,
         review::declare,
         settings::declare,
-    ]);
-    registry.methods.add_schema(&v1::SCHEMA);
-    registry.methods.add_local(handlers, service);
-}
-
-impl Workforce {
-    fn now_ms(&self) -> u64 {
-        self.context.env.clock.now_ms()
-    }
+    ];
+    registry.serve(&v1::SCHEMA, &handlers, service.clone());
 }

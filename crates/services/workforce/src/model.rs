@@ -8,11 +8,10 @@ use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp};
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
-use service_kit::Entity;
+use service_kit::{DAY_MS, MINUTE_MS};
 
 use crate::stored::{AgentWeek, ApprovedTimeOff, ShiftList};
 use crate::v1::{ScheduledShift, ShiftActivityKind};
-use crate::{DAY_MS, MINUTE_MS};
 
 /// How long shifts and time off are kept after they have ended, which covers a quarter's payroll.
 pub(crate) const RETENTION_MS: u64 = 120 * DAY_MS;
@@ -142,27 +141,17 @@ impl AgentWeek {
     }
 }
 
-impl Entity for AgentWeek {
-    const KIND: &'static str = "agent_week";
-
-    fn id(&self) -> String {
-        format!("{}/{}", self.week, self.agent)
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        let week = Week::parse("week", &self.week);
+service_kit::entity!(|record| AgentWeek {
+    kind: "agent_week",
+    id: format!("{}/{}", record.week, record.agent),
+    expires_at_ms: {
+        let week = Week::parse("week", &record.week);
         week.map_or(0, |week| week.range(&TimeZone::UTC).end + RETENTION_MS)
-    }
-}
+    },
+});
 
-impl Entity for ApprovedTimeOff {
-    const KIND: &'static str = "approved_time_off";
-
-    fn id(&self) -> String {
-        self.id.clone()
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.end_wall_ms.saturating_add(RETENTION_MS)
-    }
-}
+service_kit::entity!(|off| ApprovedTimeOff {
+    kind: "approved_time_off",
+    id: off.id.clone(),
+    expires_at_ms: off.end_wall_ms.saturating_add(RETENTION_MS),
+});

@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use proto_api::v1::Refusal;
-use service_kit::{CONTROL_GROUP, Entity, Order, QueueNeed, Scan, Stored, Transaction};
+use service_kit::{CONTROL_GROUP, Entity, HOUR_MS, Order, QueueNeed, Scan, Stored, Transaction};
 use shift_planner::{
     Activity, ActivityKind, Agent, BreakRule, INTERVAL_MS, Problem, QueueDemand, Rules, Shift,
     Template,
 };
 use types::routing_config::AgentProfile;
 
+use crate::Workforce;
 use crate::model::Week;
 use crate::setup::{Setup, is_generated};
 use crate::stored::{AgentWeek, ApprovedTimeOff};
 use crate::v1::{
     ScheduleViolation, ScheduledShift, ShiftActivity, ShiftActivityKind, ShiftTemplate,
 };
-use crate::{HOUR_MS, Workforce};
 
 /// The earlier weeks that the rules look at, which is the limit of `max_consecutive_weekends`.
 pub(crate) const WEEKS_BEFORE: i32 = 4;
@@ -36,19 +36,6 @@ pub(crate) struct Board {
 }
 
 impl Workforce {
-    /// Reads every page of a scan of the control group.
-    async fn scan_all<E: Entity>(&self, mut scan: Scan) -> Result<Vec<Stored<E>>, Refusal> {
-        let mut all = Vec::new();
-        loop {
-            let page = self.context.store.scan(CONTROL_GROUP, scan.clone()).await?;
-            all.extend(page.items);
-            if page.next_cursor.is_empty() {
-                return Ok(all);
-            }
-            scan.cursor = page.next_cursor;
-        }
-    }
-
     /// Reads the records of some weeks, of one agent or of all, ordered by week.
     pub(crate) async fn rows(
         &self,
@@ -60,7 +47,7 @@ impl Workforce {
         let Some(agent) = agent else {
             let all = Scan::prefix(AgentWeek::KIND, Order::Id, &first.to_string());
             let end = after.to_string();
-            return self.scan_all(Scan { end, ..all }).await;
+            return self.context.store.scan_all(CONTROL_GROUP, Scan { end, ..all }).await;
         };
         let weeks = (0..64).map(|n| first.plus(n)).take_while(|week| *week < after);
         let ids: Vec<String> = weeks.map(|week| AgentWeek::id_of(week, agent)).collect();
@@ -75,7 +62,7 @@ impl Workforce {
     /// Returns all approved time off.
     pub(crate) async fn time_off(&self) -> Result<Vec<ApprovedTimeOff>, Refusal> {
         let all = Scan::prefix(ApprovedTimeOff::KIND, Order::Id, "");
-        let all = self.scan_all(all).await?;
+        let all = self.context.store.scan_all(CONTROL_GROUP, all).await?;
         Ok(all.into_iter().map(|stored| stored.value).collect())
     }
 

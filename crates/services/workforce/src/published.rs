@@ -8,17 +8,16 @@ use jiff::tz::TimeZone;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, refusal};
-use requests::methods::Handlers;
 use service_kit::agent_plans::{AgentDuty, DutyPeriod, duty_id};
-use service_kit::{CONTROL_GROUP, Entity as _, Event, Stored, Transaction};
+use service_kit::{CONTROL_GROUP, DAY_MS, Entity as _, Event, Stored, Transaction};
 use shift_planner::Rule;
 
+use crate::Workforce;
 use crate::model::Week;
 use crate::planning::{Board, WEEKS_BEFORE};
 use crate::setup::{Setup, is_generated};
 use crate::stored::{AgentWeek, ShiftList};
 use crate::v1::{self, ScheduleViolation, ScheduledShift};
-use crate::{DAY_MS, Workforce};
 
 /// A change to one agent's published shifts.
 #[derive(Debug, Clone, Default)]
@@ -29,11 +28,9 @@ pub(crate) struct ShiftChange {
     pub(crate) add: Vec<ScheduledShift>,
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Workforce>>) {
-    handlers.add::<v1::PublishScheduleRequest>(|service, request, call| {
-        Box::pin(publish(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Workforce>, request, call| {
+    v1::PublishScheduleRequest => publish(service, request, call).await,
+});
 
 /// Returns true if routing obeys an agent's published shifts.
 fn is_enforced(setup: &Setup, agent: &str) -> bool {
@@ -76,7 +73,7 @@ async fn publish(
     request: &v1::PublishScheduleRequest,
     call: &ForwardCall,
 ) -> Result<v1::PublishScheduleResponse, Refusal> {
-    let week = Week::parse_writable(&request.week, service.now_ms())?;
+    let week = Week::parse_writable(&request.week, service.context.now_ms())?;
     let caller = service_kit::principal(call)?;
     let rule = || async {
         let board = service.board(service.setup().await?, week).await?;
@@ -273,7 +270,8 @@ impl Workforce {
         new: &Setup,
         writes: &mut Transaction,
     ) -> Result<(), Refusal> {
-        let first = Week::containing(self.now_ms().saturating_sub(2 * DAY_MS), &TimeZone::UTC);
+        let first =
+            Week::containing(self.context.now_ms().saturating_sub(2 * DAY_MS), &TimeZone::UTC);
         for read in self.rows(first..=first.plus(55), None).await? {
             let row = &read.value;
             let agent = read.value.agent.as_str();

@@ -6,18 +6,17 @@ use std::sync::Arc;
 use jiff::tz::TimeZone;
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::methods::Handlers;
-use service_kit::{CONTROL_GROUP, QueueNeed};
+use service_kit::{CONTROL_GROUP, HOUR_MS, MINUTE_MS, QueueNeed};
 use shift_planner::{Gap, GapCause, INTERVAL_MS, QueueCoverage};
 use types::routing_config::{AgentProfile, Pool};
 
+use crate::Workforce;
 use crate::drafts::OVERTIME_MINUTES_MAX;
 use crate::model::{Week, local_time};
 use crate::planning::{self, Board, from_planner};
 use crate::setup::{Setup, is_generated};
 use crate::stored::{AgentWeek, GenerationJob};
 use crate::v1::{self, CoverageInterval, ScheduleFix, ScheduleFixKind, ScheduledShift};
-use crate::{HOUR_MS, MINUTE_MS, Workforce};
 
 const GAPS_MAX: usize = 200;
 /// The number of gaps for which a fix is sought.
@@ -27,11 +26,9 @@ const CALL_IN_MS_MAX: u64 = 6 * HOUR_MS;
 
 type Selected<'a> = [(&'a str, &'a AgentProfile)];
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Workforce>>) {
-    handlers.add::<v1::GetScheduleRequest>(|service, request, call| {
-        Box::pin(get(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Workforce>, request, call| {
+    v1::GetScheduleRequest => get(service, request, call).await,
+});
 
 async fn get(
     service: &Workforce,
@@ -39,7 +36,7 @@ async fn get(
     call: &ForwardCall,
 ) -> Result<v1::GetScheduleResponse, Refusal> {
     let caller = service_kit::principal(call)?.clone();
-    let now_ms = service.now_ms();
+    let now_ms = service.context.now_ms();
     let setup = service.setup().await?;
     let sites = sites(&setup, &caller)?;
     let shown = sites.iter().find(|site| site.id == request.site).or(sites.first());

@@ -12,15 +12,15 @@ use requests::methods::{Dispatch, MethodTable};
 use service_kit::agent_plans::AgentDuty;
 use service_kit::testing::{self, FixedCluster, FixedStaff};
 use service_kit::{
-    Coaching, Forecasts, IntervalNeed, QueueNeed, Registry, Runner, ServiceContext, TrainingTask,
-    Transaction,
+    Coaching, DAY_MS, Forecasts, HOUR_MS, IntervalNeed, QueueNeed, Registry, Runner,
+    ServiceContext, TrainingTask, Transaction,
 };
 use shift_planner::INTERVAL_MS;
 
+use crate::Workforce;
 use crate::published::ShiftChange;
 use crate::stored::ApprovedTimeOff;
 use crate::v1::{self, ScheduleFixKind, ScheduleGenerationState, ShiftActivityKind};
-use crate::{DAY_MS, HOUR_MS, Workforce};
 
 const WEEK: &str = "2027-01-18";
 /// Midnight UTC at the start of `WEEK`.

@@ -3,12 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use proto_api::v1::{ErrorReason, Refusal};
+use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, refusal};
-use requests::methods::Handlers;
-use requests::validate;
-use service_kit::{CONTROL_GROUP, Entity, Transaction};
+use requests::errors::field_invalid;
+use service_kit::CONTROL_GROUP;
 use shift_planner::{MAX_SHIFT_STARTS, Rules, Template};
 
 use crate::setup::{Setup, require_unlimited};
@@ -16,30 +14,30 @@ use crate::stored::SettingsRecord;
 use crate::v1::{self, ScheduleSettings, ShiftBreak, ShiftTemplate, WorkingTimeRules};
 use crate::{Workforce, planning};
 
-const ID: &str = "default";
-const TEMPLATES_MAX: usize = 32;
+const SETTINGS_ID: &str = "default";
 
-impl Entity for SettingsRecord {
+impl service_kit::Settings for SettingsRecord {
     const KIND: &'static str = "schedule_settings";
 
-    fn id(&self) -> String {
-        ID.to_owned()
+    fn scope(&self) -> &str {
+        SETTINGS_ID
+    }
+
+    fn defaults() -> Self {
+        Self { settings: Some(defaults()) }
     }
 }
 
-pub(crate) fn declare(handlers: &mut Handlers<Arc<Workforce>>) {
-    handlers.add::<v1::GetScheduleSettingsRequest>(|service, _, call| Box::pin(get(service, call)));
-    handlers.add::<v1::SetScheduleSettingsRequest>(|service, request, call| {
-        Box::pin(set(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Workforce>, request, call| {
+    v1::GetScheduleSettingsRequest => get(service, call).await,
+    v1::SetScheduleSettingsRequest => set(service, request, call).await,
+});
 
 impl Workforce {
     /// Returns the settings and their revision, which is 0 for the defaults.
     pub(crate) async fn settings(&self) -> Result<(ScheduleSettings, u64), Refusal> {
-        let read = (self.context.store.get::<SettingsRecord>(CONTROL_GROUP, ID)).await?;
-        let read = read.and_then(|stored| Some((stored.value.settings?, stored.revision)));
-        Ok(read.unwrap_or_else(|| (defaults(), 0)))
+        let read = self.context.store.settings::<SettingsRecord>(SETTINGS_ID).await?;
+        Ok((read.value.settings.unwrap_or_default(), read.revision))
     }
 }
 
@@ -80,55 +78,35 @@ fn defaults() -> ScheduleSettings {
 }
 
 fn check_rules(rules: &WorkingTimeRules) -> Result<(), Refusal> {
-    let most = rules.max_weekly_hours_with_overtime;
-    for (name, value, min, max) in [
-        ("min_rest_hours", rules.min_rest_hours, 0, 48),
-        ("max_consecutive_days", rules.max_consecutive_days, 1, 14),
-        ("max_consecutive_nights", rules.max_consecutive_nights, 0, 14),
-        ("min_rest_days", rules.min_rest_days, 0, 6),
-        ("max_consecutive_weekends", rules.max_consecutive_weekends, 0, 4),
-        ("max_weekly_hours_with_overtime", most, 1, 112),
-        ("max_weekly_hours", rules.max_weekly_hours, 1, most),
-        ("min_weekly_hours", rules.min_weekly_hours, 0, rules.max_weekly_hours),
-        ("night_start_hour", rules.night_start_hour, 0, 23),
-        ("night_end_hour", rules.night_end_hour, 0, 23),
-        ("night_premium_percent", rules.night_premium_percent, 0, 1_000),
-    ] {
-        if !(min..=max).contains(&value) {
-            let field = format!("settings.rules.{name}");
-            return Err(field_invalid(&field, format!("must be from {min} to {max}")));
-        }
+    let hours =
+        [rules.min_weekly_hours, rules.max_weekly_hours, rules.max_weekly_hours_with_overtime];
+    if hours.is_sorted() {
+        return Ok(());
     }
-    Ok(())
+    let problem = "must be from min_weekly_hours to max_weekly_hours_with_overtime";
+    Err(field_invalid("settings.rules.max_weekly_hours", problem))
 }
 
 /// Validates the settings. Agents and sites need not exist, so that the routing configuration can
 /// change without invalidating them.
 fn check(settings: &ScheduleSettings) -> Result<(), Refusal> {
-    let rules = (settings.rules).ok_or_else(|| field_invalid("settings.rules", "is required"))?;
+    let rules = settings.rules.unwrap_or_default();
     check_rules(&rules)?;
     let invalid = |problem: String| field_invalid("settings.templates", problem);
     let starts = (settings.templates.iter()).map(|template| template.start_offsets.len().max(1));
-    if !(1..=TEMPLATES_MAX).contains(&starts.len()) || starts.sum::<usize>() > MAX_SHIFT_STARTS {
-        return Err(invalid(format!(
-            "must have 1 to {TEMPLATES_MAX} templates with at most {MAX_SHIFT_STARTS} start times"
-        )));
+    if starts.sum::<usize>() > MAX_SHIFT_STARTS {
+        return Err(invalid(format!("must have at most {MAX_SHIFT_STARTS} start times")));
     }
     let mut names = BTreeSet::new();
     let mut agents = BTreeSet::new();
     for template in &settings.templates {
-        validate::name("settings.templates.name", &template.name)?;
         let checked = planning::template(template).validate();
         checked.map_err(|error| invalid(format!("is invalid: {error}")))?;
-        if !names.insert(&template.name)
-            || template.start_offsets.iter().any(|offset| offset.unsigned_abs() > 720)
-        {
-            let name = &template.name;
-            return Err(invalid(format!("has {name} twice, or moves it by over 12 hours")));
+        if !names.insert(&template.name) {
+            return Err(invalid(format!("has {} twice", template.name)));
         }
     }
     for contract in &settings.contracts {
-        validate::name("settings.contracts.agent", &contract.agent)?;
         let min = contract.min_weekly_hours;
         let max = contract.max_weekly_hours;
         let problem = match contract.templates.iter().find(|name| !names.contains(name)) {
@@ -166,19 +144,12 @@ async fn set(
     call: &ForwardCall,
 ) -> Result<v1::SetScheduleSettingsResponse, Refusal> {
     require_unlimited(service_kit::principal(call)?, "change the settings")?;
-    let settings =
-        (request.settings.as_ref()).ok_or_else(|| field_invalid("settings", "is required"))?;
+    let settings = &request.settings.clone().unwrap_or_default();
     check(settings)?;
     let store = &service.context.store;
     let rule = || async {
-        let read = store.get::<SettingsRecord>(CONTROL_GROUP, ID).await?;
-        if read.as_ref().map_or(0, |read| read.revision) != request.revision {
-            let message = "the schedule settings have changed; read them and try again";
-            return Err(refusal(ErrorReason::Conflict, message));
-        }
-        let mut writes = Transaction::default();
         let record = SettingsRecord { settings: Some(settings.clone()) };
-        writes.create_or_update(read.as_ref(), &record);
+        let mut writes = store.replace(&record, request.revision).await?;
         let old = service.setup().await?;
         let new = Setup { settings: settings.clone(), ..old.clone() };
         service.update_enforcement(&old, &new, &mut writes).await?;

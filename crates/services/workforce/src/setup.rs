@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use proto_api::v1::{Principal, Refusal};
-use requests::errors::{no_routing_config, not_found, permission_denied};
-use types::ids::{QueueId, SiteId};
-use types::routing_config::{AgentProfile, OverflowStep, Pool, Requirement, RoutingConfig};
+use requests::errors::{not_found, permission_denied};
+use types::ids::SiteId;
+use types::routing_config::{AgentProfile, Pool, RoutingConfig};
 
 use crate::Workforce;
 use crate::v1::{AgentContract, ScheduleSettings, WorkingTimeRules};
@@ -21,7 +21,7 @@ pub(crate) struct Setup {
 impl Workforce {
     /// Reads the routing configuration and the settings.
     pub(crate) async fn setup(&self) -> Result<Setup, Refusal> {
-        let config = (self.context.cluster.routing_config()).ok_or_else(no_routing_config)?;
+        let config = self.context.routing_config()?;
         let (settings, _) = self.settings().await?;
         Ok(Setup { config, settings })
     }
@@ -56,29 +56,9 @@ impl Setup {
         agents.filter(|(id, _)| !self.contract(id).is_some_and(|contract| contract.excluded))
     }
 
-    /// Returns true if the agent counts toward a queue's service level.
-    ///
-    /// The agent must be eligible before the service-level threshold has passed. Any overflow step
-    /// may admit their site or the reserve pool. Every channel account that defaults to the queue
-    /// must allow the site.
+    /// Returns true if schedules count the agent toward a queue.
     pub(crate) fn covers(&self, agent: &AgentProfile, queue: &str) -> bool {
-        let id = QueueId::new(queue).ok();
-        let Some(rules) = id.and_then(|id| self.config.queues.get(&id)) else {
-            return false;
-        };
-        let is_in_time = |step: &&OverflowStep| step.after_ms <= rules.service_level.threshold_ms;
-        let steps = rules.overflow.iter().take_while(is_in_time).count();
-        let is_met = |requirement: &Requirement| match requirement {
-            Requirement::Sites(_) => true,
-            Requirement::Pools(_) if agent.pool == Pool::Reserve => true,
-            _ => requirement.is_met_by(agent),
-        };
-        let mut accounts = self.config.channel_accounts.values();
-        rules.is_eligible(agent)
-            && rules.requirements_at(steps).iter().all(is_met)
-            && accounts.all(|account| {
-                account.queue.as_str() != queue || account.residency.allows(&agent.site)
-            })
+        service_kit::staffs(&self.config, agent, queue)
     }
 
     /// Returns true if the agent is within a supervisor's sites and queues.

@@ -46,7 +46,7 @@ pub fn routing_config(data: &[u8]) {
         assert!(faults.iter().all(|fault| (1..=lines).contains(&fault.line)));
     }
     // The node's parser also validates hours, time zones, patterns and phrases.
-    match requests::config_diff::parse(text) {
+    match engine_requests::config_diff::parse(text) {
         Ok(config) => assert_eq!(
             validated.as_ref(),
             Ok(&config),

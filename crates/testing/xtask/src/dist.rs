@@ -25,7 +25,7 @@ use self::system::{output, write};
 use crate::gate::cargo;
 
 /// Selects the package and features of the released binary, for both the build and the SBOM.
-const SELECTION: [&str; 4] = ["--package", "cli", "--no-default-features", "--locked"];
+const SELECTION: [&str; 3] = ["--package", "cli", "--locked"];
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The flags of `cargo xtask dist`.

@@ -81,6 +81,8 @@ pub const ALLOWED_IMPORTS: &[AllowedImports] = &[
 pub struct ForbiddenDeps {
     /// The crates that the rule applies to.
     pub crates: &'static [&'static str],
+    /// The crates among them that are exempt.
+    pub except: &'static [&'static str],
     /// The forbidden packages. `tonic*` matches every package with that prefix.
     pub forbidden: &'static [&'static str],
     /// The rationale, shown in findings.
@@ -91,13 +93,22 @@ pub struct ForbiddenDeps {
 pub const FORBIDDEN_DEPS: &[ForbiddenDeps] = &[
     ForbiddenDeps {
         crates: &["proto-api", "proto-internal"],
+        except: &[],
         forbidden: &["tonic*", "tokio*", "hyper*"],
         reason: "messages are plain data that tools must be able to read without a network stack",
     },
     ForbiddenDeps {
         crates: &["actors", "router", "services/", "api"],
+        except: &[],
         forbidden: &["raft", "storage", "openraft", "sled"],
         reason: "these crates use the traits in `ports`, so tests and the simulation can substitute implementations",
+    },
+    ForbiddenDeps {
+        crates: &["requests", "services/"],
+        // It parses the active `routing.toml` with `codec`.
+        except: &["auth"],
+        forbidden: &["acd", "actors", "router", "topology", "codec"],
+        reason: "a change to the engine must not rebuild the services",
     },
 ];
 

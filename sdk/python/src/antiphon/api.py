@@ -202,6 +202,17 @@ IdleCauseKind = Literal["KIND_UNSPECIFIED", "KIND_NOT_CONFIGURED", "KIND_LOGGED_
     "KIND_UNREACHABLE", "KIND_NOT_READY", "KIND_NOT_READY_NEXT", "KIND_NO_WAITING_WORK",
     "KIND_NO_MATCHING_WORK", "KIND_DAILY_LIMIT", "KIND_CONCURRENCY_CAP"]
 
+class FieldLimit(Model):
+    required: bool = False
+    name: bool = False
+    ignore_empty: bool = False
+    defined_only: bool = False
+    max_bytes: int | None = None
+    gte: float | None = None
+    lte: float | None = None
+    min_items: int | None = None
+    max_items: int | None = None
+
 class Access(Model):
     public: bool = False
     roles: Sequence[Role] = ()
@@ -1929,7 +1940,7 @@ class ListAuditEntriesRequest(Model):
 class ListAuditEntriesResponse(Model):
     entries: Sequence[AuditEntry] = ()
     next_page_token: str = ""
-    missing_groups: Sequence[str] = ()
+    missing_cells: Sequence[str] = ()
 
 class CreateApiKeyRequest(Model):
     request_id: str = ""
@@ -3726,7 +3737,7 @@ class ListReviewsRequest(Model):
 class ListReviewsResponse(Model):
     reviews: Sequence[QualityReview] = ()
     next_page_token: str = ""
-    missing_sites: Sequence[str] = ()
+    missing_cells: Sequence[str] = ()
 
 class GetReviewRequest(Model):
     review_id: str = ""
@@ -4710,7 +4721,6 @@ class GetWallboardResponse(Model):
     alerts: Sequence[Alert] = ()
     thresholds: Thresholds = UNSET
     missing_cells: Sequence[str] = ()
-    ratings_partial: bool = False
 
 class GetTrendRequest(Model):
     window_ms: int = 0
@@ -4735,15 +4745,14 @@ class GetThresholdsRequest(Model): ...
 
 class GetThresholdsResponse(Model):
     thresholds: Thresholds = UNSET
-    version: int = 0
+    revision: int = 0
 
 class SetThresholdsRequest(Model):
     request_id: str = ""
     thresholds: Thresholds = UNSET
-    expected_version: int = 0
+    revision: int = 0
 
-class SetThresholdsResponse(Model):
-    version: int = 0
+class SetThresholdsResponse(Model): ...
 
 class Event(Model):
     id: str = ""
@@ -4765,7 +4774,7 @@ class ListEventsResponse(Model):
     events: Sequence[Event] = ()
     next_cursor: str = ""
     gaps: Sequence[EventGap] = ()
-    missing_groups: Sequence[str] = ()
+    missing_cells: Sequence[str] = ()
 
 class EventGap(Model):
     group: str = ""
@@ -4794,7 +4803,7 @@ class ListWebhooksRequest(Model): ...
 
 class ListWebhooksResponse(Model):
     webhooks: Sequence[WebhookStatus] = ()
-    missing_groups: Sequence[str] = ()
+    missing_cells: Sequence[str] = ()
 
 class WebhookStatus(Model):
     webhook: Webhook = UNSET
@@ -4822,7 +4831,7 @@ class ListFailedDeliveriesRequest(Model):
 class ListFailedDeliveriesResponse(Model):
     deliveries: Sequence[FailedDelivery] = ()
     next_page_token: str = ""
-    missing_groups: Sequence[str] = ()
+    missing_cells: Sequence[str] = ()
 
 class FailedDelivery(Model):
     event_id: str = ""
@@ -4839,7 +4848,7 @@ class ReplayDeliveriesRequest(Model):
 class ReplayDeliveriesResponse(Model):
     replayed: int = 0
     more: bool = False
-    missing_groups: Sequence[str] = ()
+    missing_cells: Sequence[str] = ()
 
 class RemoveWebhookRequest(Model):
     request_id: str = ""

@@ -5,7 +5,9 @@
 use prost_reflect::{
     DescriptorPool, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, MethodDescriptor,
 };
+use proto_api::field_limit::FieldOptions;
 use proto_api::rpc::{RpcInfo, Schema};
+use proto_api::v1::FieldLimit;
 use serde_json::{Map, Value, json};
 
 /// Returns the document for the RPCs of `schemas`, whose descriptors are in `pool`.
@@ -83,10 +85,13 @@ fn reference(message: &MessageDescriptor, components: &mut Map<String, Value>) -
             (field.json_name().to_owned(), field_schema(&field, components))
         };
         let properties: Map<_, _> = message.fields().map(property).collect();
+        let required = message.fields().filter(is_required);
+        let required: Vec<_> = required.map(|field| field.json_name().to_owned()).collect();
         let schema = json!({
             "type": "object",
             "description": comment(&message.parent_file(), message.path()),
             "properties": properties,
+            "required": required,
             "additionalProperties": false,
         });
         components.insert(name.to_owned(), schema);
@@ -95,21 +100,63 @@ fn reference(message: &MessageDescriptor, components: &mut Map<String, Value>) -
 }
 
 fn field_schema(field: &FieldDescriptor, components: &mut Map<String, Value>) -> Value {
+    let mut value_schema = |kind| {
+        let mut schema = kind_schema(kind, components);
+        bound_value(&mut schema, &limit(field).unwrap_or_default());
+        schema
+    };
     let mut schema = match field.kind() {
         Kind::Message(entry) if field.is_map() => {
-            let values = kind_schema(entry.map_entry_value_field().kind(), components);
+            let values = value_schema(entry.map_entry_value_field().kind());
             json!({"type": "object", "additionalProperties": values})
         }
-        kind if field.is_list() => json!({"type": "array", "items": kind_schema(kind, components)}),
-        kind => kind_schema(kind, components),
+        kind if field.is_list() => json!({"type": "array", "items": value_schema(kind)}),
+        kind => value_schema(kind),
     };
     let mut description = comment(&field.parent_file(), field.path());
+    if let Some(limit) = limit(field) {
+        let entries = if field.is_map() { "Properties" } else { "Items" };
+        set(&mut schema, &format!("min{entries}"), limit.min_items);
+        set(&mut schema, &format!("max{entries}"), limit.max_items);
+        description += &format!("\n\n{}", limit.describe(field.is_list() || field.is_map()));
+    }
     if let Some(oneof) = field.containing_oneof().filter(|oneof| !oneof.is_synthetic()) {
         let names: Vec<_> = oneof.fields().map(|field| field.json_name().to_owned()).collect();
         description += &format!("\n\nAt most one of these fields is set: {}.", names.join(", "));
     }
     schema["description"] = description.into();
     schema
+}
+
+fn limit(field: &FieldDescriptor) -> Option<FieldLimit> {
+    field.options().transcode_to::<FieldOptions>().ok()?.limit
+}
+
+/// Returns true if a request that omits the field breaks its limit.
+fn is_required(field: &FieldDescriptor) -> bool {
+    let limit = limit(field).unwrap_or_default();
+    match field.kind() {
+        _ if field.is_list() || field.is_map() => limit.min_items > Some(0),
+        Kind::Message(_) => limit.required,
+        _ if field.supports_presence() || limit.ignore_empty => false,
+        _ => limit.needs_value() || limit.gte > Some(0.0),
+    }
+}
+
+/// Adds the bounds of a single value that JSON Schema can express. It counts characters, not bytes,
+/// and has no range for a 64-bit integer in a string, so only the description is exact.
+fn bound_value(schema: &mut Value, limit: &FieldLimit) {
+    set(schema, "maxLength", limit.bytes_max());
+    if schema["type"] != "string" {
+        set(schema, "minimum", limit.gte.filter(|_| !limit.ignore_empty));
+        set(schema, "maximum", limit.lte);
+    }
+}
+
+fn set(schema: &mut Value, keyword: &str, bound: Option<impl Into<Value>>) {
+    if let Some(bound) = bound {
+        schema[keyword] = bound.into();
+    }
 }
 
 fn kind_schema(kind: Kind, components: &mut Map<String, Value>) -> Value {

@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use cell_handlers::StaffScope;
 use platform::trace::{TRACEPARENT, TraceContext};
 use ports::{CallResult, Caller};
 use proto_api::rpc::{Rpc, decode_response};
@@ -14,6 +13,7 @@ use proto_api::v1::{ErrorReason, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{self, RefusalExt, refusal};
 use requests::methods::{Dispatch, Method, Target};
+use requests::staff_scope::StaffScope;
 use requests::{CONTROL_GROUP, limits};
 use tokio::time::timeout;
 use tonic::metadata::MetadataMap;

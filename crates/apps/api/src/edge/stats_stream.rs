@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use cell_handlers::StaffScope;
 use futures::stream;
 use proto_api::v1::watch_realtime_stats_response::Response;
 use proto_api::v1::{
@@ -13,6 +12,7 @@ use proto_api::v1::{
     WatchRealtimeStatsResponse,
 };
 use requests::errors::{node_draining, status};
+use requests::staff_scope::StaffScope;
 use requests::{StatsDetail, limits};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};

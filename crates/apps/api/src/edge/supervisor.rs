@@ -6,13 +6,14 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use cell_handlers::{StaffScope, convert};
+use cell_handlers::convert;
 use futures::future::join_all;
 use proto_api::rpc::Rpc;
 use proto_api::v1::*;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, no_routing_config, partially_applied};
 use requests::methods::{Handler, Handlers};
+use requests::staff_scope::StaffScope;
 use requests::{limits, normalize, validate};
 use types::ids::CellId;
 

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use clap::Args;
 use cli_core::OutputFormat;
+use cli_core::args::ConnectionArgs;
 use cli_core::connection::CliConnection;
 use cli_core::error::CliError;
 use cli_core::labels::state_label;
 use proto_api::v1::transcript_item::Content;
 use proto_api::v1::{self as api, ConversationState, author};
 use tokio::time::{Instant, sleep};
-
-use crate::args::bot::BotAccountArgs;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const REPLY_WAIT: Duration = Duration::from_secs(20);
@@ -22,20 +22,36 @@ struct Chat {
     state: ConversationState,
 }
 
-pub(super) async fn run(
-    args: BotAccountArgs,
+/// Talk to a bot in a test conversation. Each line of standard input is one message.
+#[derive(Args)]
+pub(super) struct ChatArgs {
+    /// Channel account.
+    account: String,
+    #[command(flatten)]
+    conn: ConnectionArgs,
+    /// Customer's language tag.
+    #[arg(long, default_value = "en")]
     language: String,
+    /// Customer's ID on the account, to try an order lookup. The default is a random one.
+    #[arg(long)]
     customer: Option<String>,
-) -> Result<(), CliError> {
+}
+
+pub(super) async fn run(args: ChatArgs) -> Result<(), CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
     let account = args.account;
     if !(super::get(&conn, &account).await?.bot).is_some_and(|bot| bot.enabled) {
         let error = CliError::new(format!("the bot of {account} is disabled"));
         return Err(error.with_hint(format!("run `antiphon bot enable {account}`")));
     }
-    let customer = customer.unwrap_or_else(|| format!("test-{}", conn.client.request_id()));
-    let open =
-        api::OpenRequest { account, customer, language, synthetic: true, ..Default::default() };
+    let customer = args.customer.unwrap_or_else(|| format!("test-{}", conn.client.request_id()));
+    let open = api::OpenRequest {
+        account,
+        customer,
+        language: args.language,
+        synthetic: true,
+        ..Default::default()
+    };
     let opened = conn.client.customer().open(open).await?;
     let conversation_id = opened.conversation_id;
     if opened.existing {

@@ -1,17 +1,31 @@
 //! `antiphon channel rejected`: inspects inbound data that could not become a message.
 
 use channels::v1 as api;
-use cli_core::OutputFormat;
+use clap::Args;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
-use cli_core::error::{CliError, Exit, exit_for_missing_cells};
-use cli_core::json;
+use cli_core::error::{CliError, Exit};
 use cli_core::table::{format_number, new_table, or_dash, render_table, truncate};
+use cli_core::{OutputFormat, json};
 
-use crate::args::ChannelRejectedArgs;
+/// List, show or delete inbound data that could not become a message.
+#[derive(Args)]
+pub struct RejectedArgs {
+    /// List only this channel account's data.
+    #[arg(conflicts_with_all = ["show", "delete"])]
+    account: Option<String>,
+    /// Print this entry's data as text. The JSON output has the exact bytes in Base64.
+    #[arg(long, value_name = "ID", conflicts_with = "delete")]
+    show: Option<String>,
+    /// Delete this entry.
+    #[arg(long, value_name = "ID")]
+    delete: Option<String>,
+    /// Continue an earlier listing.
+    #[arg(long, value_name = "TOKEN", conflicts_with_all = ["show", "delete"])]
+    page_token: Option<String>,
+}
 
-pub async fn run(args: ChannelRejectedArgs) -> Result<Exit, CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+pub async fn run(conn: &CliConnection, args: RejectedArgs) -> Result<Exit, CliError> {
     if let Some(id) = args.show {
         let request = api::GetRejectedMessageRequest { id };
         let found = conn.client.call(request).await?;
@@ -27,19 +41,16 @@ pub async fn run(args: ChannelRejectedArgs) -> Result<Exit, CliError> {
     if let Some(id) = args.delete {
         let message = format!("deleted {id}");
         let request = api::DeleteRejectedMessageRequest { request_id: String::new(), id };
-        let done = conn.client.call(request).await?;
-        super::confirm(&conn, ("DeleteRejectedMessageResponse", &done), &message)?;
-        return Ok(Exit::Ok);
+        return conn.submit(request, &message).await;
     }
     let request = api::ListRejectedMessagesRequest {
         account: args.account.unwrap_or_default(),
         page_token: args.page_token.unwrap_or_default(),
     };
-    let page = conn.client.call(request).await?;
-    if conn.output == OutputFormat::Json {
-        json::print("ListRejectedMessagesResponse", &page)?;
-        return Ok(exit_for_missing_cells(&page.missing_cells));
-    }
+    conn.show(request, print_page).await
+}
+
+fn print_page(page: api::ListRejectedMessagesResponse) {
     let mut table = new_table(&["ID", "RECEIVED", "ACCOUNT", "SENDER", "BYTES", "REASON"]);
     for entry in page.messages {
         table.add_row([
@@ -55,5 +66,4 @@ pub async fn run(args: ChannelRejectedArgs) -> Result<Exit, CliError> {
     if !page.next_page_token.is_empty() {
         eprintln!("there are more; add --page-token {}", page.next_page_token);
     }
-    Ok(exit_for_missing_cells(&page.missing_cells))
 }

@@ -3,22 +3,79 @@
 use std::io::{BufRead as _, IsTerminal as _, Read as _};
 
 use channels::v1 as api;
+use clap::Args;
+use cli_core::args::ConnectionArgs;
 use cli_core::connection::CliConnection;
-use cli_core::error::CliError;
-use cli_core::terminal::Terminal;
+use cli_core::error::{CliError, Exit};
 
-use crate::args::ChannelSetArgs;
 use crate::user;
 
 const HOUR_MS: u64 = 3_600_000;
 /// How much of a line is read. It exceeds the server's limit, which refuses a longer value.
 const LINE_BYTES_MAX: u64 = 64 * 1024;
 
-pub async fn run(args: ChannelSetArgs, terminal: Terminal) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.target.conn)?;
-    let account = args.target.account.clone();
+/// Connect an account to an adapter, or change its settings.
+///
+/// Settings that are not given keep their values. Changing the adapter discards the options.
+#[derive(Args)]
+pub struct SetArgs {
+    /// Channel account.
+    account: String,
+    #[command(flatten)]
+    conn: ConnectionArgs,
+    /// Adapter, as listed by `antiphon channel adapters`. Required for a new account.
+    #[arg(long, value_name = "NAME")]
+    adapter: Option<String>,
+    /// Set an adapter option. An empty value removes it. Can be repeated.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_option)]
+    option: Vec<(String, String)>,
+    /// Set a secret option from a prompt, or from one line of standard input. Can be repeated.
+    #[arg(long, value_name = "NAME")]
+    secret: Vec<String>,
+    /// Accounts to which conversations move during an outage, in order. An empty value removes all.
+    #[arg(long, value_name = "ACCOUNT,...", value_delimiter = ',')]
+    fallback: Option<Vec<String>>,
+    /// Name that customers know the channel by.
+    #[arg(long, value_name = "TEXT")]
+    display_name: Option<String>,
+    /// How customers reach the account, such as help@example.com.
+    #[arg(long, value_name = "TEXT")]
+    public_address: Option<String>,
+    /// Phone number that customers are given during an outage.
+    #[arg(long, value_name = "NUMBER")]
+    hotline: Option<String>,
+    /// Hours after a customer's message in which replies are accepted. 0 selects the adapter's default.
+    #[arg(long, value_name = "HOURS")]
+    reply_window_hours: Option<u32>,
+    /// Replies that are accepted after a customer's message. 0 selects the adapter's default.
+    #[arg(long, value_name = "COUNT")]
+    reply_quota: Option<u32>,
+    /// Add or replace an approved template. An empty text removes it. Can be repeated.
+    #[arg(long, value_name = "NAME:LANGUAGE=TEXT", value_parser = parse_template)]
+    template: Vec<api::MessageTemplate>,
+}
+
+fn parse_option(text: &str) -> Result<(String, String), String> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+fn parse_template(text: &str) -> Result<api::MessageTemplate, String> {
+    let expected = "expected NAME:LANGUAGE=TEXT";
+    let (key, text) = text.split_once('=').ok_or(expected)?;
+    let (name, language) = key.split_once(':').ok_or(expected)?;
+    Ok(api::MessageTemplate {
+        name: name.to_owned(),
+        language: language.to_owned(),
+        text: text.to_owned(),
+    })
+}
+
+pub async fn run(args: SetArgs) -> Result<Exit, CliError> {
+    let conn = CliConnection::from_args(&args.conn)?;
+    let account = args.account.clone();
     let read = api::GetChannelRequest { account: account.clone() };
-    let found = conn.client.call(read).await?;
+    let found = conn.client.call(read.clone()).await?;
     let mut settings = merge(found.settings.unwrap_or_default(), &args);
     if settings.adapter.is_empty() {
         let failure = CliError::usage(format!("{account} has no adapter; pass --adapter NAME"));
@@ -31,16 +88,16 @@ pub async fn run(args: ChannelSetArgs, terminal: Terminal) -> Result<(), CliErro
     }
     let request = api::SetChannelRequest {
         request_id: String::new(),
-        account: account.clone(),
+        account,
         settings: Some(settings),
         revision: found.revision,
     };
     conn.client.call(request).await?;
-    super::show(&conn, account, terminal).await
+    conn.show(read, super::print_channel).await
 }
 
 /// Applies the arguments, apart from the secrets, to the stored settings.
-fn merge(mut settings: api::ChannelSettings, args: &ChannelSetArgs) -> api::ChannelSettings {
+fn merge(mut settings: api::ChannelSettings, args: &SetArgs) -> api::ChannelSettings {
     if (args.adapter.as_ref()).is_some_and(|adapter| *adapter != settings.adapter) {
         settings.options.clear();
     }
@@ -74,7 +131,7 @@ fn merge(mut settings: api::ChannelSettings, args: &ChannelSetArgs) -> api::Chan
 
 /// Refuses a secret on the command line, where the shell's history and other users can see it. Also
 /// refuses `--secret` for an option that the server would store unencrypted.
-fn check_names(adapter: &api::AdapterInfo, args: &ChannelSetArgs) -> Result<(), CliError> {
+fn check_names(adapter: &api::AdapterInfo, args: &SetArgs) -> Result<(), CliError> {
     let is_secret =
         |name: &str| (adapter.options.iter()).any(|option| option.secret && option.name == name);
     let exposed = |(name, value): &&(String, String)| is_secret(name) && !value.is_empty();
@@ -110,20 +167,15 @@ mod tests {
     use clap::Parser as _;
 
     use super::*;
-    use crate::args::ChannelCommand;
 
     #[derive(clap::Parser)]
-    struct Channel {
-        #[command(subcommand)]
-        command: ChannelCommand,
+    struct Set {
+        #[command(flatten)]
+        args: SetArgs,
     }
 
-    fn args(flags: &str) -> ChannelSetArgs {
-        let line = format!("channel set mail-us {flags}");
-        let ChannelCommand::Set(args) = Channel::parse_from(line.split(' ')).command else {
-            panic!("expected the set command")
-        };
-        *args
+    fn args(flags: &str) -> SetArgs {
+        Set::parse_from(format!("set mail-us {flags}").split(' ')).args
     }
 
     #[test]

@@ -1,23 +1,44 @@
 //! `antiphon customer crm`: reads a customer's records from the CRM, and manages its endpoints.
 
-use cli_core::OutputFormat;
+use clap::Args;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
 use cli_core::table::{new_table, or_dash, render_table};
+use cli_core::{OutputFormat, json};
 use customers::v1 as api;
 
-use super::{connect, find, submit};
-use crate::args::CrmArgs;
+use super::find;
 
-pub async fn run(args: CrmArgs) -> Result<Exit, CliError> {
-    let conn = connect(&args.conn)?;
+/// Show a customer's records in the CRM, or list, set or remove the CRM endpoints.
+#[derive(Args)]
+pub struct CrmArgs {
+    /// Profile ID, identity or conversation ID. Without it, the endpoints are listed.
+    #[arg(conflicts_with_all = ["set", "remove"])]
+    customer: Option<String>,
+    /// Add or replace the endpoint with this URL.
+    #[arg(long, value_name = "URL", requires = "secret")]
+    set: Option<String>,
+    /// The name of the secret that signs the requests.
+    #[arg(long, value_name = "NAME", requires = "set")]
+    secret: Option<String>,
+    /// The deadline in milliseconds, at most 5000. Defaults to 2000.
+    #[arg(long, value_name = "MS", requires = "set")]
+    timeout_ms: Option<u32>,
+    /// Comma-separated channel accounts to serve. Defaults to all that have no residency.
+    #[arg(long, value_delimiter = ',', requires = "set")]
+    accounts: Vec<String>,
+    /// Remove the endpoint with this URL.
+    #[arg(long, value_name = "URL", conflicts_with = "set")]
+    remove: Option<String>,
+}
+
+pub async fn run(conn: &CliConnection, args: CrmArgs) -> Result<Exit, CliError> {
     if let Some(customer) = &args.customer {
-        return records(&conn, customer).await;
+        return records(conn, customer).await;
     }
     let settings = conn.client.call(api::GetCrmSettingsRequest {}).await?;
     let Some(url) = args.set.or(args.remove) else {
-        return list(&conn, &settings);
+        return list(conn, &settings);
     };
     let mut endpoints = settings.endpoints;
     let position = endpoints.iter().position(|endpoint| endpoint.url == url);
@@ -42,7 +63,7 @@ pub async fn run(args: CrmArgs) -> Result<Exit, CliError> {
         endpoints,
         revision: settings.revision,
     };
-    submit(&conn, request, "saved the CRM endpoints").await
+    conn.submit(request, "saved the CRM endpoints").await
 }
 
 fn list(conn: &CliConnection, settings: &api::GetCrmSettingsResponse) -> Result<Exit, CliError> {

@@ -5,14 +5,14 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use attachments::v1::GetDownloadRequest;
-use cli_core::OutputFormat;
+use clap::Args;
 use cli_core::args::ConnectionArgs;
 use cli_core::connection::Target;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
+use cli_core::{OutputFormat, json};
 use client::{Client, api};
 use customers::v1::ExportCustomerRequest;
 use proto_api::v1::ErrorReason;
@@ -21,15 +21,28 @@ use serde_json::json;
 use super::{connect, find};
 use crate::attachment;
 
-pub async fn run(args: &ConnectionArgs, customer: &str, to: &Path) -> Result<Exit, CliError> {
+/// Write a customer's profile, records, transcripts and files to a new directory.
+#[derive(Args)]
+pub struct ExportArgs {
+    /// Profile ID, identity as `ACCOUNT:ADDRESS`, or conversation ID.
+    customer: String,
+    /// The directory to create.
+    #[arg(long, value_name = "DIR")]
+    to: PathBuf,
+    #[command(flatten)]
+    conn: ConnectionArgs,
+}
+
+pub async fn run(args: ExportArgs) -> Result<Exit, CliError> {
+    let to = args.to.as_path();
     if to.exists() {
         let message = format!("{} already exists", to.display());
         return Err(CliError::usage(message).with_hint("--to with a new directory"));
     }
-    let client = connect(args)?.client;
-    let target = Target::from_args(&args.nodes)?;
+    let client = connect(&args.conn)?.client;
+    let target = Target::from_args(&args.conn.nodes)?;
     let mut request = ExportCustomerRequest {
-        customer_id: find(&client, customer).await?.customer_id,
+        customer_id: find(&client, &args.customer).await?.customer_id,
         page_token: String::new(),
     };
     let partial = tempfile::Builder::new()
@@ -67,7 +80,7 @@ pub async fn run(args: &ConnectionArgs, customer: &str, to: &Path) -> Result<Exi
         request.page_token = page.next_page_token;
     }
     fs::rename(dir, to).map_err(|error| CliError::unwritable(to, &error))?;
-    match args.output {
+    match args.conn.output {
         OutputFormat::Json => outln!("{}", json!({"conversations": conversations, "files": files})),
         OutputFormat::Table => {
             let to = to.display();

@@ -1,18 +1,30 @@
 //! `antiphon customer import`: validates a whole CSV file, and then imports it in batches.
 
-use std::path::Path;
+use std::path::PathBuf;
 
-use cli_core::OutputFormat;
+use clap::Args;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
+use cli_core::{OutputFormat, json};
 use customers::v1 as api;
 use customers::{ImportBatch, split_import};
 
 const BATCH_ROWS: usize = 100;
 
-pub async fn run(conn: &CliConnection, file: &Path, dry_run: bool) -> Result<Exit, CliError> {
-    let csv = std::fs::read_to_string(file).map_err(|error| CliError::unreadable(file, &error))?;
+/// Create or update profiles from a CSV file. If any row is invalid, nothing is imported.
+#[derive(Args)]
+pub struct ImportArgs {
+    /// The CSV file, in UTF-8.
+    file: PathBuf,
+    /// Only validate the file.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+pub async fn run(conn: &CliConnection, args: ImportArgs) -> Result<Exit, CliError> {
+    let ImportArgs { file, dry_run } = args;
+    let csv =
+        std::fs::read_to_string(&file).map_err(|error| CliError::unreadable(&file, &error))?;
     let mut total = api::ImportCustomersResponse::default();
     let mut outcome = "nothing was imported";
     match split_import(&csv, BATCH_ROWS) {

@@ -4,19 +4,17 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use cli_core::OutputFormat;
-use cli_core::args::ConnectionArgs;
+use clap::Args;
 use cli_core::connection::CliConnection;
 use cli_core::error::CliError;
-use cli_core::json;
 use cli_core::table::pluralize;
+use cli_core::{OutputFormat, json};
 use client::Client;
 use client::api::ErrorReason;
 use knowledge::v1::{self as api, ArticleAction as Action, ArticleState};
 use knowledge::{Document, IMAGE_PATH, image_sources};
 
 use super::{get, list_all, summary};
-use crate::args::knowledge::{KnowledgeImportArgs, KnowledgeSaveArgs};
 
 /// The subfolder of an export that holds the drafts.
 const DRAFTS: &str = "drafts";
@@ -110,8 +108,26 @@ async fn store(
     })
 }
 
-pub(super) async fn save(args: KnowledgeSaveArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+/// Create an article from a Markdown file, or replace its draft.
+#[derive(Args)]
+pub(super) struct SaveArgs {
+    /// Markdown file, named SLUG.LANGUAGE.md or SLUG.md.
+    file: PathBuf,
+    /// Language tag, if the file names none.
+    #[arg(long, default_value = "en")]
+    language: String,
+    /// Revision that the file is based on, as `show` reports it. Required to change an article.
+    #[arg(long)]
+    revision: Option<u64>,
+    /// Also ask for a review.
+    #[arg(long, conflicts_with = "publish")]
+    submit: bool,
+    /// Also publish the draft.
+    #[arg(long)]
+    publish: bool,
+}
+
+pub(super) async fn save(conn: &CliConnection, args: SaveArgs) -> Result<(), CliError> {
     let file = std::path::absolute(&args.file)?;
     let source = read(&file, file.parent().unwrap_or(&file), &args.language)?;
     let action = match (args.publish, args.submit) {
@@ -147,7 +163,7 @@ fn markdown_files(folder: &Path) -> Result<Vec<PathBuf>, CliError> {
 }
 
 /// Reads all files of an import. An article's draft comes after its published version.
-fn read_folder(args: &KnowledgeImportArgs) -> Result<Vec<Source>, CliError> {
+fn read_folder(args: &ImportArgs) -> Result<Vec<Source>, CliError> {
     let mut sources = BTreeMap::new();
     for file in markdown_files(&args.folder)? {
         let source = read(&file, &args.folder, &args.language)?;
@@ -194,11 +210,26 @@ fn check_no_conflict(document: &Document, article: &api::Article) -> Result<(), 
     Err(CliError::new(message).with_hint("export again and merge the changes, or use --overwrite"))
 }
 
-pub(super) async fn import(args: KnowledgeImportArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+/// Publish the Markdown files and images in a folder. Unchanged articles are skipped.
+#[derive(Args)]
+pub(super) struct ImportArgs {
+    /// Folder with the files, which may be in subfolders.
+    folder: PathBuf,
+    /// Language tag of the files that name none.
+    #[arg(long, default_value = "en")]
+    language: String,
+    /// Store every file as a draft.
+    #[arg(long)]
+    draft: bool,
+    /// Also replace drafts in the cluster, and versions that were published after the export.
+    #[arg(long)]
+    overwrite: bool,
+}
+
+pub(super) async fn import(conn: &CliConnection, args: ImportArgs) -> Result<(), CliError> {
     let client = &conn.client;
     let sources = read_folder(&args)?;
-    let listed = list_all(client, Default::default()).await?.articles;
+    let listed = list_all(client).await?.articles;
     let by_id = listed.into_iter().map(|article| (article.article_id.clone(), article));
     let mut articles = BTreeMap::from_iter(by_id);
     let mut changes = Vec::<Document>::new();
@@ -272,12 +303,19 @@ async fn export_one(
     write(&parent, &format!("{}.md", document.id()), document.to_string().as_bytes())
 }
 
-pub(super) async fn export(folder: &Path, conn: &ConnectionArgs) -> Result<(), CliError> {
-    let conn = CliConnection::from_args(conn)?;
+/// Write all articles, drafts and images to a folder.
+#[derive(Args)]
+pub(super) struct ExportArgs {
+    /// Folder to write to. It must be empty or not exist.
+    folder: PathBuf,
+}
+
+pub(super) async fn export(conn: &CliConnection, args: ExportArgs) -> Result<(), CliError> {
+    let folder = &args.folder;
     if fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(CliError::usage(format!("{} is not empty", folder.display())));
     }
-    let articles = list_all(&conn.client, Default::default()).await?.articles;
+    let articles = list_all(&conn.client).await?.articles;
     for article in &articles {
         let published = Some(article.published_version).filter(|version| *version > 0);
         let draft = (article.state() != ArticleState::Published).then_some(0);

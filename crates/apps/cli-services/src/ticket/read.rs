@@ -1,14 +1,14 @@
 //! The commands of `antiphon ticket` that only read.
 
-use cli_core::OutputFormat;
+use clap::Args;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit, exit_for_missing_cells};
 use cli_core::table::{new_table, or_dash, render_table, truncate};
+use cli_core::{OutputFormat, json};
 use tickets::v1 as api;
 
-use super::print;
-use crate::args::ticket::ListArgs;
+use super::StatusArg;
 
 /// Converts an enum value such as `SlaWarning` to `sla warning`.
 pub(super) fn label(value: impl std::fmt::Debug) -> String {
@@ -63,8 +63,41 @@ fn print_tickets(tickets: &[api::Ticket]) {
     out!("{}", render_table(&table));
 }
 
-pub(super) async fn list(args: ListArgs) -> Result<Exit, CliError> {
-    let conn = CliConnection::from_args(&args.conn)?;
+/// List or search tickets, most recently updated first.
+#[derive(Args)]
+pub(super) struct ListArgs {
+    /// Words to search for.
+    query: Option<String>,
+    /// ID of a view from `antiphon ticket views`.
+    #[arg(long, conflicts_with_all = ["status", "department", "assignee", "tag", "account", "problem"])]
+    view: Option<String>,
+    /// Only these statuses, separated by commas.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    status: Vec<StatusArg>,
+    /// Only this department.
+    #[arg(long, value_name = "KEY")]
+    department: Option<String>,
+    /// Only this assignee.
+    #[arg(long, value_name = "USER")]
+    assignee: Option<String>,
+    /// Only this tag.
+    #[arg(long)]
+    tag: Option<String>,
+    /// Channel account of the customer.
+    #[arg(long, requires = "customer")]
+    account: Option<String>,
+    /// Only this customer's tickets.
+    #[arg(long, requires = "account")]
+    customer: Option<String>,
+    /// Only the tickets that are linked to this problem.
+    #[arg(long, value_name = "ID")]
+    problem: Option<String>,
+    /// Maximum number of tickets.
+    #[arg(long, default_value_t = 50)]
+    limit: u32,
+}
+
+pub(super) async fn list(conn: &CliConnection, args: ListArgs) -> Result<Exit, CliError> {
     let filter = api::TicketFilter {
         conditions: Some(api::TicketConditions {
             statuses: args.status.iter().map(|status| *status as i32).collect(),
@@ -95,7 +128,7 @@ pub(super) async fn list(args: ListArgs) -> Result<Exit, CliError> {
         }
     }
     match conn.output {
-        OutputFormat::Json => print::<api::ListTicketsRequest>(&all)?,
+        OutputFormat::Json => json::print("ListTicketsResponse", &all)?,
         OutputFormat::Table => print_tickets(&all.tickets),
     }
     Ok(exit_for_missing_cells(&all.missing_cells))
@@ -143,9 +176,16 @@ fn print_details(ticket: &api::Ticket) {
     out!("{}\n", render_table(&table));
 }
 
-pub(super) async fn show(conn: &CliConnection, ticket_id: String) -> Result<Exit, CliError> {
+/// Show a ticket with its timeline.
+#[derive(Args)]
+pub(super) struct ShowArgs {
+    /// ID of the ticket.
+    id: String,
+}
+
+pub(super) async fn show(conn: &CliConnection, args: ShowArgs) -> Result<Exit, CliError> {
     let request =
-        |before_sequence| api::GetTicketRequest { ticket_id: ticket_id.clone(), before_sequence };
+        |before_sequence| api::GetTicketRequest { ticket_id: args.id.clone(), before_sequence };
     let mut found = conn.client.call(request(0)).await?;
     while let Some(first) = found.entries.first().filter(|_| found.has_earlier_entries) {
         let earlier = conn.client.call(request(first.sequence)).await?;
@@ -153,7 +193,7 @@ pub(super) async fn show(conn: &CliConnection, ticket_id: String) -> Result<Exit
         found.entries.splice(..0, earlier.entries);
     }
     if matches!(conn.output, OutputFormat::Json) {
-        return print::<api::GetTicketRequest>(&found).map(|()| Exit::Ok);
+        return json::print("GetTicketResponse", &found).map(|()| Exit::Ok);
     }
     print_details(&found.ticket.unwrap_or_default());
     let mut table = new_table(&["TIME", "BY", "WHAT", "DETAILS"]);
@@ -186,22 +226,16 @@ pub(super) async fn show(conn: &CliConnection, ticket_id: String) -> Result<Exit
     Ok(Exit::Ok)
 }
 
-pub(super) async fn views(conn: &CliConnection) -> Result<Exit, CliError> {
-    let listed = conn.client.call(api::ListTicketViewsRequest {}).await?;
+pub(super) fn print_views(listed: api::ListTicketViewsResponse) {
     let mut table = new_table(&["ID", "NAME", "TICKETS"]);
     for view in &listed.views {
         let count = format!("{}{}", view.count, if view.has_more { "+" } else { "" });
         table.add_row([&view.view_id, &view.name, &count]);
     }
-    match conn.output {
-        OutputFormat::Json => print::<api::ListTicketViewsRequest>(&listed)?,
-        OutputFormat::Table => out!("{}", render_table(&table)),
-    }
-    Ok(exit_for_missing_cells(&listed.missing_cells))
+    out!("{}", render_table(&table));
 }
 
-pub(super) async fn notifications(conn: &CliConnection) -> Result<Exit, CliError> {
-    let listed = conn.client.call(api::ListTicketNotificationsRequest {}).await?;
+pub(super) fn print_notifications(listed: api::ListTicketNotificationsResponse) {
     let mut table = new_table(&["TIME", "WHAT", "TICKET", "SUBJECT"]);
     for notification in &listed.notifications {
         let time = format_timestamp(notification.wall_ms);
@@ -213,9 +247,5 @@ pub(super) async fn notifications(conn: &CliConnection) -> Result<Exit, CliError
             &truncate(&notification.subject, 60),
         ]);
     }
-    match conn.output {
-        OutputFormat::Json => print::<api::ListTicketNotificationsRequest>(&listed)?,
-        OutputFormat::Table => out!("{}", render_table(&table)),
-    }
-    Ok(exit_for_missing_cells(&listed.missing_cells))
+    out!("{}", render_table(&table));
 }

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 use cli_core::args::ConnectionArgs;
-use cli_services::args::{ClusterBackupCommand, S3Args};
+use cli_services::backup::S3Args;
+use cli_services::{Backups, Parsed};
 
 use super::NodeConfigArgs;
 
@@ -17,7 +18,7 @@ pub struct BackupArgs {
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
     #[command(flatten)]
-    Cluster(ClusterBackupCommand),
+    Cluster(Parsed<Backups>),
     /// List the cluster's backups or, with --from, those in a destination.
     List {
         #[command(flatten)]

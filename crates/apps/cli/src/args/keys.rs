@@ -1,4 +1,4 @@
-//! Arguments of the commands for join tokens and the cluster key.
+//! Arguments of the commands for join tokens and admin tokens.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -38,20 +38,6 @@ pub struct JoinTokenArgs {
     pub data: Option<PathBuf>,
     #[command(flatten)]
     pub conn: ConnectionArgs,
-}
-
-#[derive(Debug, Args)]
-pub struct KeyArgs {
-    #[command(subcommand)]
-    pub command: KeyCommand,
-}
-
-#[derive(Debug, Subcommand)]
-pub enum KeyCommand {
-    /// Replace the cluster key and the signing keys, and encrypt all secrets again.
-    ///
-    /// All sessions, visitor tokens and join tokens become invalid. Remove a stolen node first.
-    Rotate(ConnectionArgs),
 }
 
 /// Arguments of `antiphon token admin`.

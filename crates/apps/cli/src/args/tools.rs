@@ -139,7 +139,7 @@ pub struct WhatifArgs {
     #[arg(long, value_name = "FILE", requires = "backup")]
     pub recovery_key_file: Option<PathBuf>,
     #[command(flatten)]
-    pub s3: cli_services::args::S3Args,
+    pub s3: cli_services::backup::S3Args,
     /// Also write a self-contained HTML report with charts to this file.
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,

@@ -10,7 +10,6 @@ use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
-use cli_core::terminal::Terminal;
 use cli_services::backup as online;
 use platform::Env;
 use platform::real::Threads;
@@ -22,9 +21,9 @@ use crate::permissions::restrict_data_dir;
 use crate::run_as_client;
 
 /// Runs `antiphon backup`.
-pub fn backup(command: BackupCommand, terminal: Terminal) -> Result<Exit, CliError> {
+pub fn backup(command: BackupCommand) -> Result<Exit, CliError> {
     match command {
-        BackupCommand::Cluster(command) => run_as_client(online::run(command, terminal)),
+        BackupCommand::Cluster(command) => run_as_client(command.run()),
         BackupCommand::List { sources, conn } if sources.from.is_empty() => {
             run_as_client(async { online::list(&CliConnection::from_args(&conn)?).await })
         }

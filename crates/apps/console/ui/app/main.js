@@ -1,9 +1,9 @@
 // The entry point of the staff console.
 
-import "./preferences.js";
-
 import { connection } from "../lib/connection.js";
+import { startTranslation } from "../lib/i18n.js";
 import { html, render } from "../lib/preact.js";
+import { preferredLanguages } from "./preferences.js";
 import { route } from "./router.js";
 import { SCREENS } from "./screens.js";
 import { hasRole, principal, restoreSession } from "./session.js";
@@ -19,5 +19,5 @@ if (!isSignInLink()) restoreSession();
 SCREENS.find(({ name, role }) => name === route.value.segments[0] && hasRole(role))
   ?.load()
   .catch(() => {});
-await connection.start();
+await Promise.all([connection.start(), startTranslation(["staff", "components", "customer"], preferredLanguages)]);
 render(html`<${App} />`, document.body);

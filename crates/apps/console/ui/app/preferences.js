@@ -1,6 +1,5 @@
 // The preferences of this browser's user.
 
-import { LANGUAGES, language, matchLanguage } from "../lib/i18n.js";
 import { effect } from "../lib/preact.js";
 import { storedSignal } from "../lib/storage.js";
 
@@ -15,10 +14,9 @@ export const preferences = {
   shortcuts: storedSignal("shortcuts", true),
 };
 
-effect(() => {
-  const chosen = preferences.language.value;
-  document.documentElement.lang = language.value = matchLanguage(chosen in LANGUAGES ? [chosen] : navigator.languages);
-});
+/** Returns the user's languages, the best first. */
+export const preferredLanguages = () => [preferences.language.value, ...navigator.languages];
+
 effect(() => {
   document.documentElement.dataset.theme = preferences.theme.value;
 });

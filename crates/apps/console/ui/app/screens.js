@@ -57,7 +57,10 @@ export function homeScreen() {
 export async function loadScreens(first) {
   /** @param {Screen} screen */
   async function load(screen) {
-    const module = await screen.load().catch((error) => (console.error(error), null));
+    const module = await screen.load().catch((error) => {
+      console.error(error);
+      return null;
+    });
     module?.start?.();
     modules.value = { ...modules.value, [screen.name]: module };
   }

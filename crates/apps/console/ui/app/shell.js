@@ -55,8 +55,11 @@ function Rail({ current }) {
   const count = (/** @type {string} */ name) => modules.value[name]?.badge?.value ?? 0;
   const total = screens.reduce((sum, screen) => sum + count(screen.name), 0);
   const title = `${total > 0 ? `(${total}) ` : ""}${t(current.name)} · Antiphon`;
-  useEffect(() => void (document.title = title), [title]);
+  useEffect(() => {
+    document.title = title;
+  }, [title]);
   const name = me().displayName || me().name;
+  /** @type {import("../components/menu.js").MenuItems} */
   const items = [
     { label: t("preferences"), icon: "sliders-horizontal", onSelect: () => navigate("/settings/preferences") },
     { label: t("signOut"), icon: "log-out", onSelect: signOut },

@@ -105,7 +105,9 @@ export function SignInPage() {
   const info = connection.info.value;
   const [prefersSetup, setPrefersSetup] = useState(!info?.ssoEnabled || route.peek().segments[0] === "setup");
   const isSetup = info?.needsFirstAdmin && prefersSetup;
-  useEffect(() => void (document.title = `${t("signIn")} · Antiphon`));
+  useEffect(() => {
+    document.title = `${t("signIn")} · Antiphon`;
+  });
   return html`<main class="sign-in">
     <div class="card">
       <img src="/assets/favicon.svg" alt="" width="40" height="40" />

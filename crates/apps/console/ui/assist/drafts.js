@@ -21,9 +21,17 @@ export function useSuggestedReply(id, draft, onText) {
   /** The current draft, or undefined once the composer is gone. */
   const latest = useRef(/** @type {string | undefined} */ (draft));
   latest.current = draft;
-  useEffect(() => () => void (latest.current = undefined), []);
+  useEffect(
+    () => () => {
+      latest.current = undefined;
+    },
+    [],
+  );
   useEffect(() => void (draft === "" && !isWaiting && setSuggestion(undefined)), [draft === ""]);
-  const insert = (/** @type {string} */ text) => (setWaiting(false), onText(stripBidiControls(text)));
+  const insert = (/** @type {string} */ text) => {
+    setWaiting(false);
+    onText(stripBidiControls(text));
+  };
   const suggest = () =>
     action.run(async () => {
       // A reply that is translated later is drafted in a language that the agent can check.

@@ -1,17 +1,18 @@
 // The settings section for the model endpoints and the features of agent assist.
 
 import { Dialog } from "../components/dialog.js";
+import { field, named } from "../components/draft.js";
 import { Checkbox } from "../components/field.js";
+import { confirmAction, showDialog, showForm } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
+import { allPages, badge, list } from "../components/list.js";
+import { t as common } from "../components/messages.js";
+import { AddButton, Page, Panel } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { toast, toastError } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { confirmAction, showDialog, showForm } from "../settings/kit/dialogs.js";
-import { field, named } from "../settings/kit/draft.js";
-import { allPages, badge, list } from "../settings/kit/list.js";
-import { AddButton, Page, Panel } from "../settings/kit/page.js";
 import { t as shared } from "../settings/messages.js";
 import { loadRouting, namesIn } from "../settings/routing/config.js";
 import { t } from "./messages.js";
@@ -106,7 +107,7 @@ function endpointList(stored) {
   const { endpoints, secretNames } = stored;
   /** @param {number} at @param {string} name */
   const remove = (at, name) =>
-    confirmAction(shared("removeQuestion", { name }), t("removeText"), shared("remove"), () =>
+    confirmAction(shared("removeQuestion", { name }), t("removeText"), common("remove"), () =>
       save(stored, { endpoints: endpoints.toSpliced(at, 1) }),
     );
   /** @param {number} at @param {assist.ModelEndpoint} endpoint */
@@ -135,7 +136,7 @@ function endpointList(stored) {
       },
       { label: shared("edit"), icon: "pencil", onSelect: () => editEndpoint(stored, at) },
       at > 0 && { label: t("tryEarlier"), icon: "arrow-up", onSelect: () => moveUp(at, endpoint) },
-      { label: shared("remove"), icon: "trash-2", onSelect: () => remove(at, name) },
+      { label: common("remove"), icon: "trash-2", onSelect: () => remove(at, name) },
     ],
     empty: { icon: "server", title: shared("nothingYet"), text: t("noEndpoints") },
   });
@@ -150,7 +151,7 @@ function Features({ stored }) {
     event.preventDefault();
     void action.run(() =>
       save(stored, { features: { ...features, [name]: !features[name] } }).then(
-        () => toast(shared("saved")),
+        () => toast(common("saved")),
         toastError,
       ),
     );

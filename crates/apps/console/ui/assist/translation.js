@@ -31,7 +31,10 @@ async function loadStored(conversationId, signal) {
     connection.call("AssistService/ListTranslations", { conversationId, pageToken }, { signal });
   let page = await load("");
   const { translations, enabled } = page;
-  while (page.nextPageToken) translations.push(...(page = await load(page.nextPageToken)).translations);
+  while (page.nextPageToken) {
+    page = await load(page.nextPageToken);
+    translations.push(...page.translations);
+  }
   return { translations, enabled };
 }
 

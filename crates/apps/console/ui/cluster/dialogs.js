@@ -93,12 +93,12 @@ function DrillDialog({ status }) {
   const [name, led] = [siteName(site), groupsLedBy(status, nodesOf(status, { site }))];
   const view = sites.find(({ id }) => id === site)?.view;
   const isConfirmed = [name, site].some((accepted) => accepted.toLowerCase() === typed.trim().toLowerCase());
-  const valueOf = (/** @type {Event} */ event) => /** @type {HTMLInputElement} */ (event.currentTarget).value;
+  const inputValue = (/** @type {Event} */ event) => /** @type {HTMLInputElement} */ (event.currentTarget).value;
   return html`<${Dialog} title=${t("runDrill")} description=${t("drillText")} submitLabel=${t("cutOffName", { name })} danger
     disabled=${!isConfirmed} onClose=${closeDialog}
     onSubmit=${(/** @type {Record<string, string>} */ values) => startDrill(status, site, Number(values.durationMs))}>
     <div class="fields">
-      <${Field} as="select" label=${t("site")} value=${site} onChange=${(/** @type {Event} */ event) => setSite(valueOf(event))}>
+      <${Field} as="select" label=${t("site")} value=${site} onChange=${(/** @type {Event} */ event) => setSite(inputValue(event))}>
         ${sites.map(({ id }) => html`<option key=${id} value=${id}>${siteName(id)}</option>`)}
       <//>
       <${Field} as="select" label=${t("duration")} name="durationMs">
@@ -112,7 +112,7 @@ function DrillDialog({ status }) {
       connection.endpoint.value?.site === site && t("drillOwnSite", { name }),
     ]} />
     <${Field} label=${t("typeToConfirm", { name })} autocomplete="off" spellcheck=${false} value=${typed}
-      onInput=${(/** @type {Event} */ event) => setTyped(valueOf(event))} />
+      onInput=${(/** @type {Event} */ event) => setTyped(inputValue(event))} />
   <//>`;
 }
 

@@ -34,6 +34,7 @@ function drainItem(target, name, isDrained) {
 /** @param {{site: Site}} props */
 function SiteMenu({ site: { id, condition, nodes, view } }) {
   const name = siteName(id);
+  /** @type {import("../components/menu.js").MenuItems} */
   const items = [
     view?.failedOver &&
       condition !== "down" && {

@@ -1,11 +1,11 @@
 // The scorecard's measures, and the admin's form for their weights and targets.
 
+import { field } from "../components/draft.js";
+import { RevisionForm } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { field } from "../settings/kit/draft.js";
-import { RevisionForm } from "../settings/kit/page.js";
 import { t } from "./messages.js";
 
 export const MEASURES = /** @type {const} */ ([

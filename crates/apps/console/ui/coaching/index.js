@@ -2,10 +2,10 @@
 
 import { route, setQuery } from "../app/router.js";
 import { hasRole } from "../app/session.js";
+import { CurrentDialog, showDialog } from "../components/form-dialogs.js";
 import { Tabs } from "../components/menu.js";
+import { Page } from "../components/page.js";
 import { html, useEffect } from "../lib/preact.js";
-import { CurrentDialog, showDialog } from "../settings/kit/dialogs.js";
-import { Page } from "../settings/kit/page.js";
 import { Goals } from "./goals.js";
 import { Limits } from "./limits.js";
 import { t } from "./messages.js";
@@ -24,7 +24,7 @@ export function Screen() {
   const { id, Content } = tabs.find((tab) => tab.id === route.value.query.get("tab")) ?? TABS[0];
   useEffect(() => () => showDialog(), []);
   // The class `settings` styles the tables, forms and dialogs of `settings/kit`.
-  return html`<main class="settings coaching">
+  return html`<main class="page-layout coaching">
     <${Page} title=${t("coaching")}>
       <${Tabs} label=${t("coaching")} tabs=${tabs.map((tab) => ({ id: tab.id, label: t(tab.id) }))} selected=${id}
         onSelect=${(/** @type {string} */ tab) => setQuery({ tab })} />

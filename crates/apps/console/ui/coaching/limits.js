@@ -1,14 +1,14 @@
 // Each agent's onboarding period, load limits and earned skills.
 
 import { hasRole } from "../app/session.js";
+import { field } from "../components/draft.js";
+import { showForm } from "../components/form-dialogs.js";
+import { list } from "../components/list.js";
 import { whenLoaded } from "../components/states.js";
 import { connection, newId } from "../lib/connection.js";
 import { dateTime, number } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { showForm } from "../settings/kit/dialogs.js";
-import { field } from "../settings/kit/draft.js";
-import { list } from "../settings/kit/list.js";
 import { numberField } from "./goals.js";
 import { t } from "./messages.js";
 import { skillText } from "./training.js";

@@ -4,6 +4,7 @@ import { route, setQuery } from "../app/router.js";
 import { hasRole, me } from "../app/session.js";
 import { Field } from "../components/field.js";
 import { icon } from "../components/icon.js";
+import { badge, list } from "../components/list.js";
 import { t as common } from "../components/messages.js";
 import { Empty, PartialBanner, whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
@@ -14,7 +15,6 @@ import { UNKNOWN, number, percent, stopwatch } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { language } from "../lib/i18n.js";
 import { html } from "../lib/preact.js";
-import { badge, list } from "../settings/kit/list.js";
 import { MEASURES, isTime } from "./goals.js";
 import { t } from "./messages.js";
 
@@ -58,7 +58,7 @@ function Board({ board }) {
 function OwnScorecard({ card, settings }) {
   const rank = card.rank
     ? t("yourRank", { rank: card.rank })
-    : t("notRanked", { needed: settings?.rankedFromHandled ?? 0 });
+    : t("notRanked", { count: settings?.rankedFromHandled ?? 0 });
   return html`<section class="card" aria-label=${t("yourScorecard")}>
     <header><h2>${t("yourScorecard")}</h2></header>
     <dl class="measures">
@@ -81,7 +81,7 @@ function OwnScorecard({ card, settings }) {
 
 /** @param {coaching.AgentScorecard[]} rows */
 function table(rows) {
-  /** @param {Measure} measure @returns {import("../settings/kit/list.js").Column<coaching.AgentScorecard>} */
+  /** @param {Measure} measure @returns {import("../components/list.js").Column<coaching.AgentScorecard>} */
   const column = (measure) => [
     t(measure),
     ({ [measure]: result }) =>

@@ -1,6 +1,10 @@
 // Training assignments: assigning, completing, confirming and canceling them.
 
 import { hasRole, me } from "../app/session.js";
+import { field, named } from "../components/draft.js";
+import { confirmAction, showForm } from "../components/form-dialogs.js";
+import { badge, list } from "../components/list.js";
+import { AddButton } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
 import { toastError } from "../components/toast.js";
@@ -8,10 +12,6 @@ import { connection, newId } from "../lib/connection.js";
 import { dateTime, duration } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { confirmAction, showForm } from "../settings/kit/dialogs.js";
-import { field, named } from "../settings/kit/draft.js";
-import { badge, list } from "../settings/kit/list.js";
-import { AddButton } from "../settings/kit/page.js";
 import { numberField } from "./goals.js";
 import { t } from "./messages.js";
 

@@ -31,7 +31,10 @@ function usePreview({ conversationId, file }, element) {
       );
     });
     if (element.current) observer.observe(element.current);
-    return () => (observer.disconnect(), controller.abort());
+    return () => {
+      observer.disconnect();
+      controller.abort();
+    };
   }, [conversationId, file.id]);
   useEffect(() => () => preview.url && URL.revokeObjectURL(preview.url), [preview.url]);
   return { ...preview, onError: () => setPreview({ problem: "broken" }) };

@@ -6,13 +6,15 @@ import { Field } from "./field.js";
 import { t } from "./messages.js";
 import { ErrorBanner } from "./states.js";
 
+/** @typedef {import("../lib/preact.js").Children} Children */
+
 /**
  * A modal form, which is open for as long as it is rendered. It closes when `onSubmit` succeeds, and shows the error
  * otherwise. Without `onSubmit`, it only has a button to close it.
  * @param {{
- *   title: string, description?: string, submitLabel?: string, danger?: boolean, wide?: boolean, disabled?: boolean,
+ *   title: Children, description?: string, submitLabel?: string, danger?: boolean, wide?: boolean, disabled?: boolean,
  *   onSubmit?: (values: Record<string, string>) => Promise<unknown>, onClose: () => void,
- *   children?: import("../lib/preact.js").Children,
+ *   children?: Children,
  * }} props `values` has the form's fields by name.
  */
 export function Dialog({ title, description, submitLabel, danger, wide, disabled, onSubmit, onClose, children }) {

@@ -1,8 +1,13 @@
 import { html, useId } from "../lib/preact.js";
 
+/** @typedef {import("../vendor/preact.js").InputHTMLAttributes} InputAttributes */
+/** @typedef {import("../vendor/preact.js").TextareaHTMLAttributes} TextareaAttributes */
+/** @typedef {{[Name in keyof InputAttributes | keyof TextareaAttributes | "list"]?: unknown}} ControlAttributes */
+
 /**
  * A labeled form control. `as` selects `input`, `select` or `textarea`, and other properties go to that element.
- * @param {{label: string, hint?: string, error?: string, as?: string, children?: import("../lib/preact.js").Children, [name: string]: unknown}} props
+ * @param {{label: string, hint?: string, error?: string, as?: "input" | "select" | "textarea",
+ *   children?: import("../lib/preact.js").Children} & ControlAttributes} props
  */
 export function Field({ label, hint, error, as = "input", children, ...control }) {
   const id = useId();
@@ -16,7 +21,7 @@ export function Field({ label, hint, error, as = "input", children, ...control }
   </div>`;
 }
 
-/** A labeled checkbox. @param {{label: string, [name: string]: unknown}} props */
+/** A labeled checkbox. @param {{label: string} & ControlAttributes} props */
 export function Checkbox({ label, ...control }) {
   return html`<label class="checkbox"><input type="checkbox" ...${control} />${label}</label>`;
 }

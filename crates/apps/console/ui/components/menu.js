@@ -5,11 +5,12 @@ import { icon } from "./icon.js";
 
 /** @typedef {import("../lib/preact.js").Children} Children */
 /** @typedef {{label: Children, icon?: import("./icon.js").IconName, checked?: boolean, onSelect: () => void}} MenuItem */
+/** @typedef {(MenuItem | false | undefined)[]} MenuItems */
 
 /** Moves the focus among a container's buttons, and returns the new button. @param {KeyboardEvent} event @param {string} back @param {string} forward */
 function moveFocus(event, back, forward) {
   const buttons = [.../** @type {HTMLElement} */ (event.currentTarget).querySelectorAll("button")];
-  const at = buttons.findIndex((button) => button === document.activeElement);
+  const at = buttons.indexOf(/** @type {HTMLButtonElement} */ (document.activeElement));
   const next = { [back]: at - 1, [forward]: (at + 1) % buttons.length, Home: 0, End: -1 }[event.key];
   if (next === undefined) return undefined;
   event.preventDefault();
@@ -19,7 +20,7 @@ function moveFocus(event, back, forward) {
 
 /**
  * `children` is the button's content, and `label` its name if it has only an icon. Falsy items are skipped.
- * @param {{label?: string, class?: string, items: (MenuItem | false | undefined)[], children: Children}} props
+ * @param {{label?: string, class?: string, items: MenuItems, children: Children}} props
  */
 export function Menu({ label, class: classes = "btn", items, children }) {
   const [id, [isOpen, setOpen]] = [useId(), useState(false)];
@@ -39,7 +40,11 @@ export function Menu({ label, class: classes = "btn", items, children }) {
   /** @param {MenuItem} item @param {number} at */
   const entry = (item, at) => html`<button type="button" tabindex="-1" ref=${at === 0 ? show : undefined}
     role=${item.checked === undefined ? "menuitem" : "menuitemradio"} aria-checked=${item.checked}
-    onClick=${() => (menu.current?.hidePopover(), button.current?.focus(), item.onSelect())}>
+    onClick=${() => {
+      menu.current?.hidePopover();
+      button.current?.focus();
+      item.onSelect();
+    }}>
     ${item.icon && icon(item.icon)}<span class="grow row">${item.label}</span>${item.checked && icon("check")}
   </button>`;
   return html`<button type="button" ref=${button} class=${classes} aria-label=${label} aria-haspopup="menu" popovertarget=${id}>${children}</button>

@@ -8,9 +8,7 @@ import { ICONS } from "../vendor/widget-icons.js";
 import { t } from "./notice-messages.js";
 import { MessageText } from "./text.js";
 
-/** @typedef {import("../lib/i18n.js").Language} Language */
-
-/** @param {incidents.CustomerNotice} notice @param {Language} lang */
+/** @param {incidents.CustomerNotice} notice @param {string} lang */
 function headline({ kind, downChannel, resolvedWallMs }, lang) {
   const isResolved = Number(resolvedWallMs) > 0;
   if (downChannel) return t(isResolved ? "channelBack" : "channelDown", { channel: downChannel }, lang);
@@ -24,7 +22,7 @@ function headline({ kind, downChannel, resolvedWallMs }, lang) {
 
 /**
  * Names the expected end in the reader's time zone. A time that has passed is omitted.
- * @param {number} wallMs @param {Language} lang
+ * @param {number} wallMs @param {string} lang
  */
 function recovery(wallMs, lang) {
   if (wallMs < connection.now()) return "";
@@ -34,7 +32,7 @@ function recovery(wallMs, lang) {
 
 /**
  * Returns what the customer can do and expect while the incident is open.
- * @param {incidents.CustomerNotice} notice @param {Language} lang
+ * @param {incidents.CustomerNotice} notice @param {string} lang
  */
 function advice({ workaround, alternatives, askToReturnLater, hotline, expectedRecoveryWallMs }, lang) {
   const names = alternatives.map(
@@ -53,7 +51,7 @@ function advice({ workaround, alternatives, askToReturnLater, hotline, expectedR
 
 /**
  * Shows one notice. `children` appear at its end, such as a button for `offerCallback`. The caller provides the live region.
- * @param {{notice: incidents.CustomerNotice, lang?: Language, children?: import("../lib/preact.js").Children}} props
+ * @param {{notice: incidents.CustomerNotice, lang?: string, children?: import("../lib/preact.js").Children}} props
  */
 export function Notice({ notice, lang = language.value, children }) {
   const isResolved = Number(notice.resolvedWallMs) > 0;

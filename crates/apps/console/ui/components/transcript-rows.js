@@ -137,7 +137,7 @@ function MessageRow({
       ${caption ? html`<p class="caption clip">${caption}</p>` : html`<span class="sr">${plain(name)}: </span>`}
       ${own && html`<${FoldedText} text=${reading?.text ?? own} lang=${reading?.lang ?? lang} />`}
       ${reading && html`<div class="original"><b>${reading.caption} </b><${FoldedText} text=${own} lang=${lang} /></div>`}
-      ${files.length > 0 && html`<${Attachments} conversationId=${conversationId} files=${files} />`}
+      ${conversationId && files.length > 0 && html`<${Attachments} conversationId=${conversationId} files=${files} />`}
       ${quote && html`<${Quote} text=${quote} lang=${lang} />`}
       <span class="stamp">${wallMs && timestamp(wallMs)} ${state && [icon(DELIVERY_ICONS[state], "xs"), t(state)]}</span>
       ${failure && html`<p class="failure wrap sm">${plain(failureText(failure))}</p>`}

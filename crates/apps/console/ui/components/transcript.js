@@ -111,7 +111,10 @@ export function Transcript({
     <p class="typing clip muted xs">${typing && t("typing", { name: typing })}</p>
     ${
       heldStart !== undefined &&
-      html`<button type="button" class="btn small latest" onClick=${() => (log.current?.focus(), follow())}>
+      html`<button type="button" class="btn small latest" onClick=${() => {
+        log.current?.focus();
+        follow();
+      }}>
         ${icon("arrow-down")}${t("latest")}
       </button>`
     }

@@ -33,7 +33,8 @@ export function CallbackList({ selected }) {
   const shown = useRef(/** @type {callbacks.Callback[]} */ ([]));
   const latest = query.data?.callbacks ?? [];
   const isInUse = isPointedAt || !!element.current?.querySelector("a:focus-visible");
-  const rows = (shown.current = isInUse ? holdStill(shown.current, latest) : latest);
+  const rows = isInUse ? holdStill(shown.current, latest) : latest;
+  shown.current = rows;
   return html`<div ref=${element} class="scroll" role="tabpanel" aria-label=${t("callbacks")}
     onPointerEnter=${() => setPointedAt(true)} onPointerLeave=${() => setPointedAt(false)}>
     ${whenLoaded(

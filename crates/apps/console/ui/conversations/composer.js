@@ -47,9 +47,10 @@ export function Composer({ conversation, onSent }) {
     void send();
   }
   /** @param {Mode} name */
-  const modeButton = (
-    name,
-  ) => html`<button type="button" aria-pressed=${name === mode} onClick=${() => (setMode(name), input.current?.focus())}>
+  const modeButton = (name) => html`<button type="button" aria-pressed=${name === mode} onClick=${() => {
+    setMode(name);
+    input.current?.focus();
+  }}>
     ${icon(MODES[name].icon, "xs")}${t(name)}
   </button>`;
   const hasChoice = hasRole("ROLE_SUPERVISOR") && (isLive(conversation) || mode === "barge");

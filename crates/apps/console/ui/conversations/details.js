@@ -123,14 +123,23 @@ function Customer({ conversation }) {
 /** @param {{conversation: api.ConversationSummary}} props */
 export function Details({ conversation }) {
   const suggestions = useSuggestedArticles(conversation);
-  const customer = { id: "customer", label: t("customer"), View: Customer };
-  const articles = { id: "articles", label: knowledge("articles"), count: suggestions?.data?.length, View: Articles };
-  const tabs = [customer, ...(suggestions ? [articles] : []), { id: "routing", label: t("routing"), View: Routing }];
+  const customer = { id: "customer", label: t("customer"), view: html`<${Customer} conversation=${conversation} />` };
+  const articles = {
+    id: "articles",
+    label: knowledge("articles"),
+    count: suggestions?.data?.length,
+    view: suggestions && html`<${Articles} conversation=${conversation} suggestions=${suggestions} />`,
+  };
+  const tabs = [
+    customer,
+    ...(suggestions ? [articles] : []),
+    { id: "routing", label: t("routing"), view: html`<${Routing} conversation=${conversation} />` },
+  ];
   const current = tabs.find(({ id }) => id === tab.value) ?? customer;
   return html`<section class="details" aria-label=${t("details")}>
     <${Tabs} label=${t("details")} tabs=${tabs} selected=${current.id} onSelect=${(/** @type {string} */ id) => (tab.value = id)} />
     <div key=${conversation.conversationId} class="scroll" role="tabpanel" tabindex="0" aria-label=${current.label}>
-      <${current.View} conversation=${conversation} suggestions=${suggestions} />
+      ${current.view}
     </div>
   </section>`;
 }

@@ -35,25 +35,25 @@ export function causeText({ kind, agent, supervisor, reason, durationMs, ahead, 
     count: Number(ahead),
     sites: siteNames(sites),
   };
-  return translated(`cause:${kind}`, kind, values);
+  return translated(`cause-${kind}`, kind, values);
 }
 
 /** @param {api.Requirement} requirement */
 export function requirementText({ kind, name, level }) {
   const isSites = kind === "site" || kind === "residency";
   const shown = kind === "language" ? languageName(name) : isSites ? siteNames(name.split(",")) : name;
-  return translated(`requires:${kind}`, name, { name: shown, level });
+  return translated(`requires-${kind}`, name, { name: shown, level });
 }
 
 /** Says whether an eligible agent can take the conversation, and if not, why. @param {api.AgentEligibility} eligibility */
 export function eligibilityText({ ineligibleReason, endsInMs }) {
-  const reason = translated(ineligibleReason.replace("INELIGIBLE_REASON_", "agent:"), ineligibleReason);
+  const reason = translated(ineligibleReason.replace("INELIGIBLE_REASON_", "agent-"), ineligibleReason);
   return Number(endsInMs) > 0 ? `${reason} · ${stopwatch(endsInMs)}` : reason;
 }
 
 /** Says what was decided. @param {api.RoutingDecision} decision @param {NameOf} nameOf */
 export function decisionTitle({ decision, agent, toQueue, rule }, nameOf) {
-  return translated(`decision:${decision}`, rule, { agent: nameOf(agent), target: toQueue || nameOf(agent) });
+  return translated(`decision-${decision}`, rule, { agent: nameOf(agent), target: toQueue || nameOf(agent) });
 }
 
 /** Says why it was decided, in short lines. @param {api.RoutingDecision} decision @param {NameOf} nameOf */
@@ -63,10 +63,10 @@ export function decisionLines(
 ) {
   const author = by?.name && nameOf(by.name);
   const skipped = excluded.map(
-    (one) => `${nameOf(one.agent)} (${translated(`agent:${EXCLUSIONS[one.reason]}`, one.reason)})`,
+    (one) => `${nameOf(one.agent)} (${translated(`agent-${EXCLUSIONS[one.reason]}`, one.reason)})`,
   );
   const lines = [
-    decision === "offered" && translated(`rule:${rule}`, rule),
+    decision === "offered" && translated(`rule-${rule}`, rule),
     decision === "offered" && candidates > 0 && t("candidates", { count: candidates }),
     author && (reason ? t("decidedByWithReason", { name: author, reason }) : t("decidedBy", { name: author })),
     overflowLevel > 0 && t("overflowLevel", { level: overflowLevel }),

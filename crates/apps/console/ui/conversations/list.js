@@ -66,7 +66,8 @@ export function List({ filters, selected, nameOf }) {
   const shown = useRef(/** @type {api.ConversationSummary[]} */ ([]));
   const latest = query.data?.conversations ?? [];
   const isInUse = isPointedAt || !!element.current?.querySelector("a:focus-visible");
-  const rows = (shown.current = isInUse ? holdStill(shown.current, latest) : latest);
+  const rows = isInUse ? holdStill(shown.current, latest) : latest;
+  shown.current = rows;
   function showMore() {
     limit.current += STEP;
     query.reload();

@@ -25,7 +25,7 @@ export function Rating({ conversation }) {
     useQuery(load, [surveyId, hasSurvey, score]).data ?? (score > 0 && { answers: { score, comment }, language });
   return (
     survey &&
-    html`<${Section} title=${t("rating")} aside=${html`<${Score} score=${survey.answers?.score} />`}>
+    html`<${Section} title=${t("rating")} aside=${html`<${Score} score=${survey.answers?.score ?? 0} />`}>
       <${AnswerDetails} survey=${survey} />
     <//>`
   );

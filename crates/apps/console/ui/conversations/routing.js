@@ -87,7 +87,7 @@ function Decisions({ explanation: { routingDecisions }, nameOf }) {
       ${
         decision.outcome &&
         html`<span class="badge ${OUTCOME_TONES[decision.outcome] ?? ""}">
-          ${translated(`outcome:${decision.outcome}`, decision.outcome)}
+          ${translated(`outcome-${decision.outcome}`, decision.outcome)}
         </span>`
       }
     </div>

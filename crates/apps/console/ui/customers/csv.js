@@ -39,7 +39,8 @@ export function splitCsv(file) {
   for (const { line, text, cells } of rows) {
     let batch = batches.at(-1);
     if (!batch || batch.lines.size === ROWS_MAX || bytes >= BATCH_BYTES) {
-      batches.push((batch = { csv: header.text, lines: new Map() }));
+      batch = { csv: header.text, lines: new Map() };
+      batches.push(batch);
       [bytes, nextLine] = [0, lineCount(header.text) + 1];
     }
     batch.csv += text;

@@ -3,12 +3,12 @@
 import { navigate } from "../app/router.js";
 import { hasRole } from "../app/session.js";
 import { Dialog } from "../components/dialog.js";
+import { field, named, useDraft } from "../components/draft.js";
 import { Field } from "../components/field.js";
+import { Controls } from "../components/form-controls.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
 import { html, useState } from "../lib/preact.js";
-import { Controls } from "../settings/kit/controls.js";
-import { field, named, useDraft } from "../settings/kit/draft.js";
 import { IdentityFields, readIdentity, useOwner } from "./identity-dialogs.js";
 import { t } from "./messages.js";
 import { customFields, profilePath } from "./summary.js";

@@ -57,6 +57,7 @@ export function Identities({ customer, conversations, onChange }) {
       hasAdapter(identity.account),
       conversations.some((it) => isIdentityOf(identity, it) && !hasEnded(it)),
     ];
+    /** @type {import("../components/menu.js").MenuItems} */
     const items = [
       isReachable &&
         !isOpen &&

@@ -101,9 +101,10 @@ export function ImportDialog({ onChange, onClose }) {
       created,
       updated,
       errors: [first],
-    } = await send(data.file, { dryRun: false, signal: closed.signal, onProgress }).finally(
-      () => (setImporting(false), onChange()),
-    );
+    } = await send(data.file, { dryRun: false, signal: closed.signal, onProgress }).finally(() => {
+      setImporting(false);
+      onChange();
+    });
     if (first)
       throw new ApiError({ message: t("importStopped", { line: String(first.line), problem: first.message }) });
     toast(t("importDone", { created, updated }));
@@ -122,7 +123,7 @@ export function ImportDialog({ onChange, onClose }) {
     <${ErrorBanner} error=${error} />
     ${
       isImporting || (chosen && !data && !error)
-        ? html`<p class="soft" role="status">${t(isImporting ? "importing" : "checking", progress)}</p>
+        ? html`<p class="soft" role="status">${t(isImporting ? "importing" : "checking", { done: progress.done, count: progress.total })}</p>
           <span class="meter accent" style=${{ "--value": `${(100 * progress.done) / Math.max(1, progress.total)}%` }} />`
         : data && html`<${Verdict} outcome=${data} />`
     }

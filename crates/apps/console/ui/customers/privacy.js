@@ -4,12 +4,12 @@ import { navigate } from "../app/router.js";
 import { Dialog, ReasonField } from "../components/dialog.js";
 import { Checkbox } from "../components/field.js";
 import { icon } from "../components/icon.js";
+import { allPages } from "../components/list.js";
 import { toast } from "../components/toast.js";
 import { readOn } from "../conversations/reader.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
 import { html, useEffect, useMemo, useState } from "../lib/preact.js";
-import { allPages } from "../settings/kit/list.js";
 import { IdentityRow } from "./identities.js";
 import { t } from "./messages.js";
 import { profileName } from "./summary.js";
@@ -51,7 +51,7 @@ export function ExportDialog({ customer, onClose }) {
   return html`<${Dialog} title=${t("exportTitle", { name: profileName(customer) })} description=${t("exportText")}
     submitLabel=${t("download")} onSubmit=${submit} onClose=${onClose}>
     <p class="soft">${t("exportFiles")} <code class="wrap">antiphon customer export ${customer.customerId}</code></p>
-    <p class="muted" role="status">${progress && t("exportProgress", progress)}</p>
+    <p class="muted" role="status">${progress && t("exportProgress", { done: progress.done, count: progress.total })}</p>
   <//>`;
 }
 

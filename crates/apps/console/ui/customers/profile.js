@@ -30,6 +30,7 @@ function Header({ customer, onChange }) {
   const [dialog, setDialog] = useState(/** @type {{View: Function} | undefined} */ (undefined));
   const open = (/** @type {Function} */ View) => () => setDialog({ View });
   const [name, isAdmin] = [profileName(customer), hasRole("ROLE_ADMIN")];
+  /** @type {import("../components/menu.js").MenuItems} */
   const items = [
     { label: t("mergeWith"), icon: "merge", onSelect: open(MergeDialog) },
     isAdmin && { label: t("exportData"), icon: "download", onSelect: open(ExportDialog) },
@@ -106,10 +107,15 @@ export function Profile({ id, onChange }) {
   if (query.error?.reason === "NOT_FOUND" || query.error?.reason === "FIELD_INVALID") {
     return html`<${Empty} icon="search" tone="neutral" title=${t("notFound")} text=${t("notFoundText")} />`;
   }
-  const reload = () => (query.reload(), onChange());
+  const reload = () => {
+    query.reload();
+    onChange();
+  };
   return whenLoaded(
     query,
-    ({ customer }) => html`<section class="profile" aria-label=${t("profile")}>
+    ({ customer }) =>
+      customer &&
+      html`<section class="profile" aria-label=${t("profile")}>
       <${Header} customer=${customer} onChange=${reload} />
       <div class="scroll"><${ErrorBanner} error=${query.error} /><${Cards} customer=${customer} onChange=${reload} /></div>
     </section>`,

@@ -23,8 +23,8 @@ async function search(query, wanted, signal) {
   let pageToken = "";
   do {
     const page = await connection.call("CustomerService/SearchCustomers", { query, pageToken }, { signal });
-    page.customers.forEach((customer) => found.set(customer.customerId, customer));
-    page.missingCells.forEach((cell) => missing.add(cell));
+    for (const customer of page.customers) found.set(customer.customerId, customer);
+    for (const cell of page.missingCells) missing.add(cell);
     pageToken = page.nextPageToken;
   } while (pageToken && found.size < wanted);
   return { customers: [...found.values()], missingCells: [...missing], hasMore: !!pageToken };

@@ -52,7 +52,7 @@ function Trip({ trip: { id, nights, euros, sun, layers } }) {
     <svg viewBox="0 0 300 170" aria-hidden="true">
       <circle cx=${sun[0]} cy=${sun[1]} r="22" />${layers.map((d) => html`<path d=${d} />`)}
     </svg>
-    <div><h3>${t(id)}</h3><p class="muted">${t("offer", { nights, price })}</p></div>
+    <div><h3>${t(id)}</h3><p class="muted">${t("offer", { count: nights, price })}</p></div>
   </li>`;
 }
 

@@ -1,12 +1,13 @@
 // The demo page of `antiphon dev`: a guide next to a sample company's page, which embeds the widget.
 
-import { preferences } from "../app/preferences.js";
+import { preferences, preferredLanguages } from "../app/preferences.js";
 import { connection } from "../lib/connection.js";
-import { language } from "../lib/i18n.js";
+import { language, startTranslation } from "../lib/i18n.js";
 import { effect, html, render } from "../lib/preact.js";
 import { Company } from "./company.js";
 import { Guide } from "./guide.js";
 
+await startTranslation(["demo", "components"], preferredLanguages);
 const embedCode = /** @type {HTMLElement} */ (document.querySelector("script[data-account]"));
 effect(() => void Object.assign(embedCode.dataset, { language: language.value, theme: preferences.theme.value }));
 

@@ -178,7 +178,9 @@ export function startTidying() {
     const inWrapUp = settings.value?.dispositions.length
       ? conversations.value.filter((work) => stageOf(work) === "wrapUp")
       : [];
-    untracked(() => inWrapUp.filter(hasEnded).forEach(({ id }) => setSaved(id, "needsOutcome", true)));
+    untracked(() => {
+      for (const { id } of inWrapUp.filter(hasEnded)) setSaved(id, "needsOutcome", true);
+    });
   });
   effect(() => {
     for (const work of conversations.value) {

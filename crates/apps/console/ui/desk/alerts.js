@@ -24,7 +24,8 @@ function play(sound) {
   if (!preferences.sound.peek() || !navigator.userActivation?.hasBeenActive) return;
   if (sound === "message" && Date.now() < quietUntilMs) return;
   quietUntilMs = Date.now() + 1_000;
-  const context = (audio ??= new AudioContext());
+  audio ??= new AudioContext();
+  const context = audio;
   void context.resume();
   SOUNDS[sound].forEach((frequency, at) => {
     const [tone, volume] = [new OscillatorNode(context, { frequency }), new GainNode(context)];
@@ -48,7 +49,11 @@ function notify(title, body, path) {
       body: stripBidiControls(excerpt(body, 200)),
       tag: path,
     });
-    notification.onclick = () => (focus(), navigate(path), notification.close());
+    notification.onclick = () => {
+      focus();
+      navigate(path);
+      notification.close();
+    };
   } catch {
     // Mobile browsers allow notifications only from a service worker.
   }

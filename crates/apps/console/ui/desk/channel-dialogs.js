@@ -3,6 +3,7 @@
 import { routeName } from "../components/delivery.js";
 import { Dialog } from "../components/dialog.js";
 import { Field } from "../components/field.js";
+import { Copyable } from "../components/form-dialogs.js";
 import { Empty, whenLoaded } from "../components/states.js";
 import { MessageText, plain } from "../components/text.js";
 import { isAnonymous } from "../conversations/summary.js";
@@ -10,7 +11,6 @@ import { connection, newId } from "../lib/connection.js";
 import { time } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useMemo, useState } from "../lib/preact.js";
-import { Copyable } from "../settings/kit/dialogs.js";
 import { t } from "./channel-messages.js";
 import { accounts, isOut, refreshAccounts } from "./channels.js";
 import { obstacle } from "./delivery.js";
@@ -111,7 +111,8 @@ const DIALOGS = { move: MoveDialog, link: LinkDialog, template: TemplateDialog }
 
 /** Shows the dialog that one of `channelActions` has opened, or nothing. @param {Props & {name: string}} props */
 export function ChannelDialog({ name, ...props }) {
-  return name ? html`<${DIALOGS[name]} ...${props} />` : null;
+  const Current = DIALOGS[name];
+  return Current ? html`<${Current} ...${props} />` : null;
 }
 
 /**

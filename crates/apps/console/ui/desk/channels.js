@@ -20,7 +20,9 @@ export const accounts = signal(/** @type {channels.Channel[]} */ ([]));
 
 /** Loads the accounts again, and returns them. @param {AbortSignal} [signal] */
 export async function refreshAccounts(signal) {
-  return (accounts.value = (await connection.call("ChannelService/ListChannels", {}, { signal })).channels);
+  const { channels } = await connection.call("ChannelService/ListChannels", {}, { signal });
+  accounts.value = channels;
+  return channels;
 }
 
 /** @param {string | undefined} name */

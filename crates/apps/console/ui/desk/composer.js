@@ -163,7 +163,13 @@ export function Composer({ work, delivery }) {
     ${!isNote && html`<${DraftFiles} id=${id} onRemoved=${() => field.current?.focus()} />`}
     ${!isNote && isDragging && html`<p class="drop-hint">${icon("paperclip")}${t("dropFiles")}</p>`}
     <div class="row tight">
-      ${!isNote && html`<${AttachButton} onFiles=${(/** @type {File[]} */ files) => (addFiles(files), field.current?.focus())} />`}
+      ${
+        !isNote &&
+        html`<${AttachButton} onFiles=${(/** @type {File[]} */ files) => {
+          addFiles(files);
+          field.current?.focus();
+        }} />`
+      }
       ${signButton("/", t("cannedReplies"))}${isNote && signButton("@", t("mentionColleague"))}
       ${!isNote && suggested.button}
       <button type="button" class="btn primary end" onClick=${send}>${t(isNote ? "addNote" : "send")}${icon("send-horizontal")}</button>

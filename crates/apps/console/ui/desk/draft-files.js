@@ -60,7 +60,10 @@ export function DraftFiles({ id, onRemoved }) {
   const [files, uploads] = [draftFiles(id), uploadsOf(id)];
   /** @param {string} label @param {() => void} remove */
   const removeButton = (label, remove) => html`<button type="button" class="btn small square ghost" aria-label=${label}
-    onClick=${() => (remove(), onRemoved())}>${icon("x")}</button>`;
+    onClick=${() => {
+      remove();
+      onRemoved();
+    }}>${icon("x")}</button>`;
   /** @param {api.Attachment} file */
   const stored = (file) => html`<li key=${file.id}>
     ${icon(isImage(file) ? "image" : "file-text", "s")}<span class="clip medium">${plain(file.name)}</span>

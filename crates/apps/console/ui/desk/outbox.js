@@ -164,7 +164,7 @@ function giveBack({ conversationId: id, mode }, error) {
 async function flush(id) {
   if (sending.has(id)) return;
   sending.add(id);
-  for (let entry; (entry = unconfirmed(id)[0]); ) {
+  for (let entry = unconfirmed(id)[0]; entry; entry = unconfirmed(id)[0]) {
     const sent = entry;
     await deliver(sent).then(
       () => {
@@ -182,7 +182,10 @@ export function startOutbox() {
   const stored = storedKeys(prefix()).flatMap((key) => load(key, /** @type {Entry | never[]} */ ([])));
   entries.value = stored.sort((a, b) => a.sentMs - b.sentMs).map((entry) => ({ ...entry, isInherited: true }));
   effect(() => {
-    if (session.value !== "0") queueMicrotask(() => entries.value.forEach((entry) => flush(entry.conversationId)));
+    if (session.value !== "0")
+      queueMicrotask(() => {
+        for (const entry of entries.value) flush(entry.conversationId);
+      });
   });
   effect(() => {
     const isAwaited = (/** @type {Entry} */ entry) => {

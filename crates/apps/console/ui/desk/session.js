@@ -106,7 +106,8 @@ function onResponse(response) {
 function prepare() {
   setHeartbeatInterval = createTicker(sendHeartbeat);
   connection.prefer(load(siteKey(), ""));
-  const newest = (newestSession = storedSignal(`desk.${me().name}/session`, /** @type {Int64} */ ("0")));
+  const newest = storedSignal(`desk.${me().name}/session`, /** @type {Int64} */ ("0"));
+  newestSession = newest;
   // When the agent starts a new session in another tab, this one joins it.
   effect(() => {
     const id = newest.value;

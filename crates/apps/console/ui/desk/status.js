@@ -44,6 +44,7 @@ export function StatusMenu() {
     onSelect: () => setStatus(choice).catch(toastError),
   }));
   const canWait = status?.ready && conversations.value.some((work) => stageOf(work) !== "removed");
+  /** @type {import("../components/menu.js").MenuItems[number]} */
   const later = canWait && { label: `${t("afterCurrent")}…`, icon: "clock", onSelect: () => setChoosingNext(true) };
   return html`<${Menu} class="btn status" label=${t("status", { status: label })} items=${[...choices, later]}>
       <span class="dot ${isNotResponding ? "bad" : status?.ready ? "ok" : "warn"}" /><span class="clip">${label}</span>${icon("chevron-down")}

@@ -47,7 +47,10 @@ export function until(read, timeoutMs = 10_000) {
     const value = read();
     if (value) resolve(value);
   });
-  return promise.finally(() => (clearTimeout(timer), stop()));
+  return promise.finally(() => {
+    clearTimeout(timer);
+    stop();
+  });
 }
 
 /** @param {string} id @param {(work: Work) => Partial<Work>} change */
@@ -75,7 +78,10 @@ function onConversation({ conversation: summary, items, notes }) {
   const id = summary.conversationId;
   confirmed.add(id);
   if (summary.state === "CONVERSATION_STATE_ACTIVE") setSaved(id, "isTransferred", false);
-  if (!findWork(id)) return void (conversations.value = [...conversations.value, { id, summary, items, notes }]);
+  if (!findWork(id)) {
+    conversations.value = [...conversations.value, { id, summary, items, notes }];
+    return;
+  }
   update(id, (known) => ({
     summary,
     removal: undefined,
@@ -114,7 +120,10 @@ function onIndicator({ conversationId: id, indicator }) {
   clearTimeout(typingTimers.get(id));
   typingTimers.set(
     id,
-    setTimeout(() => (typingTimers.delete(id), update(id, () => ({ isTyping: false }))), TYPING_MS),
+    setTimeout(() => {
+      typingTimers.delete(id);
+      update(id, () => ({ isTyping: false }));
+    }, TYPING_MS),
   );
 }
 

@@ -85,6 +85,7 @@ function Actions({ work, onConsulted, channelItems }) {
     onClick,
   ) => html`<button type="button" class="btn" title=${label} aria-busy=${action.busy}
     onClick=${onClick}>${icon(name)}<span class="label">${label}</span></button>`;
+  /** @type {import("../components/menu.js").MenuItems} */
   const more = [
     { label: t("consult"), icon: "users", onSelect: () => setDialog("consult") },
     ...channelItems,
@@ -153,7 +154,10 @@ export function Thread({ work }) {
       ${
         isOpen &&
         html`<${ChannelDialog} name=${channelDialog} id=${id} delivery=${delivery}
-          onClose=${() => (setChannelDialog(""), query.reload())} />`
+          onClose=${() => {
+            setChannelDialog("");
+            query.reload();
+          }} />`
       }
     </section>
     <div class="details-pane ${showsDetails ? "shown" : ""}">${details}</div>`;

@@ -65,7 +65,10 @@ export function TransferDialog({ work, onConsulted, onClose }) {
       ${
         /** @type {Kind[]} */ (Object.keys(FIELDS)).map(
           (it) => html`<button type="button" aria-pressed=${it === kind}
-            onClick=${() => (setKind(it), setTarget(undefined))}>${t(it)}</button>`,
+            onClick=${() => {
+              setKind(it);
+              setTarget(undefined);
+            }}>${t(it)}</button>`,
         )
       }
     </div>

@@ -2,13 +2,13 @@
 
 import { route, setQuery } from "../app/router.js";
 import { me } from "../app/session.js";
+import { CurrentDialog } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { t as common } from "../components/messages.js";
 import { Empty, ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
 import { connection } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { CurrentDialog } from "../settings/kit/dialogs.js";
 import { addDays, dayName, mondayOf } from "./dates.js";
 import { Plans, editStaffing, importHistory } from "./inputs.js";
 import { t } from "./messages.js";

@@ -1,13 +1,13 @@
 // What planners tell the forecast: campaigns, overrides, holidays, staffing assumptions and imported history.
 
 import { Dialog } from "../components/dialog.js";
+import { field } from "../components/draft.js";
 import { Checkbox, Field } from "../components/field.js";
+import { showDialog, showForm } from "../components/form-dialogs.js";
 import { plain } from "../components/text.js";
 import { toast } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
 import { html } from "../lib/preact.js";
-import { showDialog, showForm } from "../settings/kit/dialogs.js";
-import { field } from "../settings/kit/draft.js";
 import { dayName } from "./dates.js";
 import { t } from "./messages.js";
 import { Card } from "./panels.js";
@@ -17,7 +17,7 @@ import { Card } from "./panels.js";
 
 const ENTRIES_MAX = 200;
 
-/** @param {Inputs} inputs @param {{title: string, description: string, wide?: boolean, fields: import("../settings/kit/draft.js").FieldSpec[]}} form */
+/** @param {Inputs} inputs @param {{title: string, description: string, wide?: boolean, fields: import("../components/draft.js").FieldSpec[]}} form */
 function edit({ queue, stored, reload }, form) {
   /** @param {forecasting.ForecastSettings | undefined} values */
   async function submit(values) {

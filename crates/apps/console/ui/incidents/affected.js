@@ -1,14 +1,14 @@
 // The customers that an incident affected, and the one follow-up that they receive afterward.
 
+import { field } from "../components/draft.js";
+import { showForm } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
+import { badge, list, usePages } from "../components/list.js";
 import { PartialBanner, whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { showForm } from "../settings/kit/dialogs.js";
-import { field } from "../settings/kit/draft.js";
-import { badge, list, usePages } from "../settings/kit/list.js";
 import { useRefresh } from "./data.js";
 import { t } from "./messages.js";
 import { isResolved } from "./model.js";

@@ -1,9 +1,9 @@
 // Loads what the screen shows, and keeps it current.
 
+import { allPages } from "../components/list.js";
 import { connection } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { useEffect } from "../lib/preact.js";
-import { allPages } from "../settings/kit/list.js";
 import { canManage, worstFirst } from "./model.js";
 
 const REFRESH_MS = 3_000;

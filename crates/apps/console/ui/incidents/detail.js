@@ -1,17 +1,17 @@
 // One incident: its state and next step, its facts, notice and playbook, and the tabs with the rest.
 
 import { route, setQuery } from "../app/router.js";
+import { field } from "../components/draft.js";
+import { showForm } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { Tabs } from "../components/menu.js";
+import { Page } from "../components/page.js";
 import { ErrorBanner, whenLoaded } from "../components/states.js";
 import { MessageText, plain } from "../components/text.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { language } from "../lib/i18n.js";
 import { html, useState } from "../lib/preact.js";
-import { showForm } from "../settings/kit/dialogs.js";
-import { field } from "../settings/kit/draft.js";
-import { Page } from "../settings/kit/page.js";
 import { Affected, showFollowUpForm } from "./affected.js";
 import { loadPlaybooks, useIncident } from "./data.js";
 import { t } from "./messages.js";
@@ -57,7 +57,10 @@ function Actions({ incident, timeline, reload }) {
   if (isResolved(incident)) {
     // A dismissed incident has affected no customer.
     if (incident.followUp || !timeline.some(({ kind }) => kind === "opened")) return null;
-    const onSent = () => (reload(), setQuery({ tab: "customers" }));
+    const onSent = () => {
+      reload();
+      setQuery({ tab: "customers" });
+    };
     return html`<button type="button" class="btn primary" onClick=${() => showFollowUpForm(incident.incidentId, onSent)}>
       ${icon("mail")}${t("sendFollowUp")}
     </button>`;
@@ -122,7 +125,10 @@ export function IncidentPage({ id }) {
   const [incident, reload] = [query.data?.incident, query.reload];
   const tabs = TABS.filter((tab) => tab.isForAgents || canManage());
   const tab = tabs.find((it) => it.id === route.value.query.get("tab")) ?? TABS[0];
-  const actions = incident && canManage() && html`<${Actions} ...${query.data} reload=${reload} />`;
+  const actions =
+    incident &&
+    canManage() &&
+    html`<${Actions} incident=${incident} timeline=${query.data?.timeline ?? []} reload=${reload} />`;
   return html`<${Page} title=${incident ? `${id} · ${titleOf(incident)}` : id} parent=${listLink()} actions=${actions}>
     ${whenLoaded(
       query,

@@ -1,12 +1,12 @@
 // The fields of the form that opens, reports, confirms and edits an incident.
 
+import { field, named, valueAt } from "../components/draft.js";
 import { connection } from "../lib/connection.js";
 import { LANGUAGES } from "../lib/i18n.js";
-import { field, named, valueAt } from "../settings/kit/draft.js";
 import { t } from "./messages.js";
-import { KINDS, LANGUAGE_TAGS, SEVERITIES } from "./model.js";
+import { KINDS, SEVERITIES } from "./model.js";
 
-/** @typedef {import("../settings/kit/draft.js").Option} Option */
+/** @typedef {import("../components/draft.js").Option} Option */
 /**
  * The details, with a notice that is kept while it is switched off.
  * @typedef {incidents.IncidentDetails & {hasNotice: boolean}} Values
@@ -57,18 +57,18 @@ export function scopeFields({ sites, channels, queues }) {
 
 /** Returns the notice's fields. Of the texts, only those in `shown` are visible. @param {Values} base @param {string} shown */
 export function noticeFields(base, shown) {
-  const texts = LANGUAGE_TAGS.flatMap((lang) => {
+  const texts = Object.entries(LANGUAGES).flatMap(([lang, language]) => {
     const rest = {
       kind: /** @type {const} */ ("textarea"),
       attributes: { lang, maxlength: 1_024, rows: 2 },
       when: () => lang === shown,
     };
     return [
-      field(["notice", "texts", lang], t("noticeIn", { language: LANGUAGES[lang] }), {
+      field(["notice", "texts", lang], t("noticeIn", { language }), {
         ...rest,
         hint: t("noticeHint"),
       }),
-      field(["notice", "workarounds", lang], t("workaroundIn", { language: LANGUAGES[lang] }), rest),
+      field(["notice", "workarounds", lang], t("workaroundIn", { language }), rest),
     ];
   });
   return [

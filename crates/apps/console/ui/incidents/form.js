@@ -2,8 +2,11 @@
 
 import { navigate } from "../app/router.js";
 import { me } from "../app/session.js";
+import { field, useDraft } from "../components/draft.js";
 import { Field } from "../components/field.js";
+import { Controls } from "../components/form-controls.js";
 import { t as common } from "../components/messages.js";
+import { Page } from "../components/page.js";
 import { staffName } from "../components/staff-names.js";
 import { ErrorBanner, whenLoaded } from "../components/states.js";
 import { ApiError } from "../lib/connect.js";
@@ -11,10 +14,6 @@ import { connection, newId } from "../lib/connection.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { language } from "../lib/i18n.js";
 import { html, useState } from "../lib/preact.js";
-import { Controls } from "../settings/kit/controls.js";
-import { field, useDraft } from "../settings/kit/draft.js";
-import { Page } from "../settings/kit/page.js";
-import { t as settings } from "../settings/messages.js";
 import { useChoices, useIncident } from "./data.js";
 import { Effects } from "./effects.js";
 import { noticeFields, planFields, scopeFields, summaryFields } from "./fields.js";
@@ -34,7 +33,7 @@ import { Card, LanguageSwitch, listLink } from "./parts.js";
 import { NoticePreview } from "./preview.js";
 
 /** @typedef {import("./fields.js").Values} Values */
-/** @typedef {import("../settings/kit/draft.js").FieldSpec} FieldSpec */
+/** @typedef {import("../components/draft.js").FieldSpec} FieldSpec */
 
 /** A supervisor with limits starts with a scope that they may set. @param {incidents.Incident} [incident] @returns {Values} */
 function initialValues(incident) {
@@ -57,7 +56,7 @@ function submitLabel(details, incident) {
 
 /**
  * Lists supervisors and admins, and finds any other colleague by name.
- * @param {{spec: FieldSpec, draft: import("../settings/kit/draft.js").Draft}} props
+ * @param {{spec: FieldSpec, draft: import("../components/draft.js").Draft}} props
  */
 function Responders({ spec, draft }) {
   const [search, setSearch] = useState("");
@@ -85,12 +84,13 @@ function group(title, text, controls) {
  */
 function Form({ incident, choices, save }) {
   const [action, [lang, setLang], base] = [useAction(), useState(language.value), initialValues(incident)];
+  const responders = field("responders", t("members"), { kind: "checks" });
   const fields = {
     summary: summaryFields(),
     scope: scopeFields(choices),
     toggle: [field("hasNotice", t("showNotice"), { kind: "flag" })],
     notice: noticeFields(base, lang),
-    responders: [field("responders", t("members"), { kind: "checks" })],
+    responders: [responders],
     plan: planFields(base, choices.playbooks, !!incident && isOpen(incident)),
   };
   const draft = useDraft(base, Object.values(fields).flat());
@@ -114,7 +114,7 @@ function Form({ incident, choices, save }) {
         canManage() &&
         html`
           ${group(t("customerNotice"), "", html`${controls(fields.toggle)}${notice}`)}
-          ${group(t("responseTeam"), t("responseTeamText"), html`<${Responders} spec=${fields.responders[0]} draft=${draft} />`)}
+          ${group(t("responseTeam"), t("responseTeamText"), html`<${Responders} spec=${responders} draft=${draft} />`)}
           ${group(t("plan"), "", controls(fields.plan))}`
       }
       <div class="card submit">
@@ -158,7 +158,7 @@ export function EditIncident({ id }) {
     } catch (error) {
       if (!(error instanceof ApiError && error.reason === "CONFLICT")) throw error;
       query.reload();
-      throw new ApiError({ message: settings("revisionConflict") });
+      throw new ApiError({ message: common("revisionConflict") });
     }
     navigate(pathOf({ incidentId: id }));
   }

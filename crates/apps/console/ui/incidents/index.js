@@ -2,11 +2,11 @@
 
 import { t as app } from "../app/messages.js";
 import { route } from "../app/router.js";
+import { CurrentDialog, showDialog } from "../components/form-dialogs.js";
 import { t as common } from "../components/messages.js";
+import { Page } from "../components/page.js";
 import { Empty } from "../components/states.js";
 import { computed, html, useEffect, useRef } from "../lib/preact.js";
-import { CurrentDialog, showDialog } from "../settings/kit/dialogs.js";
-import { Page } from "../settings/kit/page.js";
 import { IncidentPage } from "./detail.js";
 import { deskIncidents, pollIncidents } from "./feed.js";
 import { EditIncident, NewIncident } from "./form.js";
@@ -41,7 +41,7 @@ export function Screen() {
     return () => showDialog();
   }, [path]);
   // The class `settings` styles the tables, forms and dialogs of `settings/kit`.
-  return html`<main ref=${root} class="settings incidents">
+  return html`<main ref=${root} class="page-layout incidents">
     <${CurrentPage} key=${path} id=${id} action=${action} /><${CurrentDialog} />
   </main>`;
 }

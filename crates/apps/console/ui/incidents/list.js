@@ -1,13 +1,13 @@
 // The screen's first page: the incidents that need attention, and the resolved ones.
 
 import { icon } from "../components/icon.js";
+import { badge, list, usePages } from "../components/list.js";
+import { Page } from "../components/page.js";
 import { Empty, ErrorBanner, whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
 import { connection } from "../lib/connection.js";
 import { dateTime, duration } from "../lib/format.js";
 import { html } from "../lib/preact.js";
-import { badge, list, usePages } from "../settings/kit/list.js";
-import { Page } from "../settings/kit/page.js";
 import { useSteadyRows } from "../wallboard/steady.js";
 import { useActiveIncidents, useRefresh } from "./data.js";
 import { t } from "./messages.js";

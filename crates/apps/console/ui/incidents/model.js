@@ -5,9 +5,6 @@ import { connection } from "../lib/connection.js";
 import { LANGUAGES } from "../lib/i18n.js";
 import { t } from "./messages.js";
 
-/** @typedef {import("../lib/i18n.js").Language} Language */
-
-export const LANGUAGE_TAGS = /** @type {Language[]} */ (Object.keys(LANGUAGES));
 export const KINDS = /** @type {const} */ ([
   "INCIDENT_KIND_TECHNICAL_FAULT",
   "INCIDENT_KIND_COMPLAINT_WAVE",
@@ -84,15 +81,15 @@ export function isResponder(incident) {
 export function worstFirst(incidents) {
   const rank = (/** @type {incidents.Incident} */ it) =>
     (isOpen(it) ? 20 : isReported(it) ? 10 : 0) +
-    SEVERITIES.findIndex((severity) => severity === detailsOf(it).severity);
+    /** @type {readonly string[]} */ (SEVERITIES).indexOf(detailsOf(it).severity);
   return incidents.toSorted((a, b) => rank(b) - rank(a));
 }
 
 /**
  * Returns the text in a language, or else in the language that the cluster falls back to.
- * @param {Record<string, string>} texts @param {Language} wanted
+ * @param {Record<string, string>} texts @param {string} wanted
  */
 export function pickText(texts, wanted) {
-  const lang = [wanted, ...LANGUAGE_TAGS].find((tag) => texts[tag]) ?? wanted;
+  const lang = [wanted, ...Object.keys(LANGUAGES)].find((tag) => texts[tag]) ?? wanted;
   return { lang, text: texts[lang] ?? "" };
 }

@@ -1,19 +1,18 @@
 // The small pieces that several of the screen's pages share.
 
+import { field } from "../components/draft.js";
 import { icon } from "../components/icon.js";
+import { badge } from "../components/list.js";
 import { staffName } from "../components/staff-names.js";
 import { ApiError } from "../lib/connect.js";
 import { connection } from "../lib/connection.js";
 import { dateTime, duration } from "../lib/format.js";
 import { LANGUAGES } from "../lib/i18n.js";
 import { html, useId } from "../lib/preact.js";
-import { field } from "../settings/kit/draft.js";
-import { badge } from "../settings/kit/list.js";
 import { t } from "./messages.js";
-import { KINDS, LANGUAGE_TAGS, SEVERITIES, detailsOf } from "./model.js";
+import { KINDS, SEVERITIES, detailsOf } from "./model.js";
 
 /** @typedef {import("../lib/preact.js").Children} Children */
-/** @typedef {import("../lib/i18n.js").Language} Language */
 
 const SEVERITY_TONES = { SEVERITY_MINOR: "neutral", SEVERITY_MAJOR: "warn", SEVERITY_CRITICAL: "bad" };
 
@@ -73,11 +72,11 @@ export function Card({ title, actions, children }) {
 
 /**
  * Selects one of the four languages, and marks those that have a text.
- * @param {{label: string, texts: Record<string, string>, selected: Language, onSelect: (lang: Language) => void}} props
+ * @param {{label: string, texts: Record<string, string>, selected: string, onSelect: (lang: string) => void}} props
  */
 export function LanguageSwitch({ label, texts, selected, onSelect }) {
   return html`<div class="segments full" role="group" aria-label=${label}>
-    ${LANGUAGE_TAGS.map(
+    ${Object.keys(LANGUAGES).map(
       (tag) => html`<button type="button" key=${tag} lang=${tag} aria-pressed=${tag === selected}
         onClick=${() => onSelect(tag)}>${LANGUAGES[tag]}${texts[tag] && icon("check", "xs")}</button>`,
     )}
@@ -86,8 +85,8 @@ export function LanguageSwitch({ label, texts, selected, onSelect }) {
 
 /** Returns a field for each language of the map `texts`. @param {number} maxlength */
 export function textFields(maxlength) {
-  return LANGUAGE_TAGS.map((lang) =>
-    field(["texts", lang], LANGUAGES[lang], { kind: "textarea", attributes: { lang, maxlength } }),
+  return Object.entries(LANGUAGES).map(([lang, name]) =>
+    field(["texts", lang], name, { kind: "textarea", attributes: { lang, maxlength } }),
   );
 }
 

@@ -2,12 +2,12 @@
 
 import { Dialog } from "../components/dialog.js";
 import { Field } from "../components/field.js";
+import { showDialog, showForm } from "../components/form-dialogs.js";
 import { whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useState } from "../lib/preact.js";
-import { showDialog, showForm } from "../settings/kit/dialogs.js";
 import { loadPlaybooks } from "./data.js";
 import { Effects } from "./effects.js";
 import { t } from "./messages.js";

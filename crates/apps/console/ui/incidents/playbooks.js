@@ -1,18 +1,18 @@
 // The list of playbooks, and their editor.
 
 import { Dialog } from "../components/dialog.js";
+import { field, useDraft } from "../components/draft.js";
+import { Controls } from "../components/form-controls.js";
+import { confirmAction, showDialog } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { Menu } from "../components/menu.js";
+import { t as common } from "../components/messages.js";
+import { AddButton, Page } from "../components/page.js";
 import { Empty, whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
 import { toast } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
 import { html, useState } from "../lib/preact.js";
-import { Controls } from "../settings/kit/controls.js";
-import { confirmAction, showDialog } from "../settings/kit/dialogs.js";
-import { field, useDraft } from "../settings/kit/draft.js";
-import { AddButton, Page } from "../settings/kit/page.js";
-import { t as settings } from "../settings/messages.js";
 import { useChoices } from "./data.js";
 import { Effects, MEASURES, fromMeasures, measuresOf } from "./effects.js";
 import { t } from "./messages.js";
@@ -72,7 +72,7 @@ function Editor({ playbook, queues, reload, onClose }) {
   async function submit() {
     const request = { requestId: newId(), playbook: { ...draft.values, ...fromMeasures(measures) } };
     await connection.call("IncidentService/SetPlaybook", request).finally(reload);
-    toast(settings("saved"));
+    toast(common("saved"));
   }
   // A queue that no longer exists stays in the table, so that it can be cleared.
   const rows = [...new Set([...queues, ...Object.values(measuresOf(playbook)).flat()])];
@@ -101,11 +101,12 @@ export function Playbooks() {
   /** @param {incidents.Playbook} playbook */
   function card(playbook) {
     const { name, description } = playbook;
+    /** @type {import("../components/menu.js").MenuItems} */
     const items = [
       { label: t("edit"), icon: "pencil", onSelect: () => edit(playbook) },
       { label: t("delete"), icon: "trash-2", onSelect: () => remove(name) },
     ];
-    const menu = html`<${Menu} class="btn small square ghost" label=${settings("actionsFor", { name })} items=${items}>
+    const menu = html`<${Menu} class="btn small square ghost" label=${common("actionsFor", { name })} items=${items}>
       ${icon("ellipsis")}
     <//>`;
     return html`<${Card} key=${name} title=${name} actions=${menu}>

@@ -1,18 +1,18 @@
 // An incident's notice as customers see it, in a language of the user's choice.
 
 import { Notice } from "../components/notice.js";
-import { LANGUAGES } from "../lib/i18n.js";
+import { useQuery } from "../lib/hooks.js";
+import { LANGUAGES, loadTexts } from "../lib/i18n.js";
 import { html } from "../lib/preact.js";
 import { t } from "./messages.js";
 import { BLANK_NOTICE, pickText } from "./model.js";
 import { LanguageSwitch } from "./parts.js";
 
-/** @typedef {import("../lib/i18n.js").Language} Language */
 /** @typedef {{details: incidents.IncidentDetails, incident?: incidents.Incident, playbook?: incidents.Playbook}} Subject */
 
 /**
  * Derives the notice as the cluster does, apart from a failed channel's name and fallbacks.
- * @param {Subject} subject @param {Language} lang
+ * @param {Subject} subject @param {string} lang
  */
 function customerNotice({ details, incident, playbook }, lang) {
   const { offerCallbacks = false, askToReturnLater = false } = playbook ?? {};
@@ -39,14 +39,15 @@ function customerNotice({ details, incident, playbook }, lang) {
   );
 }
 
-/** @param {Subject & {lang: Language, onLanguage: (lang: Language) => void}} props */
+/** @param {Subject & {lang: string, onLanguage: (lang: string) => void}} props */
 export function NoticePreview({ lang, onLanguage, ...subject }) {
+  useQuery(() => loadTexts(lang, ["customer"]).catch(console.error), [lang]);
   const notice = customerNotice(subject, lang);
   if (!notice) return html`<p class="muted">${t("noNotice")}</p>`;
   const texts = subject.details.notice?.texts ?? {};
   const shown = pickText(texts, lang).lang;
   return html`<${LanguageSwitch} label=${t("previewLanguage")} texts=${texts} selected=${lang} onSelect=${onLanguage} />
     <${Notice} notice=${notice} lang=${lang} />
-    ${shown !== lang && html`<p class="muted sm">${t("fallsBack", { missing: LANGUAGES[lang], shown: LANGUAGES[shown] })}</p>`}
+    ${shown !== lang && html`<p class="muted sm">${t("fallsBack", { missing: LANGUAGES[lang] ?? lang, shown: LANGUAGES[shown] ?? shown })}</p>`}
     ${subject.incident?.downAccount && html`<p class="muted sm">${t("noticeNamesChannel")}</p>`}`;
 }

@@ -1,25 +1,27 @@
 // The versions of an incident's script. Any colleague can propose one, and a supervisor approves it.
 
+import { showForm } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
+import { badge } from "../components/list.js";
 import { Empty } from "../components/states.js";
 import { MessageText } from "../components/text.js";
 import { connection, newId } from "../lib/connection.js";
 import { LANGUAGES } from "../lib/i18n.js";
 import { html } from "../lib/preact.js";
-import { showForm } from "../settings/kit/dialogs.js";
-import { badge } from "../settings/kit/list.js";
 import { t } from "./messages.js";
-import { LANGUAGE_TAGS, canManage, detailsOf, isResolved, scopeText } from "./model.js";
+import { canManage, detailsOf, isResolved, scopeText } from "./model.js";
 import { authorName, requireText, textFields } from "./parts.js";
 
 /** @typedef {{incident: incidents.Incident, reload: () => void}} Props */
 
 /** A text in each language that it has. @param {{texts: Record<string, string>}} props */
 export function Translations({ texts }) {
-  return html`<dl class="facts translations">${LANGUAGE_TAGS.filter((lang) => texts[lang]).map(
-    (lang) => html`
-      <dt lang=${lang}>${LANGUAGES[lang]}</dt><dd><${MessageText} text=${texts[lang]} lang=${lang} /></dd>`,
-  )}
+  return html`<dl class="facts translations">${Object.keys(LANGUAGES)
+    .filter((lang) => texts[lang])
+    .map(
+      (lang) => html`
+      <dt lang=${lang}>${LANGUAGES[lang]}</dt><dd><${MessageText} text=${texts[lang] ?? ""} lang=${lang} /></dd>`,
+    )}
   </dl>`;
 }
 

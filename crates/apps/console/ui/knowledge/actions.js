@@ -2,6 +2,8 @@
 
 import { navigate } from "../app/router.js";
 import { me } from "../app/session.js";
+import { field } from "../components/draft.js";
+import { confirmAction, showForm } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { Menu } from "../components/menu.js";
 import { toast, toastError } from "../components/toast.js";
@@ -9,8 +11,6 @@ import { connection, newId } from "../lib/connection.js";
 import { useAction } from "../lib/hooks.js";
 import { LANGUAGES } from "../lib/i18n.js";
 import { html } from "../lib/preact.js";
-import { confirmAction, showForm } from "../settings/kit/dialogs.js";
-import { field } from "../settings/kit/draft.js";
 import { startArticle, toFields } from "./draft.js";
 import { t } from "./messages.js";
 import { canPublish, pathOf } from "./parts.js";
@@ -37,7 +37,10 @@ async function finish(call, confirmation, reload) {
 
 /** Makes an earlier version's content the draft. @param {Props} props @param {number} version */
 export function restore({ article, content, reload }, version) {
-  const showDraft = () => (navigate(pathOf(article.articleId)), reload());
+  const showDraft = () => {
+    navigate(pathOf(article.articleId));
+    reload();
+  };
   showForm({
     title: t("restoreTitle", { version }),
     description: t("restoreText"),
@@ -92,6 +95,7 @@ export function Actions({ article, content, translations, reload }) {
   });
   const language = Object.keys(LANGUAGES).find((tag) => ![articleId, ...translations].includes(`${slug}.${tag}`)) ?? "";
   const hasDraft = state !== "ARTICLE_STATE_PUBLISHED";
+  /** @type {import("../components/menu.js").MenuItems} */
   const items = [
     { label: t("translate"), icon: "languages", onSelect: () => startArticle(toFields(content), { slug, language }) },
     hasDraft &&

@@ -3,6 +3,7 @@
 import { route } from "../app/router.js";
 import { icon } from "../components/icon.js";
 import { Markup } from "../components/markup.js";
+import { Page } from "../components/page.js";
 import { Empty, ErrorBanner, whenLoaded } from "../components/states.js";
 import { MessageText, plain } from "../components/text.js";
 import { languageName } from "../conversations/summary.js";
@@ -10,7 +11,6 @@ import { connection } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { Page } from "../settings/kit/page.js";
 import { Diff } from "../settings/routing/review.js";
 import { Actions, restore } from "./actions.js";
 import { asText, storedDraft, toFields } from "./draft.js";
@@ -144,13 +144,17 @@ export function ArticlePage({ id }) {
     [id, version],
   );
   const isGone = query.error?.reason === "NOT_FOUND";
-  const props = query.data && !isGone && { ...query.data, version, reload: query.reload };
+  const { article, content } = query.data ?? {};
+  const props = query.data &&
+    article &&
+    content &&
+    !isGone && { ...query.data, article, content, version, reload: query.reload };
   return html`<${Page} title=${query.data?.content?.title ?? t("article")} parent=${listLink()}
     actions=${props && version === 0 && html`<${Actions} ...${props} />`}>
     ${
       isGone
         ? html`<${Empty} icon="book-open" tone="neutral" title=${t("notFound")} />`
-        : whenLoaded(query, () => html`<${ErrorBanner} error=${query.error} /><${Body} ...${props} />`)
+        : whenLoaded(query, () => props && html`<${ErrorBanner} error=${query.error} /><${Body} ...${props} />`)
     }
   <//>`;
 }

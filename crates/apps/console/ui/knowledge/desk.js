@@ -127,8 +127,14 @@ export function Articles({ conversation: { conversationId, language }, suggestio
     ? (/** @type {string} */ addition) => appendToReply(conversationId, stripBidiControls(addition).trim())
     : undefined;
   /** @param {knowledge.Article} article @param {HTMLElement} button */
-  const open = (article, button) => ((opener.current = button), setOpened(article));
-  const close = () => (setOpened(undefined), requestAnimationFrame(() => opener.current?.focus()));
+  const open = (article, button) => {
+    opener.current = button;
+    setOpened(article);
+  };
+  const close = () => {
+    setOpened(undefined);
+    requestAnimationFrame(() => opener.current?.focus());
+  };
   return html`<div class="articles">
     ${opened && html`<${Reader} article=${opened} insert=${insert} onBack=${close} />`}
     <div hidden=${!!opened}>

@@ -2,8 +2,10 @@
 
 import { navigate } from "../app/router.js";
 import { Checkbox, Field } from "../components/field.js";
+import { confirmAction } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { t as common } from "../components/messages.js";
+import { Page } from "../components/page.js";
 import { ErrorBanner, whenLoaded } from "../components/states.js";
 import { toast } from "../components/toast.js";
 import { languageName } from "../conversations/summary.js";
@@ -12,8 +14,6 @@ import { connection, newId } from "../lib/connection.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { LANGUAGES } from "../lib/i18n.js";
 import { html, useId, useMemo, useSignal, useState } from "../lib/preact.js";
-import { confirmAction } from "../settings/kit/dialogs.js";
-import { Page } from "../settings/kit/page.js";
 import { Diff } from "../settings/routing/review.js";
 import { BodyField, Preview } from "./body-field.js";
 import { asText, blankDraft, draftOf, hasMarkers, rebase, storeDraft, storedDraft, toContent } from "./draft.js";

@@ -1,8 +1,8 @@
 // The knowledge screen: `/knowledge`, `/knowledge/unanswered`, `/knowledge/new`, `/knowledge/ID` and `/knowledge/ID/edit`.
 
 import { route } from "../app/router.js";
+import { CurrentDialog, showDialog } from "../components/form-dialogs.js";
 import { html, useEffect, useRef } from "../lib/preact.js";
-import { CurrentDialog, showDialog } from "../settings/kit/dialogs.js";
 import { ArticlePage } from "./article.js";
 import { EditArticle, NewArticle } from "./editor.js";
 import { ArticleList } from "./list.js";
@@ -26,7 +26,7 @@ export function Screen() {
     return () => showDialog();
   }, [path]);
   // The class `settings` styles the tables, forms and dialogs of `settings/kit`.
-  return html`<main ref=${root} class="settings knowledge">
+  return html`<main ref=${root} class="page-layout knowledge">
     <${CurrentPage} key=${path} id=${id} action=${action} /><${CurrentDialog} />
   </main>`;
 }

@@ -3,6 +3,8 @@
 import { route, setQuery } from "../app/router.js";
 import { Field } from "../components/field.js";
 import { icon } from "../components/icon.js";
+import { list, usePages } from "../components/list.js";
+import { Page } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { languageName } from "../conversations/summary.js";
 import { connection } from "../lib/connection.js";
@@ -10,8 +12,6 @@ import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { language as pageLanguage, stripBidiControls } from "../lib/i18n.js";
 import { html } from "../lib/preact.js";
-import { list, usePages } from "../settings/kit/list.js";
-import { Page } from "../settings/kit/page.js";
 import { t } from "./messages.js";
 import {
   STATES,

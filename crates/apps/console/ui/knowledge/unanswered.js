@@ -1,13 +1,13 @@
 // What customers searched for without finding an answer.
 
+import { list } from "../components/list.js";
+import { Page } from "../components/page.js";
 import { PartialBanner, whenLoaded } from "../components/states.js";
 import { languageName } from "../conversations/summary.js";
 import { connection } from "../lib/connection.js";
 import { dateTime, number } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { list } from "../settings/kit/list.js";
-import { Page } from "../settings/kit/page.js";
 import { articleLanguage, startArticle } from "./draft.js";
 import { t } from "./messages.js";
 import { listLink } from "./parts.js";

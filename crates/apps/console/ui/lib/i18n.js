@@ -1,41 +1,116 @@
-// Translation. Each folder has a `messages.js` with its texts in every language.
+// Translation. The texts are in one catalog per language, in the i18next JSON v4 format, which the server hands out by
+// namespace and with English in place of missing texts.
+//
+// Invariant: `language` changes only after that language's texts have arrived.
 
-import { signal } from "./preact.js";
+import { computed, signal } from "./preact.js";
 
-/** The supported languages, with their own names. */
-export const LANGUAGES = { en: "English", de: "Deutsch", "zh-Hans": "简体中文", "zh-Hant": "繁體中文" };
+/** @typedef {Record<string, string | number>} Values */
 
-/** @typedef {keyof typeof LANGUAGES} Language */
-/** A text with `{name}` placeholders, or its plural forms, which `count` selects. @typedef {string | {one: string, other: string}} Text */
+/** The languages' own names by tag, with English first. `startTranslation` fills it. @type {Record<string, string>} */
+export const LANGUAGES = { en: "" };
 
-/** Returns the first supported language among some language tags. @param {readonly string[]} tags @returns {Language} */
+/** The page's language. A component that translates a text renders again when it changes. */
+export const language = signal("en");
+
+/** The texts by section and key, for each `LANGUAGE/NAMESPACE`. @type {Map<string, Record<string, Record<string, string>>>} */
+const catalogs = new Map();
+/** The namespaces that a change of language loads. @type {Namespace[]} */
+const pageNamespaces = [];
+/** The language that the page has, or is about to change to. */
+let nextLanguage = "en";
+
+/** @param {string} name */
+async function fetchLocale(name) {
+  const response = await fetch(`/assets/locales/${name}.json`);
+  if (!response.ok) throw new Error(`cannot load ${response.url}: HTTP ${response.status}`);
+  return response.json();
+}
+
+/** Loads the texts that are still missing. @param {string} tag @param {Namespace[]} namespaces */
+export async function loadTexts(tag, namespaces) {
+  const missing = namespaces.map((namespace) => `${tag}/${namespace}`).filter((name) => !catalogs.has(name));
+  await Promise.all(missing.map(async (name) => catalogs.set(name, await fetchLocale(name))));
+}
+
+/**
+ * Loads a page's texts, and loads them again whenever the signals that `wanted` reads select another language. If that
+ * fails, the page keeps its language.
+ * @param {Namespace[]} namespaces @param {() => readonly string[]} wanted Returns language tags, the best first.
+ */
+export async function startTranslation(namespaces, wanted) {
+  Object.assign(LANGUAGES, await fetchLocale("languages"));
+  const chosen = computed(() => matchLanguage(wanted()));
+  pageNamespaces.push(...namespaces);
+  nextLanguage = chosen.peek();
+  await loadTexts(nextLanguage, namespaces);
+  language.value = nextLanguage;
+  language.subscribe((tag) => {
+    document.documentElement.lang = tag;
+  });
+  chosen.subscribe(async (tag) => {
+    nextLanguage = tag;
+    try {
+      await loadTexts(tag, pageNamespaces);
+      if (tag === nextLanguage) language.value = tag;
+    } catch (error) {
+      console.error(error);
+    }
+  });
+}
+
+/** Loads the texts of a part of the page that starts later. @param {Namespace} namespace */
+export async function addNamespace(namespace) {
+  if (!pageNamespaces.includes(namespace)) pageNamespaces.push(namespace);
+  await Promise.all([...new Set([language.peek(), nextLanguage])].map((tag) => loadTexts(tag, [namespace])));
+}
+
+/** Adds the likely script and region to a tag, so that `zh-TW` matches `zh-Hant`. @param {string} tag */
+function completed(tag) {
+  try {
+    return new Intl.Locale(tag.replaceAll("_", "-")).maximize();
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns the first of `LANGUAGES` that serves one of the tags, or English. @param {readonly string[]} tags */
 export function matchLanguage(tags) {
-  for (const tag of tags) {
-    if (/^zh\b/i.test(tag)) return /^zh[-_](hant|tw|hk|mo)/i.test(tag) ? "zh-Hant" : "zh-Hans";
-    if (/^de\b/i.test(tag)) return "de";
-    if (/^en\b/i.test(tag)) return "en";
+  for (const wanted of tags.map(completed)) {
+    const candidates = Object.keys(LANGUAGES).filter((tag) => completed(tag)?.language === wanted?.language);
+    const sameScript = candidates.filter((tag) => completed(tag)?.script === wanted?.script);
+    const best = sameScript.find((tag) => completed(tag)?.region === wanted?.region) ?? sameScript[0] ?? candidates[0];
+    if (best) return best;
   }
   return "en";
 }
 
-/** The page's language. A component that translates a text renders again when it changes. */
-export const language = signal(matchLanguage(navigator.languages));
-
 /**
- * Returns the function that translates the keys of `messages`.
- * @template {string} Key
- * @param {Record<Key, Record<Language, Text>>} messages
+ * Returns the function that translates the keys of one section of the catalog. The value `count` selects a plural form.
+ * @template {Namespace} Space @template {keyof Catalog[Space] & string} Section
+ * @param {Space} namespace @param {Section} section
  */
-export function translator(messages) {
-  /** @param {Key} key @param {Record<string, string | number>} [values] @param {Language} [lang] */
-  return (key, values = {}, lang = language.value) => {
-    const text = messages[key][lang];
-    const form = typeof text === "string" ? text : values.count === 1 ? text.one : text.other;
-    return form.replace(/\{(\w+)\}/g, (_, name) => {
+export function translator(namespace, section) {
+  /**
+   * Translates a key that is built from a response. A newer server can send a value that has no text.
+   * @param {string} key @param {Values} [values]
+   */
+  function optional(key, values = {}, lang = language.value) {
+    const catalog = catalogs.get(`${lang}/${namespace}`) ?? catalogs.get(`${language.value}/${namespace}`);
+    const texts = catalog?.[section] ?? {};
+    const other = texts[`${key}_other`];
+    const text = other
+      ? (texts[`${key}_${new Intl.PluralRules(lang).select(Number(values.count))}`] ?? other)
+      : texts[key];
+    if (typeof text !== "string") return undefined;
+    return text.replace(/\{\{(\w+)\}\}/g, (_, name) => {
       const value = values[name] ?? "";
       return typeof value === "number" ? value.toLocaleString(lang) : isolate(value);
     });
-  };
+  }
+  /** @param {TextKey<keyof Catalog[Space][Section]>} key @param {Values} [values] @param {string} [lang] */
+  const translate = (key, values, lang) => optional(key, values, lang) ?? key;
+  return Object.assign(translate, { optional });
 }
 
 /** Keeps right-to-left text in a value from reordering the sentence around it. @param {string} text */

@@ -28,7 +28,9 @@ export function storedSignal(key, fallback) {
   let stored = load(key, fallback);
   const value = signal(stored);
   effect(() => {
-    if (value.value !== stored) save(key, (stored = value.value));
+    if (value.value === stored) return;
+    stored = value.value;
+    save(key, stored);
   });
   addEventListener("storage", (event) => {
     if (event.key === `antiphon.${key}`) value.value = stored = load(key, fallback);

@@ -3,16 +3,16 @@
 import { route, setQuery } from "../app/router.js";
 import { hasRole, me } from "../app/session.js";
 import { Field } from "../components/field.js";
+import { CurrentDialog, showDialog } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
+import { list, usePages } from "../components/list.js";
 import { Tabs } from "../components/menu.js";
-import { whenLoaded } from "../components/states.js";
+import { Page } from "../components/page.js";
+import { PartialBanner, whenLoaded } from "../components/states.js";
 import { connection } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useEffect, useRef } from "../lib/preact.js";
-import { CurrentDialog, showDialog } from "../settings/kit/dialogs.js";
-import { list, usePages } from "../settings/kit/list.js";
-import { Page } from "../settings/kit/page.js";
 import { t } from "./messages.js";
 import { ReviewPage } from "./review.js";
 import { scoreBadge, stateBadge } from "./scorecard.js";
@@ -36,13 +36,8 @@ function Reviews({ filter }) {
   const hint = filter.calibration ? "noCalibrationsText" : hasRole("ROLE_SUPERVISOR") ? "emptyText" : "emptyAgentText";
   return whenLoaded(
     query,
-    ({ reviews, missingSites }) => html`
-      ${
-        missingSites.length > 0 &&
-        html`<div class="banner warn" role="status">
-          ${icon("triangle-alert")}<p>${t("partial", { sites: missingSites.map((site) => connection.siteName(site)).join(", ") })}</p>
-        </div>`
-      }
+    ({ reviews, missingCells }) => html`
+      <${PartialBanner} cells=${missingCells} />
       ${list({
         label: t("reviews"),
         rows: reviews,
@@ -103,5 +98,5 @@ export function Screen() {
     return () => showDialog();
   }, [id]);
   // The class `settings` styles the tables, forms and dialogs of `settings/kit`.
-  return html`<main ref=${root} class="settings quality"><${CurrentPage} key=${id} id=${id} /><${CurrentDialog} /></main>`;
+  return html`<main ref=${root} class="page-layout quality"><${CurrentPage} key=${id} id=${id} /><${CurrentDialog} /></main>`;
 }

@@ -1,9 +1,12 @@
 // One review: the transcript with comments on single messages, beside the scorecard.
 
 import { hasRole, me } from "../app/session.js";
+import { field } from "../components/draft.js";
 import { Field } from "../components/field.js";
+import { confirmAction, showForm } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { Menu } from "../components/menu.js";
+import { Page } from "../components/page.js";
 import { ErrorBanner, whenLoaded } from "../components/states.js";
 import { MessageText, plain } from "../components/text.js";
 import { toast } from "../components/toast.js";
@@ -15,9 +18,6 @@ import { connection, newId } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { html, useState } from "../lib/preact.js";
-import { confirmAction, showForm } from "../settings/kit/dialogs.js";
-import { field } from "../settings/kit/draft.js";
-import { Page } from "../settings/kit/page.js";
 import { t } from "./messages.js";
 import { Questions, Results, Statement, isSubmitted, scoreBadge, stateBadge } from "./scorecard.js";
 import { openReview } from "./start.js";
@@ -90,7 +90,12 @@ function Editor({ review, draft, onChange, reload }) {
       toast(t(isDraft ? "draftSaved" : "submitted"));
       reload();
     });
-  return html`<form class="card scorecard" aria-label=${t("scorecard")} onSubmit=${(/** @type {SubmitEvent} */ event) => (event.preventDefault(), save(false))}>
+  return html`<form class="card scorecard" aria-label=${t("scorecard")} onSubmit=${(
+    /** @type {SubmitEvent} */ event,
+  ) => {
+    event.preventDefault();
+    save(false);
+  }}>
     <${Questions} questions=${review.form?.questions ?? []} answers=${draft.answers}
       onChange=${(/** @type {quality.ReviewAnswer[]} */ answers) => onChange({ ...draft, answers })} />
     <${Field} as="textarea" label=${t(isAppeal ? "decisionReason" : "feedback")} rows="3" dir="auto" maxlength=${FEEDBACK_LENGTH_MAX} required=${isAppeal}
@@ -162,6 +167,7 @@ function Actions({ review, reading, reload }) {
           .call("QualityService/AssignReviewTraining", { requestId: newId(), reviewId, ...values })
           .then(reload),
     });
+  /** @type {import("../components/menu.js").MenuItems} */
   const items = [
     score !== undefined && !trainingId && { label: t("assignTraining"), icon: "user-check", onSelect: train },
     score !== undefined &&

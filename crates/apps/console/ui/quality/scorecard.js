@@ -1,10 +1,10 @@
 // The parts that show scores: badges, the form that a reviewer fills in, and the table of submitted answers.
 
 import { icon } from "../components/icon.js";
+import { badge } from "../components/list.js";
 import { MessageText, plain } from "../components/text.js";
 import { UNKNOWN, dateTime, number, percent } from "../lib/format.js";
 import { html } from "../lib/preact.js";
-import { badge } from "../settings/kit/list.js";
 import { t } from "./messages.js";
 
 /** The answers, with their tones. */

@@ -1,13 +1,13 @@
 // The scorecard forms, the sampling rules and the deadlines.
 
+import { field, named } from "../components/draft.js";
+import { confirmAction, showForm } from "../components/form-dialogs.js";
+import { list } from "../components/list.js";
+import { AddButton, Page, RevisionForm } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { confirmAction, showForm } from "../settings/kit/dialogs.js";
-import { field, named } from "../settings/kit/draft.js";
-import { list } from "../settings/kit/list.js";
-import { AddButton, Page, RevisionForm } from "../settings/kit/page.js";
 import { t } from "./messages.js";
 
 const load = () => connection.call("QualityService/GetQualitySettings", {});

@@ -2,18 +2,18 @@
 
 import { t as app } from "../app/messages.js";
 import { navigate } from "../app/router.js";
+import { field, named } from "../components/draft.js";
+import { confirmAction } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
+import { badge, list } from "../components/list.js";
 import { t as common } from "../components/messages.js";
+import { Page, RevisionForm } from "../components/page.js";
 import { ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
 import { UNKNOWN, dateTime, number, stopwatch } from "../lib/format.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { confirmAction } from "../settings/kit/dialogs.js";
-import { field, named } from "../settings/kit/draft.js";
-import { badge, list } from "../settings/kit/list.js";
-import { Page, RevisionForm } from "../settings/kit/page.js";
 import { t as shared } from "../settings/messages.js";
 import { t } from "./messages.js";
 
@@ -23,7 +23,7 @@ const loadRegions = () => connection.call("RegionService/ListRegions", {});
 /** @param {number | undefined} seconds */
 const wait = (seconds) => (seconds ? stopwatch(seconds * 1000) : UNKNOWN);
 
-/** @param {regions.RegionProfile | undefined} profile @returns {import("../settings/kit/page.js").FieldGroup[]} */
+/** @param {regions.RegionProfile | undefined} profile @returns {import("../components/page.js").FieldGroup[]} */
 function groups(profile) {
   /** An override, which is empty while the time follows from the estimate. @param {keyof regions.RegionTimes} key */
   const override = (key) =>
@@ -107,7 +107,7 @@ function RegionList() {
     action.run(() => connection.call("RegionService/EstimatePatience", { requestId: newId() }).then(query.reload));
   /** @param {string} region */
   const remove = (region) =>
-    confirmAction(shared("removeQuestion", { name: region }), shared("irreversible"), shared("remove"), () =>
+    confirmAction(shared("removeQuestion", { name: region }), shared("irreversible"), common("remove"), () =>
       connection.call("RegionService/DeleteRegionProfile", { requestId: newId(), region }).then(query.reload),
     );
   const actions = html`${query.data?.hasSample && badge(common("sampleData"), "outline")}
@@ -146,7 +146,7 @@ function RegionList() {
               icon: "pencil",
               onSelect: () => navigate(`${PATH}/${encodeURIComponent(region)}`),
             },
-            revision !== "0" && { label: shared("remove"), icon: "trash-2", onSelect: () => remove(region) },
+            revision !== "0" && { label: common("remove"), icon: "trash-2", onSelect: () => remove(region) },
           ],
           empty: { icon: "globe", title: shared("nothingYet") },
           footer:

@@ -15,9 +15,12 @@ import { INTERVALS, NONE, PERIODS, PROPERTIES, grouping } from "./state.js";
 /** @typedef {import("./state.js").View} View */
 /** @typedef {{currentTarget: HTMLInputElement}} ControlEvent */
 
-/** @param {{label: string, value: string, options: string[][], onChange: (value: string) => void}} props */
+/**
+ * @template {string} Value
+ * @param {{label: string, value: Value, options: string[][], onChange: (value: Value) => void}} props
+ */
 export function Select({ label, value, options, onChange }) {
-  return html`<${Field} as="select" label=${label} value=${value} onInput=${(/** @type {ControlEvent} */ event) => onChange(event.currentTarget.value)}>
+  return html`<${Field} as="select" label=${label} value=${value} onInput=${(/** @type {ControlEvent} */ event) => onChange(/** @type {Value} */ (event.currentTarget.value))}>
     ${options.map(([option, text]) => html`<option key=${option} value=${option}>${text}</option>`)}
   <//>`;
 }

@@ -2,12 +2,12 @@
 
 import { setQuery } from "../app/router.js";
 import { Dialog } from "../components/dialog.js";
+import { usePages } from "../components/list.js";
 import { t as common } from "../components/messages.js";
 import { Empty, PartialBanner, whenLoaded } from "../components/states.js";
 import { connection } from "../lib/connection.js";
 import { UNKNOWN, dateTime } from "../lib/format.js";
 import { html } from "../lib/preact.js";
-import { usePages } from "../settings/kit/list.js";
 import { GapBanners } from "./gaps.js";
 import { hourText, keyText, valueText } from "./labels.js";
 import { t } from "./messages.js";

@@ -1,6 +1,7 @@
 // The supervisor's screen for historical reports. Everything that selects a report lives in the address.
 
 import { t as app } from "../app/messages.js";
+import { CurrentDialog, showDialog } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { t as common } from "../components/messages.js";
 import { ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
@@ -9,7 +10,6 @@ import { connection } from "../lib/connection.js";
 import { saveCsv } from "../lib/download.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { html, useEffect } from "../lib/preact.js";
-import { CurrentDialog, showDialog } from "../settings/kit/dialogs.js";
 import { Controls } from "./controls.js";
 import { DrillDown } from "./drill-down.js";
 import { GapBanners, gapText } from "./gaps.js";
@@ -60,7 +60,9 @@ export function Screen() {
     <header class="bar">
       <h1>${app("reports")}</h1>
       ${all.some(({ data }) => data?.hasSample) && html`<span class="badge outline">${common("sampleData")}</span>`}
-      <button type="button" class="btn square end" aria-label=${t("refresh")} title=${t("refresh")} onClick=${() => all.forEach((it) => it.reload())}>${icon("refresh-cw")}</button>
+      <button type="button" class="btn square end" aria-label=${t("refresh")} title=${t("refresh")} onClick=${() => {
+        for (const query of all) query.reload();
+      }}>${icon("refresh-cw")}</button>
       <button type="button" class="btn" aria-busy=${exporting.busy} onClick=${() => exporting.run(() => exportTable(view))}>${icon("download")}${t("exportCsv")}</button>
     </header>
     <div class="content">
@@ -71,7 +73,9 @@ export function Screen() {
       ${whenLoaded(catalog, () =>
         whenLoaded(
           trend,
-          ({ rows, total }) => html`
+          ({ rows, total }) =>
+            measure &&
+            html`
             <${Tiles} measures=${measures} selected=${measure} total=${total} />
             <${Trend} view=${view} measure=${measure} rows=${rows} />
             <div class="pair"><${HeatMap} measure=${measure} report=${hours} /><${RisingTopics} topics=${topics} /></div>

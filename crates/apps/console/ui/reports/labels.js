@@ -3,9 +3,9 @@
 import { icon } from "../components/icon.js";
 import { choiceLabel } from "../desk/catalog.js";
 import { UNKNOWN, dateTime, number, percent, stopwatch, time } from "../lib/format.js";
-import { language, stripBidiControls } from "../lib/i18n.js";
+import { stripBidiControls } from "../lib/i18n.js";
 import { html, signal, useId, useRef } from "../lib/preact.js";
-import { MEASURES, t } from "./messages.js";
+import { t } from "./messages.js";
 import { NONE } from "./state.js";
 
 /** The agents' display names, by ID. */
@@ -15,10 +15,10 @@ const DATE_ONLY = { hour: undefined, minute: undefined };
 /** Monday 00:00 UTC. */
 const MONDAY_MS = Date.UTC(2024, 0, 1);
 
-/** Translates a measure. The English texts are the server's. @param {reporting.ReportMeasure} measure @returns {reporting.ReportMeasure} */
+/** Translates a measure. One without a text keeps the server's English. @param {reporting.ReportMeasure} measure @returns {reporting.ReportMeasure} */
 export function translated(measure) {
-  const [name = measure.name, definition = measure.definition] =
-    (language.value !== "en" && MEASURES[measure.id]?.[language.value]) || [];
+  const name = t.optional(`measure-${measure.id}`) ?? measure.name;
+  const definition = t.optional(`definition-${measure.id}`) ?? measure.definition;
   return { ...measure, name, definition };
 }
 

@@ -4,10 +4,10 @@ import { setQuery } from "../app/router.js";
 import { Chart } from "../components/chart.js";
 import { Checkbox } from "../components/field.js";
 import { icon } from "../components/icon.js";
+import { t as common } from "../components/messages.js";
 import { Empty, whenLoaded } from "../components/states.js";
 import { UNKNOWN, number, percent } from "../lib/format.js";
 import { html, useId, useState } from "../lib/preact.js";
-import { t as shared } from "../settings/messages.js";
 import { Definition, hourText, intervalText, keyText, tickText, valueText } from "./labels.js";
 import { t } from "./messages.js";
 import { drillDown } from "./state.js";
@@ -67,6 +67,7 @@ export function Tiles({ measures, selected, total }) {
 
 /** @param {{view: View, measure: Measure, rows: reporting.ReportLine[]}} props */
 export function Trend({ view, measure, rows }) {
+  /** @type {import("../components/chart.js").Series[]} */
   const series = [
     {
       name: t("thisPeriod"),
@@ -173,7 +174,7 @@ export function Breakdown({ view, measures, report }) {
             <tr class="total"><th scope="row" colspan=${isSplit && group ? 2 : 1}>${t("total")}</th>${cells(total, {})}</tr>
           </tbody>
         </table></div>
-        ${rows.length > limit && html`<footer><button type="button" class="btn small" onClick=${() => setLimit(limit + ROWS_STEP)}>${shared("showMore")}</button></footer>`}`,
+        ${rows.length > limit && html`<footer><button type="button" class="btn small" onClick=${() => setLimit(limit + ROWS_STEP)}>${common("showMore")}</button></footer>`}`,
     )}
   <//>`;
 }

@@ -1,7 +1,10 @@
 // The reports that are sent by email.
 
+import { field, named } from "../components/draft.js";
+import { confirmAction, showForm } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { Menu } from "../components/menu.js";
+import { t as common } from "../components/messages.js";
 import { whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
 import { ApiError } from "../lib/connect.js";
@@ -9,8 +12,6 @@ import { connection, newId } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { confirmAction, showForm } from "../settings/kit/dialogs.js";
-import { field, named } from "../settings/kit/draft.js";
 import { t as shared } from "../settings/messages.js";
 import { t } from "./messages.js";
 import { Card } from "./panels.js";
@@ -65,7 +66,7 @@ export function Subscriptions({ view }) {
   const { data, reload } = query;
   /** @param {string} name */
   const remove = (name) =>
-    confirmAction(shared("removeQuestion", { name }), shared("irreversible"), shared("remove"), () =>
+    confirmAction(shared("removeQuestion", { name }), shared("irreversible"), common("remove"), () =>
       connection.call("ReportService/DeleteReportSubscription", { requestId: newId(), name }).then(reload),
     );
   /** @param {reporting.ReportSubscription} it */
@@ -74,9 +75,9 @@ export function Subscriptions({ view }) {
     <td>${t(PERIODS.find((period) => period === it.period) ?? PERIODS[0])}</td>
     <td class="text">${plain(it.recipients.join(", "))}</td>
     <td class="text">${dateTime(it.nextWallMs)}${it.lastError && html`<p class="toned bad sm">${plain(it.lastError)}</p>`}</td>
-    <td class="n"><${Menu} class="btn small square ghost" label=${shared("actionsFor", { name: it.name })} items=${[
+    <td class="n"><${Menu} class="btn small square ghost" label=${common("actionsFor", { name: it.name })} items=${[
       { label: shared("edit"), icon: "pencil", onSelect: () => data && edit(data, view, reload, it) },
-      { label: shared("remove"), icon: "trash-2", onSelect: () => remove(it.name) },
+      { label: common("remove"), icon: "trash-2", onSelect: () => remove(it.name) },
     ]}>${icon("ellipsis")}<//></td>
   </tr>`;
   const add = html`<button type="button" class="btn small" disabled=${!data?.emailAccounts.length} onClick=${() => data && edit(data, view, reload)}>
@@ -89,7 +90,7 @@ export function Subscriptions({ view }) {
         : html`<div class="rows"><table class="table">
           <thead><tr>
             ${[shared("name"), t("frequency"), t("recipients"), t("nextEmail")].map((name) => html`<th scope="col">${name}</th>`)}
-            <th scope="col"><span class="sr">${shared("actions")}</span></th>
+            <th scope="col"><span class="sr">${common("actions")}</span></th>
           </tr></thead>
           <tbody>${subscriptions.map(row)}</tbody>
         </table></div>`,

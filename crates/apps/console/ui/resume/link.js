@@ -29,7 +29,10 @@ export async function redeem() {
   const { token, access } = visit;
   if (access || !token) return access;
   const ending = token.slice(-ENDING_CHARACTERS);
-  if (attempt.ending !== ending) save(ATTEMPT_KEY, (attempt = { ending, requestId: newId() }));
+  if (attempt.ending !== ending) {
+    attempt = { ending, requestId: newId() };
+    save(ATTEMPT_KEY, attempt);
+  }
   const request = { requestId: attempt.requestId, token };
   visit.access = await connection.call("DeliveryService/RedeemResumeLink", request, { anonymous: true });
   save(VISIT_KEY, { access: visit.access }, "sessionStorage");

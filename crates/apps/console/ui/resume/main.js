@@ -2,11 +2,12 @@
 
 import { toApiError } from "../lib/connect.js";
 import { connection } from "../lib/connection.js";
+import { startTranslation } from "../lib/i18n.js";
 import { effect, html, render, signal } from "../lib/preact.js";
 import { Chat } from "../widget/chat.js";
 import { startResumedSession } from "../widget/extras/resumed.js";
 import { t as widgetText } from "../widget/messages.js";
-import { applyAppearance, icon, loadExtras, widget } from "../widget/parts.js";
+import { applyAppearance, hostLanguages, icon, loadExtras, widget } from "../widget/parts.js";
 import { isIdentityRefused, session } from "../widget/session.js";
 import { redeem } from "./link.js";
 import { t } from "./messages.js";
@@ -35,7 +36,10 @@ async function open() {
   obstacle.value = undefined;
   try {
     const access = await redeem();
-    if (!access) return void (obstacle.value = "missing");
+    if (!access) {
+      obstacle.value = "missing";
+      return;
+    }
     await loadAppearance(access.widgetAccount);
     startResumedSession(access);
   } catch (error) {
@@ -72,10 +76,13 @@ function Page() {
 
 // Another link that is opened in this tab differs only in its fragment, and so does not load the page.
 addEventListener("hashchange", () => location.reload());
+await startTranslation(["widget", "customer"], hostLanguages);
 effect(applyAppearance);
 // Nothing can renew the token from a link.
 effect(() => void (isIdentityRefused.value && session.peek()?.stop()));
-effect(() => void (document.title = t("title")));
+effect(() => {
+  document.title = t("title");
+});
 render(html`<${Page} />`, document.body);
 void connection.start();
 await Promise.all([open(), loadExtras()]);

@@ -53,7 +53,10 @@ function Fix({ view: { week, reload }, fix, row }) {
     void send()
       .then(
         () => toast(t(isShift ? "draftChanged" : "agentAsked")),
-        (error) => (setSent(false), toastError(error)),
+        (error) => {
+          setSent(false);
+          toastError(error);
+        },
       )
       .then(reload);
   }

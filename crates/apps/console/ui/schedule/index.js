@@ -2,6 +2,8 @@
 
 import { navigate, route, setQuery } from "../app/router.js";
 import { hasRole, me } from "../app/session.js";
+import { field } from "../components/draft.js";
+import { CurrentDialog, confirmAction, showForm } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { Menu, Tabs } from "../components/menu.js";
 import { t as common } from "../components/messages.js";
@@ -11,8 +13,6 @@ import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { language } from "../lib/i18n.js";
 import { html, useEffect } from "../lib/preact.js";
-import { CurrentDialog, confirmAction, showForm } from "../settings/kit/dialogs.js";
-import { field } from "../settings/kit/draft.js";
 import { Coverage, Outlook } from "./coverage.js";
 import { Gaps } from "./gaps.js";
 import { Intraday, MySchedule, badge } from "./intraday/index.js";

@@ -1,14 +1,14 @@
 // The table of agents and days, and the form that changes a shift.
 
 import { setQuery } from "../app/router.js";
+import { field } from "../components/draft.js";
+import { showForm } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { Empty } from "../components/states.js";
 import { Avatar, plain } from "../components/text.js";
 import { toast } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
 import { html } from "../lib/preact.js";
-import { showForm } from "../settings/kit/dialogs.js";
-import { field } from "../settings/kit/draft.js";
 import { t } from "./messages.js";
 import { DAYS, clock, clocks, dayName, dayOf, templateLook, templateName, toClock, toMinute, zoneOf } from "./week.js";
 

@@ -1,15 +1,15 @@
 // The form for working-time rules, shift templates and contracts.
 
+import { field } from "../components/draft.js";
+import { RevisionForm } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { field } from "../settings/kit/draft.js";
-import { RevisionForm } from "../settings/kit/page.js";
 import { t } from "./messages.js";
 import { toClock, toMinute } from "./week.js";
 
-/** @typedef {import("../settings/kit/rows.js").Row} Row */
+/** @typedef {import("../components/editable-rows.js").Row} Row */
 /** The settings with their lists as rows of text. @typedef {{rules?: workforce.WorkingTimeRules, advisory: boolean, templates: Row[], contracts: Row[]}} Form */
 
 const RULES = /** @type {const} */ ([
@@ -81,7 +81,7 @@ function save(form, revision) {
   });
 }
 
-/** @returns {import("../settings/kit/page.js").FieldGroup[]} */
+/** @returns {import("../components/page.js").FieldGroup[]} */
 function groups() {
   const [required, whole] = [{ required: true }, { type: "number", min: 0, required: true }];
   const templates = [
@@ -92,7 +92,7 @@ function groups() {
     { key: "breaks", label: t("breaks"), share: 3, attributes: { pattern: String.raw`\s*(${BREAK}[\s,]*)*` } },
     { key: "sites", label: t("sites") },
   ];
-  /** @type {import("../settings/kit/rows.js").RowColumn[]} */
+  /** @type {import("../components/editable-rows.js").RowColumn[]} */
   const contracts = [
     { key: "agent", label: t("agentId"), attributes: required },
     { key: "min", label: t("minWeeklyHours"), attributes: whole },
@@ -139,7 +139,7 @@ function groups() {
 }
 
 export function Rules() {
-  return html`<div class="settings schedule-rules"><div class="content">
+  return html`<div class="page-layout schedule-rules"><div class="content">
     ${whenLoaded(useQuery(load, []), (initial) => html`<${RevisionForm} initial=${initial} load=${load} save=${save} groups=${groups()} />`)}
   </div></div>`;
 }

@@ -22,7 +22,9 @@ export function Screen() {
   const query = truncate(route.value.query.get("q")?.trim() ?? "");
   const [round, setRound] = useState(0);
   const box = useRef(/** @type {HTMLInputElement | null} */ (null));
-  useEffect(() => void (box.current && (box.current.value = query)), [query, round]);
+  useEffect(() => {
+    if (box.current) box.current.value = query;
+  }, [query, round]);
   useEffect(() => box.current?.focus(), []);
   // Searching transcripts is audited, so a search runs when it is submitted and not while the user types.
   /** @param {SubmitEvent & {currentTarget: HTMLFormElement}} event */

@@ -62,8 +62,8 @@ async function readPages(read, rowsOf) {
   const [rows, missing] = [/** @type {Map<string, Children>} */ (new Map()), /** @type {Set<string>} */ (new Set())];
   for (let pages = 0, token = ""; pages === 0 || (token && pages < PAGES_MAX && rows.size < ROWS_MAX); pages++) {
     const page = await read(token);
-    rowsOf(page).forEach(([id, row]) => rows.set(id, row));
-    page.missingCells.forEach((cell) => missing.add(cell));
+    for (const [id, row] of rowsOf(page)) rows.set(id, row);
+    for (const cell of page.missingCells) missing.add(cell);
     token = page.nextPageToken;
   }
   return { rows: [...rows.values()], missingCells: [...missing] };

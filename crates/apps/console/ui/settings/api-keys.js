@@ -1,15 +1,15 @@
 // The API keys with which programs authenticate.
 
+import { field, named } from "../components/draft.js";
+import { confirmAction, showForm, showSecret } from "../components/form-dialogs.js";
+import { allPages, badge, list } from "../components/list.js";
+import { AddButton, Page } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
 import { dateTime, duration } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { confirmAction, showForm, showSecret } from "./kit/dialogs.js";
-import { field, named } from "./kit/draft.js";
-import { allPages, badge, list } from "./kit/list.js";
-import { AddButton, Page } from "./kit/page.js";
 import { t } from "./messages.js";
 
 const SCOPES = [
@@ -46,7 +46,7 @@ const DAY_MS = 86_400_000;
 
 /** @param {() => void} reload */
 function createKey(reload) {
-  /** @type {import("./kit/draft.js").Option[]} */
+  /** @type {import("../components/draft.js").Option[]} */
   const lifetimes = [7, 30, 90, 365].map((days) => [String(days * DAY_MS), duration(days * DAY_MS, "long")]);
   showForm({
     title: t("createKey"),

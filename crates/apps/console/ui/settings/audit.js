@@ -4,7 +4,9 @@ import { route, setQuery } from "../app/router.js";
 import { formValues } from "../components/dialog.js";
 import { Field } from "../components/field.js";
 import { icon } from "../components/icon.js";
+import { allPages, badge, list, usePages } from "../components/list.js";
 import { t as common } from "../components/messages.js";
+import { Page } from "../components/page.js";
 import { ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
 import { toast } from "../components/toast.js";
@@ -12,8 +14,6 @@ import { connection } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useAction } from "../lib/hooks.js";
 import { html, useState } from "../lib/preact.js";
-import { allPages, badge, list, usePages } from "./kit/list.js";
-import { Page } from "./kit/page.js";
 import { t } from "./messages.js";
 
 /** @typedef {Input<audit.ListAuditEntriesRequest>} Filter */
@@ -42,7 +42,7 @@ async function exportEntries(filter) {
   const href = URL.createObjectURL(new Blob(lines, { type: "application/jsonl" }));
   Object.assign(document.createElement("a"), { href, download: "audit.jsonl" }).click();
   setTimeout(() => URL.revokeObjectURL(href), 60_000);
-  const missing = new Set(pages.flatMap((page) => page.missingGroups));
+  const missing = new Set(pages.flatMap((page) => page.missingCells));
   if (missing.size > 0) toast(common("partial", { cells: [...missing].join(", ") }), "bad");
 }
 
@@ -57,7 +57,10 @@ function Filters({ onSubmit }) {
     ["OK", t("succeeded")],
     ["REFUSED", t("refused")],
   ];
-  return html`<form class="filters" onSubmit=${(/** @type {SubmitEvent} */ event) => (event.preventDefault(), onSubmit(formValues(event)))}>
+  return html`<form class="filters" onSubmit=${(/** @type {SubmitEvent} */ event) => {
+    event.preventDefault();
+    onSubmit(formValues(event));
+  }}>
     ${input("principal", t("actor"), { placeholder: "mia, key:crm" })}${input("action", t("action"), { placeholder: "SignIn" })}
     ${input("target", t("target"))}
     <${Field} as="select" name="outcome" label=${t("outcome")}>
@@ -84,8 +87,8 @@ function Entries({ filter }) {
   );
   return whenLoaded(
     query,
-    ({ entries, missingGroups }) =>
-      html`<${PartialBanner} cells=${missingGroups} />${list({
+    ({ entries, missingCells }) =>
+      html`<${PartialBanner} cells=${missingCells} />${list({
         label: t("audit"),
         rows: entries,
         name: (entry) => entry.id,
@@ -104,7 +107,7 @@ function Entries({ filter }) {
           [t("details"), (entry) => entry.details.map(({ name, value }) => `${name}: ${value}`).join(", ")],
           [t("address"), (entry) => entry.address],
         ],
-        empty: { icon: "scroll-text", title: t("noMatches") },
+        empty: { icon: "scroll-text", title: common("noMatches") },
         footer,
       })}`,
   );
@@ -120,7 +123,10 @@ export function Audit() {
     ${icon("download")}${t("export")}</button>`;
   return html`<${Page} title=${t("audit")} actions=${actions}>
     <${ErrorBanner} error=${download.error} />
-    <${Filters} onSubmit=${(/** @type {Record<string, string>} */ values) => (setQuery(values), setRound(round + 1))} />
+    <${Filters} onSubmit=${(/** @type {Record<string, string>} */ values) => {
+      setQuery(values);
+      setRound(round + 1);
+    }} />
     <${Entries} key=${JSON.stringify([filter, round])} filter=${filter} />
   <//>`;
 }

@@ -1,15 +1,16 @@
 // Personal and shared canned replies.
 
 import { hasRole } from "../app/session.js";
+import { field } from "../components/draft.js";
+import { confirmAction, showForm } from "../components/form-dialogs.js";
+import { badge, list } from "../components/list.js";
+import { t as common } from "../components/messages.js";
+import { AddButton, Page } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { confirmAction, showForm } from "./kit/dialogs.js";
-import { field } from "./kit/draft.js";
-import { badge, list } from "./kit/list.js";
-import { AddButton, Page } from "./kit/page.js";
 import { t } from "./messages.js";
 
 const VARIABLES = "{{customer.name}}, {{agent.name}}, {{conversation.id}}, {{attribute.NAME}}";
@@ -49,7 +50,7 @@ export function CannedReplies() {
   const query = useQuery(loadReplies, []);
   /** @param {desk.CannedReply} reply */
   const remove = ({ shortcut, shared }) =>
-    confirmAction(t("removeQuestion", { name: `/${shortcut}` }), t("irreversible"), t("remove"), () =>
+    confirmAction(t("removeQuestion", { name: `/${shortcut}` }), t("irreversible"), common("remove"), () =>
       connection.call("DeskService/DeleteCannedReply", { requestId: newId(), shortcut, shared }).then(query.reload),
     );
   const add = html`<${AddButton} label=${t("addReply")} onClick=${() => editReply(query.reload)} />`;
@@ -72,7 +73,7 @@ export function CannedReplies() {
               icon: isMine ? "pencil" : "copy",
               onSelect: () => editReply(query.reload, reply),
             },
-            isMine && { label: t("remove"), icon: "trash-2", onSelect: () => remove(reply) },
+            isMine && { label: common("remove"), icon: "trash-2", onSelect: () => remove(reply) },
           ];
         },
         empty: { icon: "file-text", title: t("nothingYet"), text: t("noRepliesText") },

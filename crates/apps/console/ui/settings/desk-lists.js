@@ -1,11 +1,12 @@
 // The lists from which agents choose on the desk.
 
+import { field } from "../components/draft.js";
+import { Page, RevisionForm } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
+import { choiceLabel } from "../desk/catalog.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { field } from "./kit/draft.js";
-import { Page, RevisionForm } from "./kit/page.js";
 import { t } from "./messages.js";
 
 const load = () => connection.call("DeskService/GetDeskSettings", {});
@@ -15,7 +16,11 @@ const save = (settings, revision) =>
 
 export function DeskLists() {
   const choices = (/** @type {string} */ path) => [
-    field(path, t("codesAndLabels"), { kind: "choices", hint: t("choicesHint") }),
+    field(path, t("codesAndLabels"), {
+      kind: "choices",
+      defaultLabel: (code) => choiceLabel({ code, label: "" }),
+      hint: t("choicesHint"),
+    }),
   ];
   const tags = field("suggestedTags", t("tags"), { kind: "lines", hint: t("onePerLine"), attributes: { rows: 5 } });
   const groups = [

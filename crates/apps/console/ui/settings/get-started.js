@@ -2,16 +2,16 @@
 
 import { me } from "../app/session.js";
 import { SITES_MIN, isForming } from "../cluster/health.js";
+import { field, named, useDraft, valueAt } from "../components/draft.js";
+import { Controls } from "../components/form-controls.js";
 import { icon } from "../components/icon.js";
+import { Page } from "../components/page.js";
 import { ErrorBanner, whenLoaded } from "../components/states.js";
 import { toastError } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { html, useEffect } from "../lib/preact.js";
 import { t as backupText } from "./backups/messages.js";
-import { Controls } from "./kit/controls.js";
-import { field, named, useDraft, valueAt } from "./kit/draft.js";
-import { Page } from "./kit/page.js";
 import { t } from "./messages.js";
 import { editToml, loadRouting, namesIn } from "./routing/config.js";
 import { t as routingText } from "./routing/messages.js";
@@ -103,7 +103,10 @@ function SetupForm({ progress, reload }) {
       onApplied,
     });
   }
-  return html`<form class="fields" onSubmit=${(/** @type {SubmitEvent} */ event) => (event.preventDefault(), action.run(propose))}>
+  return html`<form class="fields" onSubmit=${(/** @type {SubmitEvent} */ event) => {
+    event.preventDefault();
+    action.run(propose);
+  }}>
     <${Controls} fields=${fields} draft=${draft} />
     <${ErrorBanner} error=${action.error} />
     <div class="full"><button class="btn primary" aria-busy=${action.busy}>${routingText("review")}</button></div>

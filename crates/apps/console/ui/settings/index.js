@@ -5,8 +5,10 @@ import { route } from "../app/router.js";
 import { hasRole } from "../app/session.js";
 import { t as assist } from "../assist/messages.js";
 import { Models } from "../assist/settings.js";
+import { CurrentDialog, showDialog } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { t as common } from "../components/messages.js";
+import { Page } from "../components/page.js";
 import { Empty } from "../components/states.js";
 import { html, useLayoutEffect, useRef } from "../lib/preact.js";
 import { RegionSettings } from "../regions/settings.js";
@@ -27,8 +29,6 @@ import { t as channels } from "./channels/messages.js";
 import { Rejected } from "./channels/rejected.js";
 import { DeskLists } from "./desk-lists.js";
 import { GetStarted } from "./get-started.js";
-import { CurrentDialog, showDialog } from "./kit/dialogs.js";
-import { Page } from "./kit/page.js";
 import { t } from "./messages.js";
 import { Preferences } from "./preferences.js";
 import { Editor } from "./routing/editor.js";
@@ -131,7 +131,7 @@ export function Screen() {
     main.current?.querySelector(".sections [aria-current]")?.scrollIntoView({ block: "nearest", inline: "nearest" });
     return () => showDialog();
   }, [place]);
-  return html`<main ref=${main} class="settings">
+  return html`<main ref=${main} class="page-layout">
     <nav class="sections" aria-label=${app("settings")}>
       <p class="bar">${app("settings")}</p>
       <div class="scroll">${groups.map(

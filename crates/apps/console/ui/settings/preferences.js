@@ -2,16 +2,16 @@
 
 import { t as app } from "../app/messages.js";
 import { preferences } from "../app/preferences.js";
+import { field } from "../components/draft.js";
 import { Checkbox, Field } from "../components/field.js";
+import { Copyable, showForm } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
+import { badge } from "../components/list.js";
+import { Page, Panel } from "../components/page.js";
 import { toast } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
 import { LANGUAGES } from "../lib/i18n.js";
 import { html, useState } from "../lib/preact.js";
-import { Copyable, showForm } from "./kit/dialogs.js";
-import { field } from "./kit/draft.js";
-import { badge } from "./kit/list.js";
-import { Page, Panel } from "./kit/page.js";
 import { t } from "./messages.js";
 
 /** @param {string} path */

@@ -2,15 +2,16 @@
 
 import { t as app } from "../app/messages.js";
 import { me, startSession } from "../app/session.js";
+import { field, named, valueAt } from "../components/draft.js";
+import { confirmAction, showForm } from "../components/form-dialogs.js";
+import { allPages, badge, list } from "../components/list.js";
+import { t as common } from "../components/messages.js";
+import { AddButton, Page } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { toast, toastError } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { confirmAction, showForm } from "./kit/dialogs.js";
-import { field, named, valueAt } from "./kit/draft.js";
-import { allPages, badge, list } from "./kit/list.js";
-import { AddButton, Page } from "./kit/page.js";
 import { t } from "./messages.js";
 import { newPasswordField } from "./preferences.js";
 import { loadRouting, namesIn } from "./routing/config.js";
@@ -57,7 +58,7 @@ function rightsFields(config) {
 function addUser(config, reload) {
   showForm({
     title: t("addUser"),
-    submitLabel: t("add"),
+    submitLabel: common("add"),
     initial: {
       name: "",
       displayName: "",
@@ -86,7 +87,10 @@ function addUser(config, reload) {
  */
 function userActions(user, config, reload) {
   const { name } = user;
-  const done = () => (toast(t("saved")), reload());
+  const done = () => {
+    toast(common("saved"));
+    reload();
+  };
   /** @param {"DisableUser" | "EnableUser" | "ResetTotp"} method */
   const call = (method) => connection.call(`UserService/${method}`, { requestId: newId(), name }).then(done);
   const editRole = () =>
@@ -106,7 +110,7 @@ function userActions(user, config, reload) {
         connection.call("UserService/ResetPassword", { requestId: newId(), name, ...values }).then(done),
     });
   const resetTotp = () =>
-    confirmAction(t("resetTotpOf", { name }), t("signsOut"), t("remove"), () => call("ResetTotp"));
+    confirmAction(t("resetTotpOf", { name }), t("signsOut"), common("remove"), () => call("ResetTotp"));
   const disable = () =>
     confirmAction(t("disableQuestion", { name }), t("disableText"), t("disable"), () => call("DisableUser"));
   return [

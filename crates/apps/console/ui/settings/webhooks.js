@@ -1,17 +1,18 @@
 // Webhooks and their failed deliveries.
 
 import { navigate } from "../app/router.js";
+import { field, named } from "../components/draft.js";
+import { confirmAction, showForm, showSecret } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
+import { badge, list, usePages } from "../components/list.js";
+import { t as common } from "../components/messages.js";
+import { AddButton, Page } from "../components/page.js";
 import { PartialBanner, whenLoaded } from "../components/states.js";
 import { toast, toastError } from "../components/toast.js";
 import { connection, newId } from "../lib/connection.js";
 import { dateTime, number } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { confirmAction, showForm, showSecret } from "./kit/dialogs.js";
-import { field, named } from "./kit/draft.js";
-import { badge, list, usePages } from "./kit/list.js";
-import { AddButton, Page } from "./kit/page.js";
 import { t } from "./messages.js";
 
 const PATH = "/settings/webhooks";
@@ -34,7 +35,7 @@ const EVENT_TYPES = [
 function addWebhook(reload) {
   showForm({
     title: t("addWebhook"),
-    submitLabel: t("add"),
+    submitLabel: common("add"),
     initial: {},
     fields: [
       field("url", "URL", {
@@ -69,15 +70,15 @@ function WebhookList() {
   const query = useQuery((signal) => connection.call("WebhookService/ListWebhooks", {}, { signal }), [], REFRESH_MS);
   /** @param {webhooks.Webhook} webhook */
   const remove = ({ webhookId, origin }) =>
-    confirmAction(t("removeQuestion", { name: origin }), t("removeWebhookText"), t("remove"), () =>
+    confirmAction(t("removeQuestion", { name: origin }), t("removeWebhookText"), common("remove"), () =>
       connection.call("WebhookService/RemoveWebhook", { requestId: newId(), webhookId }).then(query.reload),
     );
   const add = html`<${AddButton} label=${t("addWebhook")} onClick=${() => addWebhook(query.reload)} />`;
   return html`<${Page} title=${t("webhooks")} text=${t("webhooksText")} actions=${add}>
     ${whenLoaded(
       query,
-      ({ webhooks, missingGroups }) =>
-        html`<${PartialBanner} cells=${missingGroups} />${list({
+      ({ webhooks, missingCells }) =>
+        html`<${PartialBanner} cells=${missingCells} />${list({
           label: t("webhooks"),
           rows: webhooks.flatMap(({ webhook, ...backlog }) => (webhook ? [{ ...webhook, ...backlog }] : [])),
           name: (row) => `${row.origin} (${row.webhookId})`,
@@ -100,7 +101,7 @@ function WebhookList() {
               icon: "triangle-alert",
               onSelect: () => navigate(`${PATH}/${row.webhookId}`),
             },
-            { label: t("remove"), icon: "trash-2", onSelect: () => remove(row) },
+            { label: common("remove"), icon: "trash-2", onSelect: () => remove(row) },
           ],
           empty: { icon: "webhook", title: t("nothingYet"), text: t("noWebhooksText") },
         })}`,
@@ -131,8 +132,8 @@ function FailedDeliveries({ webhookId }) {
     parent=${{ href: PATH, title: t("webhooks") }} actions=${replayAll}>
     ${whenLoaded(
       query,
-      ({ deliveries, missingGroups }) =>
-        html`<${PartialBanner} cells=${missingGroups} />${list({
+      ({ deliveries, missingCells }) =>
+        html`<${PartialBanner} cells=${missingCells} />${list({
           label: t("failedDeliveries"),
           rows: deliveries,
           name: (row) => row.eventId,

@@ -1,15 +1,15 @@
 // Each channel account's chat widget, and its embed code.
 
+import { field, valueAt } from "../components/draft.js";
+import { Copyable } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
+import { badge, list } from "../components/list.js";
+import { Page, Panel, RevisionForm } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { LANGUAGES } from "../lib/i18n.js";
 import { html } from "../lib/preact.js";
-import { Copyable } from "./kit/dialogs.js";
-import { field, valueAt } from "./kit/draft.js";
-import { badge, list } from "./kit/list.js";
-import { Page, Panel, RevisionForm } from "./kit/page.js";
 import { t } from "./messages.js";
 import { loadRouting, namesIn } from "./routing/config.js";
 import { t as routing } from "./routing/messages.js";
@@ -47,7 +47,7 @@ function embedCode(account) {
   return `<script src="${location.origin}/widget.js" data-account="${attribute}" async></script>`;
 }
 
-/** @returns {import("./kit/page.js").FieldGroup[]} */
+/** @returns {import("../components/page.js").FieldGroup[]} */
 function widgetGroups() {
   const texts = Object.entries(LANGUAGES).map(([tag, language]) => ({
     title: t("textsIn", { language }),
@@ -101,7 +101,7 @@ function WidgetPage({ account }) {
     const appearance = { ...settings?.appearance, color: settings?.appearance?.color || DEFAULT_COLOR };
     return { revision, settings: { ...settings, appearance } };
   }
-  /** @param {widget.WidgetSettings} settings @param {Int64} revision */
+  /** @param {Input<widget.WidgetSettings>} settings @param {Int64} revision */
   const save = (settings, revision) =>
     connection.call("WidgetService/SetWidgetSettings", { requestId: newId(), account, settings, revision });
   const query = useQuery(load, [account]);

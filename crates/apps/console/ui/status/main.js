@@ -6,11 +6,12 @@ import { Loading } from "../components/states.js";
 import { connection } from "../lib/connection.js";
 import { dateTime, duration, time } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
-import { LANGUAGES, language, matchLanguage } from "../lib/i18n.js";
-import { effect, html, render } from "../lib/preact.js";
+import { LANGUAGES, language, startTranslation } from "../lib/i18n.js";
+import { effect, html, render, signal } from "../lib/preact.js";
 import { t } from "./messages.js";
 
 const REFRESH_MS = 5_000;
+const chosenLanguage = signal(new URLSearchParams(location.search).get("lang") ?? "");
 
 /** @param {AbortSignal} signal */
 async function loadStatus(signal) {
@@ -31,7 +32,7 @@ function LanguageMenu() {
   /** @param {{currentTarget: HTMLSelectElement}} event */
   function choose({ currentTarget: { value } }) {
     history.replaceState(null, "", `?lang=${value}`);
-    language.value = matchLanguage([value]);
+    chosenLanguage.value = value;
   }
   return html`<label class="input">${icon("languages")}<select aria-label=${t("language")} value=${language.value} onChange=${choose}>
     ${Object.entries(LANGUAGES).map(([tag, name]) => html`<option value=${tag} lang=${tag}>${name}</option>`)}
@@ -97,9 +98,8 @@ function StatusPage() {
   </main>`;
 }
 
-language.value = matchLanguage([new URLSearchParams(location.search).get("lang") ?? "", ...navigator.languages]);
+await startTranslation(["customer", "components"], () => [chosenLanguage.value, ...navigator.languages]);
 effect(() => {
-  document.documentElement.lang = language.value;
   document.title = t("title");
 });
 // This learns the other sites' addresses, to which the page moves if its own site fails.

@@ -1,21 +1,26 @@
 // The page that a survey link opens. The token is in the address's fragment, which browsers send to no server.
 
 import { connection } from "../lib/connection.js";
-import { language, matchLanguage } from "../lib/i18n.js";
-import { effect, html, render } from "../lib/preact.js";
+import { loadTexts, matchLanguage, startTranslation } from "../lib/i18n.js";
+import { effect, html, render, signal } from "../lib/preact.js";
 import { t as widgetText } from "../widget/messages.js";
-import { Problem, applyAppearance } from "../widget/parts.js";
+import { Problem, applyAppearance, hostLanguages } from "../widget/parts.js";
 import { Survey } from "./form.js";
 import { t } from "./messages.js";
 
 const token = location.hash.slice(1);
+const wantedLanguages = signal(hostLanguages());
 /** @type {Record<string, "closed" | "invalid">} */
 const OBSTACLES = { TOKEN_EXPIRED: "closed", NOT_FOUND: "closed", UNAUTHENTICATED: "invalid" };
 
 /** @param {AbortSignal} signal */
 async function load(signal) {
   const found = await connection.call("SurveyService/GetLinkedSurvey", { token }, { anonymous: true, signal });
-  if (found.survey?.language) language.value = matchLanguage([found.survey.language, ...navigator.languages]);
+  if (found.survey?.language) {
+    wantedLanguages.value = [found.survey.language, ...navigator.languages];
+    // The questions wait for their texts, so that they do not appear in another language first.
+    await loadTexts(matchLanguage(wantedLanguages.value), ["widget", "customer"]).catch(console.error);
+  }
   return found;
 }
 
@@ -43,6 +48,9 @@ function Page() {
 // Another link that is opened in this tab differs only in its fragment, and so does not load the page.
 addEventListener("hashchange", () => location.reload());
 applyAppearance();
-effect(() => void ([document.title, document.documentElement.lang] = [t("title"), language.value]));
+await startTranslation(["widget", "customer"], () => wantedLanguages.value);
+effect(() => {
+  document.title = t("title");
+});
 render(html`<${Page} />`, document.body);
 void connection.start();

@@ -16,7 +16,10 @@ const POLL_MS = 3_000;
 /** @param {number} score */
 export const toneOf = (score) => (score >= 4 ? "ok" : score === 3 ? "warn" : score > 0 ? "bad" : "neutral");
 
-/** The comment, the detailed scores and the follow-up of a survey. @param {{survey: surveys.Survey}} props */
+/**
+ * The comment, the detailed scores and the follow-up of a survey.
+ * @param {{survey: {answers?: Partial<surveys.SurveyAnswers>, language: string, followUpTicketId?: string}}} props
+ */
 export function AnswerDetails({ survey: { answers, language, followUpTicketId } }) {
   const details = QUESTIONS.slice(1).filter((name) => answers?.[name]);
   return html`${answers?.comment && html`<div class="soft"><${FoldedText} text=${answers.comment} lang=${language} characters=${200} lines=${4} /></div>`}
@@ -47,7 +50,7 @@ function Answer({ survey }) {
   </li>`;
 }
 
-/** @param {{filter: () => Partial<surveys.SurveyFilter>}} props */
+/** @param {{filter: () => Input<surveys.SurveyFilter>}} props */
 export function Answers({ filter }) {
   const [tokens, setTokens] = useState(/** @type {string[]} */ ([]));
   const pageToken = tokens.at(-1) ?? "";

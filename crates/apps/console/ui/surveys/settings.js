@@ -1,13 +1,13 @@
 // The settings section for how each channel account surveys its customers.
 
+import { field } from "../components/draft.js";
+import { badge, list } from "../components/list.js";
+import { Page, RevisionForm } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { refreshAccounts } from "../desk/channels.js";
 import { connection, newId } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { field } from "../settings/kit/draft.js";
-import { badge, list } from "../settings/kit/list.js";
-import { Page, RevisionForm } from "../settings/kit/page.js";
 import { t as shared } from "../settings/messages.js";
 import { t } from "./messages.js";
 
@@ -18,7 +18,7 @@ const loadSettings = (account) => connection.call("SurveyService/GetSurveySettin
 /** @param {number} score */
 const limitText = (score) => (score ? t("scoreOrLower", { score }) : t("never"));
 
-/** @param {boolean} canInvite @returns {import("../settings/kit/page.js").FieldGroup[]} */
+/** @param {boolean} canInvite @returns {import("../components/page.js").FieldGroup[]} */
 function groups(canInvite) {
   return [
     {

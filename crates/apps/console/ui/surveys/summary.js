@@ -29,7 +29,7 @@ function Question({ title, summary }) {
   </section>`;
 }
 
-/** @param {{filter: () => Partial<surveys.SurveyFilter>}} props */
+/** @param {{filter: () => Input<surveys.SurveyFilter>}} props */
 export function Summary({ filter }) {
   const query = useQuery(
     (signal) => connection.call("SurveyService/SummarizeSurveys", { filter: filter() }, { signal }),

@@ -64,8 +64,14 @@ function PendingPost({ pending, onAction }) {
       state === "failed" &&
       html`<div class="failure row sm">
         <p class="toned bad wrap" role="alert">${t("notSent")} ${error && errorText(error)}</p>
-        <button type="button" class="btn small" onClick=${() => (deliver(pending), onAction())}>${t("retry")}</button>
-        <button type="button" class="btn small" onClick=${() => (takeBack(pending), onAction())}>${t("edit")}</button>
+        <button type="button" class="btn small" onClick=${() => {
+          deliver(pending);
+          onAction();
+        }}>${t("retry")}</button>
+        <button type="button" class="btn small" onClick=${() => {
+          takeBack(pending);
+          onAction();
+        }}>${t("edit")}</button>
       </div>`
     }
   <//>`;
@@ -132,7 +138,10 @@ export function Log({ room, history, focusComposer }) {
     ${
       !scroll.isAtEnd &&
       isBehind &&
-      html`<button type="button" class="btn small primary jump" onClick=${() => (scroll.toEnd(), focusComposer())}>
+      html`<button type="button" class="btn small primary jump" onClick=${() => {
+        scroll.toEnd();
+        focusComposer();
+      }}>
         ${icon("arrow-down")}${t("jumpToNew")}
       </button>`
     }

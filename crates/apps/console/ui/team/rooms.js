@@ -61,7 +61,8 @@ function notify(before, after) {
 /** Polls for as long as the page is open. */
 export async function pollRooms() {
   for (;;) {
-    const { signal } = (round = new AbortController());
+    round = new AbortController();
+    const { signal } = round;
     const before = rooms.peek().data;
     try {
       const { rooms: data } = await connection.call("TeamChatService/ListRooms", {}, { signal });

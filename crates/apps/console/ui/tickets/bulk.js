@@ -2,14 +2,14 @@
 
 import { me } from "../app/session.js";
 import { Dialog } from "../components/dialog.js";
+import { field } from "../components/draft.js";
+import { showDialog, showForm } from "../components/form-dialogs.js";
 import { errorText } from "../components/states.js";
 import { plain } from "../components/text.js";
 import { toast, toastError } from "../components/toast.js";
 import { ApiError } from "../lib/connect.js";
 import { useAction } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { showDialog, showForm } from "../settings/kit/dialogs.js";
-import { field } from "../settings/kit/draft.js";
 import { write } from "./data.js";
 import { changeFields } from "./fields.js";
 import { t } from "./messages.js";

@@ -1,13 +1,13 @@
 // The tools for a complaint: escalation, compensation with approval, and scheduled follow-up contacts.
 
 import { hasRole, me } from "../app/session.js";
+import { field } from "../components/draft.js";
+import { showForm } from "../components/form-dialogs.js";
 import { MessageText, plain } from "../components/text.js";
 import { toastError } from "../components/toast.js";
 import { Section } from "../conversations/section.js";
 import { dateTime } from "../lib/format.js";
 import { html } from "../lib/preact.js";
-import { showForm } from "../settings/kit/dialogs.js";
-import { field } from "../settings/kit/draft.js";
 import { catalog, write } from "./data.js";
 import { staffOptions } from "./fields.js";
 import { minorUnits, money, stateBadge, userName } from "./labels.js";
@@ -22,7 +22,7 @@ const textField = (name, required = true) =>
 
 /** @param {tickets.Ticket} ticket */
 export function escalate({ ticketId, tier, withSupervisor }) {
-  /** @type {import("../settings/kit/draft.js").Option[]} */
+  /** @type {import("../components/draft.js").Option[]} */
   const options = [];
   if (tier < TIER_MAX) options.push(["tier", t("tierNumber", { tier: tier + 1 })]);
   if (!withSupervisor) options.push(["supervisor", t("supervisors")]);

@@ -126,7 +126,10 @@ export function Composer({ ticket, editor }) {
   ];
   /** @param {boolean} isReply @param {import("../lib/preact.js").Children} name */
   const modeButton = (isReply, name) =>
-    html`<button type="button" aria-pressed=${isReply === isPublic} onClick=${() => (setWantsReply(isReply), focus())}>${name}</button>`;
+    html`<button type="button" aria-pressed=${isReply === isPublic} onClick=${() => {
+      setWantsReply(isReply);
+      focus();
+    }}>${name}</button>`;
   /** @param {tickets.TicketStatus} status @param {string} name */
   const statusButton = (status, name) =>
     html`<button type="button" class="btn" onClick=${() => send(status)}>${name}</button>`;
@@ -143,7 +146,10 @@ export function Composer({ ticket, editor }) {
         ({ file, id }) => html`<li key=${file} class="row sm">
           <span class="clip medium">${plain(file.name)}</span> <span class="muted num">${id ? fileSize(file.size) : t("uploading")}</span>
           <button type="button" class="btn small square ghost" aria-label=${desk("removeFile", { name: file.name })}
-            onClick=${() => (remove([file]), focus())}>${icon("x")}</button>
+            onClick=${() => {
+              remove([file]);
+              focus();
+            }}>${icon("x")}</button>
         </li>`,
       )}</ul>`
     }

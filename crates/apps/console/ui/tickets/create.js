@@ -2,14 +2,14 @@
 
 import { navigate } from "../app/router.js";
 import { Dialog } from "../components/dialog.js";
+import { field, named, useDraft } from "../components/draft.js";
+import { Controls } from "../components/form-controls.js";
 import { whenLoaded } from "../components/states.js";
 import { toast } from "../components/toast.js";
 import { addressText } from "../customers/summary.js";
 import { accounts } from "../desk/channels.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { Controls } from "../settings/kit/controls.js";
-import { field, named, useDraft } from "../settings/kit/draft.js";
 import { catalog, refreshCatalog, write } from "./data.js";
 import { REQUIRED, changeFields, customFields } from "./fields.js";
 import { ticketPath } from "./labels.js";

@@ -18,7 +18,9 @@ const writes = signal(0);
 
 /** @param {AbortSignal} [signal] */
 export async function refreshCatalog(signal) {
-  return (catalog.value = await connection.call("TicketService/GetTicketSettings", {}, { signal }));
+  const loaded = await connection.call("TicketService/GetTicketSettings", {}, { signal });
+  catalog.value = loaded;
+  return loaded;
 }
 
 export async function refreshNotifications() {

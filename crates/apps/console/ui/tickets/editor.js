@@ -3,10 +3,10 @@
 // Invariant: changes are sent with the revision at which the user began them, although the page keeps loading newer
 // ones. Another person's edit in between is therefore reported, and never overwritten unseen.
 
+import { field, useDraft } from "../components/draft.js";
 import { ApiError } from "../lib/connect.js";
 import { connection } from "../lib/connection.js";
 import { useRef, useState } from "../lib/preact.js";
-import { field, useDraft } from "../settings/kit/draft.js";
 import { write } from "./data.js";
 import {
   REQUIRED,
@@ -42,7 +42,7 @@ function propertyFields({ status, tags, problem }) {
   ];
 }
 
-/** @param {import("../settings/kit/draft.js").Change[]} edits @param {string[]} tags The tags that the user started from. */
+/** @param {import("../components/draft.js").Change[]} edits @param {string[]} tags The tags that the user started from. */
 function toChanges(edits, tags) {
   /** @type {Input<tickets.TicketChanges>} */
   const changes = {};

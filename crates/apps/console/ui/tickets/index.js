@@ -2,11 +2,11 @@
 
 import { route } from "../app/router.js";
 import { hasRole } from "../app/session.js";
+import { CurrentDialog, showDialog } from "../components/form-dialogs.js";
 import { whenLoaded } from "../components/states.js";
 import { connection } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html, useLayoutEffect, useRef } from "../lib/preact.js";
-import { CurrentDialog, showDialog } from "../settings/kit/dialogs.js";
 import { pollNotifications, refreshCatalog, useLiveQuery } from "./data.js";
 import { TicketList } from "./list.js";
 import { Notifications } from "./notifications.js";

@@ -8,7 +8,7 @@ import { dateTime, duration, number } from "../lib/format.js";
 import { useTick } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
 import { catalog } from "./data.js";
-import { TEXTS, t } from "./messages.js";
+import { t } from "./messages.js";
 
 /** The tones of the enum values that are not neutral. @type {Record<string, string>} */
 const TONES = {
@@ -40,7 +40,7 @@ export const isActive = (ticket) => !isClosed(ticket) && ticket.status !== "TICK
  * @param {string} key @param {Record<string, string | number>} [values]
  */
 export function label(key, values, fallback = key) {
-  return Object.hasOwn(TEXTS, key) ? t(/** @type {keyof typeof TEXTS} */ (key), values) : fallback;
+  return t.optional(key, values) ?? fallback;
 }
 
 /** Returns the name of a department, a type or a field, or its key if it was removed. @param {"departments" | "types" | "fields"} list @param {string} key */

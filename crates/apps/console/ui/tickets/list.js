@@ -2,13 +2,13 @@
 
 import { hasRole } from "../app/session.js";
 import { icon } from "../components/icon.js";
+import { usePages } from "../components/list.js";
 import { Menu } from "../components/menu.js";
 import { Empty, ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
 import { connection, sleep } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
 import { html, useEffect, useRef, useState } from "../lib/preact.js";
-import { usePages } from "../settings/kit/list.js";
 import { BulkActions } from "./bulk.js";
 import { useReloadAfterWrites } from "./data.js";
 import {
@@ -76,6 +76,7 @@ function ViewActions({ view, query }) {
   if (query)
     return html`<button type="button" class="btn" onClick=${() => editView({ filter: { query } })}>${t("saveAsView")}</button>`;
   if (!view || view.standard || (view.shared && !hasRole("ROLE_SUPERVISOR"))) return null;
+  /** @type {import("../components/menu.js").MenuItems} */
   const items = [
     { label: t("editView"), icon: "pencil", onSelect: () => editView(view) },
     { label: t("deleteView"), icon: "trash-2", onSelect: () => deleteView(view) },

@@ -1,6 +1,8 @@
 // What a ticket is linked to: sub-tasks or its parent, a problem or its tickets, and conversations.
 
 import { hasRole } from "../app/session.js";
+import { field } from "../components/draft.js";
+import { showDialog, showForm } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { PartialBanner } from "../components/states.js";
 import { toastError } from "../components/toast.js";
@@ -8,8 +10,6 @@ import { Section, sectionBody } from "../conversations/section.js";
 import { connection } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
-import { showDialog, showForm } from "../settings/kit/dialogs.js";
-import { field } from "../settings/kit/draft.js";
 import { CreateDialog } from "./create.js";
 import { useLiveQuery, write } from "./data.js";
 import { REQUIRED } from "./fields.js";
@@ -32,7 +32,7 @@ export function sectionButton(
   );
 }
 
-/** Returns the active problems. @returns {Promise<import("../settings/kit/draft.js").Option[]>} */
+/** Returns the active problems. @returns {Promise<import("../components/draft.js").Option[]>} */
 export async function problemOptions() {
   const { tickets } = await connection.call("TicketService/ListTickets", {
     viewId: "problems",

@@ -1,6 +1,7 @@
 // One ticket's page: its timeline and composer, beside its properties.
 
 import { t as app } from "../app/messages.js";
+import { Controls } from "../components/form-controls.js";
 import { icon } from "../components/icon.js";
 import { t as common } from "../components/messages.js";
 import { Empty, ErrorBanner, whenLoaded } from "../components/states.js";
@@ -13,7 +14,6 @@ import { connection } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useAction, useQuery } from "../lib/hooks.js";
 import { html, useEffect } from "../lib/preact.js";
-import { Controls } from "../settings/kit/controls.js";
 import { Compensations, FollowUps, escalate } from "./complaint.js";
 import { Composer } from "./composer.js";
 import { markRead, notifications, useLiveQuery } from "./data.js";
@@ -152,5 +152,8 @@ export function TicketPage({ ticketId }) {
       <a class="btn" href="/tickets">${app("tickets")}</a>
     <//>`;
   }
-  return whenLoaded(query, (page) => html`<${Loaded} page=${page} error=${query.error} />`);
+  return whenLoaded(
+    query,
+    ({ ticket, ...page }) => ticket && html`<${Loaded} page=${{ ...page, ticket }} error=${query.error} />`,
+  );
 }

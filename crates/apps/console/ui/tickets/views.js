@@ -3,14 +3,14 @@
 import { t as app } from "../app/messages.js";
 import { navigate, route } from "../app/router.js";
 import { hasRole } from "../app/session.js";
+import { field } from "../components/draft.js";
+import { confirmAction, showDialog, showForm } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { plain } from "../components/text.js";
 import { sectionBody } from "../conversations/section.js";
 import { withinBytes } from "../desk/completion.js";
 import { number } from "../lib/format.js";
 import { html } from "../lib/preact.js";
-import { confirmAction, showDialog, showForm } from "../settings/kit/dialogs.js";
-import { field } from "../settings/kit/draft.js";
 import { CreateDialog } from "./create.js";
 import { catalog, unreadCount, write } from "./data.js";
 import { REQUIRED, UNASSIGNED, conditionFields, staffOptions } from "./fields.js";

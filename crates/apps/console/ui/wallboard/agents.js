@@ -16,7 +16,7 @@ import { t } from "./messages.js";
 import { useSteadyRows } from "./steady.js";
 
 /** @typedef {import("./agent-state.js").AgentFilter} AgentFilter */
-/** @typedef {{dialog: unknown, agent: api.AgentSummary}} Action */
+/** @typedef {{dialog: typeof StatusDialog, agent: api.AgentSummary}} Action */
 
 /** The number of rows on a page, which keeps an update cheap with thousands of agents. */
 const PAGE_SIZE = 50;
@@ -82,6 +82,7 @@ function Row({ agent, reasons, onAction }) {
   const share = Math.min(100, Math.round((100 * agent.usedUnits) / Math.max(1, agent.capacity)));
   const load = t("loadShare", { share: number(share / 100, { style: "percent" }) });
   const isSignedIn = state !== "offline";
+  /** @type {import("../components/menu.js").MenuItems} */
   const items = [
     { label: t("viewConversations"), icon: "messages-square", onSelect: () => navigate(link) },
     isSignedIn && {
@@ -135,7 +136,10 @@ function Table({ all, listed, filterKey, reasons, onAction }) {
     label,
     to,
   ) => html`<button type="button" class="btn small square" aria-label=${t(label)} disabled=${to < 0 || to > lastPage}
-    onClick=${() => (setPage(to), container.ref.current?.scrollTo(0, 0))}>${icon(to < page ? "chevron-left" : "chevron-right")}</button>`;
+    onClick=${() => {
+      setPage(to);
+      container.ref.current?.scrollTo(0, 0);
+    }}>${icon(to < page ? "chevron-left" : "chevron-right")}</button>`;
   if (rows.length === 0) return html`<${NoAgents} />`;
   return html`<div class="scroll control" ...${container}><table class="table">
       <thead><tr>
@@ -184,6 +188,12 @@ export function Agents() {
         <${StateBar} agents=${matches} />
         <${Table} filterKey=${JSON.stringify(filter)} all=${all} listed=${inState(matches, filter.state)} reasons=${reasons} onAction=${setAction} />`,
     )}
-    ${action && html`<${action.dialog} agent=${action.agent} agents=${all} reasons=${reasons} onClose=${() => (setAction(undefined), query.reload())} />`}
+    ${
+      action &&
+      html`<${action.dialog} agent=${action.agent} agents=${all} reasons=${reasons} onClose=${() => {
+        setAction(undefined);
+        query.reload();
+      }} />`
+    }
   </section>`;
 }

@@ -1,6 +1,5 @@
 // The wallboard: key figures with their trends, sites, queues, agents and alerts.
 
-import { icon } from "../components/icon.js";
 import { ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
 import { useActiveIncidents } from "../incidents/data.js";
 import { connection } from "../lib/connection.js";
@@ -9,7 +8,6 @@ import { Agents } from "./agents.js";
 import { Alerts } from "./alerts.js";
 import { ChannelRow, outageAlerts } from "./channels.js";
 import { currentPeriod, currentScope, useBoard, useChannels, useStats, useTrend } from "./data.js";
-import { t } from "./messages.js";
 import { figuresOf } from "./metrics.js";
 import { Queues } from "./queues.js";
 import { OutageBanners, Sites } from "./sites.js";
@@ -32,12 +30,7 @@ function tileData({ site, queue }, board, stats) {
 /** @param {{board: wallboard.GetWallboardResponse, stats?: api.RealtimeStats}} props */
 function Banners({ board, stats }) {
   return html`<${OutageBanners} sites=${stats?.sites ?? []} board=${board} />
-    <${PartialBanner} cells=${board.missingCells} />
-    ${
-      board.ratingsPartial &&
-      board.missingCells.length === 0 &&
-      html`<div class="banner warn" role="status">${icon("triangle-alert")}<p>${t("ratingsPartial")}</p></div>`
-    }`;
+    <${PartialBanner} cells=${board.missingCells} />`;
 }
 
 export function Screen() {

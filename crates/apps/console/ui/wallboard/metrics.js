@@ -48,20 +48,20 @@ export const METRICS = {
 };
 
 /** Returns a figure's value, or undefined if there is nothing to measure. @param {Metric} metric @param {wallboard.Figures} [figures] */
-export function valueOf(metric, figures) {
+export function metricValue(metric, figures) {
   const value = figures?.[metric.field];
   return value === undefined ? undefined : Number(value);
 }
 
 /** @param {Metric} metric @param {wallboard.Figures} [figures] */
-export const textOf = (metric, figures) => metric.format(valueOf(metric, figures));
+export const textOf = (metric, figures) => metric.format(metricValue(metric, figures));
 
 /**
  * Compares a figure with its limit as the alert rule does. A limit of 0 is off.
  * @param {Metric} metric @param {wallboard.Figures | undefined} figures @param {number} limit @param {number} sampleSize
  */
 export function judge(metric, figures, limit, sampleSize) {
-  const value = valueOf(metric, figures);
+  const value = metricValue(metric, figures);
   if (!figures || value === undefined) return "unknown";
   if (limit === 0) return "off";
   if (metric.isFloor ? value >= limit : value <= limit) return "met";

@@ -150,7 +150,7 @@ export function OutageBanners({ sites, board }) {
   const names = new Intl.ListFormat(language.value).format(serving.map(({ site }) => connection.siteName(site)));
   return sites.filter(isDown).map(({ site, state, stateSinceWallMs }) => {
     const values = { site: connection.siteName(site), time: time(stateSinceWallMs, { timeZoneName: "short" }) };
-    const isCovered = state === "SITE_STATE_DOWN" && board.missingCells.length === 0 && !board.ratingsPartial;
+    const isCovered = state === "SITE_STATE_DOWN" && board.missingCells.length === 0;
     const effect = !isCovered
       ? t("outageUncovered")
       : t(names ? "outageCovered" : "outageCoveredElsewhere", { sites: names, count: serving.length });

@@ -47,7 +47,7 @@ export function ThresholdsDialog({ onClose }) {
     await connection.call("WallboardService/SetThresholds", {
       requestId: newId(),
       thresholds,
-      expectedVersion: current.data?.version,
+      revision: current.data?.revision,
     });
     toast(t("thresholdsSaved"));
   }

@@ -6,12 +6,12 @@ import { Empty, whenLoaded } from "../components/states.js";
 import { number, time } from "../lib/format.js";
 import { html, useId } from "../lib/preact.js";
 import { t } from "./messages.js";
-import { METRICS, judge, textOf, valueOf } from "./metrics.js";
+import { METRICS, judge, textOf, metricValue } from "./metrics.js";
 import { Sparkline } from "./sparkline.js";
 
 /** @typedef {import("./metrics.js").Metric} Metric */
 /** @typedef {import("./sparkline.js").Point} Point */
-/** @typedef {{figures?: wallboard.Figures, thresholds: wallboard.Thresholds, trend?: wallboard.GetTrendResponse, wallMs: number}} TileData */
+/** @typedef {{figures?: wallboard.Figures, thresholds: Partial<wallboard.Thresholds>, trend?: wallboard.GetTrendResponse, wallMs: number}} TileData */
 
 /** Returns a change as text, or nothing if it rounds to zero. @param {Metric} metric @param {number} change */
 function changeText(metric, change) {
@@ -55,13 +55,13 @@ function Tile({ metric, figures, thresholds, trend, wallMs }) {
   const id = useId();
   // The threshold for waiting conversations applies to each queue, and not to their sum.
   const limit = metric.name === "waiting" ? 0 : Number(thresholds[metric.field]);
-  const verdict = judge(metric, figures, limit, thresholds.sampleSize);
+  const verdict = judge(metric, figures, limit, thresholds.sampleSize ?? 0);
   const tone = verdict !== "missed" ? "" : metric.name === "longestWait" ? "bad" : "warn";
   const past = (trend?.points ?? []).map((point) => ({
     wallMs: Number(point.wallMs),
-    value: point.partial ? undefined : valueOf(metric, point.figures),
+    value: point.partial ? undefined : metricValue(metric, point.figures),
   }));
-  const points = [...past.filter((point) => point.wallMs < wallMs), { wallMs, value: valueOf(metric, figures) }];
+  const points = [...past.filter((point) => point.wallMs < wallMs), { wallMs, value: metricValue(metric, figures) }];
   const [digits, sign] = textOf(metric, figures).split(/(\s?%)$/);
   const unit = metric.name === "csat" && verdict !== "unknown" ? " / 5" : sign;
   const note = metric.name === "waiting" && figures ? peakText(points) : noteText(metric, verdict, limit, figures);

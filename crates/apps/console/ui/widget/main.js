@@ -1,12 +1,22 @@
 // The entry point of the customer widget: the launcher, and the panel with its two views.
 
 import { connection } from "../lib/connection.js";
+import { startTranslation } from "../lib/i18n.js";
 import { computed, effect, html, render, untracked, useLayoutEffect, useRef, useState } from "../lib/preact.js";
 import { Chat } from "./chat.js";
 import { Home } from "./home.js";
 import { connectToHost, isEmbedded, isOpen, options, showFrame, toggle, wasToggled } from "./host.js";
 import { t } from "./messages.js";
-import { applyAppearance, companyName, extras, icon, loadExtras, refreshWidget, widget } from "./parts.js";
+import {
+  applyAppearance,
+  companyName,
+  extras,
+  hostLanguages,
+  icon,
+  loadExtras,
+  refreshWidget,
+  widget,
+} from "./parts.js";
 import { identify, session } from "./session.js";
 
 function Panel() {
@@ -56,7 +66,8 @@ function App() {
 
 async function start() {
   const info = connection.call("ConsoleService/GetConsoleInfo", {}, { anonymous: true, patienceMs: Infinity });
-  [connection.info.value] = await Promise.all([info, refreshWidget(), connectToHost()]);
+  const translation = connectToHost().then(() => startTranslation(["widget"], hostLanguages));
+  [connection.info.value] = await Promise.all([info, refreshWidget(), translation]);
   connection.prefer(widget.peek()?.site ?? "");
   effect(applyAppearance);
   const identity = computed(() => options.value.identity ?? "");

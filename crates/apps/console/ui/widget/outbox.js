@@ -54,7 +54,9 @@ export class Outbox {
       }),
       effect(() => void (connection.reconnecting.value || untracked(() => this.flush()))),
     ];
-    this.#signal.addEventListener("abort", () => stops.forEach((stop) => stop()));
+    this.#signal.addEventListener("abort", () => {
+      for (const stop of stops) stop();
+    });
   }
 
   /** @param {string} text @param {api.Attachment[]} attachments */
@@ -69,8 +71,9 @@ export class Outbox {
     if (this.#isSending) return;
     this.#isSending = true;
     this.hasFailed.value = false;
+    const next = () => this.entries.peek().find((entry) => !entry.isStored);
     try {
-      for (let entry; (entry = this.entries.peek().find((it) => !it.isStored)); ) await this.#send(entry);
+      for (let entry = next(); entry; entry = next()) await this.#send(entry);
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       if (REFUSAL.test(error.reason)) this.#returnToComposer(error);

@@ -3,7 +3,7 @@
 import { Avatar } from "../components/text.js";
 import { connection } from "../lib/connection.js";
 import { dateTime, duration } from "../lib/format.js";
-import { language, matchLanguage, stripBidiControls } from "../lib/i18n.js";
+import { addNamespace, language, stripBidiControls } from "../lib/i18n.js";
 import { h, html, signal } from "../lib/preact.js";
 import { ICONS } from "../vendor/widget-icons.js";
 import { accentTokens } from "./color.js";
@@ -30,7 +30,7 @@ export async function loadExtras() {
   });
   const styled = new Promise((resolve) => (link.onload = link.onerror = resolve));
   document.head.append(link);
-  [extras.value] = await Promise.all([import("./extras/index.js").catch(() => undefined), styled]);
+  [extras.value] = await Promise.all([import("./extras/index.js"), addNamespace("customer"), styled]).catch(() => []);
 }
 
 /** @param {AbortSignal} [signal] */
@@ -43,11 +43,12 @@ export async function refreshWidget(signal) {
   if (widget.peek()?.botAvailable) loadBotParts();
 }
 
+/** Returns the language that the host page asks for, or else the browser's. */
+export const hostLanguages = () => (options.value.language ? [options.value.language] : navigator.languages);
+
 export function applyAppearance() {
-  const { language: tag, theme } = options.value;
-  document.documentElement.lang = language.value = matchLanguage(tag ? [tag] : navigator.languages);
   // The frame is transparent only while its root has the same color scheme as the `iframe` element.
-  document.body.dataset.theme = theme ?? "";
+  document.body.dataset.theme = options.value.theme ?? "";
   const tokens = accentTokens(widget.value?.appearance?.color || "#4347d9");
   for (const [name, value] of Object.entries(tokens)) document.documentElement.style.setProperty(name, value);
 }

@@ -63,9 +63,13 @@ export class Session {
         const stored = this.files.value.flatMap(({ attachment }) => (attachment ? [{ attachment }] : []));
         save(`${key}.files`, stored.length > 0 ? stored : undefined, "sessionStorage");
       }),
-      effect(() => void (verified || (connection.token = this.#visitor.value.token))),
+      effect(() => {
+        if (!verified) connection.token = this.#visitor.value.token;
+      }),
     ];
-    this.#stop.signal.addEventListener("abort", () => stops.forEach((stop) => stop()));
+    this.#stop.signal.addEventListener("abort", () => {
+      for (const stop of stops) stop();
+    });
     connection.renewToken = () => this.#recoverToken();
     if (connection.token) this.authorize().catch(() => {});
     this.conversation.start(() => this.#describe());
@@ -149,7 +153,8 @@ let subject = "";
 /** Switches to the customer that a JWT names, or to the anonymous visitor if it is empty. @param {string} identityJwt */
 export async function identify(identityJwt) {
   attempt.abort();
-  const { signal } = (attempt = new AbortController());
+  attempt = new AbortController();
+  const { signal } = attempt;
   if (subject !== subjectOf(identityJwt)) {
     session.peek()?.stop();
     session.value = undefined;

@@ -45,7 +45,7 @@ pub struct PostNotice {
 
 impl PostNotice {
     /// Maximum length of the text, in bytes.
-    pub const TEXT_BYTES_MAX: usize = 4_096;
+    pub const TEXT_BYTES_MAX: usize = types::ids::NOTICE_BYTES_MAX;
 }
 
 /// Omits the text.

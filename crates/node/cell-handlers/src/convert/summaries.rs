@@ -140,6 +140,12 @@ pub(crate) fn conversation_state(phase: &Phase) -> ConversationState {
     }
 }
 
+/// Returns the queue, site and agent that decide whether a supervisor's limits cover a conversation.
+pub(crate) fn scope_parts(found: &Conversation) -> (&str, &str, &str) {
+    let agent = phase_agent(&found.phase).map_or("", AgentId::as_str);
+    (found.queue.as_str(), found.site.as_str(), agent)
+}
+
 /// Returns the conversation's assignee, the first agent it is offered to, or its last assignee if
 /// it is closed.
 pub(crate) fn phase_agent(phase: &Phase) -> Option<&AgentId> {

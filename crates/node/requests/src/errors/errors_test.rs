@@ -1,6 +1,5 @@
 //! Tests for the mapping from refusals to gRPC statuses.
 
-use acd::refusal::Refusal as Domain;
 use proto_api::v1::{ErrorReason, Refusal};
 use tonic::Code;
 use tonic_types::StatusExt;
@@ -61,38 +60,4 @@ fn a_status_carries_one_error_info_and_a_retry_hint() {
 fn permanent_refusal_has_no_retry_hint() {
     let status = status(message_empty());
     assert!(status.get_error_details().retry_info().is_none());
-}
-
-#[test]
-fn action_errors_map_to_expected_reasons() {
-    use ErrorReason as R;
-    use actors::CellActionError;
-    let conversation = "c1-7".parse().unwrap();
-    let failures = [
-        (CellActionError::NotLeader { leader: Some(2) }, R::NotLeader),
-        (CellActionError::QuorumLost, R::QuorumLost),
-        (CellActionError::OutcomeUnknown, R::OutcomeUnknown),
-        (CellActionError::Exhausted { retry_after_ms: 5 }, R::ResourceExhausted),
-        (CellActionError::DiskFull, R::ResourceExhausted),
-        (CellActionError::Stopped, R::NotLeader),
-        (CellActionError::Lost { conversation }, R::ConversationLost),
-        (CellActionError::Refused(Domain::MessageEmpty), R::MessageEmpty),
-    ];
-    for (failure, reason) in failures {
-        let refusal = action_error(&failure);
-        assert_eq!(refusal.reason(), reason);
-        let permanent = [R::MessageEmpty, R::ConversationLost];
-        let is_retryable = !permanent.contains(&reason);
-        assert_eq!(refusal.retry_after_ms > 0, is_retryable, "{failure:?}");
-    }
-    assert_eq!(
-        action_error(&CellActionError::NotLeader { leader: Some(2) }).metadata["leader"],
-        "2"
-    );
-}
-
-#[test]
-fn business_rule_refusal_is_not_a_permission_error() {
-    let refused = acd_refusal(&Domain::NotAllowed { actor: "customer", action: "rate twice" });
-    assert_eq!(status(refused).code(), tonic::Code::FailedPrecondition);
 }

@@ -1,10 +1,10 @@
 //! Stateless validation of customer requests. Agent actions are validated in `actions`.
 
-use acd::command::PostNotice;
 use proto_api::v1::{
     CloseRequest, ErrorReason, OpenRequest, PostNoticeRequest, RateRequest, Refusal, SendRequest,
 };
 use text::normalize_tag;
+use types::ids::NOTICE_BYTES_MAX;
 use types::routing_config::BUILT_IN_ATTRIBUTES;
 
 use super::{
@@ -57,7 +57,7 @@ pub fn send(request: &SendRequest) -> Result<(), Refusal> {
 /// Validates a system notice, except for its conversation ID.
 pub fn post_notice(request: &PostNoticeRequest) -> Result<(), Refusal> {
     request_id(&request.request_id)?;
-    max_bytes("text", &request.text, PostNotice::TEXT_BYTES_MAX)?;
+    max_bytes("text", &request.text, NOTICE_BYTES_MAX)?;
     text(&request.text)
 }
 

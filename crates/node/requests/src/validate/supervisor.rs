@@ -3,14 +3,13 @@
 //! Every action except a whisper or a barge must give a reason. The ACD decides whether the action
 //! is allowed.
 
-use acd::command::ASSIGNMENT_SKILLS_MAX;
 use proto_api::v1::{
     AssignConversationRequest, EndConversationRequest, PauseQueueRequest, ReassignAgentRequest,
     Refusal, RequeueConversationRequest, ResumeQueueRequest, SetAgentStatusRequest,
     SignOutAgentRequest, SupervisorServiceTransferConversationRequest, TakeOverRequest,
     UnquarantineConversationRequest, supervisor_service_transfer_conversation_request,
 };
-use types::ids::{ConversationId, IdError};
+use types::ids::{ASSIGNMENT_SKILLS_MAX, ConversationId, IdError};
 use types::routing_config::{LEVEL_MAX, Pool};
 
 use super::{conversation, max_bytes, max_entries, name, name_or_empty, request_id};

@@ -46,10 +46,7 @@ impl StreamTransport for ConversationStreamState {
                 }
                 None => (core, default_policy),
             };
-            let sending = core.call(policy, aside.message, |channel, request| async move {
-                ConversationServiceClient::new(channel).send(request).await
-            });
-            let answer = sending.await;
+            let answer = crate::unary::call(&core, policy, aside.message).await;
             let at = Instant::now();
             ConversationCommand::FallbackCompleted { request_id, answer, at }
         }

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use service_kit::locales;
+
 use super::html::{self, escape};
-use super::texts::{self, Texts};
 use crate::catalog::Entry;
 use crate::model::{self, split_id};
 use crate::stored::Text;
@@ -19,14 +20,18 @@ const PAGE_SIZE: usize = 50;
 pub(super) struct Page {
     /// A valid language tag, which needs no escaping.
     language: String,
-    texts: &'static Texts,
     /// The tag and the path of this page in each language.
     versions: Vec<(String, String)>,
 }
 
 impl Page {
     pub(super) fn new(language: &str, versions: Vec<(String, String)>) -> Self {
-        Self { language: language.to_owned(), texts: texts::of(language), versions }
+        Self { language: language.to_owned(), versions }
+    }
+
+    /// Returns a fixed text. A test of the catalogs ensures that it needs no escaping.
+    fn text(&self, key: &'static str) -> &'static str {
+        locales::text(&self.language, key)
     }
 
     pub(super) fn home(&self, entries: &[Arc<Entry>]) -> String {
@@ -40,7 +45,7 @@ impl Page {
             let mut items: String = entries.iter().take(PREVIEW).map(item).collect();
             if entries.len() > PREVIEW {
                 let path = self.path_of(category);
-                let all = self.texts.all;
+                let all = self.text("server.help.all");
                 let count = entries.len();
                 items += &format!(r#"<li><a class="link" href="{path}">{all} ({count})</a></li>"#);
             }
@@ -48,12 +53,14 @@ impl Page {
             cards +=
                 &format!(r#"<section class="card"><h2>{heading}</h2><ul>{items}</ul></section>"#);
         }
+        let nothing = self.text("server.help.noArticles");
         let content = match cards.is_empty() {
-            true => format!(r#"<p class="card empty">{}</p>"#, self.texts.no_articles),
+            true => format!(r#"<p class="card empty">{nothing}</p>"#),
             false => format!(r#"<div class="topics">{cards}</div>"#),
         };
-        let heading = format!("<h1>{}</h1>", self.texts.greeting);
-        self.frame(self.texts.greeting, (&heading, ""), &content)
+        let greeting = self.text("server.help.greeting");
+        let heading = format!("<h1>{greeting}</h1>");
+        self.frame(greeting, (&heading, ""), &content)
     }
 
     /// Returns a page of a category's articles, counted from 1, or `None` if there is no such page.
@@ -62,7 +69,7 @@ impl Page {
         if number * PAGE_SIZE < all.len() {
             let path = self.path_of(name);
             let next = number + 1;
-            let more = self.texts.more;
+            let more = self.text("server.help.more");
             content +=
                 &format!(r#"<p><a class="btn" href="{path}&amp;page={next}">{more}</a></p>"#);
         }
@@ -70,32 +77,33 @@ impl Page {
     }
 
     pub(super) fn results(&self, query: &str, entries: &[Arc<Entry>]) -> String {
+        let nothing = self.text("server.help.noResults");
         let content = match entries.is_empty() {
-            true => format!(r#"<p class="card empty">{}</p>"#, self.texts.no_results),
+            true => format!(r#"<p class="card empty">{nothing}</p>"#),
             false => list(entries),
         };
-        self.listing(self.texts.results, query, &content)
+        self.listing(self.text("server.help.results"), query, &content)
     }
 
     pub(super) fn failure(&self, is_missing: bool) -> String {
         let title = match is_missing {
-            true => self.texts.not_found,
-            false => self.texts.unavailable,
+            true => self.text("server.help.notFound"),
+            false => self.text("server.help.unavailable"),
         };
         self.listing(title, "", "")
     }
 
     pub(super) fn article(&self, text: &Text, markup: &[Markup], has_voted: bool) -> String {
-        let texts = self.texts;
         let path = model::path(&text.article_id);
         let vote = |answer, label| {
             format!(r#"<button class="btn" formaction="{path}?helpful={answer}">{label}</button>"#)
         };
-        let yes = vote("yes", texts.yes);
-        let no = vote("no", texts.no);
+        let yes = vote("yes", self.text("server.help.yes"));
+        let no = vote("no", self.text("server.help.no"));
+        let question = self.text("server.help.helpful");
         let feedback = match has_voted {
-            true => format!(r#"<p role="status">{}</p>"#, texts.thanks),
-            false => format!(r#"<form method="post"><p>{}</p>{yes}{no}</form>"#, texts.helpful),
+            true => format!(r#"<p role="status">{}</p>"#, self.text("server.help.thanks")),
+            false => format!(r#"<form method="post"><p>{question}</p>{yes}{no}</form>"#),
         };
         let content = format!(
             r#"{trail}<article class="card"><h1>{title}</h1><div class="prose">{body}</div>
@@ -114,13 +122,13 @@ impl Page {
 
     fn trail(&self, rest: &str) -> String {
         let language = &self.language;
-        let all = self.texts.all;
+        let all = self.text("server.help.all");
         format!(r#"<p class="trail"><a href="/help/{language}">{all}</a>{rest}</p>"#)
     }
 
     fn name_of<'a>(&self, category: &'a str) -> &'a str {
         match category {
-            "" => self.texts.general,
+            "" => self.text("server.help.general"),
             name => name,
         }
     }
@@ -139,7 +147,7 @@ impl Page {
     /// Returns a whole document. `heading` and `content` are HTML.
     fn frame(&self, title: &str, (heading, query): (&str, &str), content: &str) -> String {
         let version = |(tag, path): &(String, String)| {
-            let name = texts::language_name(tag);
+            let name = crate::language::name(tag);
             let is_current = *tag == self.language;
             format!(r#"<a href="{path}" lang="{tag}" aria-current="{is_current}">{name}</a>"#)
         };
@@ -161,12 +169,12 @@ impl Page {
 "#,
             language = self.language,
             title = escape(title),
-            name = self.texts.name,
-            languages = self.texts.languages,
+            name = self.text("server.help.name"),
+            languages = self.text("server.help.languages"),
             versions = String::from_iter(versions.map(version)),
             query = escape(query),
-            search = self.texts.search,
-            placeholder = self.texts.placeholder,
+            search = self.text("server.help.search"),
+            placeholder = self.text("server.help.placeholder"),
         )
     }
 }

@@ -9,14 +9,13 @@ use std::sync::Arc;
 
 use proto_api::v1::{Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::methods::Handlers;
-use service_kit::{HistoryRows, Schedules, StatusPeriod, principal};
+use service_kit::{HOUR_MS, HistoryRows, MINUTE_MS, Schedules, StatusPeriod, principal};
 use types::routing_config::AgentProfile;
 
 use super::periods::Periods;
+use crate::Workforce;
 use crate::model::{instant, local_time};
 use crate::v1::{self, ObservedStatus, ScheduledActivity, ScheduledShift};
-use crate::{HOUR_MS, MINUTE_MS, Workforce};
 
 const GRACE_MS: u64 = 5 * MINUTE_MS;
 /// How far live adherence lags. A status ends at the present of its cell, whose clock may be behind.
@@ -24,11 +23,9 @@ const LAG_MS: u64 = 2_000;
 /// The longest local day.
 const DAY_MS_MAX: u64 = 25 * HOUR_MS;
 
-pub(super) fn declare(handlers: &mut Handlers<Arc<Workforce>>) {
-    handlers.add::<v1::GetAdherenceRequest>(|service, request, call| {
-        Box::pin(live(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Workforce>, request, call| {
+    v1::GetAdherenceRequest => live(service, request, call).await,
+});
 
 /// When an agent was signed in, and when they were ready.
 pub(super) struct Presence {
@@ -82,7 +79,7 @@ impl Presence {
 #[async_trait::async_trait]
 impl Schedules for Workforce {
     async fn adherence(&self, wall_ms: Range<u64>) -> Result<Vec<(String, f64)>, Refusal> {
-        let wall_ms = wall_ms.start..wall_ms.end.min(self.now_ms());
+        let wall_ms = wall_ms.start..wall_ms.end.min(self.context.now_ms());
         if wall_ms.is_empty() {
             return Ok(Vec::new());
         }
@@ -116,7 +113,7 @@ async fn live(
     let setup = service.setup().await?;
     let visible = setup.visible(caller, &request.site)?;
     let only = (caller.role() == Role::Agent).then_some(caller.agent.as_str());
-    let now_ms = service.now_ms().saturating_sub(LAG_MS);
+    let now_ms = service.context.now_ms().saturating_sub(LAG_MS);
     let from_ms = now_ms.saturating_sub(DAY_MS_MAX);
     let end_ms = now_ms + 1;
     let published = service.published(from_ms..now_ms + DAY_MS_MAX, only).await?;

@@ -16,12 +16,12 @@ use jiff::tz::TimeZone;
 use keyring::KeyId;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::methods::Handlers;
 use ring::hmac;
-use service_kit::{CONTROL_GROUP, Entity, Transaction, principal};
+use service_kit::{CONTROL_GROUP, DAY_MS, Transaction, not_allowed, principal};
 use tokio::sync::Semaphore;
 
 use super::period;
+use crate::Workforce;
 use crate::model::local_time;
 use crate::setup::Setup;
 use crate::stored::CalendarFeed;
@@ -29,7 +29,6 @@ use crate::v1::{
     self, ScheduleEntry, ScheduledActivity as Activity, ScheduledPeriod, ScheduledShift,
     ShiftActivityKind,
 };
-use crate::{DAY_MS, Workforce};
 
 const PURPOSE: &str = "calendar feed";
 const FEED_DAYS_BACK: u64 = 28;
@@ -37,31 +36,21 @@ const FEED_DAYS_AHEAD: u64 = 91;
 /// How many feeds one node builds at the same time.
 const DOWNLOADS_MAX: usize = 16;
 
-pub(super) fn declare(handlers: &mut Handlers<Arc<Workforce>>) {
-    handlers.add::<v1::GetAgentScheduleRequest>(|service, request, call| {
-        Box::pin(get_schedule(service, request, call))
-    });
-    handlers.add::<v1::SetCalendarFeedRequest>(|service, request, call| {
-        Box::pin(set_feed(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Workforce>, request, call| {
+    v1::GetAgentScheduleRequest => get_schedule(service, request, call).await,
+    v1::SetCalendarFeedRequest => set_feed(service, request, call).await,
+});
 
 pub(super) fn router(service: Arc<Workforce>) -> axum::Router {
     let router = axum::Router::new().route("/calendar/{file}", axum::routing::get(download));
     router.with_state((service, Arc::new(Semaphore::new(DOWNLOADS_MAX))))
 }
 
-impl Entity for CalendarFeed {
-    const KIND: &'static str = "calendar_feed";
-
-    fn id(&self) -> String {
-        self.user.clone()
-    }
-
-    fn index_keys(&self) -> Vec<String> {
-        vec![self.feed_id.clone()]
-    }
-}
+service_kit::entity!(|feed| CalendarFeed {
+    kind: "calendar_feed",
+    id: feed.user.clone(),
+    index_keys: vec![feed.feed_id.clone()],
+});
 
 fn scheduled(activity: Activity, wall_ms: Range<u64>) -> ScheduledPeriod {
     ScheduledPeriod {
@@ -168,7 +157,7 @@ impl Workforce {
             return Ok(None);
         }
         let setup = self.setup().await?;
-        let now_ms = self.now_ms();
+        let now_ms = self.context.now_ms();
         let wall_ms =
             now_ms.saturating_sub(FEED_DAYS_BACK * DAY_MS)..now_ms + FEED_DAYS_AHEAD * DAY_MS;
         let entries = self.entries(&setup, &feed.agent, wall_ms).await?;
@@ -278,7 +267,8 @@ async fn get_schedule(
                     && setup.uncovered_queue(profile, colleague).is_none()
             });
             if other != agent && can_swap {
-                let shifts = shifts.iter().filter(|shift| shift.is_swappable(service.now_ms()));
+                let shifts =
+                    shifts.iter().filter(|shift| shift.is_swappable(service.context.now_ms()));
                 response.colleague_entries.extend(shifts.map(|shift| ScheduleEntry {
                     parts: Vec::new(),
                     ..shift.entry(&setup, &other)
@@ -298,7 +288,7 @@ async fn set_feed(
     let caller = principal(call)?;
     let context = &service.context;
     if request.enabled && caller.agent.is_empty() {
-        return Err(super::not_allowed("only a user who is linked to an agent has a schedule"));
+        return Err(not_allowed("only a user who is linked to an agent has a schedule"));
     }
     let rule = || async {
         let mut writes = Transaction::default();

@@ -3,16 +3,15 @@
 use std::ops::Range;
 
 use proto_api::v1::Refusal;
-use service_kit::Transaction;
+use service_kit::{MINUTE_MS, Transaction, not_allowed};
 use types::routing_config::{AgentProfile, Pool};
 
-use super::not_allowed;
 use super::periods::Periods;
+use crate::Workforce;
 use crate::published::ShiftChange;
 use crate::setup::Setup;
 use crate::stored::{ApprovedTimeOff, RequestRecord};
 use crate::v1::{ScheduledShift, ShiftActivity, ShiftActivityKind, ShiftRequestKind as Kind};
-use crate::{MINUTE_MS, Workforce};
 
 /// Additional work starts and ends on a multiple of this.
 pub(super) const QUARTER_MS: u64 = 15 * MINUTE_MS;

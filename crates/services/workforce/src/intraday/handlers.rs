@@ -9,24 +9,23 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found, permission_denied};
-use requests::methods::Handlers;
-use requests::validate;
-use service_kit::{CONTROL_GROUP, Entity as _, Order, Scan, Transaction, principal};
+use service_kit::{
+    CONTROL_GROUP, DAY_MS, Entity as _, Order, Scan, Transaction, not_allowed, principal,
+};
 
 use super::changes::{QUARTER_MS, is_on_reserve};
+use super::period;
 use super::request::{agent_key, open_key, short_name};
-use super::{not_allowed, period};
+use crate::Workforce;
 use crate::setup::Setup;
 use crate::stored::{ApprovedTimeOff, RequestRecord};
 use crate::v1::{
     self, ScheduledShift, ShiftRequestAction as Action, ShiftRequestKind as Kind,
     ShiftRequestState as State,
 };
-use crate::{DAY_MS, Workforce};
 
 /// Each recipient is an index key, of which a record has at most 32.
 const RECIPIENTS_MAX: usize = 25;
-const NOTE_BYTES_MAX: usize = 500;
 /// The most stored requests for time off and swaps that one agent has made.
 const OWN_REQUESTS_MAX: usize = 200;
 const LISTED_MAX: usize = 500;
@@ -36,20 +35,12 @@ const DAYS_AHEAD_MAX: u64 = 400;
 /// How many agents' rules one call checks at the same time.
 const CONCURRENT_CHECKS: usize = 16;
 
-pub(super) fn declare(handlers: &mut Handlers<Arc<Workforce>>) {
-    handlers.add::<v1::CreateShiftRequestRequest>(|service, request, call| {
-        Box::pin(create(service, request, call))
-    });
-    handlers.add::<v1::AnswerShiftRequestRequest>(|service, request, call| {
-        Box::pin(answer(service, request, call))
-    });
-    handlers.add::<v1::ListShiftRequestsRequest>(|service, request, call| {
-        Box::pin(list(service, request, call))
-    });
-    handlers.add::<v1::ListCoverCandidatesRequest>(|service, request, call| {
-        Box::pin(list_candidates(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Workforce>, request, call| {
+    v1::CreateShiftRequestRequest => create(service, request, call).await,
+    v1::AnswerShiftRequestRequest => answer(service, request, call).await,
+    v1::ListShiftRequestsRequest => list(service, request, call).await,
+    v1::ListCoverCandidatesRequest => list_candidates(service, request, call).await,
+});
 
 /// Checks a period that must not be over yet.
 fn upcoming(wall_ms: Range<u64>, hours_max: u64, now_ms: u64) -> Result<Range<u64>, Refusal> {
@@ -74,7 +65,6 @@ fn new_record(
     request: &v1::CreateShiftRequestRequest,
     now_ms: u64,
 ) -> Result<RequestRecord, Refusal> {
-    validate::max_bytes("note", &request.note, NOTE_BYTES_MAX)?;
     let kind = request.kind();
     let recipients = &request.recipients;
     let (state, count, problem) = match kind {
@@ -92,7 +82,6 @@ fn new_record(
         return Err(field_invalid("recipients", problem));
     }
     for recipient in recipients {
-        validate::name("recipients", recipient)?;
         if kind != Kind::Swap && !setup.supervises(caller, recipient) {
             return Err(permission_denied(format!("you do not supervise {recipient}")));
         }
@@ -136,7 +125,7 @@ impl Workforce {
     async fn swappable_shift(&self, agent: &str, start_ms: u64) -> Result<ScheduledShift, Refusal> {
         let shifts = self.shifts_of(agent, start_ms..start_ms.saturating_add(1)).await?;
         let is_wanted = |shift: &ScheduledShift| {
-            shift.start_wall_ms == start_ms && shift.is_swappable(self.now_ms())
+            shift.start_wall_ms == start_ms && shift.is_swappable(self.context.now_ms())
         };
         shifts.into_iter().find(is_wanted).ok_or_else(|| {
             not_allowed(format!("{agent} has no future regular shift that starts at that time"))
@@ -196,7 +185,7 @@ async fn create(
     let context = &service.context;
     let rule = || async {
         let setup = service.setup().await?;
-        let now_ms = service.now_ms();
+        let now_ms = service.context.now_ms();
         let mut record = new_record(&setup, caller, request, now_ms)?;
         record.id = format!("{now_ms:011x}{:04x}", context.env.random.below(1 << 16));
         let mut writes = Transaction::default();
@@ -235,13 +224,9 @@ async fn answer(
     let caller = principal(call)?;
     let store = &service.context.store;
     let action = request.action();
-    validate::name("id", &request.id)?;
-    if action == Action::Unspecified {
-        return Err(field_invalid("action", "is required"));
-    }
     let rule = || async {
         let setup = service.setup().await?;
-        let now_ms = service.now_ms();
+        let now_ms = service.context.now_ms();
         let read = store.get::<RequestRecord>(CONTROL_GROUP, &request.id).await?;
         let read = read.filter(|stored| {
             stored.value.involves(caller) || stored.value.is_supervised_by(&setup, caller)
@@ -283,7 +268,7 @@ async fn list(
 ) -> Result<v1::ListShiftRequestsResponse, Refusal> {
     let caller = principal(call)?;
     let setup = service.setup().await?;
-    let now_ms = service.now_ms();
+    let now_ms = service.context.now_ms();
     let mut found = service.requests_of(&caller.agent).await?;
     if caller.role() != Role::Agent && !request.own_only {
         let open = Scan {
@@ -317,7 +302,8 @@ async fn list_candidates(
 ) -> Result<v1::ListCoverCandidatesResponse, Refusal> {
     let caller = principal(call)?;
     let setup = &service.setup().await?;
-    let wall_ms = &work_period(request.start_wall_ms..request.end_wall_ms, service.now_ms())?;
+    let wall_ms =
+        &work_period(request.start_wall_ms..request.end_wall_ms, service.context.now_ms())?;
     let published = service.published(wall_ms.clone(), None).await?;
     let mut checks = Vec::new();
     for (agent, profile) in setup.visible(caller, &request.site)? {

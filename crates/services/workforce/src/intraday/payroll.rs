@@ -11,26 +11,23 @@ use jiff::{SignedDuration, Span};
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, internal};
-use requests::methods::Handlers;
-use service_kit::principal;
 use service_kit::spreadsheet::escape_formula;
+use service_kit::{DAY_MS, HOUR_MS, principal};
 
 use super::adherence::Presence;
 use super::periods::Periods;
+use crate::Workforce;
 use crate::model::instant;
 use crate::v1::{self, PayrollHours, ScheduledShift, ShiftActivityKind};
-use crate::{DAY_MS, HOUR_MS, Workforce};
 
 const DAYS_MAX: i32 = 31;
 const HEADER: &str = "agent,name,site,first_date,last_date,scheduled_regular_hours,\
     scheduled_overtime_hours,scheduled_night_hours,signed_in_regular_hours,\
     signed_in_overtime_hours,signed_in_night_hours,unscheduled_hours,sample_data";
 
-pub(super) fn declare(handlers: &mut Handlers<Arc<Workforce>>) {
-    handlers.add::<v1::ExportPayrollRequest>(|service, request, call| {
-        Box::pin(export(service, request, call))
-    });
-}
+service_kit::declare_handlers!(|service: &Arc<Workforce>, request, call| {
+    v1::ExportPayrollRequest => export(service, request, call).await,
+});
 
 /// Local dates.
 #[derive(Clone, Copy)]

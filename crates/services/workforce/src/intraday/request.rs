@@ -10,9 +10,8 @@
 //! An open request can also be declined or canceled, and it expires when its time has passed.
 
 use proto_api::v1::Principal;
-use service_kit::{Entity, Event};
+use service_kit::{DAY_MS, Event};
 
-use crate::DAY_MS;
 use crate::setup::Setup;
 use crate::stored::RequestRecord;
 use crate::v1::{
@@ -33,22 +32,15 @@ pub(super) fn open_key(deadline_ms: u64) -> String {
     format!("open/{deadline_ms:013}")
 }
 
-impl Entity for RequestRecord {
-    const KIND: &'static str = "shift_request";
-
-    fn id(&self) -> String {
-        self.id.clone()
-    }
-
-    fn index_keys(&self) -> Vec<String> {
-        let open = self.is_open(0).then(|| open_key(self.deadline_ms()));
-        self.agents().map(agent_key).chain(open).collect()
-    }
-
-    fn expires_at_ms(&self) -> u64 {
-        self.end_wall_ms + RETENTION_MS
-    }
-}
+service_kit::entity!(|request| RequestRecord {
+    kind: "shift_request",
+    id: request.id.clone(),
+    index_keys: {
+        let open = request.is_open(0).then(|| open_key(request.deadline_ms()));
+        request.agents().map(agent_key).chain(open).collect()
+    },
+    expires_at_ms: request.end_wall_ms + RETENTION_MS,
+});
 
 /// Returns the last words of an enum value's name in lower case, such as `time_off`.
 pub(super) fn short_name(name: &str) -> String {

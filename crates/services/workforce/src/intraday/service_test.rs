@@ -13,16 +13,16 @@ use requests::methods::{Dispatch, MethodTable};
 use service_kit::agent_plans::AgentDuty;
 use service_kit::testing::{self, FixedCluster, FixedStaff};
 use service_kit::{
-    AgentTotals, CONTROL_GROUP, HandledConversation, History, HistoryRows, QueueDemand,
-    RegionWaits, Registry, StatusPeriod, Transaction,
+    AgentTotals, CONTROL_GROUP, DAY_MS, HOUR_MS, HandledConversation, History, HistoryRows,
+    MINUTE_MS, QueueDemand, RegionWaits, Registry, StatusPeriod, Transaction,
 };
 
+use crate::Workforce;
 use crate::stored::{AgentWeek, ShiftList};
 use crate::v1::{
     self, ScheduledActivity as Activity, ShiftRequestAction as Action, ShiftRequestKind as Kind,
     ShiftRequestState as State,
 };
-use crate::{DAY_MS, HOUR_MS, MINUTE_MS, Workforce};
 
 const STAFF: FixedStaff = FixedStaff(&[
     ("ann", Role::Agent),
@@ -157,7 +157,7 @@ impl Fixture {
         let staff = Arc::new(STAFF);
         let mut registry = Registry::default();
         let service = Arc::new(Workforce { context, staff });
-        super::register(&service, &mut registry);
+        crate::serve(&service, &mut registry);
         Self { service, clock, methods: registry.methods, _history: history }
     }
 

@@ -79,7 +79,8 @@ fn check_allowed_imports(graph: &Graph, package: &Package, findings: &mut Vec<Fi
 }
 
 fn check_forbidden_deps(graph: &Graph, package: &Package, findings: &mut Vec<Finding>) {
-    for rule in FORBIDDEN_DEPS.iter().filter(|rule| package.is_in(rule.crates)) {
+    let rules = FORBIDDEN_DEPS.iter().filter(|rule| package.is_in(rule.crates));
+    for rule in rules.filter(|rule| !package.is_in(rule.except)) {
         for (to, path) in graph.closure(package) {
             if rule.forbidden.iter().any(|pattern| matches_pattern(pattern, &to.name)) {
                 let text = format!(

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use cell_handlers::CellLocator;
+use engine_requests::acd_refusal;
 use proto_api::rpc::encode;
-use requests::errors::{acd_refusal, not_leader, outcome_unknown};
+use requests::errors::{not_leader, outcome_unknown};
 use tonic::{Request, Status};
 use tonic_types::StatusExt;
 

@@ -3,6 +3,7 @@
 import { me } from "../../app/session.js";
 import { Dialog } from "../../components/dialog.js";
 import { Field } from "../../components/field.js";
+import { Copyable } from "../../components/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { t as common } from "../../components/messages.js";
 import { Empty, whenLoaded } from "../../components/states.js";
@@ -13,7 +14,6 @@ import { percent } from "../../lib/format.js";
 import { useQuery } from "../../lib/hooks.js";
 import { language } from "../../lib/i18n.js";
 import { html, useState } from "../../lib/preact.js";
-import { Copyable } from "../../settings/kit/dialogs.js";
 import { t } from "./messages.js";
 import { Requests, createRequest, label, useRequests } from "./requests.js";
 import { BROWSER_ZONE, DAY_MS, addDays, hours, localTime, span, wallMs } from "./time.js";
@@ -139,8 +139,17 @@ function Shifts({ tabs }) {
   const requests = useRequests(true);
   const timeZone = query.data?.timeZone ?? BROWSER_ZONE;
   const first = addDays(localTime(connection.now(), timeZone).slice(0, 10), offset);
-  const reload = () => (query.reload(), requests.reload());
-  const props = { timeZone, onClose: () => (setDialog(""), reload()) };
+  const reload = () => {
+    query.reload();
+    requests.reload();
+  };
+  const props = {
+    timeZone,
+    onClose: () => {
+      setDialog("");
+      reload();
+    },
+  };
   return html`<header class="bar">
       <h1>${t("mySchedule")}</h1>${adherence?.sample && html`<span class="badge outline">${common("sampleData")}</span>`}
       <button type="button" class="btn square" aria-label=${t("earlier")} onClick=${() => setOffset(offset - DAYS)}>${icon("chevron-left")}</button>

@@ -37,7 +37,10 @@ function CoverDialog({ site, isCallIn, onClose }) {
   const timeField = (
     /** @type {"from" | "until"} */ name,
   ) => html`<${Field} label=${t(name)} type="datetime-local" step="900" required value=${times[name]}
-    onChange=${(/** @type {{currentTarget: HTMLInputElement}} */ event) => (setTimes({ ...times, [name]: event.currentTarget.value }), setRecipients([]))} />`;
+    onChange=${(/** @type {{currentTarget: HTMLInputElement}} */ event) => {
+      setTimes({ ...times, [name]: event.currentTarget.value });
+      setRecipients([]);
+    }} />`;
   const toggle = (/** @type {string} */ id) =>
     setRecipients(
       isCallIn ? [id] : recipients.includes(id) ? recipients.filter((it) => it !== id) : [...recipients, id],
@@ -98,7 +101,7 @@ function PayrollDialog({ site, onClose }) {
 function adherenceRow({ agent, activity, status, deviatingSinceWallMs, today }) {
   const since = Number(deviatingSinceWallMs);
   return html`<tr key=${agent?.id} class=${since ? "flagged bad" : ""}>
-    <th scope="row"><span class="row"><${Avatar} name=${agent?.displayName} size="s" />${plain(agent?.displayName ?? "")}<span class="muted">${agent?.site}</span></span></th>
+    <th scope="row"><span class="row"><${Avatar} name=${agent?.displayName ?? ""} size="s" />${plain(agent?.displayName ?? "")}<span class="muted">${agent?.site}</span></span></th>
     <td>${activity === "SCHEDULED_ACTIVITY_UNSPECIFIED" ? t("noShift") : label(activity)}</td>
     <td>${status === "OBSERVED_STATUS_UNSPECIFIED" ? UNKNOWN : label(status)}</td>
     <td>${since > 0 && html`<span class="badge bad">${duration(connection.now() - since)}</span>`}</td>
@@ -115,8 +118,17 @@ export function Intraday({ site = "" }) {
     10_000,
   );
   const requests = useRequests(false);
-  const reload = () => (query.reload(), requests.reload());
-  const props = { site, onClose: () => (setDialog(""), reload()) };
+  const reload = () => {
+    query.reload();
+    requests.reload();
+  };
+  const props = {
+    site,
+    onClose: () => {
+      setDialog("");
+      reload();
+    },
+  };
   return html`<div class="content intraday">
     <div class="row tools">
       <button type="button" class="btn" onClick=${() => setDialog("overtime")}>${icon("clock")}${t("offerOvertime")}</button>

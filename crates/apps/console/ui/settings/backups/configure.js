@@ -1,21 +1,21 @@
 // The form for the destinations, the schedule, the retention and the encryption of backups.
 
 import { navigate } from "../../app/router.js";
+import { field, named, valueAt } from "../../components/draft.js";
+import { Page, RevisionForm } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
 import { ApiError } from "../../lib/connect.js";
 import { connection, newId } from "../../lib/connection.js";
 import { number } from "../../lib/format.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html } from "../../lib/preact.js";
-import { field, named, valueAt } from "../kit/draft.js";
-import { Page, RevisionForm } from "../kit/page.js";
 import { t as shared } from "../messages.js";
 import { t } from "./messages.js";
 import { PATH } from "./state.js";
 
 /** @typedef {ReturnType<typeof toForm>} Form */
-/** @typedef {import("../kit/draft.js").Option} Option */
-/** @typedef {import("../kit/draft.js").FieldSpec} FieldSpec */
+/** @typedef {import("../../components/draft.js").Option} Option */
+/** @typedef {import("../../components/draft.js").FieldSpec} FieldSpec */
 /**
  * A destination in the form. Each kind keeps its own input, and only that of `kind` is saved. A cell without a kind uses the default.
  * @typedef {object} Place
@@ -151,7 +151,7 @@ function intervalOptions(storedMs) {
     });
 }
 
-/** @param {Awaited<ReturnType<typeof load>>} stored @returns {import("../kit/page.js").FieldGroup[]} */
+/** @param {Awaited<ReturnType<typeof load>>} stored @returns {import("../../components/page.js").FieldGroup[]} */
 function fieldGroups(stored) {
   /** @param {string} cell */
   function cellGroup(cell) {

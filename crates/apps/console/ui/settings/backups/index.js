@@ -1,7 +1,10 @@
 // The backups page: the list, the restore command and the recovery key.
 
 import { Dialog } from "../../components/dialog.js";
+import { Copyable, confirmAction, showDialog, showSecret } from "../../components/form-dialogs.js";
 import { icon } from "../../components/icon.js";
+import { badge, list } from "../../components/list.js";
+import { Page, Panel } from "../../components/page.js";
 import { ErrorBanner, whenLoaded } from "../../components/states.js";
 import { plain } from "../../components/text.js";
 import { toast, toastError } from "../../components/toast.js";
@@ -9,9 +12,6 @@ import { connection, newId } from "../../lib/connection.js";
 import { UNKNOWN, dateTime, number } from "../../lib/format.js";
 import { useAction, useQuery } from "../../lib/hooks.js";
 import { html } from "../../lib/preact.js";
-import { Copyable, confirmAction, showDialog, showSecret } from "../kit/dialogs.js";
-import { badge, list } from "../kit/list.js";
-import { Page, Panel } from "../kit/page.js";
 import { t as shared } from "../messages.js";
 import { Configure } from "./configure.js";
 import { t } from "./messages.js";

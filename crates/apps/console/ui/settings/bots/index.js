@@ -1,13 +1,13 @@
 // Each channel account's bot.
 
+import { field } from "../../components/draft.js";
+import { badge, list } from "../../components/list.js";
+import { Page, RevisionForm } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
 import { connection, newId } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { LANGUAGES } from "../../lib/i18n.js";
 import { html } from "../../lib/preact.js";
-import { field } from "../kit/draft.js";
-import { badge, list } from "../kit/list.js";
-import { Page, RevisionForm } from "../kit/page.js";
 import { t as shared } from "../messages.js";
 import { loadRouting, namesIn } from "../routing/config.js";
 import { TryWidgetLink, loadWidget } from "../widgets.js";
@@ -50,7 +50,7 @@ function fromForm(form) {
   return { ...form, fields };
 }
 
-/** @returns {import("../kit/page.js").FieldGroup[]} */
+/** @returns {import("../../components/page.js").FieldGroup[]} */
 function botGroups() {
   /** @param {bots.BotKind[]} kinds */
   const only =

@@ -1,11 +1,11 @@
 // The limits for files in conversations.
 
+import { field } from "../../components/draft.js";
+import { Page, RevisionForm } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
 import { connection, newId } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html } from "../../lib/preact.js";
-import { field } from "../kit/draft.js";
-import { Page, RevisionForm } from "../kit/page.js";
 import { t } from "./messages.js";
 
 const MIB = 2 ** 20;

@@ -1,13 +1,13 @@
 // What each channel account offers to customers who do not want to wait.
 
+import { field, named } from "../../components/draft.js";
+import { badge, list } from "../../components/list.js";
+import { Page, RevisionForm } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
 import { refreshAccounts } from "../../desk/channels.js";
 import { connection, newId } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html } from "../../lib/preact.js";
-import { field, named } from "../kit/draft.js";
-import { badge, list } from "../kit/list.js";
-import { Page, RevisionForm } from "../kit/page.js";
 import { t as shared } from "../messages.js";
 import { t } from "./messages.js";
 
@@ -16,7 +16,7 @@ const PATH = "/settings/callbacks";
 /** @param {string} account */
 const loadSettings = (account) => connection.call("CallbackService/GetCallbackSettings", { account });
 
-/** @param {channels.Channel[]} accounts @returns {import("../kit/page.js").FieldGroup[]} */
+/** @param {channels.Channel[]} accounts @returns {import("../../components/page.js").FieldGroup[]} */
 function callbackGroups(accounts) {
   const mailboxes = accounts.filter(
     ({ adapter, channel }) => adapter === "email" || (adapter && channel.includes("mail")),

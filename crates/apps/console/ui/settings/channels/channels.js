@@ -1,16 +1,17 @@
 // The channel accounts with their health, and the page that connects one to its provider.
 
 import { navigate } from "../../app/router.js";
+import { Copyable, confirmAction } from "../../components/form-dialogs.js";
 import { icon } from "../../components/icon.js";
+import { list } from "../../components/list.js";
 import { Menu } from "../../components/menu.js";
+import { t as common } from "../../components/messages.js";
+import { AddButton, Page, Panel, RevisionForm } from "../../components/page.js";
 import { ErrorBanner, whenLoaded } from "../../components/states.js";
 import { refreshAccounts } from "../../desk/channels.js";
 import { connection, newId } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html } from "../../lib/preact.js";
-import { Copyable, confirmAction } from "../kit/dialogs.js";
-import { list } from "../kit/list.js";
-import { AddButton, Page, Panel, RevisionForm } from "../kit/page.js";
 import { t as shared } from "../messages.js";
 import { t as routing } from "../routing/messages.js";
 import { channelGroups, fromForm, toForm } from "./form.js";
@@ -126,7 +127,7 @@ function ChannelPage({ account }) {
     connected &&
     html`${healthBadge(connected.health)}
     <button type="button" class="btn" onClick=${() => testChannel(account)}>${icon("activity")}${t("test")}</button>
-    <${Menu} class="btn square" label=${shared("actionsFor", { name: account })} items=${connectedActions(connected, query.reload)}>
+    <${Menu} class="btn square" label=${common("actionsFor", { name: account })} items=${connectedActions(connected, query.reload)}>
       ${icon("ellipsis")}
     <//>`;
   return html`<${Page} title=${account} parent=${{ href: PATH, title: t("channels") }} actions=${actions}>

@@ -1,5 +1,10 @@
 // The endpoints from which the desk loads a customer's orders, warranties and returns.
 
+import { field, named } from "../../components/draft.js";
+import { confirmAction, showForm, showSecret } from "../../components/form-dialogs.js";
+import { allPages, badge, list } from "../../components/list.js";
+import { t as common } from "../../components/messages.js";
+import { AddButton, Page } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
 import { toastError } from "../../components/toast.js";
 import { refreshAccounts } from "../../desk/channels.js";
@@ -8,10 +13,6 @@ import { connection, newId } from "../../lib/connection.js";
 import { number } from "../../lib/format.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html } from "../../lib/preact.js";
-import { confirmAction, showForm, showSecret } from "../kit/dialogs.js";
-import { field, named } from "../kit/draft.js";
-import { allPages, badge, list } from "../kit/list.js";
-import { AddButton, Page } from "../kit/page.js";
 import { t as shared } from "../messages.js";
 import { t } from "./messages.js";
 
@@ -85,7 +86,7 @@ function endpointList(stored) {
   const { endpoints, secretNames } = stored;
   /** @param {number} at @param {string} name */
   const remove = (at, name) =>
-    confirmAction(shared("removeQuestion", { name }), t("removeEndpointText"), shared("remove"), () =>
+    confirmAction(shared("removeQuestion", { name }), t("removeEndpointText"), common("remove"), () =>
       save(stored, endpoints.toSpliced(at, 1)),
     );
   /** @param {number} at @param {customers.CrmEndpoint} endpoint */
@@ -107,7 +108,7 @@ function endpointList(stored) {
     actions: ({ endpoint, at }) => [
       { label: shared("edit"), icon: "pencil", onSelect: () => editEndpoint(stored, at) },
       at > 0 && { label: t("tryEarlier"), icon: "arrow-up", onSelect: () => moveUp(at, endpoint) },
-      { label: shared("remove"), icon: "trash-2", onSelect: () => remove(at, endpoint.url) },
+      { label: common("remove"), icon: "trash-2", onSelect: () => remove(at, endpoint.url) },
     ],
     empty: { icon: "database", title: shared("nothingYet"), text: t("noCrmText") },
   });

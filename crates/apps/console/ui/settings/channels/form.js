@@ -2,7 +2,7 @@
 //
 // Secrets are write-only: the form never has a stored one, and sends only those that the user typed or removed.
 
-import { field, named } from "../kit/draft.js";
+import { field, named } from "../../components/draft.js";
 import { t } from "./messages.js";
 
 /** @typedef {ReturnType<typeof toForm>} Form */
@@ -60,7 +60,7 @@ function optionFields({ name: adapter, options }, storedSecrets) {
 /**
  * A connected account keeps its adapter until it is disconnected.
  * @param {channels.GetChannelResponse} stored @param {channels.AdapterInfo[]} adapters
- * @returns {import("../kit/page.js").FieldGroup}
+ * @returns {import("../../components/page.js").FieldGroup}
  */
 function connectionGroup({ settings, secretOptionsSet }, adapters) {
   const label = (/** @type {channels.AdapterInfo} */ { name, experimental }) =>
@@ -70,7 +70,7 @@ function connectionGroup({ settings, secretOptionsSet }, adapters) {
     const text = `${label(current)}: ${current.description} ${secretOptionsSet.length > 0 ? t("secretsAgain") : ""}`;
     return { title: t("connection"), text, fields: optionFields(current, secretOptionsSet) };
   }
-  /** @type {import("../kit/draft.js").Option[]} */
+  /** @type {import("../../components/draft.js").Option[]} */
   const options = adapters.map((adapter) => [adapter.name, `${label(adapter)}: ${adapter.description}`]);
   const choice = field("adapter", t("adapter"), { options: [["", ""], ...options], attributes: required });
   return {
@@ -82,7 +82,7 @@ function connectionGroup({ settings, secretOptionsSet }, adapters) {
 
 /**
  * @param {channels.GetChannelResponse} stored @param {channels.AdapterInfo[]} adapters @param {string[]} otherAccounts
- * @returns {import("../kit/page.js").FieldGroup[]}
+ * @returns {import("../../components/page.js").FieldGroup[]}
  */
 export function channelGroups(stored, adapters, otherAccounts) {
   const fallback = {

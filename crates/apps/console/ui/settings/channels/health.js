@@ -2,6 +2,7 @@
 
 import { Dialog, ReasonField } from "../../components/dialog.js";
 import { Field } from "../../components/field.js";
+import { showDialog } from "../../components/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { ErrorBanner } from "../../components/states.js";
 import { plain } from "../../components/text.js";
@@ -9,7 +10,6 @@ import { connection, newId } from "../../lib/connection.js";
 import { dateTime, number } from "../../lib/format.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html, useState } from "../../lib/preact.js";
-import { showDialog } from "../kit/dialogs.js";
 import { t as shared } from "../messages.js";
 import { t } from "./messages.js";
 

@@ -1,16 +1,17 @@
 // Hotlines: how the calls to a number are distributed among the sites' PBXs.
 
 import { navigate } from "../../app/router.js";
+import { field, named, valueAt } from "../../components/draft.js";
+import { confirmAction, showForm } from "../../components/form-dialogs.js";
 import { icon } from "../../components/icon.js";
+import { badge, list } from "../../components/list.js";
+import { t as common } from "../../components/messages.js";
+import { AddButton, Page, Panel, RevisionForm } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
 import { ApiError } from "../../lib/connect.js";
 import { connection, newId } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html } from "../../lib/preact.js";
-import { confirmAction, showForm } from "../kit/dialogs.js";
-import { field, named, valueAt } from "../kit/draft.js";
-import { badge, list } from "../kit/list.js";
-import { AddButton, Page, Panel, RevisionForm } from "../kit/page.js";
 import { t as shared } from "../messages.js";
 import { namesIn, useRouting } from "../routing/config.js";
 import { t as routing } from "../routing/messages.js";
@@ -28,7 +29,10 @@ const href = (account) => `${PATH}/${encodeURIComponent(account)}`;
 /** @param {AbortSignal} [signal] */
 const loadAll = (signal) => connection.call("HotlineService/ListHotlines", {}, { signal });
 
-/** A node that receives no SIP probes no PBX, so it cannot tell whether one responds. @param {hotline.HotlineTargetState} state */
+/**
+ * A node that receives no SIP probes no PBX, so it cannot tell whether one responds.
+ * @param {hotline.HotlineTargetState} state @returns {{health: channels.ChannelHealth, state: string}}
+ */
 function describe({ open, responding }, sipAddress = "") {
   if (!open) return { health: "CHANNEL_HEALTH_DISABLED", state: t("pbxClosed") };
   if (!sipAddress) return { health: "CHANNEL_HEALTH_UNSPECIFIED", state: t("pbxNotProbed") };
@@ -75,7 +79,7 @@ function HotlineList() {
   const [query, { data: active }] = [useQuery(loadAll, [], REFRESH_MS), useRouting()];
   /** @param {hotline.Hotline} hotline */
   const remove = ({ account }) =>
-    confirmAction(shared("removeQuestion", { name: account }), t("removeHotlineText"), shared("remove"), () =>
+    confirmAction(shared("removeQuestion", { name: account }), t("removeHotlineText"), common("remove"), () =>
       connection.call("HotlineService/DeleteHotline", { requestId: newId(), account }).then(query.reload),
     );
   const add =
@@ -98,7 +102,7 @@ function HotlineList() {
           ],
           actions: (hotline) => [
             { label: shared("edit"), icon: "pencil", onSelect: () => navigate(href(hotline.account)) },
-            { label: shared("remove"), icon: "trash-2", onSelect: () => remove(hotline) },
+            { label: common("remove"), icon: "trash-2", onSelect: () => remove(hotline) },
           ],
           empty: {
             icon: "phone",
@@ -110,9 +114,9 @@ function HotlineList() {
   <//>`;
 }
 
-/** @param {unknown} config @returns {import("../kit/page.js").FieldGroup[]} */
+/** @param {unknown} config @returns {import("../../components/page.js").FieldGroup[]} */
 function hotlineGroups(config) {
-  /** @type {import("../kit/rows.js").RowColumn[]} */
+  /** @type {import("../../components/editable-rows.js").RowColumn[]} */
   const columns = [
     {
       key: "site",
@@ -164,8 +168,10 @@ function hotlineGroups(config) {
   ];
 }
 
-/** @param {{hotline: hotline.Hotline, sipAddress: string}} props */
-function PbxStates({ hotline: { targets, settings, announcementUri }, sipAddress }) {
+/** @param {{hotline?: hotline.Hotline, sipAddress: string}} props */
+function PbxStates({ hotline, sipAddress }) {
+  if (!hotline) return null;
+  const { targets, settings, announcementUri } = hotline;
   return html`<${Panel} title=${shared("status")} text=${sipAddress && t("seenFrom", { address: sipAddress })}>
     <${NoSipBanner} sipAddress=${sipAddress} />
     ${
@@ -209,7 +215,7 @@ function HotlinePage({ account }) {
   return html`<${Page} title=${account} parent=${{ href: PATH, title: t("hotlines") }}>
     ${whenLoaded(
       query,
-      (all) => html`${find(all) && html`<${PbxStates} hotline=${find(all)} sipAddress=${all.sipAddress} />`}
+      (all) => html`<${PbxStates} hotline=${find(all)} sipAddress=${all.sipAddress} />
         ${whenLoaded(
           active,
           ({ config }) => html`<${RevisionForm} groups=${hotlineGroups(config)} initial=${stored(all)}

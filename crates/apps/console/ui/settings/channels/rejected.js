@@ -1,7 +1,11 @@
 // Inbound data that was authentic but could not become a message.
 
 import { Dialog } from "../../components/dialog.js";
+import { confirmAction, showDialog } from "../../components/form-dialogs.js";
 import { icon } from "../../components/icon.js";
+import { list, usePages } from "../../components/list.js";
+import { t as common } from "../../components/messages.js";
+import { Page } from "../../components/page.js";
 import { PartialBanner, whenLoaded } from "../../components/states.js";
 import { fileSize } from "../../lib/attachments.js";
 import { connection, newId } from "../../lib/connection.js";
@@ -9,9 +13,6 @@ import { dateTime } from "../../lib/format.js";
 import { useQuery } from "../../lib/hooks.js";
 import { stripBidiControls } from "../../lib/i18n.js";
 import { html } from "../../lib/preact.js";
-import { confirmAction, showDialog } from "../kit/dialogs.js";
-import { list, usePages } from "../kit/list.js";
-import { Page } from "../kit/page.js";
 import { t as shared } from "../messages.js";
 import { t } from "./messages.js";
 
@@ -67,10 +68,10 @@ export function Rejected({ record: account, path }) {
   const view = (message) => showDialog((onClose) => html`<${RawDialog} message=${message} onClose=${onClose} />`);
   /** @param {channels.RejectedMessage} message */
   const remove = ({ id }) =>
-    confirmAction(t("deleteRejected"), shared("irreversible"), shared("remove"), () =>
+    confirmAction(t("deleteRejected"), shared("irreversible"), common("remove"), () =>
       connection.call("ChannelService/DeleteRejectedMessage", { requestId: newId(), id }).then(query.reload),
     );
-  return html`<${Page} title=${account ?? t("rejected")} text=${t("rejectedText")} parent=${account && { href: path, title: t("rejected") }}>
+  return html`<${Page} title=${account ?? t("rejected")} text=${t("rejectedText")} parent=${account ? { href: path, title: t("rejected") } : undefined}>
     ${whenLoaded(
       query,
       ({ messages, missingCells }) =>
@@ -91,7 +92,7 @@ export function Rejected({ record: account, path }) {
           ],
           actions: (row) => [
             { label: t("viewRaw"), icon: "eye", onSelect: () => view(row) },
-            { label: shared("remove"), icon: "trash-2", onSelect: () => remove(row) },
+            { label: common("remove"), icon: "trash-2", onSelect: () => remove(row) },
           ],
           empty: { icon: "circle-check", title: t("noRejected") },
           footer,

@@ -1,8 +1,8 @@
 // Reading and editing the routing configuration.
 
+import { valueAt } from "../../components/draft.js";
 import { connection } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
-import { valueAt } from "../kit/draft.js";
 
 /** @typedef {{version: Int64, toml: string}} Version */
 /** A version with its TOML as an object. @typedef {Version & {config: unknown}} Routing */
@@ -25,7 +25,7 @@ export function namesIn(config, section) {
 
 /**
  * Returns the text with the changes applied, and everything else as it was.
- * @param {string} toml @param {import("../kit/draft.js").Change[]} changes
+ * @param {string} toml @param {import("../../components/draft.js").Change[]} changes
  */
 export async function editToml(toml, changes) {
   const edits = changes.map(({ path, value }) => ({ path, valueJson: JSON.stringify(value) ?? "" }));

@@ -37,7 +37,8 @@ function hunksBetween(a, b) {
     return hunks.reverse();
   }
   for (let d = 0; d <= DISTANCE_MAX; d++) {
-    const reach = (rounds[d] = new Int32Array(d + 1));
+    const reach = new Int32Array(d + 1);
+    rounds[d] = reach;
     for (let i = 0; i <= d; i++) {
       const from = origin(d, i);
       let x = from.x + Number(from.isRemoval);
@@ -67,7 +68,7 @@ export function diffRows(before, after) {
     }
     keepUntil(start);
     for (; at < end; at++) rows.push({ kind: "removed", text: old[at] ?? "", before: at + 1 });
-    lines.forEach((text, offset) => rows.push({ kind: "added", text, after: start + shift + offset + 1 }));
+    for (const [offset, text] of lines.entries()) rows.push({ kind: "added", text, after: start + shift + offset + 1 });
     shift += lines.length - (end - start);
     keepUntil(Math.min(end + CONTEXT_LINES, hunks[index + 1]?.start ?? old.length));
   });

@@ -1,17 +1,17 @@
 // The text editor for the whole routing configuration.
 
 import { me } from "../../app/session.js";
+import { confirmAction } from "../../components/form-dialogs.js";
 import { icon } from "../../components/icon.js";
+import { badge } from "../../components/list.js";
+import { t as common } from "../../components/messages.js";
+import { Page } from "../../components/page.js";
 import { ErrorBanner, whenLoaded } from "../../components/states.js";
 import { plain } from "../../components/text.js";
 import { connection, sleep } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html, useRef, useState } from "../../lib/preact.js";
 import { load, save } from "../../lib/storage.js";
-import { confirmAction } from "../kit/dialogs.js";
-import { badge } from "../kit/list.js";
-import { Page } from "../kit/page.js";
-import { t as shared } from "../messages.js";
 import { checkToml } from "./config.js";
 import { merge } from "./diff.js";
 import { t } from "./messages.js";
@@ -103,13 +103,13 @@ function Workbench({ initial }) {
     setActive(await loadActive());
     update();
   }
-  const discard = () => confirmAction(t("discardTitle"), t("discardText"), shared("discard"), finish);
+  const discard = () => confirmAction(t("discardTitle"), t("discardText"), common("discard"), finish);
   const jump = (/** @type {api.ValidationError} */ place) => area.current && jumpTo(area.current, place);
   const startReview = () => review({ base, toml: text, onRebase, onApplied: finish });
   const count = errors.current.length;
   return html`<div class="card editor">
     <header>
-      <h2>routing.toml</h2>${badge(t("version", { version: base.version }))}${edit && badge(shared("unsaved"), "warn")}
+      <h2>routing.toml</h2>${badge(t("version", { version: base.version }))}${edit && badge(common("unsaved"), "warn")}
       <span class="end" role="status">
         ${check.data && (count > 0 ? badge(t("problemCount", { count }), "bad") : badge(t("valid"), "ok"))}
       </span>
@@ -120,7 +120,7 @@ function Workbench({ initial }) {
     <${ErrorBanner} error=${check.error} />
     <footer>
       <span class="grow muted">${t("editorHint")}</span>
-      <button type="button" class="btn" disabled=${!edit} onClick=${discard}>${shared("discard")}</button>
+      <button type="button" class="btn" disabled=${!edit} onClick=${discard}>${common("discard")}</button>
       <button type="button" class="btn primary" disabled=${!edit} onClick=${startReview}>${t("review")}</button>
     </footer>
   </div>`;

@@ -1,14 +1,15 @@
 // The list and the form for one section of the routing configuration, such as the queues.
 
 import { navigate, route } from "../../app/router.js";
+import { field, useDraft, valueAt } from "../../components/draft.js";
 import { icon } from "../../components/icon.js";
+import { list } from "../../components/list.js";
+import { t as common } from "../../components/messages.js";
+import { AddButton, Page, PageForm } from "../../components/page.js";
 import { Empty, whenLoaded } from "../../components/states.js";
 import { toastError } from "../../components/toast.js";
 import { ApiError } from "../../lib/connect.js";
 import { html, useState } from "../../lib/preact.js";
-import { field, useDraft, valueAt } from "../kit/draft.js";
-import { list } from "../kit/list.js";
-import { AddButton, Page, PageForm } from "../kit/page.js";
 import { t as shared } from "../messages.js";
 import { editToml, namesIn, useRouting } from "./config.js";
 import { t } from "./messages.js";
@@ -38,10 +39,13 @@ function EntryList({ schema, path }) {
   /** @param {Routing} base @param {string} name */
   async function remove(base, name) {
     const toml = await editToml(base.toml, [{ path: [schema.section, name], value: undefined }]);
-    const onRebase = (/** @type {Routing} */ latest) => (routing.reload(), remove(latest, name).catch(toastError));
+    const onRebase = (/** @type {Routing} */ latest) => {
+      routing.reload();
+      return remove(latest, name).catch(toastError);
+    };
     review({ title: shared("removeQuestion", { name }), base, toml, onRebase, onApplied: routing.reload });
   }
-  /** @param {unknown} config @returns {import("../kit/list.js").Column<string>[]} */
+  /** @param {unknown} config @returns {import("../../components/list.js").Column<string>[]} */
   const columns = (config) =>
     schema.columns.map(([heading, key, fallback]) => [
       t(heading),
@@ -58,7 +62,7 @@ function EntryList({ schema, path }) {
         columns: [[t("id"), (name) => name], ...columns(base.config)],
         actions: (name) => [
           { label: shared("edit"), icon: "pencil", onSelect: () => navigate(href(name)) },
-          { label: shared("remove"), icon: "trash-2", onSelect: () => remove(base, name).catch(toastError) },
+          { label: common("remove"), icon: "trash-2", onSelect: () => remove(base, name).catch(toastError) },
         ],
         empty: { icon: schema.icon, title: shared("nothingYet"), text: t("emptyText", { action: t(add) }) },
       }),

@@ -2,14 +2,14 @@
 
 import { navigate } from "../../app/router.js";
 import { icon } from "../../components/icon.js";
+import { badge, list } from "../../components/list.js";
 import { Tabs } from "../../components/menu.js";
+import { Page } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
 import { connection } from "../../lib/connection.js";
 import { dateTime } from "../../lib/format.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html, useState } from "../../lib/preact.js";
-import { badge, list } from "../kit/list.js";
-import { Page } from "../kit/page.js";
 import { Source } from "./editor.js";
 import { t } from "./messages.js";
 import { Diff, review } from "./review.js";
@@ -91,5 +91,5 @@ function VersionPage({ version }) {
 
 /** @param {{record?: string}} props */
 export function History({ record }) {
-  return record ? html`<${VersionPage} version=${record} />` : html`<${VersionList} />`;
+  return record ? html`<${VersionPage} version=${/** @type {Int64} */ (record)} />` : html`<${VersionList} />`;
 }

@@ -1,6 +1,7 @@
 // The last step of every change to the routing configuration: validate, compare and apply.
 
 import { Dialog } from "../../components/dialog.js";
+import { showDialog } from "../../components/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { whenLoaded } from "../../components/states.js";
 import { plain } from "../../components/text.js";
@@ -9,7 +10,6 @@ import { ApiError } from "../../lib/connect.js";
 import { connection, newId } from "../../lib/connection.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html, useMemo, useState } from "../../lib/preact.js";
-import { showDialog } from "../kit/dialogs.js";
 import { checkToml, useRouting } from "./config.js";
 import { diffRows } from "./diff.js";
 import { t } from "./messages.js";

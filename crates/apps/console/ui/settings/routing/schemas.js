@@ -1,11 +1,11 @@
 // What the lists and forms show of each section of the routing configuration. The text editor covers all other keys.
 
-import { field, named, valueAt } from "../kit/draft.js";
+import { field, named, valueAt } from "../../components/draft.js";
 import { namesIn } from "./config.js";
 import { t } from "./messages.js";
 
-/** @typedef {import("../kit/draft.js").FieldSpec} FieldSpec */
-/** @typedef {import("../kit/draft.js").Option} Option */
+/** @typedef {import("../../components/draft.js").FieldSpec} FieldSpec */
+/** @typedef {import("../../components/draft.js").Option} Option */
 /** @typedef {Parameters<typeof t>[0]} Key */
 /**
  * @typedef {object} Schema
@@ -14,7 +14,7 @@ import { t } from "./messages.js";
  * @property {[title: Key, text: Key, add: Key]} texts
  * @property {[heading: Key, path: string, fallback?: string][]} columns
  * @property {unknown} blank A new entry.
- * @property {(config: unknown, entry: unknown) => import("../kit/page.js").FieldGroup[]} groups
+ * @property {(config: unknown, entry: unknown) => import("../../components/page.js").FieldGroup[]} groups
  */
 
 const STRATEGIES = /** @type {const} */ ([

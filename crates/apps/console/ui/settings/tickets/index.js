@@ -1,5 +1,10 @@
 // The settings of tickets. All sections edit one object, which has one revision.
 
+import { field } from "../../components/draft.js";
+import { confirmAction, showForm } from "../../components/form-dialogs.js";
+import { list } from "../../components/list.js";
+import { t as common } from "../../components/messages.js";
+import { AddButton, Page, RevisionForm } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
 import { toast, toastError } from "../../components/toast.js";
 import { ApiError } from "../../lib/connect.js";
@@ -8,10 +13,6 @@ import { html } from "../../lib/preact.js";
 import { catalog, refreshCatalog, write } from "../../tickets/data.js";
 import { staffOptions } from "../../tickets/fields.js";
 import { minorUnits } from "../../tickets/labels.js";
-import { confirmAction, showForm } from "../kit/dialogs.js";
-import { field } from "../kit/draft.js";
-import { list } from "../kit/list.js";
-import { AddButton, Page, RevisionForm } from "../kit/page.js";
 import { t as shared } from "../messages.js";
 import { LISTS } from "./lists.js";
 import { t } from "./messages.js";
@@ -33,7 +34,7 @@ async function changeList(name, original, change) {
   if (original && at < 0) throw new ApiError({ reason: "CONFLICT" });
   await store({ ...settings, [name]: change(entries, at) }, revision);
   await refreshCatalog();
-  toast(shared("saved"));
+  toast(common("saved"));
 }
 
 /** Opens the form for an entry, or for a new one. @param {ListName} name @param {Entry} [entry] */
@@ -62,13 +63,13 @@ function actions(name, entry, isFirst) {
       toastError,
     );
   const remove = () =>
-    confirmAction(shared("removeQuestion", { name: entry.name ?? "" }), t("removeText"), shared("remove"), () =>
+    confirmAction(shared("removeQuestion", { name: entry.name ?? "" }), t("removeText"), common("remove"), () =>
       changeList(name, entry, (entries, at) => entries.toSpliced(at, 1)),
     );
   return /** @type {(import("../../components/menu.js").MenuItem | false)[]} */ ([
     { label: shared("edit"), icon: "pencil", onSelect: () => edit(name, entry) },
     !isFirst && { label: t("moveUp"), icon: "arrow-up", onSelect: moveUp },
-    { label: shared("remove"), icon: "trash-2", onSelect: remove },
+    { label: common("remove"), icon: "trash-2", onSelect: remove },
   ]);
 }
 

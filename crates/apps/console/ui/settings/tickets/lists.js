@@ -1,20 +1,20 @@
 // The lists in the settings of tickets: the columns of each table, and the fields of each form.
 
+import { field, named } from "../../components/draft.js";
 import { catalog } from "../../tickets/data.js";
 import { REQUIRED, changeFields, conditionFields, listField, staffOptions } from "../../tickets/fields.js";
 import { label, nameIn, userName } from "../../tickets/labels.js";
 import { t as tickets } from "../../tickets/messages.js";
-import { field, named } from "../kit/draft.js";
 import { t as shared } from "../messages.js";
 import { t } from "./messages.js";
 
-/** @typedef {import("../kit/draft.js").FieldSpec} FieldSpec */
+/** @typedef {import("../../components/draft.js").FieldSpec} FieldSpec */
 /** @typedef {Parameters<typeof t>[0]} Key */
 /**
  * @template Entry
  * @typedef {object} ListSpec
  * @property {Input<Entry>} blank A new entry.
- * @property {() => import("../kit/list.js").Column<Entry>[]} columns Those after the name.
+ * @property {() => import("../../components/list.js").Column<Entry>[]} columns Those after the name.
  * @property {(entry: Input<Entry>) => FieldSpec[]} fields
  * @property {(values: Entry) => Entry} [tidy] Removes the values of the fields that the form hides.
  */
@@ -39,7 +39,7 @@ const CONVERSATION_TRIGGERS = /** @type {const} */ ([
   "CONVERSATION_TRIGGER_ABANDONED",
 ]);
 
-/** @param {readonly Key[]} keys @returns {import("../kit/draft.js").Option[]} */
+/** @param {readonly Key[]} keys @returns {import("../../components/draft.js").Option[]} */
 const optionsOf = (keys) => keys.map((key) => [key, t(key)]);
 /** @param {readonly Key[]} keys @param {string} value */
 const optionName = (keys, value) => optionsOf(keys).find(([key]) => key === value)?.[1] ?? value;

@@ -12,16 +12,8 @@ import { icon } from "../parts.js";
 /** The lines at the end of a bot's message that list its choices on channels without buttons. */
 const CHOICE_LINES = /\n(\n\[[\d-]\] [^\n]*)+$/;
 
-// Every bot recognizes these texts.
-const t = translator({
-  choices: { en: "Suggested replies", de: "Antwortvorschläge", "zh-Hans": "快捷回复", "zh-Hant": "快速回覆" },
-  person: {
-    en: "Talk to a person",
-    de: "Mit einem Menschen sprechen",
-    "zh-Hans": "转人工客服",
-    "zh-Hant": "轉接真人客服",
-  },
-});
+// The text `person` must be the same as `server.bots.person`, which every bot recognizes.
+const t = translator("widget", "bot");
 
 /** @param {string} text */
 export const withoutChoices = (text) => text.replace(CHOICE_LINES, "");

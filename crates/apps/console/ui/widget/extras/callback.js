@@ -83,7 +83,7 @@ export function Callback({ session, conversationId, isIdle, onOpened }) {
   const isChoosing = !isAsking && (step === "choose" || !offer?.callback);
   return html`<div ref=${root} class="stack callback" tabindex="-1">
     <div aria-live="polite">
-      ${offer?.callback && html`<${Confirmation} callback=${offer.callback} onChange=${!step && methods[0] && (() => go("choose"))} />`}
+      ${offer?.callback && html`<${Confirmation} callback=${offer.callback} onChange=${!step && methods[0] ? () => go("choose") : undefined} />`}
     </div>
     ${
       isChoosing &&

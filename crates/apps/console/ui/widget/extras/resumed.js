@@ -12,5 +12,6 @@ export function startResumedSession({ visitorToken, conversationId }) {
   resumed.isResumed = true;
   // This page's details must not replace those that the conversation began with.
   resumed.conversation.update({ id: conversationId, isDescribed: true });
-  return (session.value = resumed);
+  session.value = resumed;
+  return resumed;
 }

@@ -110,9 +110,15 @@ function Row({ session, file }) {
       upload &&
       problem === "other" &&
       html`<button type="button" class="btn square ghost" aria-label=${t("retryUpload", { name })}
-        onClick=${() => (focusComposer(), startUpload(session, upload))}>${extraIcon("rotate-ccw")}</button>`
+        onClick=${() => {
+          focusComposer();
+          startUpload(session, upload);
+        }}>${extraIcon("rotate-ccw")}</button>`
     }
-    <${IconButton} label=${t("remove", { name })} name="x" onClick=${() => (focusComposer(), removeFile(session, file))} />
+    <${IconButton} label=${t("remove", { name })} name="x" onClick=${() => {
+      focusComposer();
+      removeFile(session, file);
+    }} />
   </li>`;
 }
 

@@ -95,7 +95,10 @@ export function Search({ session, popular }) {
     setOpened(article);
   }
   return html`<div ref=${box} class="box help">
-      <form class="input" role="search" onSubmit=${(/** @type {Event} */ event) => (event.preventDefault(), report(query))}>
+      <form class="input" role="search" onSubmit=${(/** @type {Event} */ event) => {
+        event.preventDefault();
+        report(query);
+      }}>
         <input type="search" enterkeyhint="search" autocomplete="off" maxlength="500" dir="auto" aria-label=${t("search")} placeholder=${t("search")}
           value=${text} onInput=${(/** @type {{currentTarget: HTMLInputElement}} */ event) => setText(event.currentTarget.value)}
           onBlur=${() => results?.length === 0 && report(query)} />

@@ -42,8 +42,7 @@ const statusOf = ({ status }) => STATUSES[status] ?? STATUSES.TICKET_STATUS_OPEN
 export function List({ session, rows }) {
   const [showsAll, setShowsAll] = useState(false);
   /** @param {tickets.CustomerTicket} ticket */
-  const open = (ticket) =>
-    (openTicket.value = { session, view: html`<${TicketView} session=${session} ticket=${ticket} />` });
+  const open = (ticket) => (openTicket.value = { session, view: html`<${TicketView} ticket=${ticket} />` });
   return html`<div class="box my-tickets" role="group" aria-labelledby="my-tickets">
     <h2 id="my-tickets">${t("yourTickets")}</h2>
     ${rows.slice(0, showsAll ? undefined : ROWS_FIRST).map(
@@ -146,8 +145,8 @@ function ReplyForm({ ticket: { ticketId, status }, onSent }) {
     </form>`;
 }
 
-/** @param {{session: Session, ticket: tickets.CustomerTicket}} props */
-function TicketView({ session, ticket: listed }) {
+/** @param {{ticket: tickets.CustomerTicket}} props */
+function TicketView({ ticket: listed }) {
   const { ticketId } = listed;
   const intervalMs = useIsVisible() ? TICKET_POLL_MS : 0;
   const query = useQuery(
@@ -167,7 +166,7 @@ function TicketView({ session, ticket: listed }) {
       <div class="log" role="log" aria-label=${main("messages")}>
         ${query.data?.comments.map((comment) => html`<${Comment} key=${comment.sequence} ticketId=${ticketId} comment=${comment} />`)}
       </div>
-      ${statusOf(ticket)[2] === STEPS.length - 1 && html`<${TicketSurvey} session=${session} ticketId=${ticketId} />`}
+      ${statusOf(ticket)[2] === STEPS.length - 1 && html`<${TicketSurvey} ticketId=${ticketId} />`}
     </div></div>
     <div class="stack dock">
       ${query.error && html`<${Problem} text=${t("loadFailed")} />`}

@@ -1,0 +1,83 @@
+//! The parts of the translation catalogs that the pages load, under `/assets/locales/`.
+//!
+//! `languages.json` has each language's own name by tag. `LANGUAGE/NAMESPACE.json` has the texts
+//! under one top-level key of a catalog, with English in place of those that are missing.
+
+use rust_embed::EmbeddedFile;
+use serde_json::{Map, Value};
+use service_kit::locales;
+
+/// The top-level keys that pages may load.
+const NAMESPACES: [&str; 5] = ["components", "customer", "demo", "staff", "widget"];
+
+/// A JSON file that is derived from catalogs.
+pub(crate) enum Texts {
+    Languages(Vec<(&'static str, EmbeddedFile)>),
+    Namespace { name: &'static str, english: EmbeddedFile, translated: EmbeddedFile },
+}
+
+impl Texts {
+    /// Returns the file at `path`, which may come from a client, or `None` if there is none.
+    pub(crate) fn find(path: &str) -> Option<Self> {
+        if path == "languages.json" {
+            let tags = locales::languages().into_iter();
+            let catalogs = tags.filter_map(|tag| Some((tag, locales::json(tag)?)));
+            return Some(Self::Languages(catalogs.collect()));
+        }
+        let (language, namespace) = path.strip_suffix(".json")?.split_once('/')?;
+        Some(Self::Namespace {
+            name: NAMESPACES.into_iter().find(|name| *name == namespace)?,
+            english: locales::json("en")?,
+            translated: locales::json(language)?,
+        })
+    }
+
+    /// Returns the catalogs from which the file is derived.
+    pub(crate) fn sources(&self) -> Vec<&EmbeddedFile> {
+        match self {
+            Self::Languages(catalogs) => catalogs.iter().map(|(_, catalog)| catalog).collect(),
+            Self::Namespace { english, translated, .. } => vec![english, translated],
+        }
+    }
+
+    /// Returns the file's content. A catalog that is not valid JSON counts as empty.
+    pub(crate) fn to_json(&self) -> Vec<u8> {
+        let content = match self {
+            Self::Languages(catalogs) => {
+                let mut names = Map::new();
+                for (tag, catalog) in catalogs {
+                    let mut name = Value::from(*tag);
+                    translate(&mut name, part(catalog, "languageName"));
+                    names.insert((*tag).to_owned(), name);
+                }
+                Value::Object(names)
+            }
+            Self::Namespace { name, english, translated } => {
+                let mut texts = part(english, name);
+                translate(&mut texts, part(translated, name));
+                texts
+            }
+        };
+        content.to_string().into_bytes()
+    }
+}
+
+/// Returns the value of a top-level key, or null.
+fn part(catalog: &EmbeddedFile, key: &str) -> Value {
+    let mut all: Value = serde_json::from_slice(&catalog.data).unwrap_or_default();
+    all.get_mut(key).map(Value::take).unwrap_or_default()
+}
+
+/// Replaces the texts that have a translation, and adds the plural forms that English lacks.
+pub(crate) fn translate(texts: &mut Value, translation: Value) {
+    match (texts, translation) {
+        (Value::Object(group), Value::Object(translations)) => {
+            for (key, translation) in translations {
+                translate(group.entry(key).or_insert(Value::Null), translation);
+            }
+        }
+        // Translation platforms export a missing translation as an empty text.
+        (text, Value::String(translation)) if !translation.is_empty() => *text = translation.into(),
+        _ => {}
+    }
+}

@@ -1,0 +1,138 @@
+// Tables of records, with search, row actions and paging.
+
+import { useQuery } from "../lib/hooks.js";
+import { html, useState } from "../lib/preact.js";
+import { icon } from "./icon.js";
+import { Menu } from "./menu.js";
+import { t } from "./messages.js";
+import { Empty } from "./states.js";
+import { plain } from "./text.js";
+
+/** @typedef {import("../lib/preact.js").Children} Children */
+/** @template Row @typedef {[heading: string, cell: (row: Row) => Children]} Column */
+/**
+ * @template Row
+ * @typedef {object} ListOptions
+ * @property {string} label
+ * @property {Row[]} rows
+ * @property {Column<Row>[]} columns The first one identifies the row.
+ * @property {(row: Row) => string} name
+ * @property {(row: Row) => string} [href] Makes the first column a link.
+ * @property {(row: Row) => (import("./menu.js").MenuItem | false)[]} [actions]
+ * @property {{icon: import("./icon.js").IconName, title: string, text?: string}} empty
+ * @property {Children} [footer] Replaces the search, for a list that the server pages.
+ */
+
+const ROWS_STEP = 100;
+/** Lists with fewer rows have no search. */
+const SEARCH_FROM = 8;
+
+/** @param {string} label @param {string} [tone] */
+export function badge(label, tone = "neutral") {
+  return html`<span class="badge ${tone}">${label}</span>`;
+}
+
+/** @param {Children} content */
+function cellContent(content) {
+  return typeof content === "string" ? html`<span class="cell">${plain(content || "–")}</span>` : content;
+}
+
+/** @template Row @param {ListOptions<Row>} props */
+function Table({ label, rows, columns, name, href, actions }) {
+  /** @param {Row} row @param {Children} content */
+  const heading = (row, content) =>
+    html`<th scope="row">${href ? html`<a class="link" href=${href(row)}>${content}</a>` : content}</th>`;
+  return html`<div class="rows" role="region" aria-label=${label} tabindex="0"><table class="table">
+    <thead><tr>
+      ${columns.map(([title]) => html`<th scope="col">${title}</th>`)}
+      ${actions && html`<th scope="col"><span class="sr">${t("actions")}</span></th>`}
+    </tr></thead>
+    <tbody>${rows.map(
+      (row) => html`<tr key=${name(row)}>
+        ${columns.map(([, cell], at) => (at === 0 ? heading(row, cellContent(cell(row))) : html`<td>${cellContent(cell(row))}</td>`))}
+        ${
+          actions &&
+          html`<td class="n">
+            <${Menu} class="btn small square ghost" label=${t("actionsFor", { name: name(row) })} items=${actions(row)}>${icon("ellipsis")}<//>
+          </td>`
+        }
+      </tr>`,
+    )}</tbody>
+  </table></div>`;
+}
+
+/** @template Row @param {ListOptions<Row>} props */
+function List(props) {
+  const { rows, columns, empty, footer } = props;
+  const [search, setSearch] = useState("");
+  const [limit, setLimit] = useState(ROWS_STEP);
+  const text = (/** @type {Row} */ row) =>
+    columns
+      .map(([, cell]) => cell(row))
+      .filter((cell) => typeof cell === "string")
+      .join("\n");
+  const found = search ? rows.filter((row) => text(row).toLowerCase().includes(search.trim().toLowerCase())) : rows;
+  return html`<div class="card">
+    ${
+      !footer &&
+      (search || rows.length >= SEARCH_FROM) &&
+      html`<header>
+        <label class="input search">${icon("search")}<input type="search" aria-label=${t("search")} placeholder=${t("search")} value=${search}
+          onInput=${(/** @type {{currentTarget: HTMLInputElement}} */ event) => setSearch(event.currentTarget.value)} /></label>
+        <span class="end muted num" role="status">${t("rowCount", { count: found.length })}</span>
+      </header>`
+    }
+    ${
+      found.length > 0
+        ? html`<${Table} ...${props} rows=${found.slice(0, limit)} />`
+        : html`<${Empty} ...${rows.length > 0 ? { icon: "search", title: t("noMatches") } : empty} />`
+    }
+    ${
+      found.length > limit &&
+      html`<footer>
+        <button type="button" class="btn small" onClick=${() => setLimit(limit + ROWS_STEP)}>${t("showMore")}</button>
+      </footer>`
+    }
+    ${footer}
+  </div>`;
+}
+
+/** @template Row @param {ListOptions<Row>} options */
+export function list(options) {
+  return html`<${List} ...${options} />`;
+}
+
+/** Reads every page of a listing. @template {{nextPageToken: string}} Page @param {(pageToken: string) => Promise<Page>} load */
+export async function allPages(load) {
+  const pages = [await load("")];
+  for (let token = pages[0]?.nextPageToken; token; token = pages.at(-1)?.nextPageToken) pages.push(await load(token));
+  return pages;
+}
+
+/**
+ * Loads one page of a listing, and returns the buttons that turn it. Pages without rows are skipped.
+ * @template {{nextPageToken: string}} Page
+ * @param {(pageToken: string, signal: AbortSignal) => Promise<Page>} load @param {(page: Page) => unknown[]} rowsOf
+ */
+export function usePages(load, rowsOf) {
+  const [tokens, setTokens] = useState([""]);
+  const query = useQuery(
+    async (signal) => {
+      let page = await load(tokens.at(-1) ?? "", signal);
+      while (rowsOf(page).length === 0 && page.nextPageToken) page = await load(page.nextPageToken, signal);
+      return page;
+    },
+    [tokens],
+  );
+  const next = query.data?.nextPageToken;
+  const footer = html`<footer>
+    <span class="grow muted">${t("page", { page: tokens.length })}</span>
+    <button type="button" class="btn small" disabled=${tokens.length === 1} onClick=${() => setTokens(tokens.slice(0, -1))}>
+      ${t("previousPage")}
+    </button>
+    <button type="button" class="btn small" disabled=${!next} onClick=${() => next && setTokens([...tokens, next])}>
+      ${t("nextPage")}
+    </button>
+  </footer>`;
+  return { query, footer };
+}

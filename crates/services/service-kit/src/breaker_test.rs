@@ -1,0 +1,51 @@
+//! Tests of the circuit breaker.
+
+use std::time::Duration;
+
+use tokio::time::advance;
+
+use crate::CircuitBreaker;
+
+const PAUSE: Duration = Duration::from_secs(10);
+
+#[tokio::test(start_paused = true)]
+async fn consecutive_failures_open_the_breaker_until_a_single_trial_succeeds() {
+    let mut breaker = CircuitBreaker::for_calls(PAUSE);
+    breaker.record_failure();
+    breaker.record_success();
+    assert_eq!([(); 4].map(|()| breaker.record_failure()), [false, false, true, false]);
+    advance(PAUSE / 2).await;
+    assert!(!breaker.admit());
+
+    advance(PAUSE / 2).await;
+    assert_eq!([(); 2].map(|()| breaker.admit()), [true, false]);
+    advance(PAUSE).await;
+    assert!(breaker.admit(), "the trial was canceled");
+    breaker.record_success();
+    assert_eq!([(); 2].map(|()| breaker.admit()), [true, true]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn pause_starts_again_when_a_trial_fails() {
+    let mut breaker = CircuitBreaker::for_calls(PAUSE);
+    breaker.open();
+    advance(PAUSE).await;
+    assert!(breaker.admit());
+    advance(PAUSE / 2).await;
+    breaker.record_failure();
+    advance(PAUSE / 2).await;
+    assert!(!breaker.admit());
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_probe_changes_nothing_in_either_direction() {
+    let mut breaker = CircuitBreaker::for_probes(2);
+    let states = [false, true, false, false, true, false, true, true].map(|works| {
+        match works {
+            true => breaker.record_success(),
+            false => breaker.record_failure(),
+        };
+        breaker.is_open()
+    });
+    assert_eq!(states, [false, false, false, true, true, true, true, false]);
+}

@@ -1,0 +1,104 @@
+//! The translated texts of the services and the console.
+//!
+//! Each language has one catalog, `locales/LANGUAGE.json`, in the i18next JSON v4 format. The
+//! services use the keys under `server`, and the console uses the others. Release builds embed the
+//! files, and debug builds read them from the source tree.
+//!
+//! Write each key in full as a string literal, because a test finds the keys in the source.
+
+use std::cmp::Reverse;
+use std::sync::{LazyLock, OnceLock};
+
+use rust_embed::{EmbeddedFile, RustEmbed};
+use serde_json::Value;
+
+/// The language that has every text.
+const ENGLISH: &str = "en";
+
+#[derive(RustEmbed)]
+#[folder = "locales/"]
+struct Files;
+
+struct Catalog {
+    language: String,
+    /// The texts under `server`, parsed on first use.
+    texts: OnceLock<Value>,
+}
+
+/// English, and then the other languages in alphabetical order.
+static CATALOGS: LazyLock<Vec<Catalog>> = LazyLock::new(|| {
+    let tags = Files::iter().filter_map(|name| name.strip_suffix(".json").map(str::to_owned));
+    let mut tags = Vec::from_iter(tags.filter(|tag| tag != ENGLISH));
+    tags.sort();
+    tags.insert(0, ENGLISH.to_owned());
+    tags.into_iter().map(|language| Catalog { language, texts: OnceLock::new() }).collect()
+});
+
+impl Catalog {
+    fn closest(tag: &str) -> &'static Self {
+        let tag = tag.to_ascii_lowercase();
+        let mut subtags = Vec::from_iter(tag.split(['-', '_']));
+        // Chinese tags often have a region instead of a script.
+        if subtags[0] == "zh" && !subtags.contains(&"hans") {
+            let is_traditional = ["hant", "tw", "hk", "mo"].iter().any(|one| subtags.contains(one));
+            subtags.push(if is_traditional { "hant" } else { "hans" });
+        }
+        let shared_subtags = |catalog: &Self| {
+            let language = catalog.language.to_ascii_lowercase();
+            match language.split('-').next() == Some(subtags[0]) {
+                true => language.split('-').filter(|subtag| subtags.contains(subtag)).count(),
+                false => 0,
+            }
+        };
+        let best = CATALOGS.iter().min_by_key(|catalog| Reverse(shared_subtags(catalog)));
+        best.unwrap_or(&CATALOGS[0])
+    }
+
+    fn get(&self, key: &str) -> Option<&str> {
+        let texts = self.texts.get_or_init(|| {
+            let file = json(&self.language);
+            let all = file.and_then(|file| serde_json::from_slice::<Value>(&file.data).ok());
+            all.and_then(|mut all| all.get_mut("server").map(Value::take)).unwrap_or_default()
+        });
+        let mut names = key.strip_prefix("server.")?.split('.');
+        let text = names.try_fold(texts, |group, name| group.get(name))?.as_str();
+        // Translation platforms export a missing translation as an empty text.
+        text.filter(|text| !text.is_empty())
+    }
+}
+
+/// Returns the tags of the languages that have a catalog: English, then the others alphabetically.
+pub fn languages() -> Vec<&'static str> {
+    CATALOGS.iter().map(|catalog| catalog.language.as_str()).collect()
+}
+
+/// Returns a catalog's file with its hash, or `None` if `language` is not one of [`languages`].
+pub fn json(language: &str) -> Option<EmbeddedFile> {
+    let catalog = CATALOGS.iter().find(|catalog| catalog.language == language)?;
+    Files::get(&format!("{}.json", catalog.language))
+}
+
+/// Returns the one of [`languages`] that best serves a tag such as `de-AT` or `zh_TW`, or English.
+pub fn closest(tag: &str) -> &'static str {
+    &Catalog::closest(tag).language
+}
+
+/// Returns a text in the language [`closest`] to `tag`, or else in English, or else its key.
+pub fn text(tag: &str, key: &'static str) -> &'static str {
+    Catalog::closest(tag).get(key).or_else(|| CATALOGS[0].get(key)).unwrap_or(key)
+}
+
+/// Returns a [`text`] with each `{{name}}` replaced by its value, which is inserted as it is.
+pub fn format(tag: &str, key: &'static str, values: &[(&str, &str)]) -> String {
+    let mut rest = text(tag, key);
+    let mut filled = String::new();
+    while let Some((before, after)) = rest.split_once("{{")
+        && let Some((name, after)) = after.split_once("}}")
+    {
+        let value = values.iter().find(|(known, _)| *known == name);
+        filled.push_str(before);
+        filled.push_str(value.map_or("", |(_, value)| *value));
+        rest = after;
+    }
+    filled + rest
+}

@@ -1,0 +1,113 @@
+//! Adds a service's messages, handlers and background work to a node.
+
+use std::sync::Arc;
+
+use proto_api::rpc::Schema;
+use requests::methods::{Handlers, MethodTable};
+
+use crate::{Timer, Worker};
+
+/// Includes the messages that the crate's build script has generated.
+///
+/// `include_messages!("antiphon.desk")` defines the public module `v1` from `antiphon.desk.v1`. With
+/// `stored` as a second argument, it also defines `stored` from `antiphon.desk.store.v1`.
+#[macro_export]
+macro_rules! include_messages {
+    ($package:literal) => {
+        /// The service's public API.
+        #[allow(missing_docs, clippy::all, reason = "generated code")]
+        pub mod v1 {
+            include!(concat!(env!("OUT_DIR"), "/", $package, ".v1.rs"));
+        }
+    };
+    ($package:literal, stored) => {
+        $crate::include_messages!($package);
+
+        // The nesting matches the package, because stored messages refer to public ones.
+        #[allow(missing_docs, clippy::all, reason = "generated code")]
+        mod store {
+            pub(crate) mod v1 {
+                include!(concat!(env!("OUT_DIR"), "/", $package, ".store.v1.rs"));
+            }
+        }
+        use self::store::v1 as stored;
+    };
+}
+
+/// Defines a module's function `declare`, which [`Registry::serve`] takes.
+///
+/// Each arm maps a request type to an expression that returns `Result<Response, Refusal>` and may
+/// await. The first line names the references to the service, the request and the call.
+///
+/// ```text
+/// service_kit::declare_handlers!(|desk: &Desk, request, call| {
+///     v1::GetDeskSettingsRequest => get(desk).await,
+///     v1::SetDeskSettingsRequest => set(desk, request, call).await,
+/// });
+/// ```
+#[macro_export]
+macro_rules! declare_handlers {
+    (|$service:ident: &$state:ty, $request:ident, $call:ident| {
+        $($rpc:ty => $handler:expr,)+
+    }) => {
+        #[allow(unused_variables, reason = "each handler takes only what it needs")]
+        pub(crate) fn declare(handlers: &mut $crate::methods::Handlers<$state>) {
+            $(handlers.add_encoded(
+                <$rpc as $crate::Rpc>::PATH,
+                <$rpc as $crate::Rpc>::READ_ONLY,
+                |$service, $call| Box::pin(async move {
+                    let $request = &$crate::methods::decode::<$rpc>($call)?;
+                    $crate::methods::respond::<$rpc>($handler)
+                }),
+            );)+
+        }
+    };
+}
+
+/// The function that [`declare_handlers!`] defines, for a service with the state `S`.
+pub type Declare<S> = fn(&mut Handlers<S>);
+
+/// Everything that the services add to a node.
+#[derive(Default)]
+pub struct Registry {
+    /// The RPCs and their schemas.
+    pub methods: MethodTable,
+    /// The consumers of the event feeds.
+    pub workers: Vec<Arc<dyn Worker>>,
+    /// The handlers of due records.
+    pub timers: Vec<Arc<dyn Timer>>,
+    /// Plain HTTP routes on the API port, such as a provider's webhook. They bypass authentication
+    /// and rate limits, so each one checks its own signature and bounds its own work. The cluster's
+    /// own pages may call them across origins.
+    pub routes: Vec<axum::Router>,
+    /// The node's metrics registry.
+    pub metrics: telemetry::metrics::Registry,
+    pub(crate) used_links: Vec<crate::links::UsedLink>,
+}
+
+impl Registry {
+    /// Publishes a service's schema, and serves its RPCs with the declared handlers.
+    ///
+    /// # Panics
+    /// Panics unless each RPC has exactly one handler. This fails every test that starts a node.
+    pub fn serve<S: Send + Sync + 'static>(
+        &mut self,
+        schema: &'static Schema,
+        declarations: &[Declare<S>],
+        service: S,
+    ) {
+        self.methods.add_local(Handlers::new(declarations), service);
+        self.publish(schema);
+    }
+
+    fn publish(&mut self, schema: &'static Schema) {
+        for rpc in schema.rpcs {
+            assert!(
+                self.methods.get(rpc.path).is_some(),
+                "{} has no handler; see docs/contributing/add-a-service.md",
+                rpc.path
+            );
+        }
+        self.methods.add_schema(schema);
+    }
+}

@@ -1,0 +1,128 @@
+// Checks that the catalogs agree with each other and with the pages. The services test the texts under `server`.
+
+import assert from "node:assert/strict";
+import { readFileSync, readdirSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+
+const PAGES = fileURLToPath(new URL("../../../crates/apps/console/ui/", import.meta.url));
+const LOCALES = new URL("../../../crates/services/service-kit/locales/", import.meta.url);
+const PROTO = new URL("../../../proto/", import.meta.url);
+const PLURAL = /_(zero|one|two|few|many|other)$/;
+
+const catalogs = new Map(
+  readdirSync(LOCALES).map((file) => [file.replace(".json", ""), JSON.parse(readFileSync(new URL(file, LOCALES)))]),
+);
+const scripts = readdirSync(PAGES, { recursive: true }).filter(
+  (file) => file.endsWith(".js") && !file.startsWith("vendor"),
+);
+const sources = new Map(scripts.map((file) => [file, readFileSync(join(PAGES, file), "utf8")]));
+const schemas = readdirSync(PROTO, { recursive: true }).filter((file) => file.endsWith(".proto"));
+const api = schemas.map((file) => readFileSync(new URL(file, PROTO), "utf8")).join("\n");
+
+/** Returns the pages' texts by `NAMESPACE.SECTION.KEY`, without those that are not translated yet. */
+function textsOf(language) {
+  const { languageName, server, ...namespaces } = catalogs.get(language);
+  const flatten = ([key, value]) =>
+    typeof value === "string"
+      ? [[key, value]]
+      : Object.entries(value).flatMap(([name, inner]) => flatten([`${key}.${name}`, inner]));
+  return new Map(
+    Object.entries(namespaces)
+      .flatMap(flatten)
+      .filter(([, text]) => text),
+  );
+}
+
+/** Returns the modules that a module loads, at once or later. */
+function findImports(file) {
+  const code = sources.get(file).replace(/\/\*\*.*?\*\//gs, "");
+  const paths = [...code.matchAll(/(?:from |import\()"(\.[^"]+)"/g)].map(([, path]) => join(dirname(file), path));
+  return paths.filter((path) => sources.has(path));
+}
+
+const imports = new Map(scripts.map((file) => [file, findImports(file)]));
+
+/** Returns the `NAMESPACE.SECTION` for which a module creates a translator, if it does. */
+const sectionOf = (file) => /translator\("(\w+)", "(\w+)"\)/.exec(sources.get(file))?.slice(1).join(".");
+
+/** Returns the source of the modules that can pass keys to a section's translator: its folder, and that folder's users. */
+function sourceFor(section) {
+  const owner = scripts.find((file) => sectionOf(file) === section);
+  if (!owner) return "";
+  const folder = scripts.filter((file) => dirname(file) === dirname(owner));
+  const users = scripts.filter((file) => imports.get(file).some((imported) => folder.includes(imported)));
+  return [...folder, ...users].map((file) => sources.get(file)).join("\n");
+}
+
+/**
+ * Returns true if the key is an enum value of the API, or if the source has it whole or builds it as in `${name}Hint` or
+ * `code-${name}`.
+ */
+function isUsed(source, key) {
+  if (/^[A-Z_]+$/.test(key) && api.includes(`${key} =`)) return true;
+  const hasName = (name) => source.includes(`"${name}"`) || source.includes(` ${name}: `);
+  const isSplitAt = (at) => {
+    const [head, tail] = [key.slice(0, at), key.slice(at)];
+    return (source.includes(`}${tail}\``) && hasName(head)) || source.includes(`\`${head}\${`);
+  };
+  return hasName(key) || [...key].some((_, at) => at > 0 && isSplitAt(at));
+}
+
+test("every English text is used", () => {
+  const keys = new Set([...textsOf("en").keys()].map((key) => key.replace(PLURAL, "")));
+  const sections = new Set([...keys].map((key) => key.replace(/\.[^.]+$/, "")));
+  const unused = [...sections].flatMap((section) => {
+    const source = sourceFor(section);
+    const own = [...keys].filter((key) => key.startsWith(`${section}.`));
+    return own.filter((key) => !isUsed(source, key.slice(section.length + 1)));
+  });
+  assert.deepEqual(unused, []);
+});
+
+test("a page loads the namespaces that its modules use, and no others", () => {
+  const entryPoints = scripts.filter((file) => file.endsWith("main.js"));
+  assert.ok(entryPoints.includes("widget/main.js"));
+  for (const entryPoint of entryPoints) {
+    const modules = new Set([entryPoint]);
+    for (const file of modules) for (const imported of imports.get(file)) modules.add(imported);
+    const used = new Set([...modules].flatMap((file) => sectionOf(file)?.split(".")[0] ?? []));
+    const loaded = JSON.parse(/startTranslation\((\[.*?\])/.exec(sources.get(entryPoint))[1]);
+    const added = [...modules].flatMap((file) => /addNamespace\("(\w+)"/.exec(sources.get(file))?.[1] ?? []);
+    assert.deepEqual(new Set([...loaded, ...added]), used, entryPoint);
+  }
+});
+
+for (const [language, catalog] of catalogs) {
+  const english = textsOf("en");
+  const texts = textsOf(language);
+
+  test(`${language} has only English's keys, with the same placeholders`, () => {
+    const placeholders = (text) => [...new Set(text.match(/\{\{.*?\}\}/g))].sort();
+    for (const [key, text] of texts) {
+      const original = english.get(key.replace(PLURAL, "_other"));
+      assert.ok(original, `${key} is unknown`);
+      // A form for particular numbers may spell the number out.
+      const isSpecialForm = PLURAL.test(key) && !key.endsWith("_other");
+      const ignored = (name) => isSpecialForm && name === "{{count}}";
+      assert.deepEqual(
+        placeholders(text).filter((name) => !ignored(name)),
+        placeholders(original).filter((name) => !ignored(name)),
+        key,
+      );
+    }
+  });
+
+  test(`${language} has each of its plural forms`, () => {
+    const forms = new Intl.PluralRules(language).resolvedOptions().pluralCategories;
+    const plurals = [...texts.keys()].filter((key) => PLURAL.test(key));
+    const required = plurals.flatMap((key) => forms.map((form) => key.replace(PLURAL, `_${form}`)));
+    assert.deepEqual(new Set(plurals), new Set(required));
+  });
+
+  test(`${language} has a name, and asks for a person in the words that bots recognize`, () => {
+    assert.ok(catalog.languageName);
+    assert.equal(catalog.widget?.bot?.person, catalog.server?.bots?.person);
+  });
+}

@@ -1,0 +1,42 @@
+// How the cluster screen interprets a status.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { groupsWithoutQuorum, nextFailures, situationOf } from "../../../crates/apps/console/ui/cluster/health.js";
+
+const SITES = ["fra", "iad", "sin"];
+
+/** Returns a status with one node in each site, of which the last leads both groups. */
+function statusWith(...downSites) {
+  const nodes = SITES.map((site) => ({ node: `${site}-1`, site, reachable: !downSites.includes(site) }));
+  const members = nodes.map(({ node }) => ({ node, voter: true }));
+  const groups = ["control", "c1"].map((group) => ({ group, leader: "sin-1", members, jointVoters: [] }));
+  return { nodes, groups, health: downSites.length > 0 ? "HEALTH_DEGRADED" : "HEALTH_OK" };
+}
+
+test("the worst condition describes the cluster", () => {
+  assert.deepEqual(situationOf(statusWith()), { kind: "fine" });
+  assert.deepEqual(situationOf(statusWith("fra")), { kind: "siteDown", sites: ["fra"] });
+  assert.deepEqual(situationOf(statusWith("sin")), { kind: "electing", groups: ["c1"] });
+  assert.deepEqual(situationOf(statusWith("fra", "sin")), { kind: "noQuorum", groups: ["c1"] });
+});
+
+test("three sites survive one failure, and then no other", () => {
+  const fatal = (status) =>
+    nextFailures(status).flatMap(({ kind, site, stops }) => (stops.length > 0 ? (site ?? kind) : []));
+  assert.deepEqual(fatal(statusWith()), ["twoSites"]);
+  assert.deepEqual(fatal(statusWith("fra")), ["node", "iad", "sin", "twoSites"]);
+});
+
+test("a group that is changing its voters needs a majority of both sets", () => {
+  const status = statusWith("fra");
+  status.groups[1].jointVoters = [{ nodes: ["fra-1", "iad-1", "sin-1"] }, { nodes: ["fra-1", "iad-1"] }];
+  assert.deepEqual(groupsWithoutQuorum(status, []), ["c1"]);
+});
+
+test("a node with a rolled-back disk has no vote", () => {
+  const status = statusWith("fra");
+  status.nodes[1].identityConflict = "IDENTITY_CONFLICT_ROLLED_BACK";
+  assert.deepEqual(groupsWithoutQuorum(status, []), ["control", "c1"]);
+});

@@ -1,0 +1,82 @@
+// Choosing a language, loading its texts and filling them in.
+
+import assert from "node:assert/strict";
+import { before, test } from "node:test";
+import { setImmediate as settle } from "node:timers/promises";
+
+import { language, matchLanguage, startTranslation, translator } from "../../../crates/apps/console/ui/lib/i18n.js";
+import { signal } from "../../../crates/apps/console/ui/lib/preact.js";
+
+const FILES = {
+  languages: { en: "English", de: "Deutsch", pl: "Polski", "pt-BR": "", "pt-PT": "", "zh-Hans": "", "zh-Hant": "" },
+  "en/staff": { desk: { hello: "Hello, {{name}}", files_one: "One file", files_other: "{{count}} files" } },
+  "pl/staff": { desk: { files_one: "{{count}} plik", files_few: "{{count}} pliki", files_other: "{{count}} plików" } },
+};
+const requested = [];
+const wanted = signal(["en-GB"]);
+const t = translator("staff", "desk");
+
+before(async () => {
+  globalThis.document = { documentElement: {} };
+  globalThis.fetch = async (url) => {
+    const name = url.slice("/assets/locales/".length, -".json".length);
+    requested.push(name);
+    return { ok: name in FILES, json: async () => FILES[name] };
+  };
+  await startTranslation(["staff"], () => wanted.value);
+});
+
+async function choose(...tags) {
+  for (const tag of tags) wanted.value = [tag];
+  await settle();
+}
+
+test("a page loads only its own language", () => {
+  assert.deepEqual(requested, ["languages", "en/staff"]);
+});
+
+test("a tag selects the language with its script and region", () => {
+  const cases = {
+    "de-AT": "de",
+    zh: "zh-Hans",
+    zh_TW: "zh-Hant",
+    "zh-Hans-HK": "zh-Hans",
+    pt: "pt-BR",
+    "pt-PT": "pt-PT",
+    fr: "en",
+  };
+  for (const [tag, expected] of Object.entries(cases)) assert.equal(matchLanguage([tag]), expected, tag);
+  assert.equal(matchLanguage(["", "not a tag", "fr", "de", "en"]), "de");
+});
+
+test("a count selects the language's plural form", async () => {
+  await choose("en");
+  assert.deepEqual(
+    [0, 1, 1234].map((count) => t("files", { count })),
+    ["0 files", "One file", "1,234 files"],
+  );
+  await choose("pl");
+  assert.deepEqual(
+    [1, 22, 25].map((count) => t("files", { count })),
+    ["1 plik", "22 pliki", "25 plików"],
+  );
+  assert.equal(document.documentElement.lang, "pl");
+});
+
+test("a value cannot reorder the sentence or add a placeholder", async () => {
+  await choose("en");
+  assert.equal(t("hello", { name: "\u202e{{name}}" }), "Hello, {{name}}");
+  assert.equal(t("hello", { name: "שרה" }), "Hello, \u2068שרה\u2069");
+});
+
+test("a key from a newer server has no text", () => {
+  assert.equal(t.optional("unheardOf"), undefined);
+  assert.equal(t.optional("constructor"), undefined);
+});
+
+test("the page keeps its language if the new one does not load", async (context) => {
+  context.mock.method(console, "error", () => {});
+  await choose("en");
+  await choose("de");
+  assert.equal(language.value, "en");
+});
