@@ -2,8 +2,8 @@
 //!
 //! An [`Adapter`] verifies and parses inbound data, sends one message, and probes its provider. It
 //! stores nothing and never retries. Deduplication, ordering, retries, health and failover are
-//! shared by all adapters, and live in the `channels` service. The `mail` and `messengers` crates
-//! implement the adapters.
+//! shared by all adapters, and live in the `channels` service. The `channel-mail` and
+//! `channel-messengers` crates implement the adapters.
 //!
 //! Invariant: no error or log line of an adapter contains a credential or a message's text.
 

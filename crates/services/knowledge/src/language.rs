@@ -1,5 +1,7 @@
 //! Normalizes language tags, and compares an article's language with a reader's.
 
+use service_kit::locales;
+
 const TAG_BYTES_MAX: usize = 35;
 
 /// Returns a tag in its conventional case, such as `zh-Hans` or `en-GB`, or `None` if it is not one.
@@ -25,17 +27,17 @@ pub(crate) fn primary(tag: &str) -> &str {
     tag.split('-').next().unwrap_or_default()
 }
 
-/// Returns a language's name in that language, or else its tag.
+/// Returns a language's name in that language, or else its tag. Articles may have languages without a
+/// catalog.
 pub(crate) fn name(tag: &str) -> &str {
     match tag {
-        "en" => "English",
-        "de" => "Deutsch",
+        _ if locales::languages().contains(&tag) => locales::text(tag, "languageName"),
         "es" => "Español",
         "fr" => "Français",
         "ja" => "日本語",
         "zh" => "中文",
-        "zh-Hans" | "zh-CN" => "简体中文",
-        "zh-Hant" | "zh-TW" => "繁體中文",
+        "zh-CN" => "简体中文",
+        "zh-TW" => "繁體中文",
         other => other,
     }
 }

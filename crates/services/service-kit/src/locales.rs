@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use std::sync::{LazyLock, OnceLock};
 
 use rust_embed::{EmbeddedFile, RustEmbed};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 /// The language that has every text.
 const ENGLISH: &str = "en";
@@ -21,7 +21,7 @@ struct Files;
 
 struct Catalog {
     language: String,
-    /// The texts under `server`, parsed on first use.
+    /// The language's name and the texts under `server`, parsed on first use.
     texts: OnceLock<Value>,
 }
 
@@ -57,11 +57,12 @@ impl Catalog {
     fn get(&self, key: &str) -> Option<&str> {
         let texts = self.texts.get_or_init(|| {
             let file = json(&self.language);
-            let all = file.and_then(|file| serde_json::from_slice::<Value>(&file.data).ok());
-            all.and_then(|mut all| all.get_mut("server").map(Value::take)).unwrap_or_default()
+            let parsed = file.and_then(|file| serde_json::from_slice(&file.data).ok());
+            let mut groups: Map<String, Value> = parsed.unwrap_or_default();
+            groups.retain(|name, _| matches!(name.as_str(), "server" | "languageName"));
+            Value::Object(groups)
         });
-        let mut names = key.strip_prefix("server.")?.split('.');
-        let text = names.try_fold(texts, |group, name| group.get(name))?.as_str();
+        let text = key.split('.').try_fold(texts, |group, name| group.get(name))?.as_str();
         // Translation platforms export a missing translation as an empty text.
         text.filter(|text| !text.is_empty())
     }

@@ -97,3 +97,8 @@ fn only_catalogs_are_served() {
     assert!(locales::json("de").is_some());
     assert!(locales::json("../locales/de").is_none());
 }
+
+#[test]
+fn each_language_has_its_own_name() {
+    assert_eq!(locales::text("de", "languageName"), "Deutsch");
+}

@@ -11,7 +11,7 @@
 //! | `event` | Event types, filters and the CloudEvents format. |
 //! | `handlers`, `feed` | `WebhookService` and `EventService`. |
 //! | `worker`, `timers` | Creating, sending and cleaning up deliveries. |
-//! | `sender` | Signed HTTP requests to the addresses that `address-guard` allows. |
+//! | `sender` | Signed HTTP requests to the addresses that `outbound::address_guard` allows. |
 //!
 //! Invariant: a URL can contain a secret, so it is stored encrypted and appears in no log, error or
 //! response. Only its origin does.

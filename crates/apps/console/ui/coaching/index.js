@@ -23,7 +23,6 @@ export function Screen() {
   const tabs = TABS.filter(({ role }) => hasRole(role));
   const { id, Content } = tabs.find((tab) => tab.id === route.value.query.get("tab")) ?? TABS[0];
   useEffect(() => () => showDialog(), []);
-  // The class `settings` styles the tables, forms and dialogs of `settings/kit`.
   return html`<main class="page-layout coaching">
     <${Page} title=${t("coaching")}>
       <${Tabs} label=${t("coaching")} tabs=${tabs.map((tab) => ({ id: tab.id, label: t(tab.id) }))} selected=${id}

@@ -40,7 +40,6 @@ export function Screen() {
     if (document.activeElement === document.body) root.current?.querySelector("h1")?.focus();
     return () => showDialog();
   }, [path]);
-  // The class `settings` styles the tables, forms and dialogs of `settings/kit`.
   return html`<main ref=${root} class="page-layout incidents">
     <${CurrentPage} key=${path} id=${id} action=${action} /><${CurrentDialog} />
   </main>`;

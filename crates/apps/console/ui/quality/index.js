@@ -97,6 +97,5 @@ export function Screen() {
     if (document.activeElement === document.body) root.current?.querySelector("h1")?.focus();
     return () => showDialog();
   }, [id]);
-  // The class `settings` styles the tables, forms and dialogs of `settings/kit`.
   return html`<main ref=${root} class="page-layout quality"><${CurrentPage} key=${id} id=${id} /><${CurrentDialog} /></main>`;
 }
