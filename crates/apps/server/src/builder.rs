@@ -463,7 +463,7 @@ async fn serve_clients(
     listener: Box<dyn Listener>,
     (storage, control, services): (&NodeStorage, &ControlPlane, &NodeServices),
     features: &Services,
-) -> Result<ClientServices, NodeError> {
+) -> ClientServices {
     let (cells, forwarder) = (services.cells.clone(), services.forwarder.clone());
     cells.set_audit_log(&features.audit);
     let known = (control.state.clone(), control.routing_config.clone());
@@ -500,20 +500,20 @@ async fn serve_clients(
     let age = Duration::from_secs(config.limits.connection_age_s);
     let callers = ListenerRole::Clients(ServiceSet {
         metrics: Some(rpc.clone()),
-        routes: client_routes((config, env), (&edge, &methods, &health), features)?,
+        routes: client_routes((config, env), (&edge, &methods, &health), features),
         executor: env.edge.clone(),
     });
     let bounds =
         ListenerLimits::api(connections, age).within_open_file_limit(Port::Api, env.usage.clone());
     let api = Server::start(listener, callers, bounds, &env.random);
-    Ok(ClientServices {
+    ClientServices {
         cluster,
         aggregator,
         health,
         api,
         rpc,
         dispatcher: crate::services::connect(features, &edge, &methods),
-    })
+    }
 }
 
 /// Returns the routes of the API port: the RPCs, the web pages and the services' own routes.
@@ -521,18 +521,17 @@ fn client_routes(
     (config, env): (&Config, &Env),
     (edge, methods, health): (&Edge, &MethodTable, &Health),
     features: &Services,
-) -> Result<Routes, NodeError> {
+) -> Routes {
     let console = features.console.clone();
     let origins: api::OriginPolicy =
         Arc::new(move |origin, host| console.allows_origin(origin, host));
     let access = access_control(config, env, features);
-    let rpcs = api::routes(edge, methods, health, origins.clone(), access)
-        .map_err(|error| NodeError::Routes(error.into()))?;
+    let rpcs = api::routes(edge, methods, health, origins.clone(), access);
     let mut router = web_console::add_routes(rpcs.into_axum_router(), &features.console);
     for routes in &features.routes {
         router = router.merge(api::with_cors(routes.clone(), origins.clone()));
     }
-    Ok(Routes::from(router).prepare())
+    Routes::from(router).prepare()
 }
 
 /// Returns what the web console and the chat widget need to know about the node and the cluster.
@@ -621,8 +620,7 @@ pub(crate) async fn build_node(
     let features = crate::services::start(&context, hosts, console).await?;
     cluster.console.set(&features.console);
     let client_services =
-        serve_clients((config, env), listeners.api, (&storage, &control, &inner), &features)
-            .await?;
+        serve_clients((config, env), listeners.api, (&storage, &control, &inner), &features).await;
     let readiness_state = ReadinessState::default();
     let probe = control.quorum_probe(&inner.cells);
     let admin = serve_admin(

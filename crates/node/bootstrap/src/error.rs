@@ -201,9 +201,6 @@ pub enum NodeError {
     /// A service uses a link that no other service provides.
     #[error("{0}")]
     MissingLink(String),
-    /// The gRPC services could not be built.
-    #[error(transparent)]
-    Routes(Box<dyn std::error::Error + Send + Sync>),
 }
 
 impl NodeError {
@@ -249,11 +246,9 @@ impl NodeError {
                 _ => "IO_FAILED",
             },
             Self::Log(_) | Self::Snapshots(_) => "IO_FAILED",
-            Self::Replica(_)
-            | Self::Group(_)
-            | Self::Members(_)
-            | Self::MissingLink(_)
-            | Self::Routes(_) => "START_FAILED",
+            Self::Replica(_) | Self::Group(_) | Self::Members(_) | Self::MissingLink(_) => {
+                "START_FAILED"
+            }
         }
     }
 

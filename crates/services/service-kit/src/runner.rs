@@ -328,8 +328,8 @@ impl Runner {
             sleep(UPKEEP_INTERVAL).await;
         }
         let log = &platform::Throttle::default();
-        let (mut firing, mut running) =
-            (FuturesUnordered::new(), BTreeMap::<Key, Arc<Record>>::new());
+        let mut firing = FuturesUnordered::new();
+        let mut running = BTreeMap::<Key, Arc<Record>>::new();
         // The timers that have failed wait until every other due timer has had its turn.
         let mut failed = BTreeSet::<Key>::new();
         loop {
@@ -347,18 +347,7 @@ impl Runner {
                     continue;
                 }
                 running.insert(record.key.clone(), record.clone());
-                let record = record.clone();
-                firing.push(async move {
-                    if let Err(refused) = timer.fire(group, &record).await {
-                        log_failure(log, (group, timer.kind()), &refused);
-                    }
-                    let latest = replica.records().get(&record.key).map(|now| now.revision);
-                    let has_failed = latest == Some(record.revision);
-                    if has_failed {
-                        sleep(RetryPolicy::RUNNER.delay(1)).await;
-                    }
-                    (record, has_failed)
-                });
+                firing.push(fire(group, replica, timer, record.clone(), log));
             }
             let revision = records.revision();
             let next_due_ms = records.timers(timer.kind()).next().map(|record| record.due_at_ms);
@@ -579,6 +568,26 @@ impl ProblemSource for Runner {
         };
         store.led_groups().into_iter().flat_map(quotas).collect()
     }
+}
+
+/// Fires a timer, and returns its record and whether it failed, which is when the record is
+/// unchanged. After a failure, it first waits for the retry delay.
+async fn fire(
+    group: u32,
+    replica: &dyn RecordReplica,
+    timer: &dyn Timer,
+    record: Arc<Record>,
+    log: &platform::Throttle,
+) -> (Arc<Record>, bool) {
+    if let Err(refused) = timer.fire(group, &record).await {
+        log_failure(log, (group, timer.kind()), &refused);
+    }
+    let latest = replica.records().get(&record.key).map(|now| now.revision);
+    let has_failed = latest == Some(record.revision);
+    if has_failed {
+        sleep(RetryPolicy::RUNNER.delay(1)).await;
+    }
+    (record, has_failed)
 }
 
 /// Returns the records whose timers may fire now, earliest first.

@@ -202,8 +202,8 @@ async fn admin_call_is_routed_by_node_name_and_rejects_control_characters() {
 
 #[test]
 fn method_table_has_exactly_the_unary_rpcs_of_the_schema() {
-    let schema =
-        crate::server::public_schema(&Default::default()).expect("the schema is well formed");
+    let schema = crate::server::reflection::public_schema(&[&proto_api::v1::SCHEMA])
+        .expect("the schema is well formed");
     let mut expected = Vec::new();
     for file in &schema.file {
         for service in &file.service {

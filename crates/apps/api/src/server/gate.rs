@@ -38,9 +38,6 @@ use crate::edge::calls::LONG_POLL;
 /// The path prefix of the health service. It has no rate limit, because a load balancer or the SDK
 /// would take a refusal for a dead node.
 const HEALTH: &str = "/grpc.health.v1.Health/";
-/// The path prefixes of the reflection services.
-const REFLECTION: [&str; 2] =
-    ["/grpc.reflection.v1.ServerReflection/", "/grpc.reflection.v1alpha.ServerReflection/"];
 
 /// Determines who may call the API, and how often.
 #[derive(Clone)]
@@ -105,7 +102,7 @@ impl Gate {
                 let credential = self.authorize(rpc, request.headers(), &mut caller);
                 (rpc.streaming, credential.map_err(errors::status)?)
             }
-            None if REFLECTION.iter().any(|prefix| path.starts_with(prefix)) => {
+            None if super::reflection::PREFIXES.iter().any(|prefix| path.starts_with(prefix)) => {
                 self.charge(&caller).map_err(errors::status)?;
                 (true, None)
             }

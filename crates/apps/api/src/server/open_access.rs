@@ -51,6 +51,5 @@ pub(crate) async fn admin_routes(edge: &Edge, origins: &[String]) -> Routes {
         request.headers_mut().insert(AUTHORIZATION, token);
         request
     });
-    let routes = routes.expect("the schema is well formed");
     Routes::from(routes.into_axum_router().layer(sign))
 }

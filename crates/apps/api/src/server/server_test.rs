@@ -2,6 +2,7 @@
 
 use grpc::api::v1::cluster_service_client::ClusterServiceClient;
 use grpc::api::v1::conversation_service_client::ConversationServiceClient;
+use prost::Message as _;
 use proto_api::v1::{CheckRoutingConfigRequest, OpenRequest, SendRequest};
 use requests::{PUBLIC_PACKAGE, limits};
 use tonic::body::Body;
@@ -15,7 +16,7 @@ use crate::edge::fake;
 
 #[test]
 fn reflection_exposes_only_the_public_package_and_error_details() {
-    let schema = public_schema(&MethodTable::default()).expect("compiled in");
+    let schema = reflection::public_schema(&[&proto_api::v1::SCHEMA]).expect("compiled in");
     let services: Vec<_> = schema
         .file
         .iter()
