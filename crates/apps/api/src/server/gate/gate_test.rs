@@ -77,8 +77,7 @@ impl TestNode {
         };
         let (methods, health) = (edge.full_method_table(), Health::new().await);
         let routes =
-            crate::routes(&edge, &methods, &health, std::sync::Arc::new(|_, _| false), access)
-                .unwrap();
+            crate::routes(&edge, &methods, &health, std::sync::Arc::new(|_, _| false), access);
         Self { edge, deps, routes, token }
     }
 
