@@ -20,9 +20,15 @@ test("an agent signs in, sees only their own screens, and signs out @gate", asyn
   await expect(page.getByText("This screen needs the role Admin.")).toBeVisible();
   await expect(page.getByRole("navigation", { name: "Main" }).getByRole("link")).toHaveText([
     "Desk",
+    "Tickets",
     "Team",
     "Customers",
+    "Knowledge",
+    "Schedule",
+    "Quality",
+    "Coaching",
     "Incidents",
+    "Search",
     "Settings",
   ]);
 
