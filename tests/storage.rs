@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use client::{Client, Options};
 use testkit::cluster::{SITES, free_port};
+use testkit::damage::{MARKER_BYTES, middle_data_byte, written_len};
 use tokio::process::Command;
 use tokio::time::timeout;
 
@@ -20,9 +21,6 @@ use crate::support::{TIMEOUT, TestCluster, binary, people, temp_dir};
 const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Size of a log segment's header.
 const SEGMENT_HEADER_BYTES: usize = 32;
-/// Size of the sync marker, the log frame that follows each batch of writes as evidence that the
-/// batch was synced.
-const MARKER_BYTES: usize = 24;
 
 /// Opens 20 conversations to put data in the log. Returns the ID of the last one.
 async fn open_conversations(cluster: &TestCluster, round: &str) -> anyhow::Result<String> {
@@ -56,9 +54,9 @@ fn segments(dir: &Path) -> Vec<PathBuf> {
 fn active_segment(dir: &Path) -> anyhow::Result<(PathBuf, Vec<u8>, usize)> {
     for path in segments(dir).into_iter().rev() {
         let bytes = std::fs::read(&path)?;
-        let last = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
-        if last >= SEGMENT_HEADER_BYTES {
-            return Ok((path, bytes, last + 1));
+        let end = written_len(&bytes);
+        if end > SEGMENT_HEADER_BYTES {
+            return Ok((path, bytes, end));
         }
     }
     anyhow::bail!("the log is empty in {}", dir.display())
@@ -86,8 +84,8 @@ async fn corrupt_acknowledged_record_stops_node_with_instructions() -> anyhow::R
     let mut cluster = TestCluster::start().await?;
     open_conversations(&cluster, "whole").await?;
     cluster.kill(1).await?;
-    let (path, mut bytes, end) = active_segment(&cluster.nodes[1].data)?;
-    let middle = SEGMENT_HEADER_BYTES + (end - SEGMENT_HEADER_BYTES) / 2;
+    let (path, mut bytes, _) = active_segment(&cluster.nodes[1].data)?;
+    let middle = middle_data_byte(&bytes).context("the log holds no data")?;
     bytes[middle] ^= 0x55;
     std::fs::write(&path, bytes)?;
     cluster.serve(1)?;

@@ -8,21 +8,18 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
+use testkit::damage::{middle_data_byte, written_len};
 
 use crate::scenario::DataFile;
 
 /// Flips one bit near the middle of the written data in the newest file of the given kind.
-///
-/// Zero bytes are skipped, because they may be padding between two frames, which is never read and
-/// is not covered by a checksum.
 ///
 /// # Errors
 /// Fails if there is no such file or the file is empty.
 pub fn flip_bit(data: &Path, kind: DataFile) -> anyhow::Result<()> {
     let path = newest_file(data, kind)?;
     let mut bytes = std::fs::read(&path)?;
-    let at = (written_len(&bytes) / 2..bytes.len()).find(|at| bytes[*at] != 0);
-    let at = at.with_context(|| format!("{} is empty", path.display()))?;
+    let at = middle_data_byte(&bytes).with_context(|| format!("{} is empty", path.display()))?;
     bytes[at] ^= 0x10;
     let file = File::options().write(true).open(&path)?;
     file.write_all_at(&bytes[at..=at], at as u64)?;
@@ -86,11 +83,6 @@ pub fn corruption_log_message(kind: DataFile) -> &'static str {
     }
 }
 
-/// Returns the length of `bytes` without trailing zeros.
-fn written_len(bytes: &[u8]) -> usize {
-    bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
-}
-
 /// Returns the most recently modified file of the given kind.
 fn newest_file(data: &Path, kind: DataFile) -> anyhow::Result<PathBuf> {
     let (folder, extension) = match kind {
@@ -101,7 +93,7 @@ fn newest_file(data: &Path, kind: DataFile) -> anyhow::Result<PathBuf> {
     let mut found = Vec::new();
     collect_files(&data.join(folder), &mut found);
     found.retain(|path| path.extension().is_some_and(|is| is == extension));
-    let changed = |path: &PathBuf| path.metadata().and_then(|it| it.modified()).ok();
+    let changed = |path: &PathBuf| path.metadata().and_then(|metadata| metadata.modified()).ok();
     let newest_file = found.into_iter().max_by_key(changed);
     newest_file.with_context(|| format!("no {kind:?} file found in {}", data.display()))
 }
@@ -140,15 +132,5 @@ mod tests {
             flip_bit(dir.path(), DataFile::Archive).is_err(),
             "there is no archive file to corrupt"
         );
-    }
-
-    #[test]
-    fn flip_skips_zero_padding_between_frames() {
-        let dir = tempfile::tempdir().unwrap();
-        std::fs::create_dir(dir.path().join("log")).unwrap();
-        let path = dir.path().join("log/0000000001.wal");
-        std::fs::write(&path, [7, 7, 7, 0, 0, 0, 7, 7]).unwrap();
-        flip_bit(dir.path(), DataFile::Log).unwrap();
-        assert_eq!(std::fs::read(&path).unwrap(), [7, 7, 7, 0, 0, 0, 0x17, 7]);
     }
 }

@@ -5,6 +5,7 @@
 //! | [`cluster`] | a cluster of real `antiphon` processes |
 //! | [`cell`], [`group`] | one cell with its actors, on a fake Raft group |
 //! | [`canaries`] | a search for user data in logs and other output |
+//! | [`damage`] | a byte of a data file to corrupt |
 //! | [`allocator`] | an allocator that counts live bytes |
 //! | [`reference`](mod@reference) | a check that a generated documentation page is current |
 //!
@@ -16,5 +17,6 @@ pub mod bearer;
 pub mod canaries;
 pub mod cell;
 pub mod cluster;
+pub mod damage;
 pub mod group;
 pub mod reference;
