@@ -4,10 +4,11 @@ import { Checkbox } from "../components/field.js";
 import { icon } from "../components/icon.js";
 import { errorText } from "../components/states.js";
 import { Transcript } from "../components/transcript.js";
+import { languageName } from "../conversations/summary.js";
 import { ApiError } from "../lib/connect.js";
 import { connection } from "../lib/connection.js";
 import { useQuery } from "../lib/hooks.js";
-import { language, stripBidiControls } from "../lib/i18n.js";
+import { language } from "../lib/i18n.js";
 import { html, useEffect, useMemo, useRef, useState } from "../lib/preact.js";
 import { t } from "./messages.js";
 import { MODEL_CALL, optionsOf, setTranslation, translationOf } from "./options.js";
@@ -120,15 +121,6 @@ function useLiveTranslation({ conversation: { conversationId }, items }, stored,
       .finally(() => setBusy(false));
   }, [sequence, into]);
   return { all, isBusy, error, hasSkipped: skipped.length > 0, retry: () => setFailure(undefined) };
-}
-
-/** @param {string} tag */
-function languageName(tag) {
-  try {
-    return new Intl.DisplayNames([language.value], { type: "language" }).of(tag) ?? tag;
-  } catch {
-    return stripBidiControls(tag);
-  }
 }
 
 /** @param {{id: string, live: ReturnType<typeof useLiveTranslation>}} props */

@@ -6,14 +6,13 @@ import { showForm } from "../components/form-dialogs.js";
 import { list } from "../components/list.js";
 import { whenLoaded } from "../components/states.js";
 import { connection, newId } from "../lib/connection.js";
+import { DAY_MS } from "../lib/dates.js";
 import { dateTime, number } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
 import { numberField } from "./goals.js";
 import { t } from "./messages.js";
 import { skillText } from "./training.js";
-
-const DAY_MS = 86_400_000;
 
 /** @param {coaching.DevelopmentPlan} plan @param {() => void} reload */
 function showEdit({ agent, displayName, concurrentMax, dailyMax, onboardingUntilWallMs, earnedSkills }, reload) {

@@ -2,7 +2,7 @@
 
 import { route, setQuery } from "../app/router.js";
 import { hasRole, me } from "../app/session.js";
-import { Field } from "../components/field.js";
+import { Select } from "../components/field.js";
 import { icon } from "../components/icon.js";
 import { badge, list } from "../components/list.js";
 import { t as common } from "../components/messages.js";
@@ -112,10 +112,7 @@ export function Scorecards() {
       .call("CoachingService/GetScorecards", { month, csv: true })
       .then((found) => saveCsv(found.csv, `scorecards-${found.month}.csv`), toastError);
   return html`<div class="toolbar">
-      <${Field} as="select" label=${t("month")} value=${month}
-        onInput=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => setQuery({ month: event.currentTarget.value })}>
-        ${months().map(([value, label]) => html`<option key=${value} value=${value}>${label}</option>`)}
-      <//>
+      <${Select} label=${t("month")} value=${month} options=${months()} onChange=${(chosen) => setQuery({ month: chosen })} />
       ${query.data?.hasSample && badge(common("sampleData"), "outline")}
       ${isSupervisor && html`<button type="button" class="btn end" onClick=${download}>${icon("download")}${t("export")}</button>`}
     </div>

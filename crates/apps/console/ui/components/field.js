@@ -21,6 +21,19 @@ export function Field({ label, hint, error, as = "input", children, ...control }
   </div>`;
 }
 
+/**
+ * A labeled select that reports each choice at once. An option is a value and its text.
+ * @template {string} Value
+ * @param {{label: string, value: Value, options: string[][], onChange: (value: Value) => void}} props
+ */
+export function Select({ label, value, options, onChange }) {
+  /** @param {{currentTarget: HTMLSelectElement}} event */
+  const onInput = (event) => onChange(/** @type {Value} */ (event.currentTarget.value));
+  return html`<${Field} as="select" label=${label} value=${value} onInput=${onInput}>
+    ${options.map(([option, text]) => html`<option key=${option} value=${option}>${text}</option>`)}
+  <//>`;
+}
+
 /** A labeled checkbox. @param {{label: string} & ControlAttributes} props */
 export function Checkbox({ label, ...control }) {
   return html`<label class="checkbox"><input type="checkbox" ...${control} />${label}</label>`;

@@ -2,9 +2,10 @@
 
 import { ApiError } from "../lib/connect.js";
 import { useAction } from "../lib/hooks.js";
-import { html, useId, useState } from "../lib/preact.js";
+import { html, useEffect, useId, useRef, useState } from "../lib/preact.js";
 import { useDraft, valueAt } from "./draft.js";
 import { Controls } from "./form-controls.js";
+import { CurrentDialog, showDialog } from "./form-dialogs.js";
 import { icon } from "./icon.js";
 import { t } from "./messages.js";
 import { ErrorBanner } from "./states.js";
@@ -13,6 +14,20 @@ import { toast } from "./toast.js";
 
 /** @typedef {import("../lib/preact.js").Children} Children */
 /** @typedef {{title: string, text?: string, fields: import("./draft.js").FieldSpec[]}} FieldGroup */
+
+/**
+ * A screen that shows one page at a time. When `path` changes, the open dialog closes.
+ * @param {{class: string, path?: string, children: Children}} props
+ */
+export function PageScreen({ class: classes, path, children }) {
+  const root = useRef(/** @type {HTMLElement | null} */ (null));
+  useEffect(() => {
+    // The link or button that led here is gone.
+    if (document.activeElement === document.body) root.current?.querySelector("h1")?.focus();
+    return () => showDialog();
+  }, [path]);
+  return html`<main ref=${root} class="page-layout ${classes}">${children}<${CurrentDialog} /></main>`;
+}
 
 /** @param {{title: string, text?: string, parent?: {href: string, title: string}, actions?: Children, children: Children}} props */
 export function Page({ title, text, parent, actions, children }) {

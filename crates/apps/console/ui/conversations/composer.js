@@ -61,7 +61,7 @@ export function Composer({ conversation, onSent }) {
         ${icon(mode === "barge" ? "eye" : "lock", "s")}${t(MODES[mode].hint)}
       </p>
     </div>
-    <textarea ref=${input} dir="auto" aria-label=${t(mode)} aria-describedby=${hintId} placeholder=${t(`${mode}Placeholder`)} value=${draft.text}
+    <textarea ref=${input} class="composer-text" dir="auto" aria-label=${t(mode)} aria-describedby=${hintId} placeholder=${t(`${mode}Placeholder`)} value=${draft.text}
       onInput=${() => writeDraft(key, input.current?.value ?? "")} onKeyDown=${sendOnEnter} />
     <${ErrorBanner} error=${action.error} />
     <div class="row">

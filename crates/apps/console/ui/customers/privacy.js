@@ -7,6 +7,7 @@ import { icon } from "../components/icon.js";
 import { allPages } from "../components/list.js";
 import { toast } from "../components/toast.js";
 import { readOn } from "../conversations/reader.js";
+import { saveFile } from "../lib/attachments.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
 import { html, useEffect, useMemo, useState } from "../lib/preact.js";
@@ -44,9 +45,7 @@ export function ExportDialog({ customer, onClose }) {
   useEffect(() => () => closed.abort(), []);
   async function submit() {
     const data = await collect(customer.customerId, closed.signal, setProgress).finally(() => setProgress(undefined));
-    const href = URL.createObjectURL(new Blob([JSON.stringify(data, null, 2)], { type: "application/json" }));
-    Object.assign(document.createElement("a"), { href, download: `${customer.customerId}.json` }).click();
-    setTimeout(() => URL.revokeObjectURL(href), 60_000);
+    saveFile(new Blob([JSON.stringify(data, null, 2)]), `${customer.customerId}.json`);
   }
   return html`<${Dialog} title=${t("exportTitle", { name: profileName(customer) })} description=${t("exportText")}
     submitLabel=${t("download")} onSubmit=${submit} onClose=${onClose}>

@@ -155,7 +155,7 @@ export function Composer({ work, delivery }) {
       ${!isNote && html`<${ReplyLimits} delivery=${delivery} />`}
     </div>
     ${refusal && html`<div class="banner bad" role="alert">${icon("circle-alert")}<p class="grow wrap">${refusal.text}</p></div>`}
-    <textarea ref=${field} dir="auto" value=${text} aria-label=${t(mode)} placeholder=${t(placeholder)} aria-autocomplete="list"
+    <textarea ref=${field} class="composer-text" dir="auto" value=${text} aria-label=${t(mode)} placeholder=${t(placeholder)} aria-autocomplete="list"
       aria-controls=${active >= 0 ? listId : undefined} aria-activedescendant=${active >= 0 ? `${listId}-${active}` : undefined}
       onInput=${onInput} onKeyDown=${onKeyDown} onPaste=${onPaste} onClick=${() => setTrigger(undefined)}
       onBlur=${() => setTrigger(undefined)} />

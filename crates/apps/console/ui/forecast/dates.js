@@ -1,12 +1,8 @@
 // Dates such as `2027-02-06`. They are in the queue's time zone already, so they are handled as UTC.
 
 import { connection } from "../lib/connection.js";
+import { addDays } from "../lib/dates.js";
 import { dateTime } from "../lib/format.js";
-
-const DAY_MS = 86_400_000;
-
-/** @param {string} date @param {number} days */
-export const addDays = (date, days) => new Date(Date.parse(date) + days * DAY_MS).toISOString().slice(0, 10);
 
 /** Returns the Monday of a date's week, or of this week if `date` is not a date. @param {string} date */
 export function mondayOf(date) {

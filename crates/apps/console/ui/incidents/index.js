@@ -2,11 +2,10 @@
 
 import { t as app } from "../app/messages.js";
 import { route } from "../app/router.js";
-import { CurrentDialog, showDialog } from "../components/form-dialogs.js";
 import { t as common } from "../components/messages.js";
-import { Page } from "../components/page.js";
+import { Page, PageScreen } from "../components/page.js";
 import { Empty } from "../components/states.js";
-import { computed, html, useEffect, useRef } from "../lib/preact.js";
+import { computed, html } from "../lib/preact.js";
 import { IncidentPage } from "./detail.js";
 import { deskIncidents, pollIncidents } from "./feed.js";
 import { EditIncident, NewIncident } from "./form.js";
@@ -34,13 +33,6 @@ function CurrentPage({ id, action }) {
 
 export function Screen() {
   const [, id, action] = route.value.segments;
-  const [path, root] = [`${id}/${action}`, useRef(/** @type {HTMLElement | null} */ (null))];
-  useEffect(() => {
-    // The link or button that led here is gone.
-    if (document.activeElement === document.body) root.current?.querySelector("h1")?.focus();
-    return () => showDialog();
-  }, [path]);
-  return html`<main ref=${root} class="page-layout incidents">
-    <${CurrentPage} key=${path} id=${id} action=${action} /><${CurrentDialog} />
-  </main>`;
+  const path = `${id}/${action}`;
+  return html`<${PageScreen} class="full-width incidents" path=${path}><${CurrentPage} key=${path} id=${id} action=${action} /><//>`;
 }

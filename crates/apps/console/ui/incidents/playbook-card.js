@@ -1,7 +1,8 @@
 // An incident's playbook: what is in effect, and the dialogs that apply and undo it.
 
 import { Dialog } from "../components/dialog.js";
-import { Field } from "../components/field.js";
+import { named } from "../components/draft.js";
+import { Select } from "../components/field.js";
 import { showDialog, showForm } from "../components/form-dialogs.js";
 import { whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
@@ -23,10 +24,7 @@ function ApplyDialog({ applied, apply, onClose }) {
     onSubmit=${() => apply(chosen?.name ?? "")} onClose=${onClose}>
     ${whenLoaded(query, (playbooks) =>
       chosen
-        ? html`<${Field} as="select" label=${t("playbook")} value=${chosen.name}
-          onChange=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => setName(event.currentTarget.value)}>
-          ${playbooks.map((it) => html`<option key=${it.name} value=${it.name}>${it.name}</option>`)}
-        <//>
+        ? html`<${Select} label=${t("playbook")} value=${chosen.name} options=${named(playbooks.map(({ name }) => name))} onChange=${setName} />
         ${chosen.description && html`<p class="soft wrap">${plain(chosen.description)}</p>`}
         <div class="banner warn" role="status"><${Effects} playbook=${chosen} /></div>
         ${applied && html`<p class="wrap">${t("replacesPlaybook", { name: applied })}</p>`}`

@@ -2,6 +2,7 @@
 
 import { icon } from "../components/icon.js";
 import { ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
+import { saveFile } from "../lib/attachments.js";
 import { connection } from "../lib/connection.js";
 import { duration, number, percent } from "../lib/format.js";
 import { useAction, useQuery } from "../lib/hooks.js";
@@ -18,9 +19,7 @@ const loadReview = (incidentId, signal) =>
 
 /** @param {string} incidentId */
 async function exportReview(incidentId) {
-  const href = URL.createObjectURL(new Blob([(await loadReview(incidentId)).markdown], { type: "text/markdown" }));
-  Object.assign(document.createElement("a"), { href, download: `${incidentId}-review.md` }).click();
-  setTimeout(() => URL.revokeObjectURL(href), 60_000);
+  saveFile(new Blob([(await loadReview(incidentId)).markdown]), `${incidentId}-review.md`);
 }
 
 /** @param {{impact: incidents.Impact}} props */
@@ -53,6 +52,6 @@ export function Review({ incident: { incidentId, state, followUp } }) {
       </button>
     </div>
     <${ErrorBanner} error=${download.error} />
-    <pre class="document" lang="en" role="group" aria-label=${t("review")} tabindex="0">${stripBidiControls(markdown)}</pre>`,
+    <pre class="preformatted document" lang="en" role="group" aria-label=${t("review")} tabindex="0">${stripBidiControls(markdown)}</pre>`,
   );
 }

@@ -108,7 +108,7 @@ function Hits({ hits, insert, onOpen }) {
       html`<li key=${article.articleId} class=${article.internal ? "internal" : ""}>
         <button type="button" class="open" lang=${article.language}
           onClick=${(/** @type {{currentTarget: HTMLElement}} */ event) => onOpen(article, event.currentTarget)}>${plain(article.title)}</button>
-        <p class="excerpt soft sm" lang=${article.language}>${plain(start)}</p>
+        <p class="excerpt two-lines soft sm" lang=${article.language}>${plain(start)}</p>
         ${article.internal ? visibilityBadge(true) : linkButton(article.title, article.url, insert)}
       </li>`,
   )}</ul>`;

@@ -1,8 +1,8 @@
 // The knowledge screen: `/knowledge`, `/knowledge/unanswered`, `/knowledge/new`, `/knowledge/ID` and `/knowledge/ID/edit`.
 
 import { route } from "../app/router.js";
-import { CurrentDialog, showDialog } from "../components/form-dialogs.js";
-import { html, useEffect, useRef } from "../lib/preact.js";
+import { PageScreen } from "../components/page.js";
+import { html } from "../lib/preact.js";
 import { ArticlePage } from "./article.js";
 import { EditArticle, NewArticle } from "./editor.js";
 import { ArticleList } from "./list.js";
@@ -19,13 +19,6 @@ function CurrentPage({ id, action }) {
 
 export function Screen() {
   const [, id, action] = route.value.segments;
-  const [path, root] = [`${id}/${action}`, useRef(/** @type {HTMLElement | null} */ (null))];
-  useEffect(() => {
-    // The link or button that led here is gone.
-    if (document.activeElement === document.body) root.current?.querySelector("h1")?.focus();
-    return () => showDialog();
-  }, [path]);
-  return html`<main ref=${root} class="page-layout knowledge">
-    <${CurrentPage} key=${path} id=${id} action=${action} /><${CurrentDialog} />
-  </main>`;
+  const path = `${id}/${action}`;
+  return html`<${PageScreen} class="full-width knowledge" path=${path}><${CurrentPage} key=${path} id=${id} action=${action} /><//>`;
 }

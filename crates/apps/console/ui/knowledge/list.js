@@ -1,7 +1,7 @@
 // The screen's first page: the articles, with search and filters.
 
 import { route, setQuery } from "../app/router.js";
-import { Field } from "../components/field.js";
+import { Select } from "../components/field.js";
 import { icon } from "../components/icon.js";
 import { list, usePages } from "../components/list.js";
 import { Page } from "../components/page.js";
@@ -98,16 +98,10 @@ function Filters({ text, filter }) {
     [request],
   ).data;
   /** @template {string} Value @param {keyof Filter} name @param {string} label @param {readonly Value[]} values @param {(value: Value) => string} describe */
-  const select = (
-    name,
-    label,
-    values,
-    describe,
-  ) => html`<${Field} as="select" label=${label} value=${filter[name] ?? ""}
-    onChange=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => setQuery({ [name]: event.currentTarget.value })}>
-    <option value="">${t("all")}</option>
-    ${values.map((value) => html`<option key=${value} value=${value}>${describe(value)}</option>`)}
-  <//>`;
+  function select(name, label, values, describe) {
+    const options = [["", t("all")], ...values.map((value) => [value, describe(value)])];
+    return html`<${Select} label=${label} value=${filter[name] ?? ""} options=${options} onChange=${(value) => setQuery({ [name]: value })} />`;
+  }
   const including = (/** @type {string} */ selected, /** @type {string[]} */ values = []) =>
     [...new Set([...values, selected])].filter(Boolean);
   return html`<div class="filters" role="search">

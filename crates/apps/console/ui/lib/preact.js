@@ -4,8 +4,8 @@ import htm from "../vendor/htm.js";
 import { h } from "../vendor/preact.js";
 
 export { Fragment, h, render } from "../vendor/preact.js";
-export { useCallback, useEffect, useId, useLayoutEffect, useMemo, useRef, useState } from "../vendor/hooks.js";
-export { batch, computed, effect, signal, untracked, useComputed, useSignal } from "../vendor/signals.js";
+export { useEffect, useId, useLayoutEffect, useMemo, useRef, useState } from "../vendor/hooks.js";
+export { batch, computed, effect, signal, untracked, useSignal } from "../vendor/signals.js";
 
 /** @typedef {import("../vendor/preact.js").ComponentChildren} Children */
 /** @template T @typedef {import("../vendor/signals.js").Signal<T>} Signal */

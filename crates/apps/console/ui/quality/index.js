@@ -2,17 +2,16 @@
 
 import { route, setQuery } from "../app/router.js";
 import { hasRole, me } from "../app/session.js";
-import { Field } from "../components/field.js";
-import { CurrentDialog, showDialog } from "../components/form-dialogs.js";
+import { Select } from "../components/field.js";
 import { icon } from "../components/icon.js";
 import { list, usePages } from "../components/list.js";
 import { Tabs } from "../components/menu.js";
-import { Page } from "../components/page.js";
+import { Page, PageScreen } from "../components/page.js";
 import { PartialBanner, whenLoaded } from "../components/states.js";
 import { connection } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
-import { html, useEffect, useRef } from "../lib/preact.js";
+import { html } from "../lib/preact.js";
 import { t } from "./messages.js";
 import { ReviewPage } from "./review.js";
 import { scoreBadge, stateBadge } from "./scorecard.js";
@@ -71,11 +70,8 @@ function ReviewerList() {
     <div class="toolbar">
       <${Tabs} label=${t("reviews")} tabs=${VIEW_NAMES.map((id) => ({ id, label: t(id) }))} selected=${view}
         onSelect=${(/** @type {string} */ id) => setQuery({ view: id })} />
-      <${Field} as="select" label=${t("agent")} value=${agent}
-        onInput=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => setQuery({ agent: event.currentTarget.value })}>
-        <option value="">${t("all")}</option>
-        ${agents.map((it) => html`<option key=${it.agent} value=${it.agent}>${it.displayName}</option>`)}
-      <//>
+      <${Select} label=${t("agent")} value=${agent} onChange=${(chosen) => setQuery({ agent: chosen })}
+        options=${[["", t("all")], ...agents.map((user) => [user.agent, user.displayName])]} />
     </div>
     <${Reviews} key="${view} ${agent}" filter=${{ ...VIEWS[view], agent }} />
   <//>`;
@@ -91,11 +87,5 @@ function CurrentPage({ id }) {
 
 export function Screen() {
   const [, id] = route.value.segments;
-  const root = useRef(/** @type {HTMLElement | null} */ (null));
-  useEffect(() => {
-    // The link or button that led here is gone.
-    if (document.activeElement === document.body) root.current?.querySelector("h1")?.focus();
-    return () => showDialog();
-  }, [id]);
-  return html`<main ref=${root} class="page-layout quality"><${CurrentPage} key=${id} id=${id} /><${CurrentDialog} /></main>`;
+  return html`<${PageScreen} class="quality" path=${id}><${CurrentPage} key=${id} id=${id} /><//>`;
 }

@@ -2,7 +2,7 @@
 
 import { setQuery } from "../app/router.js";
 import { Dialog } from "../components/dialog.js";
-import { Field } from "../components/field.js";
+import { Field, Select } from "../components/field.js";
 import { icon } from "../components/icon.js";
 import { whenLoaded } from "../components/states.js";
 import { connection } from "../lib/connection.js";
@@ -14,16 +14,6 @@ import { INTERVALS, NONE, PERIODS, PROPERTIES, grouping } from "./state.js";
 
 /** @typedef {import("./state.js").View} View */
 /** @typedef {{currentTarget: HTMLInputElement}} ControlEvent */
-
-/**
- * @template {string} Value
- * @param {{label: string, value: Value, options: string[][], onChange: (value: Value) => void}} props
- */
-export function Select({ label, value, options, onChange }) {
-  return html`<${Field} as="select" label=${label} value=${value} onInput=${(/** @type {ControlEvent} */ event) => onChange(/** @type {Value} */ (event.currentTarget.value))}>
-    ${options.map(([option, text]) => html`<option key=${option} value=${option}>${text}</option>`)}
-  <//>`;
-}
 
 /** Offers the values that occur in the period. @param {{view: View, onClose: () => void}} props */
 function FilterDialog({ view, onClose }) {

@@ -2,6 +2,7 @@
 
 import { route, setQuery } from "../app/router.js";
 import { connection } from "../lib/connection.js";
+import { DAY_MS, addDays } from "../lib/dates.js";
 
 export const PROPERTIES = /** @type {const} */ ([
   "queue",
@@ -26,7 +27,6 @@ export const PERIODS = /** @type {const} */ ([
 ]);
 /** Stands for an empty value in the address, such as "no agent". */
 export const NONE = "(none)";
-const DAY_MS = 86_400_000;
 
 /** @typedef {typeof PROPERTIES[number]} Property */
 /** @typedef {typeof INTERVALS[number]} Interval */
@@ -40,9 +40,6 @@ export const intervalOf = (interval) =>
   /** @type {reporting.ReportInterval} */ (`REPORT_INTERVAL_${interval.toUpperCase()}`);
 /** @param {Property} property @param {string} value As in the address. */
 export const filterOf = (property, value) => ({ property: grouping(property), values: [value === NONE ? "" : value] });
-
-/** @param {string} date @param {number} days */
-const addDays = (date, days) => new Date(Date.parse(date) + days * DAY_MS).toISOString().slice(0, 10);
 
 /** Returns the named time zone, or the browser's if it is unknown. @param {string} name */
 function knownZone(name) {

@@ -1,7 +1,8 @@
 // What the planning screen derives from a week: dates, local times and the names of shifts.
 
+import { DAY_MS, addDays } from "../lib/dates.js";
 import { time } from "../lib/format.js";
-import { addDays, localTime } from "./intraday/time.js";
+import { localTime } from "./intraday/time.js";
 import { t } from "./messages.js";
 
 /** @typedef {workforce.GetScheduleResponse} Week */
@@ -16,7 +17,7 @@ export const dayName = (monday, day, options) =>
 
 /** Returns the day of a week, from 0 for Monday, on which an instant falls. @param {string} monday @param {number | Int64} wallMs @param {string} zone */
 export const dayOf = (monday, wallMs, zone) =>
-  (Date.parse(localTime(wallMs, zone).slice(0, 10)) - Date.parse(monday)) / 86_400_000;
+  (Date.parse(localTime(wallMs, zone).slice(0, 10)) - Date.parse(monday)) / DAY_MS;
 
 /** Formats a time of day with 24 hours, which fits axes and legends. @param {number | Int64} wallMs @param {string} timeZone */
 export const clock = (wallMs, timeZone) => time(wallMs, { timeZone, hour: "2-digit", hourCycle: "h23" });

@@ -47,7 +47,7 @@ function Group({ title, load }) {
 function Hit({ title, badge, facts, text }) {
   return html`<span class="grow">
     <span class="row"><b class="clip">${plain(title)}</b>${badge}</span>
-    ${text && html`<span class="excerpt">${text}</span>`}
+    ${text && html`<span class="two-lines wrap">${text}</span>`}
     <span class="clip muted sm">${plain(facts.filter(Boolean).join(" · "))}</span>
   </span>`;
 }

@@ -7,6 +7,7 @@ import { AddButton, Page } from "../components/page.js";
 import { whenLoaded } from "../components/states.js";
 import { ApiError } from "../lib/connect.js";
 import { connection, newId } from "../lib/connection.js";
+import { DAY_MS } from "../lib/dates.js";
 import { dateTime, duration } from "../lib/format.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
@@ -42,7 +43,6 @@ const SCOPES = [
   "workforce:read",
   "workforce:write",
 ];
-const DAY_MS = 86_400_000;
 
 /** @param {() => void} reload */
 function createKey(reload) {

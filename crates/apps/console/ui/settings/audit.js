@@ -10,6 +10,7 @@ import { Page } from "../components/page.js";
 import { ErrorBanner, PartialBanner, whenLoaded } from "../components/states.js";
 import { plain } from "../components/text.js";
 import { toast } from "../components/toast.js";
+import { saveFile } from "../lib/attachments.js";
 import { connection } from "../lib/connection.js";
 import { dateTime } from "../lib/format.js";
 import { useAction } from "../lib/hooks.js";
@@ -39,9 +40,7 @@ async function exportEntries(filter) {
     connection.call("AuditService/ListAuditEntries", { ...filter, pageSize: 1_000, pageToken }),
   );
   const lines = pages.flatMap((page) => page.entries).map((entry) => `${JSON.stringify(entry)}\n`);
-  const href = URL.createObjectURL(new Blob(lines, { type: "application/jsonl" }));
-  Object.assign(document.createElement("a"), { href, download: "audit.jsonl" }).click();
-  setTimeout(() => URL.revokeObjectURL(href), 60_000);
+  saveFile(new Blob(lines), "audit.jsonl");
   const missing = new Set(pages.flatMap((page) => page.missingCells));
   if (missing.size > 0) toast(common("partial", { cells: [...missing].join(", ") }), "bad");
 }

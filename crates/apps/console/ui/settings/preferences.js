@@ -3,7 +3,7 @@
 import { t as app } from "../app/messages.js";
 import { preferences } from "../app/preferences.js";
 import { field } from "../components/draft.js";
-import { Checkbox, Field } from "../components/field.js";
+import { Checkbox, Select } from "../components/field.js";
 import { Copyable, showForm } from "../components/form-dialogs.js";
 import { icon } from "../components/icon.js";
 import { badge } from "../components/list.js";
@@ -73,10 +73,7 @@ function enrollSecondFactor() {
 
 /** @param {{label: string, setting: import("../lib/preact.js").Signal<string>, options: [string, string][]}} props */
 function Choice({ label, setting, options }) {
-  return html`<${Field} as="select" label=${label} value=${setting.value}
-    onChange=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => (setting.value = event.currentTarget.value)}>
-    ${options.map(([value, name]) => html`<option value=${value}>${name}</option>`)}
-  <//>`;
+  return html`<${Select} label=${label} value=${setting.value} options=${options} onChange=${(value) => (setting.value = value)} />`;
 }
 
 /** @param {{label: string, setting: import("../lib/preact.js").Signal<boolean>}} props */

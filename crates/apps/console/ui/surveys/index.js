@@ -1,17 +1,17 @@
 // The supervisor's screen for surveys: the averages, the distribution and the answers. The filters live in the address.
 
 import { route, setQuery } from "../app/router.js";
-import { Checkbox, Field } from "../components/field.js";
+import { Checkbox, Select } from "../components/field.js";
 import { icon } from "../components/icon.js";
 import { plain } from "../components/text.js";
 import { connection } from "../lib/connection.js";
+import { DAY_MS } from "../lib/dates.js";
 import { useQuery } from "../lib/hooks.js";
 import { html } from "../lib/preact.js";
 import { Answers } from "./answers.js";
 import { t } from "./messages.js";
 import { Summary } from "./summary.js";
 
-const DAY_MS = 86_400_000;
 const PERIODS = ["1", "7", "30", "90"];
 const SCORES = new Map([
   ["bad", [1, 2]],
@@ -20,12 +20,9 @@ const SCORES = new Map([
 ]);
 
 /** @param {{name: string, label: string, value: string, options: string[][]}} props */
-function Select({ name, label, value, options }) {
+function Filter({ name, label, value, options }) {
   const all = options.some(([known]) => known === value) ? options : [...options, [value, value]];
-  return html`<${Field} as="select" label=${label} value=${value}
-    onInput=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => setQuery({ [name]: event.currentTarget.value })}>
-    ${all.map(([option, text]) => html`<option key=${option} value=${option}>${text}</option>`)}
-  <//>`;
+  return html`<${Select} label=${label} value=${value} options=${all} onChange=${(chosen) => setQuery({ [name]: chosen })} />`;
 }
 
 export function Screen() {
@@ -60,11 +57,11 @@ export function Screen() {
         surveyId
           ? html`<p class="row"><b class="clip">${plain(surveyId)}</b><a class="link row tight" href="/surveys">${icon("x", "s")}${t("showAll")}</a></p>`
           : html`<div class="filters" role="group" aria-label=${t("filters")}>
-            <${Select} name="days" label=${t("period")} value=${days} options=${PERIODS.map((it) => [it, t(it === "1" ? "lastDay" : "lastDays", { count: Number(it) })])} />
-            <${Select} name="score" label=${t("score")} value=${score}
+            <${Filter} name="days" label=${t("period")} value=${days} options=${PERIODS.map((it) => [it, t(it === "1" ? "lastDay" : "lastDays", { count: Number(it) })])} />
+            <${Filter} name="score" label=${t("score")} value=${score}
               options=${[everything, ["bad", t("badScores")], ["okay", t("okayScores")], ["good", t("goodScores")]]} />
-            <${Select} name="queue" label=${t("queue")} value=${queue} options=${[everything, ...(directory?.queues ?? []).map((it) => [it.queue, it.queue])]} />
-            <${Select} name="agent" label=${t("agent")} value=${agent} options=${[everything, ...agents]} />
+            <${Filter} name="queue" label=${t("queue")} value=${queue} options=${[everything, ...(directory?.queues ?? []).map((it) => [it.queue, it.queue])]} />
+            <${Filter} name="agent" label=${t("agent")} value=${agent} options=${[everything, ...agents]} />
             <${Checkbox} label=${t("commented")} checked=${!!commented} onChange=${() => setQuery({ commented: commented ? "" : "1" })} />
           </div>
           <${Summary} key="summary ${query}" filter=${filter} />`

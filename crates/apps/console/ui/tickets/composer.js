@@ -85,7 +85,7 @@ function Editor({ draftKey, name, hint, mentions, onSend }) {
     event.preventDefault();
   }
   return html`${trigger && html`<${Suggestions} id=${listId} label=${desk("colleagues")} suggestions=${suggestions} active=${active} onChoose=${choose} />`}
-    <textarea ref=${field} dir="auto" aria-label=${name} placeholder=${hint} value=${readDraft(draftKey).text} aria-autocomplete="list"
+    <textarea ref=${field} class="composer-text" dir="auto" aria-label=${name} placeholder=${hint} value=${readDraft(draftKey).text} aria-autocomplete="list"
       aria-controls=${active >= 0 ? listId : undefined} aria-activedescendant=${active >= 0 ? `${listId}-${active}` : undefined}
       onInput=${onInput} onKeyDown=${onKeyDown} onClick=${() => setTrigger(undefined)} onBlur=${() => setTrigger(undefined)} />`;
 }

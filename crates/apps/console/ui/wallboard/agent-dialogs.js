@@ -1,7 +1,7 @@
 // A supervisor's actions on an agent. Each names its effect, and asks for a reason for the audit log.
 
 import { Dialog, ReasonField } from "../components/dialog.js";
-import { Field } from "../components/field.js";
+import { Field, Select } from "../components/field.js";
 import { toast } from "../components/toast.js";
 import { choiceLabel } from "../desk/catalog.js";
 import { connection, newId } from "../lib/connection.js";
@@ -62,14 +62,11 @@ export function SkillsDialog({ agent, agents, onClose }) {
     });
     toast(t("skillsChanged", { name }));
   }
+  const levels = [0, 1, 2, 3, 4, 5].map((level) => [String(level), level ? t("skillLevel", { level }) : t("noSkill")]);
   /** @param {string} skill */
-  const field = (
-    skill,
-  ) => html`<${Field} key=${skill} as="select" label=${skill} value=${String(chosen.get(skill) ?? current.get(skill) ?? 0)}
-    onInput=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => setChosen(new Map(chosen).set(skill, Number(event.currentTarget.value)))}>
-    <option value="0">${t("noSkill")}</option>
-    ${[1, 2, 3, 4, 5].map((level) => html`<option value=${String(level)}>${t("skillLevel", { level })}</option>`)}
-  <//>`;
+  const field = (skill) =>
+    html`<${Select} key=${skill} label=${skill} value=${String(chosen.get(skill) ?? current.get(skill) ?? 0)} options=${levels}
+      onChange=${(level) => setChosen(new Map(chosen).set(skill, Number(level)))} />`;
   return html`<${Dialog} title=${t("skillsTitle", { name })} description=${t("skillsText")} submitLabel=${t("changeSkills")}
     disabled=${changes.length === 0} onSubmit=${submit} onClose=${onClose}>
     <div class="wallboard-fields">${known.map(field)}</div>

@@ -98,7 +98,7 @@ function Item({ alert, isResolved }) {
     <span class="tile ${isResolved ? "ok" : alert.critical ? "bad" : "warn"}" role="img"
       aria-label=${t(isResolved ? "resolved" : alert.critical ? "queueCritical" : "warning")}>${icon(isResolved ? "check" : symbol)}</span>
     <div class="grow">
-      <p id=${id} class="medium title" title=${text}>${plain(text)}</p>
+      <p id=${id} class="medium two-lines wrap" title=${text}>${plain(text)}</p>
       <p class="muted sm clip">${isResolved ? t("resolved") : detail}</p>
     </div>
     <a class="btn small control ${alert.critical && !isResolved ? "primary" : ""}" href=${link} aria-describedby=${id}>${remedy}</a>

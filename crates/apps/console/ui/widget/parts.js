@@ -17,7 +17,7 @@ export const extras = signal(/** @type {typeof import("./extras/index.js") | und
 
 /** The bot's buttons, which load only where a bot answers. Without them, its choices are numbered lines. */
 export const botParts = signal(/** @type {typeof import("./extras/bot.js") | undefined} */ (undefined));
-export const loadBotParts = () =>
+const loadBotParts = () =>
   void import("./extras/bot.js").then(
     (parts) => (botParts.value = parts),
     () => {},

@@ -2,7 +2,7 @@
 
 import { me } from "../../app/session.js";
 import { Dialog } from "../../components/dialog.js";
-import { Field } from "../../components/field.js";
+import { Field, Select } from "../../components/field.js";
 import { Copyable } from "../../components/form-dialogs.js";
 import { icon } from "../../components/icon.js";
 import { t as common } from "../../components/messages.js";
@@ -10,13 +10,14 @@ import { Empty, whenLoaded } from "../../components/states.js";
 import { plain } from "../../components/text.js";
 import { toastError } from "../../components/toast.js";
 import { connection, newId } from "../../lib/connection.js";
+import { DAY_MS, addDays } from "../../lib/dates.js";
 import { percent } from "../../lib/format.js";
 import { useQuery } from "../../lib/hooks.js";
 import { language } from "../../lib/i18n.js";
 import { html, useState } from "../../lib/preact.js";
 import { t } from "./messages.js";
 import { Requests, createRequest, label, useRequests } from "./requests.js";
-import { BROWSER_ZONE, DAY_MS, addDays, hours, localTime, span, wallMs } from "./time.js";
+import { BROWSER_ZONE, hours, localTime, span, wallMs } from "./time.js";
 
 const DAYS = 14;
 /** @type {Record<string, string>} */
@@ -67,9 +68,8 @@ function SwapDialog({ shift, timeZone, onClose }) {
     ${whenLoaded(
       query,
       ({ colleagues, colleagueEntries }) => html`
-      <${Field} as="select" label=${t("colleague")} value=${colleague} onInput=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => setColleague(event.currentTarget.value)}>
-        <option value="" />${colleagues.map((it) => html`<option key=${it.id} value=${it.id}>${it.displayName}</option>`)}
-      <//>
+      <${Select} label=${t("colleague")} value=${colleague} onChange=${setColleague}
+        options=${[["", ""], ...colleagues.map(({ id, displayName }) => [id, displayName])]} />
       <${Field} key=${colleague} as="select" label=${t("inReturn")} name="returned">
         <option value="0">${t("noShift")}</option>
         ${colleagueEntries.map(({ agent, period }) => agent?.id === colleague && period && html`<option value=${period.startWallMs}>${span(period, timeZone)}</option>`)}

@@ -1,8 +1,8 @@
 // Dates and periods in a time zone other than the browser's.
 
+import { DAY_MS } from "../../lib/dates.js";
 import { dateTime, time } from "../../lib/format.js";
 
-export const DAY_MS = 86_400_000;
 export const BROWSER_ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
 
 /** Returns the local date and time, such as `2027-01-18T07:00`. @param {number | Int64} wallMs @param {string} timeZone */
@@ -17,9 +17,6 @@ export function wallMs(local, timeZone) {
   // The first correction can cross a change of daylight-saving time.
   return correct(correct(wanted));
 }
-
-/** @param {string} date @param {number} days */
-export const addDays = (date, days) => new Date(Date.parse(date) + days * DAY_MS).toISOString().slice(0, 10);
 
 /** @typedef {{startWallMs: number | Int64, endWallMs: number | Int64}} Period */
 

@@ -6,6 +6,7 @@ import { Page, RevisionForm } from "../../components/page.js";
 import { whenLoaded } from "../../components/states.js";
 import { ApiError } from "../../lib/connect.js";
 import { connection, newId } from "../../lib/connection.js";
+import { DAY_MS } from "../../lib/dates.js";
 import { number } from "../../lib/format.js";
 import { useQuery } from "../../lib/hooks.js";
 import { html } from "../../lib/preact.js";
@@ -24,7 +25,8 @@ import { PATH } from "./state.js";
  * @property {Partial<backup.Destination> & {secretKey?: string}} [s3]
  */
 
-const [MINUTE_MS, HOUR_MS, DAY_MS] = [60_000, 3_600_000, 86_400_000];
+const MINUTE_MS = 60_000;
+const HOUR_MS = 3_600_000;
 const INTERVALS_MS = [15 * MINUTE_MS, HOUR_MS, 6 * HOUR_MS, 12 * HOUR_MS, DAY_MS, 7 * DAY_MS];
 /** What the form proposes until backups are configured. */
 const PROPOSAL = { intervalMs: String(HOUR_MS), keepLast: 24, keepDaily: 7, encrypt: true };

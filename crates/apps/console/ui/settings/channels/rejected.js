@@ -7,7 +7,7 @@ import { list, usePages } from "../../components/list.js";
 import { t as common } from "../../components/messages.js";
 import { Page } from "../../components/page.js";
 import { PartialBanner, whenLoaded } from "../../components/states.js";
-import { fileSize } from "../../lib/attachments.js";
+import { fileSize, saveFile } from "../../lib/attachments.js";
 import { connection, newId } from "../../lib/connection.js";
 import { dateTime } from "../../lib/format.js";
 import { useQuery } from "../../lib/hooks.js";
@@ -26,14 +26,6 @@ function visibleText(bytes) {
     .replace(INVISIBLE, (character) => `\\u{${character.codePointAt(0)?.toString(16)}}`);
 }
 
-/** @param {Uint8Array<ArrayBuffer>} bytes */
-function download(bytes) {
-  // This type keeps the browser from displaying the content with the page's origin.
-  const href = URL.createObjectURL(new Blob([bytes], { type: "application/octet-stream" }));
-  Object.assign(document.createElement("a"), { href, download: "rejected-message.bin" }).click();
-  setTimeout(() => URL.revokeObjectURL(href), 60_000);
-}
-
 /** @param {{message: channels.RejectedMessage, onClose: () => void}} props */
 function RawDialog({ message: { id, reason, sizeBytes }, onClose }) {
   const query = useQuery(
@@ -47,12 +39,12 @@ function RawDialog({ message: { id, reason, sizeBytes }, onClose }) {
     ${whenLoaded(
       query,
       (bytes) => html`
-      <pre class="raw" dir="ltr" role="region" aria-label=${t("rawText")} tabindex="0">${visibleText(bytes)}</pre>
+      <pre class="preformatted raw" dir="ltr" role="region" aria-label=${t("rawText")} tabindex="0">${visibleText(bytes)}</pre>
       <div class="row">
         <p class="grow muted sm">
           ${bytes.length < Number(sizeBytes) ? t("rawCut", { shown: fileSize(bytes.length), size: fileSize(sizeBytes) }) : fileSize(sizeBytes)}
         </p>
-        <button type="button" class="btn small" onClick=${() => download(bytes)}>${icon("download")}${t("download")}</button>
+        <button type="button" class="btn small" onClick=${() => saveFile(new Blob([bytes]), "rejected-message.bin")}>${icon("download")}${t("download")}</button>
       </div>`,
     )}
   <//>`;
