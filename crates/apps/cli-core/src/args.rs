@@ -59,6 +59,13 @@ pub fn parse_reason(text: &str) -> Result<String, String> {
     }
 }
 
+/// Replaces `setting` with the value of a flag, if the flag was given.
+pub fn assign<T>(setting: &mut T, given: Option<T>) {
+    if let Some(given) = given {
+        *setting = given;
+    }
+}
+
 /// Parses `KEY=VALUE`. Fails if there is no equals sign.
 pub fn parse_pair(text: &str) -> Result<(String, String), &'static str> {
     let (key, value) = text.split_once('=').ok_or("expected an equals sign")?;

@@ -4,7 +4,6 @@
 //! a loopback address. A saved token is never sent to an `--addr` outside its context. Plain text
 //! leaves this machine only if the user wrote `http://`.
 
-use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -174,10 +173,7 @@ pub fn host_and_port(address: &str) -> &str {
 }
 
 fn is_loopback(address: &str) -> bool {
-    let address = host_and_port(address);
-    let port = address.strip_prefix("localhost:");
-    port.is_some_and(|port| port.parse::<u16>().is_ok())
-        || (address.parse::<SocketAddr>()).is_ok_and(|address| address.ip().is_loopback())
+    config::is_loopback_address(host_and_port(address))
 }
 
 #[cfg(test)]

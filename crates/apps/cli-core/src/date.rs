@@ -11,12 +11,6 @@ use platform::day;
 /// The number of milliseconds in a day.
 pub const DAY_MS: u64 = 86_400_000;
 
-/// Formats Unix milliseconds as a date, such as `2026-12-19`. Returns `-` if the date is out of
-/// range.
-pub fn day(wall_ms: u64) -> String {
-    day::day_from_unix_ms(wall_ms).map_or_else(|| "-".to_owned(), day::format_day)
-}
-
 /// Formats Unix milliseconds as a timestamp, such as `2026-12-19 08:30:05`. Returns `-` if the
 /// value is 0 (unset) or out of range.
 pub fn format_timestamp(wall_ms: u64) -> String {

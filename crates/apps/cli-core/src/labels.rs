@@ -1,6 +1,22 @@
-//! The words that commands print for the state of a conversation.
+//! The words that commands print for the values of the API's enums.
+
+use std::fmt::Debug;
 
 use client::api::{self, ConversationState};
+
+/// Returns the name of an enum value in lowercase words, such as `time off` for `TimeOff`. Returns
+/// `-` for `Unspecified`.
+pub fn enum_label(value: impl Debug) -> String {
+    let mut words = String::new();
+    for letter in format!("{value:?}").chars() {
+        words.extend(letter.is_uppercase().then_some(' '));
+        words.push(letter.to_ascii_lowercase());
+    }
+    match words.trim_start() {
+        "unspecified" => "-".to_owned(),
+        words => words.to_owned(),
+    }
+}
 
 /// Returns a state in lowercase words, such as `on hold`.
 pub fn state_label(state: ConversationState) -> &'static str {

@@ -132,6 +132,14 @@ pub fn truncate(text: &str, width: usize) -> String {
     }
 }
 
+/// Formats `count`, or returns `-` if it is zero.
+pub fn count_or_dash(count: impl Into<u64>) -> String {
+    match count.into() {
+        0 => "-".to_owned(),
+        count => count.to_string(),
+    }
+}
+
 /// Returns `text`, or `-` if it is empty.
 pub fn or_dash(text: &str) -> String {
     if text.is_empty() { "-" } else { text }.to_owned()

@@ -4,10 +4,13 @@
 //! separately for stdout and stderr when they are not terminals. Tables are in `table`, and
 //! `output` does the writing.
 
-use std::io::IsTerminal as _;
+use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 
 use crate::error::CliError;
 use crate::output::{self, sanitize};
+
+/// How much of a line is read. It exceeds the server's limits, which refuse a longer value.
+const LINE_BYTES_MAX: u64 = 64 * 1024;
 
 /// Which standard streams are terminals.
 #[derive(Clone, Copy, Default)]
@@ -36,9 +39,9 @@ impl Terminal {
     pub fn detect() -> Self {
         let plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
         let ttys = TtyStreams {
-            stdin: std::io::stdin().is_terminal(),
-            stdout: std::io::stdout().is_terminal(),
-            stderr: std::io::stderr().is_terminal(),
+            stdin: io::stdin().is_terminal(),
+            stdout: io::stdout().is_terminal(),
+            stderr: io::stderr().is_terminal(),
         };
         Self::new(ttys, plain)
     }
@@ -106,9 +109,7 @@ impl Terminal {
                 .with_hint("the same command with --yes"));
         }
         eprint!("{} [y/N] ", sanitize(question));
-        let mut answer = String::new();
-        std::io::stdin().read_line(&mut answer)?;
-        match answer.trim().to_ascii_lowercase().as_str() {
+        match read_line()?.trim().to_ascii_lowercase().as_str() {
             "y" | "yes" => Ok(()),
             _ => Err(CliError::new("canceled; nothing was changed")
                 .with_reason("NOT_CONFIRMED")
@@ -128,6 +129,13 @@ impl Terminal {
             output::clear_screen();
         }
     }
+}
+
+/// Reads a line of at most 64 KiB from stdin, and returns it without its line break.
+pub fn read_line() -> io::Result<String> {
+    let mut line = String::new();
+    io::stdin().lock().take(LINE_BYTES_MAX).read_line(&mut line)?;
+    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 /// Returns the user name to record with a change: `$USER`, or `operator` if it is unset.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bots::v1 as api;
 use clap::{Args, ValueEnum};
-use cli_core::args::{ConnectionArgs, parse_duration, parse_pair};
+use cli_core::args::{ConnectionArgs, assign, parse_duration, parse_pair};
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::table::{new_table, or_dash, render_table};
@@ -222,11 +222,6 @@ async fn set(conn: &CliConnection, args: SetArgs) -> Result<(), CliError> {
 }
 
 fn apply(args: SetArgs, bot: &mut api::Bot) -> Result<(), CliError> {
-    fn assign<T>(setting: &mut T, given: Option<T>) {
-        if let Some(given) = given {
-            *setting = given;
-        }
-    }
     let kind = args.kind.map(|kind| match kind {
         BotKindArg::BuiltIn => api::BotKind::BuiltIn,
         BotKindArg::Llm => api::BotKind::Llm,

@@ -4,11 +4,11 @@ use callbacks::v1 as api;
 use clap::{ArgGroup, Args};
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
-use cli_core::error::{CliError, Exit, exit_for_missing_cells};
+use cli_core::error::{CliError, Exit};
 use cli_core::table::{new_table, or_dash, render_table};
 use cli_core::{OutputFormat, json};
 
-use crate::command::{Command, command, group, with_args};
+use crate::command::{Command, command, group, printed, with_args};
 
 pub(crate) const COMMAND: Command = group("callback")
     .about("List and request callbacks, and set what customers are offered.")
@@ -18,16 +18,10 @@ pub(crate) const COMMAND: Command = group("callback")
         command("settings", &with_args(settings)),
     ]);
 
-const LIST: Command = command("list", &with_args(async |conn, ()| list(conn).await))
+const LIST: Command = command("list", &printed::<api::ListCallbacksRequest>(print_list))
     .about("List the callbacks whose conversations are still open, oldest first.");
 
-async fn list(conn: &CliConnection) -> Result<Exit, CliError> {
-    let listed = conn.client.call(api::ListCallbacksRequest {}).await?;
-    let exit = exit_for_missing_cells(&listed.missing_cells);
-    if matches!(conn.output, OutputFormat::Json) {
-        json::print("ListCallbacksResponse", &listed)?;
-        return Ok(exit);
-    }
+fn print_list(listed: api::ListCallbacksResponse) {
     let mut table = new_table(&["CONVERSATION", "REQUESTED", "QUEUE", "NAME", "PHONE", "EMAIL"]);
     for callback in listed.callbacks {
         table.add_row([
@@ -40,7 +34,6 @@ async fn list(conn: &CliConnection) -> Result<Exit, CliError> {
         ]);
     }
     out!("{}", render_table(&table));
-    Ok(exit)
 }
 
 /// Request a callback on behalf of a customer.

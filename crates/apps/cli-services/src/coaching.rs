@@ -5,7 +5,7 @@ use cli_core::args::IdempotencyArgs;
 use cli_core::connection::CliConnection;
 use cli_core::date::{format_timestamp, parse_timestamp};
 use cli_core::error::{CliError, Exit};
-use cli_core::table::{new_table, or_dash, render_table, truncate};
+use cli_core::table::{count_or_dash, new_table, or_dash, render_table, truncate};
 use cli_core::{OutputFormat, json};
 use coaching::v1::{self as api, TrainingState};
 
@@ -38,13 +38,6 @@ pub(crate) const COMMAND: Command = group("coaching")
 const LIMITS: Command =
     command("limits", &printed::<api::ListDevelopmentPlansRequest>(|all| print_plans(&all.plans)))
         .about("List the agents' limits and earned skills.");
-
-fn count_or_dash(count: u32) -> String {
-    match count {
-        0 => "-".to_owned(),
-        count => count.to_string(),
-    }
-}
 
 fn skill_list<'a>(skills: impl IntoIterator<Item = &'a api::TrainedSkill>) -> String {
     let skills = skills.into_iter().map(|skill| format!("{} {}", skill.skill, skill.level));

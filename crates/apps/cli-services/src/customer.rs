@@ -7,7 +7,7 @@ mod import;
 use std::time::Duration;
 
 use clap::Args;
-use cli_core::args::{ConnectionArgs, IdempotencyArgs, parse_reason};
+use cli_core::args::{ConnectionArgs, IdempotencyArgs, parse_pair, parse_reason};
 use cli_core::connection::{CliConnection, Target};
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit, exit_for_missing_cells};
@@ -115,16 +115,11 @@ struct DetailsArgs {
     #[arg(long, value_delimiter = ',')]
     tags: Option<Vec<String>>,
     /// A custom field. Can be repeated.
-    #[arg(long = "field", value_name = "NAME=VALUE", value_parser = parse_field)]
+    #[arg(long = "field", value_name = "NAME=VALUE", value_parser = parse_pair)]
     fields: Vec<(String, String)>,
     /// The customer's ID in the CRM.
     #[arg(long, value_name = "ID")]
     external_id: Option<String>,
-}
-
-fn parse_field(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
-    Ok((name.to_owned(), value.to_owned()))
 }
 
 fn apply(args: DetailsArgs, mut before: api::CustomerDetails) -> api::CustomerDetails {

@@ -6,6 +6,7 @@ use cli_core::args::{ConnectionArgs, IdempotencyArgs};
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
+use cli_core::labels::enum_label;
 use cli_core::prefix::{self, ResolveMode};
 use cli_core::table::{new_table, render_table};
 use cli_core::terminal::Terminal;
@@ -107,11 +108,6 @@ fn describe(route: Option<&api::Route>) -> String {
     }
 }
 
-/// Returns the last word of an enum value's name, in lowercase.
-fn word(name: &str) -> String {
-    name.rsplit('_').next().unwrap_or(name).to_lowercase()
-}
-
 /// Show a conversation's channel, its reply limits and the status of its replies.
 #[derive(Args)]
 struct DeliveryArgs {
@@ -146,11 +142,11 @@ async fn show(conn: &CliConnection, args: DeliveryArgs) -> Result<Exit, CliError
         for change in &found.changes {
             let when = format_timestamp(change.wall_ms);
             let to = change.to.as_ref();
-            let cause = word(change.cause().as_str_name());
+            let cause = enum_label(change.cause());
             row("moved", format!("{when} to {} ({cause})", describe(to)));
         }
         for status in &found.statuses {
-            let state = word(status.state().as_str_name());
+            let state = enum_label(status.state());
             let value = match status.reason.as_str() {
                 "" => state,
                 reason => format!("{state}: {reason}"),

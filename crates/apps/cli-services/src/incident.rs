@@ -1,10 +1,11 @@
 //! `antiphon incident`: opens, changes and reviews incidents.
 
 use clap::{Args, ValueEnum};
-use cli_core::args::{ConnectionArgs, IdempotencyArgs};
+use cli_core::args::{ConnectionArgs, IdempotencyArgs, assign};
 use cli_core::connection::CliConnection;
 use cli_core::date::{format_timestamp, parse_timestamp};
 use cli_core::error::{CliError, Exit, exit_for_missing_cells};
+use cli_core::labels::enum_label;
 use cli_core::table::{new_table, or_dash, render_table};
 use cli_core::terminal::Terminal;
 use cli_core::{OutputFormat, json};
@@ -74,12 +75,6 @@ fn parse_text(argument: &str) -> Result<String, String> {
             languages().join(", ")
         )),
         _ => Ok(argument.to_owned()),
-    }
-}
-
-fn set<T>(field: &mut T, value: Option<T>) {
-    if let Some(value) = value {
-        *field = value;
     }
 }
 
@@ -165,17 +160,17 @@ fn merge(details: &mut api::IncidentDetails, args: IncidentDetailsArgs) {
     let names = |list: Option<Vec<String>>| {
         list.map(|list| list.into_iter().filter(|name| !name.is_empty()).collect())
     };
-    set(&mut details.kind, kind.map(Into::into));
-    set(&mut details.severity, severity.map(Into::into));
-    set(&mut details.description, args.description);
-    set(&mut details.responders, names(args.responders));
-    set(&mut details.starts_wall_ms, args.starts);
-    set(&mut details.ends_wall_ms, args.ends);
-    set(&mut details.playbook, args.playbook);
+    assign(&mut details.kind, kind.map(Into::into));
+    assign(&mut details.severity, severity.map(Into::into));
+    assign(&mut details.description, args.description);
+    assign(&mut details.responders, names(args.responders));
+    assign(&mut details.starts_wall_ms, args.starts);
+    assign(&mut details.ends_wall_ms, args.ends);
+    assign(&mut details.playbook, args.playbook);
     let scope = details.scope.get_or_insert_default();
-    set(&mut scope.sites, names(args.sites));
-    set(&mut scope.accounts, names(args.accounts));
-    set(&mut scope.queues, names(args.queues));
+    assign(&mut scope.sites, names(args.sites));
+    assign(&mut scope.accounts, names(args.accounts));
+    assign(&mut scope.queues, names(args.queues));
     let mut notice = details.notice.clone().unwrap_or_default();
     for (texts, given) in
         [(&mut notice.texts, &args.notice), (&mut notice.workarounds, &args.workaround)]
@@ -187,9 +182,9 @@ fn merge(details: &mut api::IncidentDetails, args: IncidentDetailsArgs) {
             };
         }
     }
-    set(&mut notice.expected_recovery_wall_ms, args.recovery);
-    set(&mut notice.hotline, args.hotline);
-    set(&mut notice.announcement_uri, args.announcement);
+    assign(&mut notice.expected_recovery_wall_ms, args.recovery);
+    assign(&mut notice.hotline, args.hotline);
+    assign(&mut notice.announcement_uri, args.announcement);
     if details.notice.is_some() || notice != api::Notice::default() {
         details.notice = Some(notice);
     }
@@ -245,7 +240,7 @@ async fn update(args: UpdateArgs) -> Result<Exit, CliError> {
     let found = conn.client.call(api::GetIncidentRequest { incident_id });
     let incident = found.await?.incident.unwrap_or_default();
     let mut details = incident.details.unwrap_or_default();
-    set(&mut details.title, title);
+    assign(&mut details.title, title);
     merge(&mut details, given);
     details.notice.take_if(|_| no_notice);
     let request = |request_id, incident_id| api::UpdateIncidentRequest {
@@ -306,12 +301,9 @@ async fn follow_up(args: FollowUpArgs) -> Result<Exit, CliError> {
     change(target, request, "queued the follow-up").await
 }
 
-/// Converts an enum value such as `SEVERITY_MAJOR` to `major`.
-fn label(value: &str) -> String {
-    let prefixes = ["SEVERITY_", "INCIDENT_KIND_", "INCIDENT_STATE_", "FOLLOW_UP_STATE_"];
-    let name = prefixes.iter().find_map(|prefix| value.strip_prefix(prefix));
-    let name = name.filter(|name| *name != "UNSPECIFIED").unwrap_or("-");
-    name.to_lowercase().replace('_', "-")
+/// Spells an enum value as the flags do, such as `technical-fault`.
+fn label(value: impl std::fmt::Debug) -> String {
+    enum_label(value).replace(' ', "-")
 }
 
 fn incident_table(incidents: &[api::Incident]) -> String {
@@ -322,8 +314,8 @@ fn incident_table(incidents: &[api::Incident]) -> String {
         let scope = [scope.sites, scope.accounts, scope.queues].concat();
         table.add_row([
             incident.incident_id.clone(),
-            label(incident.state().as_str_name()),
-            label(details.severity().as_str_name()),
+            label(incident.state()),
+            label(details.severity()),
             format_timestamp(incident.opened_wall_ms.max(details.starts_wall_ms)),
             if scope.is_empty() { "everything".to_owned() } else { scope.join(",") },
             details.title,
@@ -358,7 +350,7 @@ fn detail_table(incident: &api::Incident, scripts: &[api::Script]) -> String {
             table.add_row([name, value]);
         }
     };
-    add("kind", &label(details.kind().as_str_name()));
+    add("kind", &label(details.kind()));
     add("description", &details.description);
     add("responders", &details.responders.join(","));
     add("playbook", &details.playbook);
@@ -427,7 +419,7 @@ async fn customers(conn: &CliConnection, args: CustomersArgs) -> Result<Exit, Cl
                     &found.customer,
                     &or_dash(&found.display_name),
                     &found.conversation_id,
-                    &label(found.follow_up().as_str_name()),
+                    &label(found.follow_up()),
                     &or_dash(&found.compensation),
                 ]),
             }

@@ -5,6 +5,7 @@ use cli_core::args::IdempotencyArgs;
 use cli_core::connection::CliConnection;
 use cli_core::date::{DAY_MS, format_timestamp, parse_timestamp};
 use cli_core::error::{CliError, Exit};
+use cli_core::labels::enum_label;
 use cli_core::table::{format_percent, new_table, or_dash, render_table, truncate};
 use cli_core::{OutputFormat, json};
 use platform::WallClock as _;
@@ -28,14 +29,6 @@ pub(crate) const COMMAND: Command = group("intraday")
         command("adherence", &with_args(adherence)),
         command("payroll", &with_args(payroll)),
     ]);
-
-/// Returns an enum value's name without the first words, which are its prefix.
-fn word(name: &str, prefix_words: usize) -> String {
-    match name.splitn(prefix_words + 1, '_').last() {
-        None | Some("UNSPECIFIED") => "-".to_owned(),
-        Some(value) => value.to_lowercase().replace('_', " "),
-    }
-}
 
 fn id_of(agent: Option<api::ScheduledAgent>) -> String {
     or_dash(&agent.unwrap_or_default().id)
@@ -77,7 +70,7 @@ async fn shifts(conn: &CliConnection, args: ShiftsArgs) -> Result<Exit, CliError
         for entry in found.entries {
             let period = entry.period.unwrap_or_default();
             let [start, end] = [period.start_wall_ms, period.end_wall_ms].map(format_timestamp);
-            let activity = word(period.activity().as_str_name(), 2);
+            let activity = enum_label(period.activity());
             table.add_row([start, end, activity, or_dash(&entry.template)]);
         }
         out!("{}", render_table(&table));
@@ -110,8 +103,8 @@ fn print_requests(requests: impl IntoIterator<Item = api::ShiftRequest>) {
     let mut table =
         new_table(&["ID", "KIND", "STATE", "AGENT", "ASKED", "START (UTC)", "END (UTC)", "NOTE"]);
     for request in requests {
-        let [kind, state] =
-            [request.kind().as_str_name(), request.state().as_str_name()].map(|name| word(name, 3));
+        let kind = enum_label(request.kind());
+        let state = enum_label(request.state());
         let [start, end] = [request.start_wall_ms, request.end_wall_ms].map(format_timestamp);
         let asked =
             Vec::from_iter(request.recipients.into_iter().map(|recipient| recipient.id)).join(",");
@@ -261,9 +254,8 @@ async fn adherence(conn: &CliConnection, args: AdherenceArgs) -> Result<(), CliE
     }
     let mut table = new_table(&["AGENT", "SCHEDULED", "STATUS", "DEVIATING SINCE (UTC)", "TODAY>"]);
     for adherence in found.agents {
-        let [activity, status] =
-            [adherence.activity().as_str_name(), adherence.status().as_str_name()]
-                .map(|name| word(name, 2));
+        let activity = enum_label(adherence.activity());
+        let status = enum_label(adherence.status());
         let since = format_timestamp(adherence.deviating_since_wall_ms);
         let today = format_percent(adherence.today.map(|share| (share * 10_000.0).round() as u32));
         table.add_row([id_of(adherence.agent), activity, status, since, today]);

@@ -7,6 +7,7 @@ use cli_core::args::IdempotencyArgs;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
+use cli_core::labels::enum_label;
 use cli_core::table::{new_table, or_dash, render_table};
 use cli_core::{OutputFormat, json};
 use quality::v1::{self as api, ReviewAnswer};
@@ -45,12 +46,6 @@ async fn read(conn: &CliConnection, id: &str) -> Result<api::QualityReview, CliE
     let review_id = id.to_owned();
     let found = conn.client.call(api::GetReviewRequest { review_id });
     Ok(found.await?.review.unwrap_or_default())
-}
-
-/// Turns an enum value's name, such as `REVIEW_REASON_LONG_WAIT`, into `long wait`.
-fn label(name: &str) -> String {
-    let words = Vec::from_iter(name.split('_').skip(2));
-    words.join(" ").to_lowercase().replace("unspecified", "-")
 }
 
 fn percent(share: Option<f64>) -> String {
@@ -94,8 +89,8 @@ fn print_list(listed: api::ListReviewsResponse) {
             &format_timestamp(review.created_wall_ms),
             &review.agent,
             &review.queue,
-            &label(review.reason().as_str_name()),
-            &label(review.state().as_str_name()),
+            &enum_label(review.reason()),
+            &enum_label(review.state()),
             &percent(review.score),
         ]);
     }
@@ -121,7 +116,7 @@ async fn show(conn: &CliConnection, review_id: String) -> Result<(), CliError> {
     let form = review.form.clone().unwrap_or_default();
     let mut facts = new_table(&["REVIEW", &review.review_id]);
     facts.add_row(["agent", &review.agent]);
-    facts.add_row(["state", &label(review.state().as_str_name())]);
+    facts.add_row(["state", &enum_label(review.state())]);
     facts.add_row(["score", &percent(review.score)]);
     facts.add_row(["form", &format!("{}, version {}", form.name, form.version)]);
     facts.add_row(["revision", &review.revision.to_string()]);
@@ -135,7 +130,7 @@ async fn show(conn: &CliConnection, review_id: String) -> Result<(), CliError> {
         let critical = if question.critical { "yes" } else { "-" }.to_owned();
         let mut row = vec![question.text, question.weight.to_string(), critical];
         let given = review.evaluations.iter().map(|evaluation| evaluation.answers().nth(index));
-        row.extend(given.map(|answer| label(answer.unwrap_or_default().as_str_name())));
+        row.extend(given.map(|answer| enum_label(answer.unwrap_or_default())));
         row.extend(found.spreads.get(index).map(|spread| percent(Some(*spread))));
         answers.add_row(row);
     }

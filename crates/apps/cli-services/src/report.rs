@@ -7,8 +7,9 @@ use cli_core::args::{AddrArgs, IdempotencyArgs};
 use cli_core::connection::{CliConnection, connect};
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit};
+use cli_core::labels::enum_label;
 use cli_core::prefix::{self, ResolveMode};
-use cli_core::table::{new_table, or_dash, render_table};
+use cli_core::table::{count_or_dash, new_table, or_dash, render_table};
 use cli_core::{OutputFormat, json};
 use reporting::format_value;
 use reporting::v1 as api;
@@ -373,10 +374,7 @@ async fn conversations(conn: &CliConnection, args: ConversationsArgs) -> Result<
             conversation.topic.clone(),
             time(&conversation.wait_s),
             conversation.values.get("aht").map(time).unwrap_or_default(),
-            match conversation.score {
-                0 => String::new(),
-                score => score.to_string(),
-            },
+            count_or_dash(conversation.score),
         ];
         table.add_row(cells.map(|cell| or_dash(&cell)));
     }
@@ -392,10 +390,9 @@ async fn conversations(conn: &CliConnection, args: ConversationsArgs) -> Result<
 fn print_subscriptions(found: api::ListReportSubscriptionsResponse) {
     let mut table = new_table(&["NAME", "EVERY", "NEXT", "RECIPIENTS", "LAST ERROR"]);
     for subscription in &found.subscriptions {
-        let every = subscription.period().as_str_name().rsplit('_').next();
         table.add_row([
             subscription.name.clone(),
-            every.unwrap_or_default().to_lowercase(),
+            enum_label(subscription.period()),
             format_timestamp(subscription.next_wall_ms),
             subscription.recipients.join(", "),
             or_dash(&subscription.last_error),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, value_parser};
 use cli_core::connection::CliConnection;
-use cli_core::error::CliError;
+use cli_core::error::{CliError, Exit};
 use cli_core::table::{new_table, pluralize, render_table};
 use cli_core::{OutputFormat, json};
 use jiff::civil::{Date, Time};
@@ -246,7 +246,7 @@ struct CopyArgs {
     week: WeekArgs,
 }
 
-async fn copy(conn: &CliConnection, args: CopyArgs) -> Result<(), CliError> {
+async fn copy(conn: &CliConnection, args: CopyArgs) -> Result<Exit, CliError> {
     let found = read(conn, &args.week).await?;
     let request = api::CopyScheduleRequest {
         request_id: String::new(),
@@ -254,13 +254,11 @@ async fn copy(conn: &CliConnection, args: CopyArgs) -> Result<(), CliError> {
         from_week: args.from.map(monday).unwrap_or_default(),
         site: args.week.site.unwrap_or_default(),
     };
-    let copied = conn.client.call(request).await?;
-    let agents = pluralize(copied.agents.into(), "agent", "agents");
-    match conn.output {
-        OutputFormat::Json => json::print("CopyScheduleResponse", &copied)?,
-        OutputFormat::Table => eprintln!("replaced the draft of {agents}"),
-    }
-    Ok(())
+    conn.show(request, |copied| {
+        let agents = pluralize(copied.agents.into(), "agent", "agents");
+        eprintln!("replaced the draft of {agents}");
+    })
+    .await
 }
 
 /// Publish a week's draft to agents and to routing.
@@ -273,7 +271,7 @@ struct PublishArgs {
     week: WeekArgs,
 }
 
-async fn publish(conn: &CliConnection, args: PublishArgs) -> Result<(), CliError> {
+async fn publish(conn: &CliConnection, args: PublishArgs) -> Result<Exit, CliError> {
     let found = read(conn, &args.week).await?;
     let request = api::PublishScheduleRequest {
         request_id: String::new(),
@@ -282,13 +280,11 @@ async fn publish(conn: &CliConnection, args: PublishArgs) -> Result<(), CliError
         revision: found.revision,
         accept_violations: args.accept_violations,
     };
-    let published = conn.client.call(request).await?;
-    let agents = pluralize(published.agents.into(), "agent", "agents");
-    match conn.output {
-        OutputFormat::Json => json::print("PublishScheduleResponse", &published)?,
-        OutputFormat::Table => eprintln!("published the week of {} for {agents}", found.week),
-    }
-    Ok(())
+    conn.show(request, |published| {
+        let agents = pluralize(published.agents.into(), "agent", "agents");
+        eprintln!("published the week of {} for {agents}", found.week);
+    })
+    .await
 }
 
 /// Print the templates, rules and contracts as JSON, or replace them.

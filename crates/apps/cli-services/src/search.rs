@@ -4,9 +4,8 @@ use ::search::v1 as api;
 use clap::{Args, value_parser};
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
-use cli_core::error::{CliError, Exit, exit_for_missing_cells};
+use cli_core::error::{CliError, Exit};
 use cli_core::table::{new_table, or_dash, render_table};
-use cli_core::{OutputFormat, json};
 
 use crate::command::{Command, command, with_args};
 
@@ -25,15 +24,12 @@ struct SearchArgs {
 
 async fn search(conn: &CliConnection, args: SearchArgs) -> Result<Exit, CliError> {
     let request = api::SearchTranscriptsRequest { query: args.words.join(" "), limit: args.limit };
-    let found = conn.client.call(request).await?;
-    let exit = exit_for_missing_cells(&found.missing_cells);
-    if matches!(conn.output, OutputFormat::Json) {
-        json::print("SearchTranscriptsResponse", &found)?;
-        return Ok(exit);
-    }
+    conn.show(request, print_matches).await
+}
+
+fn print_matches(found: api::SearchTranscriptsResponse) {
     if found.matches.is_empty() {
-        eprintln!("No conversation matches.");
-        return Ok(exit);
+        return eprintln!("No conversation matches.");
     }
     let mut table = new_table(&["CONVERSATION", "OPENED", "CUSTOMER", "QUEUE", "TEXT"]);
     for hit in found.matches {
@@ -48,5 +44,4 @@ async fn search(conn: &CliConnection, args: SearchArgs) -> Result<Exit, CliError
         ]);
     }
     out!("{}", render_table(&table));
-    Ok(exit)
 }

@@ -5,7 +5,7 @@ use cli_core::args::IdempotencyArgs;
 use cli_core::connection::CliConnection;
 use cli_core::date::{format_timestamp, parse_timestamp};
 use cli_core::error::{CliError, Exit, exit_for_missing_cells};
-use cli_core::table::{new_table, or_dash, render_table, truncate};
+use cli_core::table::{count_or_dash, new_table, or_dash, render_table, truncate};
 use cli_core::{OutputFormat, json};
 use surveys::v1 as api;
 
@@ -82,12 +82,10 @@ async fn list(conn: &CliConnection, args: ListArgs) -> Result<Exit, CliError> {
         page_size: args.limit,
         page_token: args.page_token.unwrap_or_default(),
     };
-    let listed = conn.client.call(request).await?;
-    let exit = exit_for_missing_cells(&listed.missing_cells);
-    if matches!(conn.output, OutputFormat::Json) {
-        json::print("ListSurveysResponse", &listed)?;
-        return Ok(exit);
-    }
+    conn.show(request, print_list).await
+}
+
+fn print_list(listed: api::ListSurveysResponse) {
     let mut table = new_table(&[
         "ID",
         "ANSWERED",
@@ -103,12 +101,9 @@ async fn list(conn: &CliConnection, args: ListArgs) -> Result<Exit, CliError> {
         let answers = survey.answers.unwrap_or_default();
         let answered = format_timestamp(survey.answered_wall_ms);
         let mut row = vec![survey.survey_id, answered, or_dash(&survey.agent)];
-        for score in [answers.score, answers.speed, answers.resolution, answers.attitude] {
-            row.push(match score {
-                0 => "-".to_owned(),
-                score => score.to_string(),
-            });
-        }
+        row.extend(
+            [answers.score, answers.speed, answers.resolution, answers.attitude].map(count_or_dash),
+        );
         row.push(or_dash(&survey.follow_up_ticket_id));
         row.push(or_dash(&truncate(&answers.comment, 60)));
         table.add_row(row);
@@ -117,7 +112,6 @@ async fn list(conn: &CliConnection, args: ListArgs) -> Result<Exit, CliError> {
     if !listed.next_page_token.is_empty() {
         eprintln!("more follow; add --page-token {}", listed.next_page_token);
     }
-    Ok(exit)
 }
 
 async fn summary(conn: &CliConnection, args: FilterArgs) -> Result<Exit, CliError> {

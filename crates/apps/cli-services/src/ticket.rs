@@ -7,10 +7,11 @@ mod wording_test;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, ValueEnum};
-use cli_core::args::{ConnectionArgs, IdempotencyArgs};
+use cli_core::args::{ConnectionArgs, IdempotencyArgs, parse_pair};
 use cli_core::connection::CliConnection;
 use cli_core::date::parse_timestamp;
 use cli_core::error::{CliError, Exit};
+use cli_core::labels::enum_label;
 use cli_core::{OutputFormat, json};
 use proto_api::rpc::Rpc;
 use tickets::v1 as api;
@@ -127,7 +128,7 @@ async fn compensate(args: CompensateArgs) -> Result<Exit, CliError> {
             "compensation {} of {} is {}",
             new.number,
             read::money(new.amount_minor, &new.currency),
-            read::label(new.state())
+            enum_label(new.state())
         )
     };
     change(target, request, outcome).await
@@ -227,7 +228,7 @@ struct ChangeArgs {
     #[arg(long)]
     tag: Vec<String>,
     /// A custom field to set. Repeat for more.
-    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_field)]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     field: Vec<(String, String)>,
     /// The customer's level.
     #[arg(long)]
@@ -243,11 +244,6 @@ struct ChangeArgs {
     public: bool,
     #[command(flatten)]
     idempotency: IdempotencyArgs,
-}
-
-fn parse_field(text: &str) -> Result<(String, String), &'static str> {
-    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
-    Ok((key.to_owned(), value.to_owned()))
 }
 
 fn changes(args: ChangeArgs) -> (api::TicketChanges, Option<api::NewComment>) {

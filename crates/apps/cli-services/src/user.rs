@@ -10,7 +10,9 @@ use cli_core::args::ConnectionArgs;
 use cli_core::connection::CliConnection;
 use cli_core::contexts::Token;
 use cli_core::error::{CliError, Exit};
+use cli_core::labels::enum_label;
 use cli_core::table::{new_table, or_dash, render_table};
+use cli_core::terminal::read_line;
 use cli_core::{OutputFormat, json};
 use client::api::Role;
 
@@ -162,7 +164,7 @@ fn print_list(all: v1::ListUsersResponse) {
         };
         table.add_row([
             user.name.clone(),
-            user.role().as_str_name().trim_start_matches("ROLE_").to_lowercase(),
+            enum_label(user.role()),
             or_dash(&user.agent),
             or_dash(&user.sites.join(",")),
             or_dash(&user.queues.join(",")),
@@ -301,14 +303,8 @@ fn read_new_password() -> Result<String, CliError> {
 pub(crate) fn read_hidden(prompt: &str) -> Result<String, CliError> {
     match std::io::stdin().is_terminal() {
         true => Ok(rpassword::prompt_password(prompt)?),
-        false => read_line(),
+        false => Ok(read_line()?),
     }
-}
-
-fn read_line() -> Result<String, CliError> {
-    let mut line = String::new();
-    std::io::stdin().read_line(&mut line)?;
-    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 /// Disable a user, revoke their tokens and end their open streams.

@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use cli_core::OutputFormat;
+use cli_core::args::assign;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 use cli_core::table::{new_table, render_table};
@@ -98,28 +99,23 @@ struct SetArgs {
 }
 
 async fn set(conn: &CliConnection, args: SetArgs) -> Result<Exit, CliError> {
-    fn replace<T>(setting: &mut T, given: Option<T>) {
-        if let Some(value) = given {
-            *setting = value;
-        }
-    }
     let logo = args.logo.as_deref().map(data_url).transpose()?;
     let account = args.account;
     let read = api::GetWidgetSettingsRequest { account: account.clone() };
     let current = conn.client.call(read).await?;
     let mut settings = current.settings.unwrap_or_default();
-    replace(&mut settings.enabled, args.enabled);
-    replace(&mut settings.allowed_origins, args.origins);
+    assign(&mut settings.enabled, args.enabled);
+    assign(&mut settings.allowed_origins, args.origins);
     settings.allowed_origins.retain(|origin| !origin.is_empty());
     let appearance = settings.appearance.get_or_insert_default();
-    replace(&mut appearance.color, args.accent);
-    replace(&mut appearance.logo, logo.or(args.no_logo.then(String::new)));
-    replace(&mut appearance.ask_name, args.ask_name);
-    replace(&mut appearance.ask_email, args.ask_email);
+    assign(&mut appearance.color, args.accent);
+    assign(&mut appearance.logo, logo.or(args.no_logo.then(String::new)));
+    assign(&mut appearance.ask_name, args.ask_name);
+    assign(&mut appearance.ask_email, args.ask_email);
     let texts = appearance.texts.entry(args.language).or_default();
-    replace(&mut texts.title, args.title);
-    replace(&mut texts.greeting, args.greeting);
-    replace(&mut texts.closed, args.closed);
+    assign(&mut texts.title, args.title);
+    assign(&mut texts.greeting, args.greeting);
+    assign(&mut texts.closed, args.closed);
     (appearance.texts).retain(|_, texts| *texts != api::WidgetTexts::default());
     let state = if settings.enabled { "enabled" } else { "disabled" };
     let request = api::SetWidgetSettingsRequest {

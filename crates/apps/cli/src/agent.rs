@@ -52,12 +52,10 @@ async fn list(conn: &CliConnection, site: &str, terminal: Terminal) -> Result<Ex
 }
 
 async fn show(conn: &CliConnection, agent: String, terminal: Terminal) -> Result<Exit, CliError> {
-    let request = api::GetAgentRequest { agent };
-    let response = conn.client.supervisor().get_agent(request).await?;
-    if conn.output == OutputFormat::Json {
-        json::print("GetAgentResponse", &response)?;
-        return Ok(Exit::Ok);
-    }
+    conn.show(api::GetAgentRequest { agent }, |response| print_agent(response, terminal)).await
+}
+
+fn print_agent(response: api::GetAgentResponse, terminal: Terminal) {
     let agent = response.agent.unwrap_or_default();
     out!("{}", agent_table(std::slice::from_ref(&agent), terminal));
     if !agent.status_set_by.is_empty() {
@@ -80,7 +78,6 @@ async fn show(conn: &CliConnection, agent: String, terminal: Terminal) -> Result
         out!("{}", render_table(&table));
     }
     eprintln!("as of log index {}", response.applied_index);
-    Ok(Exit::Ok)
 }
 
 async fn set_status(args: AgentSetArgs, terminal: Terminal) -> Result<Exit, CliError> {
@@ -98,12 +95,7 @@ async fn set_status(args: AgentSetArgs, terminal: Terminal) -> Result<Exit, CliE
         status: Some(status),
         request_id: args.idempotency.request_id,
     };
-    let response = conn.client.supervisor().set_agent_status(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("SetAgentStatusResponse", &response)?,
-        OutputFormat::Table => eprintln!("{agent} is now {status_label}"),
-    }
-    Ok(Exit::Ok)
+    conn.submit(request, &format!("{agent} is now {status_label}")).await
 }
 
 async fn sign_out(args: AgentSignOutArgs, terminal: Terminal) -> Result<Exit, CliError> {
@@ -117,12 +109,7 @@ async fn sign_out(args: AgentSignOutArgs, terminal: Terminal) -> Result<Exit, Cl
         reason: args.reason,
         request_id: args.idempotency.request_id,
     };
-    let response = conn.client.supervisor().sign_out_agent(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("SignOutAgentResponse", &response)?,
-        OutputFormat::Table => eprintln!("signed out {agent}"),
-    }
-    Ok(Exit::Ok)
+    conn.submit(request, &format!("signed out {agent}")).await
 }
 
 async fn move_agent(args: AgentMoveArgs, terminal: Terminal) -> Result<Exit, CliError> {
@@ -142,12 +129,7 @@ async fn move_agent(args: AgentMoveArgs, terminal: Terminal) -> Result<Exit, Cli
         skills: args.to.skills.into_iter().collect(),
         request_id: args.idempotency.request_id,
     };
-    let response = conn.client.supervisor().reassign_agent(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("ReassignAgentResponse", &response)?,
-        OutputFormat::Table => eprintln!("moved {agent} {destination}"),
-    }
-    Ok(Exit::Ok)
+    conn.submit(request, &format!("moved {agent} {destination}")).await
 }
 
 fn agent_table(agents: &[api::AgentSummary], terminal: Terminal) -> String {

@@ -55,15 +55,11 @@ fn data_loss_not_accepted(cell: &str) -> CliError {
 
 async fn abandon(conn: &CliConnection, request: api::AbandonCellRequest) -> Result<Exit, CliError> {
     let cell = request.cell.clone();
-    let response = conn.client.operator().abandon_cell(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("AbandonCellResponse", &response)?,
-        OutputFormat::Table => {
-            eprintln!("abandoned {cell}; its customers and agents will move to another cell");
-            eprintln!("next, remove each lost node: antiphon node remove NODE");
-        }
-    }
-    Ok(Exit::Ok)
+    conn.show(request, |_| {
+        eprintln!("abandoned {cell}; its customers and agents will move to another cell");
+        eprintln!("next, remove each lost node: antiphon node remove NODE");
+    })
+    .await
 }
 
 async fn show(conn: &CliConnection, terminal: Terminal) -> Result<Exit, CliError> {

@@ -11,12 +11,13 @@ use std::time::Duration;
 
 use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
-use cli_core::error::{self, CliError, Exit};
+use cli_core::error::{CliError, Exit};
 use cli_core::labels::state_with_flags;
 use cli_core::output::sanitize;
 use cli_core::prefix::{self, ResolveMode};
 use cli_core::table::{
-    format_clock, format_duration, new_table, or_dash, pluralize, render_table, truncate,
+    count_or_dash, format_clock, format_duration, new_table, or_dash, pluralize, render_table,
+    truncate,
 };
 use cli_core::terminal::Terminal;
 use cli_core::{date, json};
@@ -50,7 +51,7 @@ pub async fn run(args: ConversationArgs, terminal: Terminal) -> Result<Exit, Cli
                 include_synthetic,
                 ..Default::default()
             };
-            list(&conn, request).await
+            conn.show(request, print_list).await
         }
         ConversationCommand::Search(args) => crate::archive::search(args).await,
         ConversationCommand::Annotations(command) => command.run().await,
@@ -87,15 +88,7 @@ fn to_api_state(state: StateArg) -> ConversationState {
     }
 }
 
-async fn list(
-    conn: &CliConnection,
-    request: api::ListConversationsRequest,
-) -> Result<Exit, CliError> {
-    let response = conn.client.supervisor().list_conversations(request).await?;
-    if conn.output == OutputFormat::Json {
-        json::print("ListConversationsResponse", &response)?;
-        return Ok(error::exit_for_missing_cells(&response.missing_cells));
-    }
+fn print_list(response: api::ListConversationsResponse) {
     let mut table = new_table(&[
         "CONVERSATION",
         "STATE",
@@ -108,15 +101,11 @@ async fn list(
         "ITEMS>",
     ]);
     for conversation in &response.conversations {
-        let position = match conversation.position {
-            0 => "-".to_owned(),
-            position => position.to_string(),
-        };
         table.add_row([
             conversation.conversation_id.clone(),
             state_with_flags(conversation),
             truncate(&conversation.queue, MAX_COLUMN_WIDTH),
-            position,
+            count_or_dash(conversation.position),
             format_clock(conversation.waited_ms),
             format_duration(conversation.age_ms),
             truncate(&conversation.customer, MAX_COLUMN_WIDTH),
@@ -134,7 +123,6 @@ async fn list(
             response.next_page_token
         );
     }
-    Ok(error::exit_for_missing_cells(&response.missing_cells))
 }
 
 async fn show(conn: &CliConnection, conversation_id: String) -> Result<Exit, CliError> {

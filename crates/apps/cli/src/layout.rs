@@ -4,10 +4,8 @@
 //! version number, so it applies exactly what the operator reviewed. The cluster then moves the
 //! voters.
 
-use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
 use cli_core::table::{format_duration, new_table, render_table};
 use cli_core::terminal::Terminal;
 use client::api::stage_layout_request::Change;
@@ -22,7 +20,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub async fn run(args: LayoutArgs, terminal: Terminal) -> Result<Exit, CliError> {
     match args.command {
         LayoutCommand::Show { conn } => show(&CliConnection::from_args(&conn)?).await,
-        LayoutCommand::History { conn } => history(&CliConnection::from_args(&conn)?).await,
+        LayoutCommand::History { conn } => {
+            CliConnection::from_args(&conn)?.show(api::GetLayoutRequest {}, print_history).await
+        }
         LayoutCommand::Assign { cell, sites, auto: _, idempotency, conn } => {
             let change = Change::Assign(api::CellVoterSites { cell, sites });
             stage(&CliConnection::from_args(&conn)?, change, idempotency.request_id).await
@@ -44,15 +44,11 @@ async fn fetch_layout(conn: &CliConnection) -> Result<GetLayoutResponse, CliErro
 }
 
 async fn show(conn: &CliConnection) -> Result<Exit, CliError> {
-    let layout = fetch_layout(conn).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("GetLayoutResponse", &layout)?,
-        OutputFormat::Table => {
-            out!("{}", table(&layout));
-            print_staged_hint(&layout);
-        }
-    }
-    Ok(Exit::Ok)
+    conn.show(api::GetLayoutRequest {}, |layout| {
+        out!("{}", table(&layout));
+        print_staged_hint(&layout);
+    })
+    .await
 }
 
 fn print_staged_hint(layout: &GetLayoutResponse) {
@@ -89,34 +85,26 @@ fn table(layout: &GetLayoutResponse) -> String {
     render_table(&table)
 }
 
-async fn history(conn: &CliConnection) -> Result<Exit, CliError> {
-    let layout = fetch_layout(conn).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("GetLayoutResponse", &layout)?,
-        OutputFormat::Table if layout.history.is_empty() => {
-            eprintln!(
-                "no layout has been applied; the cluster has placed all voters automatically; try: \
+fn print_history(layout: GetLayoutResponse) {
+    if layout.history.is_empty() {
+        return eprintln!(
+            "no layout has been applied; the cluster has placed all voters automatically; try: \
              antiphon layout show"
-            );
-        }
-        OutputFormat::Table => {
-            let mut table = new_table(&["VERSION>", "APPLIED", "BY", "VOTERS"]);
-            for version in &layout.history {
-                let age = format_duration(layout.wall_ms.saturating_sub(version.applied_wall_ms));
-                let (when, by) = match version.version {
-                    0 => ("initial".to_owned(), "-".to_owned()),
-                    _ => (format!("{age} ago"), version.applied_by.clone()),
-                };
-                let votes = version.voter_sites.iter();
-                let votes =
-                    votes.map(|entry| format!("{}: {}", entry.cell, entry.sites.join(", ")));
-                let votes: Vec<String> = votes.collect();
-                table.add_row([version.version.to_string(), when, by, votes.join("; ")]);
-            }
-            out!("{}", render_table(&table));
-        }
+        );
     }
-    Ok(Exit::Ok)
+    let mut table = new_table(&["VERSION>", "APPLIED", "BY", "VOTERS"]);
+    for version in &layout.history {
+        let age = format_duration(layout.wall_ms.saturating_sub(version.applied_wall_ms));
+        let (when, by) = match version.version {
+            0 => ("initial".to_owned(), "-".to_owned()),
+            _ => (format!("{age} ago"), version.applied_by.clone()),
+        };
+        let votes = version.voter_sites.iter();
+        let votes = votes.map(|entry| format!("{}: {}", entry.cell, entry.sites.join(", ")));
+        let votes: Vec<String> = votes.collect();
+        table.add_row([version.version.to_string(), when, by, votes.join("; ")]);
+    }
+    out!("{}", render_table(&table));
 }
 
 async fn stage(conn: &CliConnection, change: Change, request_id: String) -> Result<Exit, CliError> {

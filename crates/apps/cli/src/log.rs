@@ -27,12 +27,7 @@ pub async fn run(args: LogArgs) -> Result<Exit, CliError> {
 
 async fn show(conn: &CliConnection, node: String) -> Result<Exit, CliError> {
     let request = api::GetLogLevelRequest { node };
-    let response = conn.client.operator().get_log_level(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("GetLogLevelResponse", &response)?,
-        OutputFormat::Table => print(&response.level.unwrap_or_default()),
-    }
-    Ok(Exit::Ok)
+    conn.show(request, |response| print(&response.level.unwrap_or_default())).await
 }
 
 async fn set(
@@ -46,12 +41,7 @@ async fn set(
         duration_ms: u64::try_from(duration.as_millis()).unwrap_or(u64::MAX),
         requested_by: String::new(),
     };
-    let response = conn.client.operator().set_log_level(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("SetLogLevelResponse", &response)?,
-        OutputFormat::Table => print(&response.level.unwrap_or_default()),
-    }
-    Ok(Exit::Ok)
+    conn.show(request, |response| print(&response.level.unwrap_or_default())).await
 }
 
 /// Returns `node`, or looks up the name of the node at the address. A retried call may reach a

@@ -2,15 +2,15 @@
 
 mod sso;
 
-use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
+use std::io::{self, IsTerminal as _};
 
 use auth::v1::{GetIdentityRequest, SignInRequest, SignOutRequest};
-use cli_core::OutputFormat;
 use cli_core::args::AddrArgs;
 use cli_core::connection::{CliConnection, DEFAULT_ADDR, Target, connect};
 use cli_core::contexts::{Context, Contexts, Token};
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
+use cli_core::labels::enum_label;
+use cli_core::terminal;
 use client::Client;
 use proto_api::v1::{ErrorReason, Principal};
 
@@ -18,8 +18,6 @@ use crate::args::{LoginArgs, LogoutArgs, WhoamiArgs};
 
 /// The name of the first context, unless the user chooses one.
 const DEFAULT_CONTEXT: &str = "default";
-/// Maximum length of a line that is read from standard input.
-const LINE_BYTES_MAX: u64 = 4_096;
 
 /// The result of signing in.
 struct Session {
@@ -41,7 +39,7 @@ pub async fn login(args: LoginArgs) -> Result<Exit, CliError> {
     saved.contexts.insert(name.clone(), context);
     saved.current = Some(name.clone());
     saved.save()?;
-    let (user, role) = (&session.principal.name, role_name(&session.principal));
+    let (user, role) = (&session.principal.name, enum_label(session.principal.role()));
     eprintln!("signed in as {user} ({role}); the current context is {name}");
     Ok(Exit::Ok)
 }
@@ -124,10 +122,7 @@ async fn sign_in_with_password(
 /// Prints `prompt` and reads a line from standard input, without its line break.
 fn read_line(prompt: &str) -> Result<String, CliError> {
     eprint!("{prompt}");
-    let mut line = String::new();
-    let read = io::stdin().lock().take(LINE_BYTES_MAX).read_line(&mut line);
-    read.map_err(|error| input_failed(&error))?;
-    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
+    terminal::read_line().map_err(|error| input_failed(&error))
 }
 
 fn input_failed(error: &io::Error) -> CliError {
@@ -166,18 +161,19 @@ pub async fn logout(args: LogoutArgs) -> Result<Exit, CliError> {
 
 pub async fn whoami(args: WhoamiArgs) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
-    let identity = conn.client.call(GetIdentityRequest {}).await?;
-    if conn.output == OutputFormat::Json {
-        json::print("GetIdentityResponse", &identity)?;
-        return Ok(Exit::Ok);
-    }
-    let principal = identity.principal.unwrap_or_default();
+    conn.show(GetIdentityRequest {}, |identity| {
+        print_principal(identity.principal.unwrap_or_default())
+    })
+    .await
+}
+
+fn print_principal(principal: Principal) {
     let expires = i64::try_from(principal.expires_wall_ms / 1_000).ok();
     let expires = expires.filter(|seconds| *seconds > 0);
     let expires = expires.and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
     let fields = [
         ("name", principal.name.clone()),
-        ("role", role_name(&principal)),
+        ("role", enum_label(principal.role())),
         ("agent", principal.agent),
         ("sites", principal.sites.join(", ")),
         ("queues", principal.queues.join(", ")),
@@ -187,12 +183,6 @@ pub async fn whoami(args: WhoamiArgs) -> Result<Exit, CliError> {
     for (label, value) in fields.iter().filter(|(_, value)| !value.is_empty()) {
         outln!("{label:<8} {value}");
     }
-    Ok(Exit::Ok)
-}
-
-fn role_name(principal: &Principal) -> String {
-    let name = principal.role().as_str_name();
-    name.trim_start_matches("ROLE_").to_lowercase()
 }
 
 #[cfg(test)]

@@ -43,22 +43,11 @@ pub async fn run(args: NodesArgs, terminal: Terminal) -> Result<Exit, CliError> 
 
 async fn confirm_clock(conn: &CliConnection) -> Result<Exit, CliError> {
     let request = api::ConfirmClockRequest::default();
-    let done = conn.client.operator().confirm_clock(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("ConfirmClockResponse", &done)?,
-        OutputFormat::Table => eprintln!("node {} follows its machine's clock", done.node),
-    }
-    Ok(Exit::Ok)
+    conn.show(request, |done| eprintln!("node {} follows its machine's clock", done.node)).await
 }
 
 async fn list(conn: &CliConnection, terminal: Terminal) -> Result<Exit, CliError> {
-    let operator = conn.client.operator();
-    let status = operator.get_status(api::GetStatusRequest {}).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("GetStatusResponse", &status)?,
-        OutputFormat::Table => out!("{}", node_table(&status, terminal)),
-    }
-    Ok(Exit::Ok)
+    conn.show(api::GetStatusRequest {}, |status| out!("{}", node_table(&status, terminal))).await
 }
 
 /// Renders one row per node, with unreachable nodes first.

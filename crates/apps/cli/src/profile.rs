@@ -1,9 +1,7 @@
 //! `antiphon profile`: changes the cluster's timing profile.
 
-use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
 use proto_api::v1::SetTimingProfileRequest;
 
 use crate::args::ProfileCommand;
@@ -16,10 +14,5 @@ pub async fn run(command: ProfileCommand) -> Result<Exit, CliError> {
         profile: profile.as_str().to_owned(),
         ..SetTimingProfileRequest::default()
     };
-    let done = conn.client.call(request).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("SetTimingProfileResponse", &done)?,
-        OutputFormat::Table => eprintln!("the cluster uses timing profile {}", done.profile),
-    }
-    Ok(Exit::Ok)
+    conn.show(request, |done| eprintln!("the cluster uses timing profile {}", done.profile)).await
 }

@@ -4,10 +4,8 @@
 //! first. A paused queue shows which supervisor paused it and why. Queue requirements are defined
 //! in the routing configuration.
 
-use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{self, CliError, Exit};
-use cli_core::json;
 use cli_core::output::sanitize;
 use cli_core::prefix::{self, ResolveMode};
 use cli_core::table::{
@@ -28,16 +26,11 @@ pub async fn run(args: QueueArgs, terminal: Terminal) -> Result<Exit, CliError> 
 }
 
 async fn list(conn: &CliConnection, terminal: Terminal) -> Result<Exit, CliError> {
-    let supervisor = conn.client.supervisor();
-    let response = supervisor.list_queues(api::ListQueuesRequest {}).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("ListQueuesResponse", &response)?,
-        OutputFormat::Table => {
-            out!("{}", queue_table(&response.queues, terminal));
-            eprintln!("as of log index {}", response.applied_index);
-        }
-    }
-    Ok(error::exit_for_missing_cells(&response.missing_cells))
+    conn.show(api::ListQueuesRequest {}, |response| {
+        out!("{}", queue_table(&response.queues, terminal));
+        eprintln!("as of log index {}", response.applied_index);
+    })
+    .await
 }
 
 async fn pause(args: QueueActionArgs, terminal: Terminal) -> Result<Exit, CliError> {
@@ -53,10 +46,7 @@ async fn pause(args: QueueActionArgs, terminal: Terminal) -> Result<Exit, CliErr
         reason: args.reason,
         request_id: args.idempotency.request_id,
     };
-    let paused = conn.client.supervisor().pause_queue(request).await?;
-    if conn.output == OutputFormat::Json {
-        json::print("PauseQueueResponse", &paused)?;
-    }
+    conn.show(request, drop).await?;
     print_queue_state(&conn, queue).await
 }
 
@@ -70,10 +60,7 @@ async fn resume(args: QueueActionArgs, terminal: Terminal) -> Result<Exit, CliEr
         reason: args.reason,
         request_id: args.idempotency.request_id,
     };
-    let resumed = conn.client.supervisor().resume_queue(request).await?;
-    if conn.output == OutputFormat::Json {
-        json::print("ResumeQueueResponse", &resumed)?;
-    }
+    conn.show(request, drop).await?;
     print_queue_state(&conn, queue).await
 }
 

@@ -32,13 +32,7 @@ pub async fn run(args: SitesArgs, terminal: Terminal) -> Result<Exit, CliError> 
 }
 
 async fn list(conn: &CliConnection, terminal: Terminal) -> Result<Exit, CliError> {
-    let operator = conn.client.operator();
-    let status = operator.get_status(api::GetStatusRequest {}).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("GetStatusResponse", &status)?,
-        OutputFormat::Table => out!("{}", status::sites(&status, terminal)),
-    }
-    Ok(Exit::Ok)
+    conn.show(api::GetStatusRequest {}, |status| out!("{}", status::sites(&status, terminal))).await
 }
 
 async fn replace(args: SiteReplaceArgs, terminal: Terminal) -> Result<Exit, CliError> {

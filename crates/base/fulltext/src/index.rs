@@ -250,13 +250,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Adds a document, and removes any other with its ID.
-    pub fn put(&mut self, document: &Document<'_>) -> Result<(), Error> {
-        self.delete(document.id);
-        self.add(document)
-    }
-
-    /// Adds a document, and keeps any other with its ID. This is faster than [`Self::put`].
+    /// Adds a document, and keeps any other with its ID. To replace one, [`Self::delete`] it first.
     pub fn add(&mut self, document: &Document<'_>) -> Result<(), Error> {
         let (fields, mut stored) = (self.index.fields, TantivyDocument::new());
         stored.add_text(fields.id, document.id);
@@ -338,7 +332,8 @@ mod tests {
             ("c", "", "Verspätete Flüge", "open"),
         ] {
             let filters = &[filter.to_owned()];
-            writer.put(&Document { id, title, text, filters }).unwrap();
+            writer.delete(id);
+            writer.add(&Document { id, title, text, filters }).unwrap();
         }
         writer.commit("4").unwrap();
         // The replaced document starts a merge, which creates and deletes files in the background.

@@ -8,7 +8,7 @@
 //!
 //! let index = Index::in_memory()?;
 //! let mut writer = index.writer()?;
-//! writer.put(&Document { id: "1", text: "行李遺失", ..Document::default() })?;
+//! writer.add(&Document { id: "1", text: "行李遺失", ..Document::default() })?;
 //! writer.commit("")?;
 //! let query = Query { text: "遗失", limit: 10, ..Query::default() };
 //! assert_eq!(index.search(&query)?[0].id, "1");

@@ -232,12 +232,6 @@ async fn check_purged(context: &ReplicaContext) -> Result<(), String> {
 }
 
 impl RunningGroup {
-    /// Returns the group's ID.
-    #[must_use]
-    pub fn id(&self) -> GroupId {
-        self.group
-    }
-
     /// Returns the current timing profile.
     #[must_use]
     pub fn profile(&self) -> Profile {

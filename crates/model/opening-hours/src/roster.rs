@@ -152,12 +152,6 @@ impl<A: Ord> Roster<A> {
         }
     }
 
-    /// Returns the shift status at `at_ms` of every agent in the roster, ordered by agent ID.
-    pub fn shift_statuses(&self, at_ms: u64) -> impl Iterator<Item = (&A, ShiftStatus)> {
-        let agents = self.shifts.iter();
-        agents.map(move |(agent, entries)| (agent, shift_status(entries, at_ms)))
-    }
-
     /// Returns the working-time warnings for `agent` over `weeks` weeks (at most 13), starting with
     /// the week that contains `from_ms`.
     pub fn warnings(

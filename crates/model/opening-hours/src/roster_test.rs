@@ -34,13 +34,13 @@ fn assert_continuous_coverage(roster: &Roster<usize>, from_ms: u64, until_ms: u6
     while at_ms < until_ms {
         let mut ends = Vec::new();
         let mut next_ms = None;
-        for (_, duty) in roster.shift_statuses(at_ms) {
-            match duty {
+        for agent in 0.. {
+            match roster.shift_status(&agent, at_ms) {
                 ShiftStatus::On { until_ms } => ends.extend(until_ms),
                 ShiftStatus::Off { next_ms: next } => {
                     next_ms = next_ms.into_iter().chain(next).min()
                 }
-                ShiftStatus::Unscheduled => {}
+                ShiftStatus::Unscheduled => break,
             }
         }
         assert_eq!(ends.len(), 1, "{} agents on shift at {at_ms}", ends.len());

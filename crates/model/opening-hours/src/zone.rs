@@ -39,8 +39,6 @@ pub struct LocalTime {
     pub month: u8,
     /// The day of the month, starting at 1.
     pub day: u8,
-    /// The day of the week, from 1 (Monday) to 7 (Sunday).
-    pub weekday: u8,
     /// The hour, from 0 to 23.
     pub hour: u8,
     /// The minute, from 0 to 59.
@@ -83,7 +81,6 @@ impl Zone {
             year: wall.year(),
             month: wall.month().unsigned_abs(),
             day: wall.day().unsigned_abs(),
-            weekday: wall.weekday().to_monday_one_offset().unsigned_abs(),
             hour: wall.hour().unsigned_abs(),
             minute: wall.minute().unsigned_abs(),
             // An offset is at most 26 hours, so the conversion cannot fail.
@@ -204,7 +201,7 @@ mod tests {
         assert_eq!(shown("asia/shanghai"), "2026-11-23 08:00 +08:00");
         assert_eq!(shown("America/St_Johns"), "2026-11-22 20:30 -03:30");
         let local = Zone::named("Asia/Shanghai").unwrap().local(at_ms);
-        assert_eq!((local.weekday, local.offset_min), (1, 480));
+        assert_eq!(local.offset_min, 480);
     }
 
     #[test]

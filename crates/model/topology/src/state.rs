@@ -25,7 +25,6 @@ use super::reply::ControlOutcome;
 use super::reply::{ControlApplied, ControlEvent, ControlRefusal, RequestScope};
 use super::rtt::SiteRtts;
 use super::sites::{SiteFailover, SiteState};
-use types::buckets::Bucket;
 use types::ids::{
     AccountId, AgentId, CellId, CellTime, LogIndex, MachineVersion, NodeId, NodeName, RequestId,
     RoutingConfigVersion, SiteId, StaffId,
@@ -345,12 +344,6 @@ impl ControlStateMachine {
     pub fn routing_config(&self) -> Option<VersionedRoutingConfig> {
         let stored = self.state.routing_configs.last()?;
         Some(VersionedRoutingConfig { version: stored.version, config: stored.config.clone() })
-    }
-
-    /// Returns the cell in which the customers of this hash bucket start conversations, or `None`
-    /// if no cell exists yet.
-    pub fn cell_of(&self, region: &SiteId, bucket: Bucket) -> Option<CellId> {
-        self.state.buckets.cell_of(region, bucket)
     }
 
     /// Applies one committed entry. A panic during the decision is returned as a refusal, and then

@@ -398,7 +398,8 @@ fn first_cell_owns_all_buckets_including_later_sites() {
     let account = AccountId::new("web").expect("well formed");
     let bucket =
         Bucket::for_customer(&tenant, &account, &CustomerKey::new("ming").expect("well formed"));
-    assert_eq!(bench.control.cell_of(&site("unheard-of"), bucket), Some(FIRST_CELL));
+    let buckets = &bench.control.state().buckets;
+    assert_eq!(buckets.cell_of(&site("unheard-of"), bucket), Some(FIRST_CELL));
 }
 
 #[test]

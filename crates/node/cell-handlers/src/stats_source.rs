@@ -31,7 +31,7 @@ pub trait StatsSource: Send + Sync + 'static {
     fn applied(&self) -> Option<watch::Receiver<u64>>;
 }
 
-/// A `StatsSource` backed by this node's replica of one cell.
+/// The statistics of this node's replica of one cell.
 pub struct LocalStats {
     /// The display name of the cell, such as `main`.
     pub(crate) cell_name: String,
@@ -68,15 +68,9 @@ impl LocalStats {
     pub fn ewt_accuracy(&self) -> Arc<EwtAccuracy> {
         self.positions.accuracy()
     }
-}
 
-#[async_trait::async_trait]
-impl StatsSource for LocalStats {
-    async fn realtime_stats(&self, detail: StatsDetail) -> Option<RealtimeStats> {
-        Some(crate::convert::merge_stats(vec![self.cell_stats(detail)]))
-    }
-
-    fn routing_config(&self) -> Option<types::routing_config::VersionedRoutingConfig> {
+    /// Returns the routing configuration that the cell has adopted, if any.
+    pub fn routing_config(&self) -> Option<types::routing_config::VersionedRoutingConfig> {
         self.view.with(|cell, _| {
             let state = cell.state();
             let config = state.routing_config()?.clone();
@@ -85,9 +79,5 @@ impl StatsSource for LocalStats {
                 config,
             })
         })
-    }
-
-    fn applied(&self) -> Option<watch::Receiver<u64>> {
-        Some(self.view.applied())
     }
 }

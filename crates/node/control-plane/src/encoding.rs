@@ -12,11 +12,6 @@ pub(super) fn encode_entry(entry: &ControlEntry) -> Bytes {
     codec::control::encode_entry(entry).into()
 }
 
-/// Parses a routing configuration, or returns its validation errors.
-pub(super) fn parse_routing_config(text: &str) -> Result<RoutingConfig, Vec<ValidationError>> {
-    engine_requests::config_diff::parse(text)
-}
-
 /// Parses a routing configuration and also checks its data residency rules against the sites where
 /// the cells currently have voters.
 pub(super) fn parse_with_placement(

@@ -48,7 +48,7 @@ pub fn validate_routing_config(text: &str) -> Result<(), Vec<String>> {
     if bytes > limit {
         return Err(vec![format!("the text has {bytes} bytes; the limit is {limit}")]);
     }
-    match encoding::parse_routing_config(text) {
+    match engine_requests::config_diff::parse(text) {
         Ok(_) => Ok(()),
         Err(faults) => {
             let line = |fault: &proto_api::v1::ValidationError| {

@@ -146,7 +146,7 @@ mod tests {
     }
 
     fn sample() -> RoutingConfig {
-        encoding::parse_routing_config(codec::routing_toml::SAMPLE).unwrap()
+        engine_requests::config_diff::parse(codec::routing_toml::SAMPLE).unwrap()
     }
 
     #[test]

@@ -34,7 +34,7 @@ use types::ids::{
 use types::version::NEWEST_VERSION;
 
 use super::step::{self, ControlObservation, NewCell, ReconcileAction};
-use super::{Proposer, convert, encoding};
+use super::{Proposer, convert};
 use crate::BootstrapSpec;
 use crate::watcher::AdvertisedAddresses;
 
@@ -397,7 +397,7 @@ impl Reconciler {
 
     fn initial_routing_config_command(&self) -> Result<ControlCommand, String> {
         let bootstrap = self.bootstrap.as_ref().ok_or("this node did not bootstrap the cluster")?;
-        let config = encoding::parse_routing_config(&bootstrap.routing_config)
+        let config = engine_requests::config_diff::parse(&bootstrap.routing_config)
             .map_err(|_| "the initial routing configuration is invalid")?;
         Ok(ControlCommand::ApplyRoutingConfig(ApplyRoutingConfig {
             request_id: request_id("first-plan")?,

@@ -254,7 +254,9 @@ impl cell_handlers::StatsSource for NodeRealtimeStats {
     /// polled instead.
     fn applied(&self) -> Option<watch::Receiver<u64>> {
         match &self.local()[..] {
-            [only] if self.control.latest().cells.len() == 1 => only.realtime_stats.applied(),
+            [only] if self.control.latest().cells.len() == 1 => {
+                Some(only.realtime_stats.view.applied())
+            }
             _ => None,
         }
     }

@@ -35,8 +35,6 @@ const FULL_CHECK_INTERVAL: u64 = 10_000;
 pub struct ReplayStats {
     /// Number of entries processed, including those without a command.
     pub entries: u64,
-    /// Number of commands applied, excluding skipped ones.
-    pub commands: u64,
     /// Number of messages stored.
     pub messages: u64,
     /// Number of checkpoints (log entries that record the replicas' hashes) that could be compared
@@ -176,7 +174,6 @@ impl Verifier {
         if self.skips.contains(&index) {
             return Ok(());
         }
-        self.stats.commands += 1;
         match &mut self.machine {
             ReplayMachine::Cell(verifier) => {
                 let at = (index, record.term);

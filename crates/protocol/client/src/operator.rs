@@ -89,13 +89,8 @@ impl Operator {
         &self,
         request: api::GetSupportBundleRequest,
     ) -> Result<api::GetSupportBundleResponse, CallError> {
-        let policy = CallPolicy {
-            effect: CallEffect::Reads,
-            latency: ExpectedLatency::Long,
-            budget: SUPPORT_BUNDLE_TIMEOUT.max(self.core.options.call_budget),
-            attempt_timeout: SUPPORT_BUNDLE_TIMEOUT.max(self.core.options.attempt_timeout),
-            attempts: self.core.options.attempts,
-        };
+        let timeout = SUPPORT_BUNDLE_TIMEOUT;
+        let policy = self.slow_policy(CallEffect::Reads, timeout, timeout);
         unary::call(&self.core, policy, request).await
     }
 
@@ -108,11 +103,16 @@ impl Operator {
     }
 
     fn apply_policy(&self) -> CallPolicy {
+        self.slow_policy(CallEffect::Changes, APPLY_BUDGET, APPLY_ATTEMPT_TIMEOUT)
+    }
+
+    /// Returns the policy of a slow call. Longer limits in the client's options take precedence.
+    fn slow_policy(&self, effect: CallEffect, budget: Duration, timeout: Duration) -> CallPolicy {
         CallPolicy {
-            effect: CallEffect::Changes,
+            effect,
             latency: ExpectedLatency::Long,
-            budget: APPLY_BUDGET.max(self.core.options.call_budget),
-            attempt_timeout: APPLY_ATTEMPT_TIMEOUT.max(self.core.options.attempt_timeout),
+            budget: budget.max(self.core.options.call_budget),
+            attempt_timeout: timeout.max(self.core.options.attempt_timeout),
             attempts: self.core.options.attempts,
         }
     }
@@ -122,13 +122,8 @@ impl Operator {
         &self,
         request: api::SkipEntryRequest,
     ) -> Result<api::SkipEntryResponse, CallError> {
-        let policy = CallPolicy {
-            effect: CallEffect::ChangesWithoutId,
-            latency: ExpectedLatency::Long,
-            budget: SKIP_BUDGET.max(self.core.options.call_budget),
-            attempt_timeout: APPLY_ATTEMPT_TIMEOUT.max(self.core.options.attempt_timeout),
-            attempts: self.core.options.attempts,
-        };
+        let policy =
+            self.slow_policy(CallEffect::ChangesWithoutId, SKIP_BUDGET, APPLY_ATTEMPT_TIMEOUT);
         unary::call(&self.core, policy, request).await
     }
 

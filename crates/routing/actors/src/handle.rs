@@ -246,11 +246,6 @@ impl CellHandle {
         self.core.view.clone()
     }
 
-    /// Returns the cell's Raft group.
-    pub fn group(&self) -> Arc<dyn Group<Reply>> {
-        self.core.group.clone()
-    }
-
     /// Returns the node's platform services.
     pub fn env(&self) -> &Env {
         &self.core.env

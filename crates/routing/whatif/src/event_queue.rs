@@ -50,12 +50,6 @@ impl<T> EventQueue<T> {
         ScheduledEvent { at_ms, number: self.scheduled_count, event }
     }
 
-    /// Returns the time of the next event.
-    pub fn next_ms(&self) -> Option<u64> {
-        let next = self.preloaded.last().max(self.entries.peek());
-        next.map(|entry| entry.at_ms)
-    }
-
     /// Removes and returns the next event and its time.
     pub fn pop(&mut self) -> Option<(u64, T)> {
         let next = match self.preloaded.last() > self.entries.peek() {
@@ -111,7 +105,6 @@ mod tests {
         for nth in 200..600 {
             one.schedule(time(nth), nth);
             other.schedule(time(nth), nth);
-            assert_eq!(one.next_ms(), other.next_ms());
             assert_eq!(one.pop(), other.pop());
         }
         while let Some(next) = one.pop() {

@@ -13,10 +13,12 @@ use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{field_invalid, refusal};
 use reqwest::header::CONTENT_TYPE;
 use serde_json::Value;
-use service_kit::{ChatReply, ChatRequest, CircuitBreaker, Embeddings, Models, ServiceContext};
+use service_kit::{
+    ChatReply, ChatRequest, CircuitBreaker, Embeddings, Models, ServiceContext, account_config,
+    not_allowed,
+};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{Instant, timeout_at};
-use types::ids::AccountId;
 use types::routing_config::Residency;
 
 use crate::metrics::Metrics;
@@ -103,8 +105,7 @@ impl Client {
             .retain(|(name, _), _| endpoints.iter().any(|endpoint| endpoint.name == *name));
         let config = self.context.routing_config()?;
         let residency = account.map_or(Some(Residency::ANYWHERE), |account| {
-            let account = config.channel_accounts.get(&AccountId::new(account).ok()?);
-            account.map(|account| &account.residency)
+            account_config(&config, account).map(|account| &account.residency)
         });
         endpoints.retain(|endpoint| !O::model(endpoint).is_empty());
         endpoints.retain(|endpoint| {
@@ -139,7 +140,7 @@ impl Client {
     ) -> Result<O::Output, Refusal> {
         let deadline = Instant::now() + timeout;
         let message = "no model endpoint may receive the data of this channel account";
-        let mut refused = refusal(ErrorReason::NotAllowed, message);
+        let mut refused = not_allowed(message);
         for (at, endpoint) in endpoints.iter().enumerate() {
             let until = match at + 1 == endpoints.len() {
                 true => deadline,

@@ -6,10 +6,11 @@
 use std::sync::Arc;
 
 use proto_api::v1::transcript_item::Content;
-use proto_api::v1::{ConversationSummary, ErrorReason, Message, Refusal};
+use proto_api::v1::{ConversationSummary, Message, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::refusal;
-use service_kit::{ArticleMatch, ArticleQuery, ChatRequest, Models as _, agent_profile, principal};
+use service_kit::{
+    ArticleMatch, ArticleQuery, ChatRequest, Models as _, agent_profile, not_allowed, principal,
+};
 
 use crate::{Assist, model, require_enabled, settings, v1};
 
@@ -94,7 +95,7 @@ async fn latest_messages(
     messages.retain(|message| !text::is_blank(&message.text));
     if messages.is_empty() {
         let message = "the conversation has no text to work from yet";
-        return Err(refusal(ErrorReason::NotAllowed, message));
+        return Err(not_allowed(message));
     }
     Ok((conversation, messages))
 }

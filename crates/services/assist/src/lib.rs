@@ -22,12 +22,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto_api::v1::{
-    ConversationSummary, ErrorReason, Refusal, SupervisorServiceGetTranscriptRequest,
+    ConversationSummary, Refusal, SupervisorServiceGetTranscriptRequest,
     SupervisorServiceGetTranscriptResponse,
 };
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{internal, refusal};
-use service_kit::{Models, PersonalData, Registry, ServiceContext, principal};
+use requests::errors::internal;
+use service_kit::{Models, PersonalData, Registry, ServiceContext, not_allowed, principal};
 
 pub use metrics::METRICS;
 
@@ -91,5 +91,5 @@ impl Assist {
 /// Returns `NOT_ALLOWED` unless a feature is enabled.
 fn require_enabled(is_enabled: bool, feature: &str) -> Result<(), Refusal> {
     let message = || format!("the {feature} feature is off; an admin can enable it");
-    (is_enabled.then_some(())).ok_or_else(|| refusal(ErrorReason::NotAllowed, message()))
+    (is_enabled.then_some(())).ok_or_else(|| not_allowed(message()))
 }

@@ -13,7 +13,7 @@ use requests::errors::{field_invalid, message_too_large, permission_denied, refu
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    DAY_MS, DataSubject, Entity as _, Models as _, Order, PersonalData, Scan, Transaction,
+    DataSubject, Entity as _, Models as _, Order, PersonalData, Scan, Transaction,
     locate_conversation, principal,
 };
 
@@ -21,9 +21,6 @@ use crate::stored::Translation;
 use crate::{Assist, model, require_enabled, settings, v1};
 
 const TEXT_BYTES_MAX: usize = 8 * 1024;
-/// The days that are added to the archive's retention, which starts only when a conversation has
-/// ended.
-const RETENTION_MARGIN_DAYS: u64 = 7;
 const CONCURRENT_READS: usize = 32;
 
 service_kit::entity!(|translation| Translation {
@@ -80,14 +77,9 @@ impl Assist {
             let message = "the model did not finish the translation";
             return Err(refusal(ErrorReason::NodeUnreachable, message));
         }
-        let archive_days = self.context.config.borrow().storage.archive_retention_days;
-        let start_ms = match conversation.ended_wall_ms {
-            0 => self.context.now_ms(),
-            ended_ms => ended_ms,
-        };
         Ok(Translation {
             text: reply.text,
-            expires_wall_ms: start_ms + (u64::from(archive_days) + RETENTION_MARGIN_DAYS) * DAY_MS,
+            expires_wall_ms: self.context.expiry_after_archive_ms(conversation.ended_wall_ms),
             ..record
         })
     }

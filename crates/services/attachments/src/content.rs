@@ -104,9 +104,8 @@ pub(crate) fn safe_name(name: &str, file_type: &FileType) -> String {
         _ if base.is_empty() => ("file", file_type.extensions[0]),
         _ => (base, file_type.extensions[0]),
     };
-    let fits = |end: &usize| stem.is_char_boundary(*end);
-    let end = (0..NAME_BYTES_MAX - extension.len()).rev().find(fits);
-    format!("{}.{extension}", &stem[..end.unwrap_or_default()])
+    let end = stem.floor_char_boundary(NAME_BYTES_MAX - extension.len() - 1);
+    format!("{}.{extension}", &stem[..end])
 }
 
 #[cfg(test)]

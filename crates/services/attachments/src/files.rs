@@ -8,9 +8,8 @@ use requests::errors::{exhausted, field_invalid, no_routing_config, not_found, r
 use serde_json::{Value, json};
 use service_kit::{
     Address, DAY_MS, DataSubject, Entity, Files, MINUTE_MS, Order, PersonalData, Scan, Stored,
-    Transaction, contended,
+    Transaction, account_config, contended, not_allowed,
 };
-use types::ids::AccountId;
 use types::routing_config::Residency;
 
 use crate::content::FileType;
@@ -80,9 +79,7 @@ impl Attachments {
             return Ok(Some(Residency::ANYWHERE.clone()));
         }
         let config = self.context.routing_config()?;
-        let id = AccountId::new(account).ok();
-        let account = id.and_then(|id| config.channel_accounts.get(&id));
-        Ok(account.map(|account| account.residency.clone()))
+        Ok(account_config(&config, account).map(|account| account.residency.clone()))
     }
 
     /// Checks and stores the file that an upload grant describes.
@@ -92,7 +89,7 @@ impl Attachments {
         let allowed = &settings.allowed_types;
         let file_type = (self.detect(&bytes).await)
             .filter(|found| allowed.iter().any(|name| name == found.media_type))
-            .ok_or_else(|| refusal(ErrorReason::NotAllowed, "this type of file is not allowed"))?;
+            .ok_or_else(|| not_allowed("this type of file is not allowed"))?;
         self.store_checked(grant, file_type, bytes).await
     }
 
@@ -167,7 +164,7 @@ impl Attachments {
                 || (new.is_unclaimed && !Quota::OWNER_UNCLAIMED.admits(unclaimed, new))
             {
                 let message = format!("{owner} has reached the limit for stored files");
-                return Err(refusal(ErrorReason::NotAllowed, message));
+                return Err(not_allowed(message));
             }
             if new.is_unclaimed && is_anonymous {
                 let scan = Scan::prefix(File::KIND, Order::IndexKey, UNCLAIMED);

@@ -22,11 +22,6 @@ service_kit::declare_handlers!(|service: &Arc<Attachments>, request, call| {
     v1::GetDownloadRequest => service.get_download(request, call).await,
 });
 
-/// Returns the owner of a conversation's files.
-pub(crate) fn owner_of(conversation: &ConversationSummary) -> Address {
-    Address { account: conversation.account.clone(), customer: conversation.customer.clone() }
-}
-
 fn customer(caller: &Principal) -> Address {
     Address { account: caller.account.clone(), customer: caller.name.clone() }
 }
@@ -47,7 +42,7 @@ impl Attachments {
         let is_unclaimed = is_customer && conversation_id.is_empty();
         let owner = match is_unclaimed {
             true => customer(caller),
-            false => owner_of(&self.writable(conversation_id, call).await?),
+            false => Address::of(&self.writable(conversation_id, call).await?),
         };
         self.settings()?.check_size(request.size_bytes)?;
         let path = self.sign(&Grant {
@@ -108,7 +103,7 @@ impl Attachments {
         };
         let found = api.call_as_caller(&request, call).await?;
         let missing = || internal("the response has no conversation");
-        Ok(owner_of(&found.conversation.ok_or_else(missing)?))
+        Ok(Address::of(&found.conversation.ok_or_else(missing)?))
     }
 
     /// Returns an open conversation to which the caller may write.

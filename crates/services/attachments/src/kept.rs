@@ -4,9 +4,9 @@
 //! without an expiry. It is therefore copied, repaired, backed up and restored like any other.
 
 use bytes::Bytes;
-use proto_api::v1::{Attachment, ErrorReason, Refusal};
-use requests::errors::{no_routing_config, not_found, refusal};
-use service_kit::{Address, Entity as _, KeptFiles, Snapshot, Stored, Transaction};
+use proto_api::v1::{Attachment, Refusal};
+use requests::errors::{no_routing_config, not_found};
+use service_kit::{Address, Entity as _, KeptFiles, Snapshot, Stored, Transaction, not_allowed};
 
 use crate::model::{self, IMAGES_OWNER};
 use crate::stored::{File, Grant, Owner};
@@ -63,7 +63,7 @@ impl KeptFiles for Attachments {
         let message = "the file is not a PNG, JPEG, GIF or WebP image";
         let file_type = (self.detect(&bytes).await)
             .filter(|found| content::is_inline(found.media_type))
-            .ok_or_else(|| refusal(ErrorReason::NotAllowed, message))?;
+            .ok_or_else(|| not_allowed(message))?;
         let grant = Grant {
             owner: Some(Owner {
                 account: String::new(),

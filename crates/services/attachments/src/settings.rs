@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, field_invalid, refusal};
-use service_kit::Stored;
+use service_kit::{Stored, not_allowed};
 
 use crate::stored::Settings;
 use crate::{Attachments, MIB, content, v1};
@@ -35,7 +35,7 @@ impl Settings {
     pub(crate) fn check_size(&self, bytes: u64) -> Result<(), Refusal> {
         let limit = self.size_bytes_max;
         if limit == 0 {
-            return Err(refusal(ErrorReason::NotAllowed, "attachments are disabled"));
+            return Err(not_allowed("attachments are disabled"));
         }
         check_size(bytes, limit)
     }
@@ -44,7 +44,7 @@ impl Settings {
 /// Refuses an empty file, and one with more than `limit` bytes.
 pub(crate) fn check_size(bytes: u64, limit: u64) -> Result<(), Refusal> {
     if bytes == 0 {
-        return Err(refusal(ErrorReason::NotAllowed, "the file is empty"));
+        return Err(not_allowed("the file is empty"));
     }
     if bytes > limit {
         let message = format!("the file has {bytes} bytes, but the limit is {limit}");

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use proto_api::v1::Refusal;
 use records::Record;
 use service_kit::{
-    Entity, FeedEvent, Registry, Snapshot, Stored, Timer, Transaction, Worker, is_transient,
+    Address, Entity, FeedEvent, Registry, Snapshot, Stored, Timer, Transaction, Worker,
+    is_transient,
 };
 
 use crate::Attachments;
-use crate::handlers::owner_of;
 use crate::model::{self, REMOVAL_RETRY, UNCLAIMED};
 use crate::stored::peer_request::Operation;
 use crate::stored::{Claim, File, Removal};
@@ -80,7 +80,7 @@ impl Timer for Claims {
             Err(_) => None,
         };
         if let Some(conversation) = found {
-            let owner = model::owner_hash(&owner_of(&conversation));
+            let owner = model::owner_hash(&Address::of(&conversation));
             self.0.claim(group, &owner).await?;
         }
         let mut writes = Transaction::default();

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ports::AuditEvent;
 use proto_api::v1::ErrorReason;
 use requests::errors::reason_text;
-use service_kit::{DAY_MS, ServiceContext};
+use service_kit::{DAY_MS, ServiceContext, truncate};
 
 use crate::stored::StoredEntry;
 use crate::v1::{AuditDetail, AuditEntry};
@@ -82,5 +82,5 @@ impl EntryFactory {
 }
 
 fn shorten(text: &str) -> String {
-    text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned()
+    truncate(text, TEXT_BYTES_MAX).to_owned()
 }

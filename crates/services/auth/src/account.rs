@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
-use proto_api::v1::{ErrorReason, Refusal};
+use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, refusal};
-use service_kit::{CONTROL_GROUP, SealedValue, Stored, Transaction};
+use requests::errors::field_invalid;
+use service_kit::{CONTROL_GROUP, SealedValue, Stored, Transaction, not_allowed};
 
 use crate::stored::User;
 use crate::{Auth, totp, v1};
@@ -68,7 +68,7 @@ async fn enroll_totp(
         let user = reauthenticate(auth, call, "password", &request.password).await?;
         if user.value.totp {
             let message = "you already have a second factor; an admin must reset it first";
-            return Err(refusal(ErrorReason::NotAllowed, message));
+            return Err(not_allowed(message));
         }
         let pending =
             vault.seal(&totp::pending_name(name), &auth.random::<{ totp::SECRET_BYTES }>());
@@ -95,8 +95,7 @@ async fn confirm_totp(
     let rule = || async {
         let read = auth.own_record(caller).await?;
         let pending = auth.get::<SealedValue>(&totp::pending_name(&caller.name)).await?;
-        let not_started =
-            || refusal(ErrorReason::NotAllowed, "no enrollment is in progress; enroll first");
+        let not_started = || not_allowed("no enrollment is in progress; enroll first");
         let pending = pending.ok_or_else(not_started)?;
         let secret = vault.open(&pending.value)?;
         let step = totp::verify(&secret, &request.code, auth.context.now_ms());

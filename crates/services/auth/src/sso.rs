@@ -11,7 +11,7 @@ use proto_api::v1::{ErrorReason, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, internal, permission_denied, refusal, unauthenticated};
 use requests::{limits, normalize};
-use service_kit::{CONTROL_GROUP, Stored, Transaction};
+use service_kit::{CONTROL_GROUP, Stored, Transaction, not_allowed};
 
 use crate::oidc::{Attempt, Identity, Provider};
 use crate::stored::User;
@@ -29,12 +29,7 @@ service_kit::declare_handlers!(|auth: &Arc<Auth>, request, call| {
 });
 
 fn provider(auth: &Auth) -> Result<&Provider, Refusal> {
-    let disabled = || {
-        refusal(
-            ErrorReason::NotAllowed,
-            "single sign-on is not configured; sign in with a password",
-        )
-    };
+    let disabled = || not_allowed("single sign-on is not configured; sign in with a password");
     auth.provider.as_ref().ok_or_else(disabled)
 }
 

@@ -5,12 +5,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use proto_api::v1::{ErrorReason, GetRoutingConfigRequest, Principal, Refusal, Role};
+use proto_api::v1::{GetRoutingConfigRequest, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{
-    already_exists, field_invalid, internal, not_found, refusal, unauthenticated,
+use requests::errors::{already_exists, field_invalid, internal, not_found, unauthenticated};
+use service_kit::{
+    CONTROL_GROUP, Entity as _, Scan, SealedValue, Transaction, not_allowed, require,
 };
-use service_kit::{CONTROL_GROUP, Entity as _, Scan, SealedValue, Transaction};
 
 use crate::stored::{PasswordHash, SetupDone, User};
 use crate::{Auth, DEV_TOKEN, jwt, samples, setup_token, totp, v1};
@@ -79,7 +79,7 @@ impl User {
             "user {} signs in through the identity provider and has no password",
             self.name
         );
-        Err(refusal(ErrorReason::NotAllowed, message))
+        Err(not_allowed(message))
     }
 
     /// Validates and sets the role, the agent, and the limits to sites and queues.
@@ -145,10 +145,8 @@ pub(crate) fn is_name_character(character: char) -> bool {
 
 /// Validates the name of a new user or API key.
 pub(crate) fn validate_name(name: &str) -> Result<(), Refusal> {
-    match name.chars().all(is_name_character) {
-        true => Ok(()),
-        false => Err(field_invalid("name", "may contain only ASCII letters, digits and . _ - @ +")),
-    }
+    let is_valid = name.chars().all(is_name_character);
+    require(is_valid, "name", "may contain only ASCII letters, digits and . _ - @ +")
 }
 
 service_kit::declare_handlers!(|auth: &Arc<Auth>, request, call| {
@@ -305,7 +303,7 @@ async fn update(
             let admins = store.scan::<User>(CONTROL_GROUP, scan).await?.items;
             let Some(other) = admins.iter().find(|admin| admin.value.name != name) else {
                 let message = format!("{name} is the last enabled admin; add another admin first");
-                return Err(refusal(ErrorReason::NotAllowed, message));
+                return Err(not_allowed(message));
             };
             transaction.require_unchanged(other);
         }

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found, refusal};
-use service_kit::{CONTROL_GROUP, Entity as _, OutboundPause, SealedValue, Transaction};
+use service_kit::{
+    CONTROL_GROUP, Entity as _, OutboundPause, SealedValue, Transaction, not_allowed,
+};
 
 use crate::key::vault_name;
 use crate::model::{self, SETTINGS_ID, SINGLETON};
@@ -55,13 +57,13 @@ async fn validate(
         let destination = settings.destination_of(group).cloned().unwrap_or_default();
         let residency = service.replicas.residency(group);
         if let Some(problem) = model::residency_problem(group, &residency, &destination) {
-            return Err(refusal(ErrorReason::NotAllowed, problem));
+            return Err(not_allowed(problem));
         }
         let is_here = destination.shared || destination.node == context.node_name;
         let is_within = |dir| Path::new(&destination.url).starts_with(dir);
         if is_here && std::path::absolute(&context.data_dir).is_ok_and(is_within) {
             let message = "a backup in the node's data directory would be lost together with it";
-            return Err(refusal(ErrorReason::NotAllowed, message));
+            return Err(not_allowed(message));
         }
         let name = format!("secret/{}", destination.secret);
         if is_bucket(&destination)

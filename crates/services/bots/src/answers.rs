@@ -76,10 +76,7 @@ impl Service {
     /// Returns the orders of the conversation's own customer. An order number in `text` only
     /// narrows that list.
     async fn orders(&self, turn: &Turn, text: &str, deadline: Instant) -> Option<Answer> {
-        let customer = Address {
-            account: turn.conversation.account.clone(),
-            customer: turn.conversation.customer.clone(),
-        };
+        let customer = Address::of(&turn.conversation);
         let crm = self.context.links.crm.get().ok()?;
         let found = timeout_at(deadline, crm.orders(&customer)).await;
         let found = found.map(|result| result.map_err(|refusal| refusal.message));

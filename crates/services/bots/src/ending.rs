@@ -6,16 +6,15 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use opening_hours::{Hours, OpeningState};
+use opening_hours::OpeningState;
 use proto_api::v1::author::Kind as AuthorKind;
 use proto_api::v1::customer_transcript_item::Content;
 use proto_api::v1::{
     ConversationSummary, CustomerTranscriptItem, GetTranscriptRequest, KeepWaitingRequest, Refusal,
 };
 use proto_internal::raft::v1::bot_action_request::Action;
-use service_kit::{Address, Event, NewTicket, TicketOrigin, Transaction, locales};
+use service_kit::{Address, Event, NewTicket, TicketOrigin, Transaction, locales, queue_hours};
 use tokio::time::timeout;
-use types::ids::QueueId;
 
 use crate::Service;
 use crate::intent::{self, Intent};
@@ -68,9 +67,7 @@ impl Service {
     /// text, which is empty if there is none.
     pub(crate) fn closure(&self, queue: &str) -> Option<String> {
         let config = self.context.cluster.routing_config()?;
-        let queue = config.queues.get(&QueueId::new(queue).ok()?)?;
-        let schedule = config.hours.get(queue.hours.as_ref()?)?;
-        let hours = Hours::from_config(&schedule.time_zone, &schedule.open).ok()?;
+        let hours = queue_hours(&config, queue)?;
         let OpeningState::Closed { opens_ms } = hours.at(self.context.now_ms()) else {
             return None;
         };
@@ -216,10 +213,7 @@ impl Service {
         let ticket = NewTicket {
             key: format!("bot/{}", conversation.conversation_id),
             origin: TicketOrigin::Bot,
-            customer: Address {
-                account: conversation.account.clone(),
-                customer: conversation.customer.clone(),
-            },
+            customer: Address::of(conversation),
             customer_name: conversation.customer_display_name.clone(),
             language: session.language.clone(),
             conversation_id: conversation.conversation_id.clone(),

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use proto_api::v1::{ConversationState, ErrorReason, GetTranscriptRequest, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{not_found, refusal};
+use requests::errors::refusal;
 use service_kit::{
-    CONTROL_GROUP, Entity as _, Order, Scan, Transaction, check_revision, locate_conversation,
+    CONTROL_GROUP, Entity as _, Order, Scan, Transaction, check_revision, has_ended,
+    locate_conversation,
 };
 
 use crate::model::Dialogue;
@@ -87,8 +88,7 @@ impl Service {
         let account = &request.account;
         let store = &self.context.store;
         let rule = || async {
-            let read = store.get::<Settings>(CONTROL_GROUP, account).await?;
-            let read = read.ok_or_else(|| not_found(Settings::KIND, account))?;
+            let read = store.existing::<Settings>(CONTROL_GROUP, account).await?;
             let mut writes = self.switch(account, false);
             writes.require_unchanged(&read).delete::<Settings>(account);
             Ok((writes, v1::DeleteBotResponse {}))
@@ -120,15 +120,14 @@ impl Service {
         request: &v1::HandOffConversationRequest,
         call: &ForwardCall,
     ) -> Result<v1::HandOffConversationResponse, Refusal> {
-        use ConversationState::{Abandoned, Bot, Closed, WrapUp};
         let (cell, id) = locate_conversation(&request.conversation_id)?;
         // This applies a supervisor's site and queue limits.
         let conversation = self.context.api.conversation_as_caller(&id, call).await?;
-        if matches!(conversation.state(), WrapUp | Closed | Abandoned) {
+        if has_ended(conversation.state()) {
             let message = format!("conversation {id} has ended");
             return Err(refusal(ErrorReason::ConversationClosed, message));
         }
-        if conversation.state() == Bot {
+        if conversation.state() == ConversationState::Bot {
             let stored = self.context.store.get::<Session>(cell, &id);
             let stored = stored.await?.map(|stored| stored.value);
             let mut session = stored.unwrap_or_else(|| new_session(&conversation));

@@ -1,12 +1,10 @@
 //! A bot's settings: their records, defaults and validation.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use proto_api::v1::Refusal;
 use requests::bot_records::BOT_ACCOUNT;
-use requests::errors::field_invalid;
-use service_kit::{ArticleMatch, locales};
+use service_kit::{ArticleMatch, locales, require};
 use text::is_blank;
 
 use crate::stored::{BotAccount, Settings};
@@ -44,23 +42,9 @@ impl Bot {
     }
 }
 
-fn require(holds: bool, field: &str, problem: impl std::fmt::Display) -> Result<(), Refusal> {
-    match holds {
-        true => Ok(()),
-        false => Err(field_invalid(field, problem)),
-    }
-}
-
 /// Returns true for one line of visible text.
 pub(crate) fn is_label(text: &str, bytes_max: usize) -> bool {
     !is_blank(text) && text.len() <= bytes_max && !text.contains(char::is_control)
-}
-
-fn check_languages<T>(field: &str, map: &HashMap<String, T>) -> Result<(), Refusal> {
-    let languages = locales::languages();
-    let is_known = map.keys().all(|tag| languages.contains(&tag.as_str()));
-    let problem = format!("may have only the languages {}", languages.join(", "));
-    require(is_known, field, problem)
 }
 
 /// Checks everything that does not depend on other records or the network.
@@ -72,7 +56,7 @@ pub(crate) fn check(bot: &Bot) -> Result<(), Refusal> {
         let problem = "is required for a webhook or gRPC bot";
         require(!bot.is_external() || !value.is_empty(), field, problem)?;
     }
-    check_languages("bot.texts", &bot.texts)?;
+    locales::check_languages("bot.texts", bot.texts.keys())?;
     let mut fields = bot.fields.iter().enumerate();
     fields.try_for_each(|(at, field)| check_field(field, &bot.fields[..at]))
 }
@@ -80,5 +64,5 @@ pub(crate) fn check(bot: &Bot) -> Result<(), Refusal> {
 fn check_field(field: &BotField, earlier: &[BotField]) -> Result<(), Refusal> {
     let is_unique = earlier.iter().all(|other| other.name != field.name);
     require(is_unique, "bot.fields.name", "must be unique")?;
-    check_languages("bot.fields.questions", &field.questions)
+    locales::check_languages("bot.fields.questions", field.questions.keys())
 }

@@ -1,5 +1,6 @@
 //! Composes what bots say. The sentences are in the catalogs of [`service_kit::locales`].
 
+use service_kit::truncate;
 use text::simplified;
 
 use crate::stored::Reason;
@@ -38,7 +39,7 @@ pub(crate) fn reason(reason: Reason) -> &'static str {
 pub(crate) fn shorten(text: &str, bytes_max: usize) -> String {
     match text.len() <= bytes_max {
         true => text.to_owned(),
-        false => format!("{}…", &text[..text.floor_char_boundary(bytes_max)]),
+        false => format!("{}…", truncate(text, bytes_max)),
     }
 }
 

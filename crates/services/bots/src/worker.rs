@@ -172,19 +172,6 @@ impl Timer for Sweeper {
     }
 }
 
-impl Service {
-    /// Returns a customer's sessions, each with its cell.
-    async fn sessions(&self, subject: &DataSubject) -> Result<Vec<(u32, Session)>, Refusal> {
-        let mut found = Vec::new();
-        for id in &subject.conversation_ids {
-            let cell = validate::conversation(id)?.cell.0;
-            let stored = self.context.store.get::<Session>(cell, id).await?;
-            found.extend(stored.map(|stored| (cell, stored.value)));
-        }
-        Ok(found)
-    }
-}
-
 #[async_trait::async_trait]
 impl PersonalData for Service {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
@@ -193,15 +180,17 @@ impl PersonalData for Service {
             let value = json!({"conversationId": session.conversation_id, "summary": summary});
             (Session::KIND, value)
         };
-        let sessions = self.sessions(subject).await?;
+        let sessions = self.context.store.get_by_conversation(&subject.conversation_ids).await?;
         Ok(sessions.into_iter().map(export).collect())
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
-        for (cell, session) in self.sessions(subject).await? {
+        let store = &self.context.store;
+        let sessions = store.get_by_conversation::<Session>(&subject.conversation_ids).await?;
+        for (cell, session) in sessions {
             let mut writes = Transaction::default();
             writes.delete::<Session>(&session.conversation_id);
-            self.context.store.commit(cell, writes).await?;
+            store.commit(cell, writes).await?;
         }
         Ok(())
     }

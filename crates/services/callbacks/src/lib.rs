@@ -14,7 +14,6 @@ mod staff;
 
 use std::sync::Arc;
 
-use proto_api::v1::{ConversationState, ConversationSummary};
 use service_kit::{PersonalData, Registry, ServiceContext};
 
 service_kit::include_messages!("antiphon.callbacks", stored);
@@ -32,9 +31,3 @@ pub fn register(context: &ServiceContext, registry: &mut Registry) {
 
 const HANDLERS: &[service_kit::Declare<ServiceContext>] =
     &[request::declare, settings::declare, staff::declare];
-
-/// Returns true if the conversation is over for its customer.
-fn has_ended(conversation: &ConversationSummary) -> bool {
-    use ConversationState::{Abandoned, Closed, WrapUp};
-    matches!(conversation.state(), WrapUp | Closed | Abandoned)
-}

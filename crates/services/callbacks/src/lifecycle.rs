@@ -5,15 +5,14 @@
 
 use proto_api::v1::{ErrorReason, Refusal};
 use records::Record;
-use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
     DAY_MS, DataSubject, Entity as _, FeedEvent, PersonalData, ServiceContext, Snapshot, Stored,
-    Timer, Transaction, Worker,
+    Timer, Transaction, Worker, has_ended,
 };
 
 use crate::stored::Callback;
-use crate::{has_ended, v1};
+use crate::v1;
 
 /// The prefix of the index keys that order the open callbacks by age.
 pub(crate) const OPEN_PREFIX: &str = "open/";
@@ -71,17 +70,6 @@ impl Lifecycle {
         callback.check_wall_ms = 0;
         callback.expires_wall_ms = ended_wall_ms + u64::from(days) * DAY_MS;
     }
-
-    /// Returns a customer's callbacks, each with its cell.
-    async fn find(&self, subject: &DataSubject) -> Result<Vec<(u32, Callback)>, Refusal> {
-        let mut found = Vec::new();
-        for id in &subject.conversation_ids {
-            let cell = validate::conversation(id)?.cell.0;
-            let stored = self.0.store.get::<Callback>(cell, id).await?;
-            found.extend(stored.map(|stored| (cell, stored.value)));
-        }
-        Ok(found)
-    }
 }
 
 impl Worker for Lifecycle {
@@ -135,7 +123,7 @@ impl Timer for Lifecycle {
         let read = Stored::<Callback>::decode(due)?;
         let mut callback = read.value.clone();
         let is_over = match self.0.api.conversation_as_system(&callback.conversation_id).await {
-            Ok(found) => has_ended(&found),
+            Ok(found) => has_ended(found.state()),
             Err(refused) if refused.reason() == ErrorReason::ConversationNotFound => true,
             Err(refused) => return Err(refused),
         };
@@ -163,11 +151,13 @@ impl PersonalData for Lifecycle {
             });
             (Callback::KIND, value)
         };
-        Ok(self.find(subject).await?.into_iter().map(export).collect())
+        let callbacks = self.0.store.get_by_conversation(&subject.conversation_ids).await?;
+        Ok(callbacks.into_iter().map(export).collect())
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
-        for (cell, callback) in self.find(subject).await? {
+        let callbacks = self.0.store.get_by_conversation::<Callback>(&subject.conversation_ids);
+        for (cell, callback) in callbacks.await? {
             let mut writes = Transaction::default();
             writes.delete::<Callback>(&callback.conversation_id);
             self.0.store.commit(cell, writes).await?;

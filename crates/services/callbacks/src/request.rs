@@ -11,12 +11,15 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::customer_access::CustomerAccess;
 use requests::errors::{exhausted, field_invalid, permission_denied, refusal};
 use requests::{limits, normalize, validate};
-use service_kit::{Address, Entity as _, Event, Scan, ServiceContext, Transaction, principal};
+use service_kit::{
+    Address, Entity as _, Event, Scan, ServiceContext, Transaction, has_ended, not_allowed,
+    principal,
+};
 
 use crate::lifecycle::{account_key, address_key};
 use crate::settings::offer;
 use crate::stored::Callback;
-use crate::{has_ended, v1};
+use crate::v1;
 
 /// Maximum number of open callbacks from an account's anonymous visitors, in one cell.
 pub(crate) const ANONYMOUS_PER_ACCOUNT_MAX: usize = 500;
@@ -47,7 +50,7 @@ async fn get_offer(
         response.callback = stored
             .await?
             .map(|stored| v1::Callback { queue: String::new(), ..stored.value.into() });
-        if has_ended(&found) {
+        if has_ended(found.state()) {
             return Ok(response);
         }
         let regions = context.links.regions.get()?;
@@ -204,7 +207,7 @@ impl Attempt<'_> {
         };
         if !is_offered {
             let message = format!("the channel account {account} does not offer {what}");
-            return Err(refusal(ErrorReason::NotAllowed, message));
+            return Err(not_allowed(message));
         }
         if !self.is_anonymous() {
             return Ok(());
@@ -228,7 +231,7 @@ impl Attempt<'_> {
         let context = self.context;
         let request = &self.request;
         let id = &found.conversation_id;
-        if has_ended(found) {
+        if has_ended(found.state()) {
             let message = "the conversation has ended; request a callback without its ID";
             return Err(refusal(ErrorReason::ConversationClosed, message));
         }

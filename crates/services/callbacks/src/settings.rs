@@ -1,11 +1,9 @@
 //! Stores each channel account's settings, and decides what the account offers.
 
-use opening_hours::Hours;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
-use service_kit::{CONTROL_GROUP, ServiceContext, Stored};
-use types::ids::QueueId;
+use service_kit::{CONTROL_GROUP, ServiceContext, Stored, queue_hours};
 
 use crate::stored::Settings;
 use crate::v1;
@@ -52,9 +50,7 @@ pub(crate) fn offer(
 /// Returns whether a queue is outside its opening hours, or `None` if it has none.
 fn is_closed(context: &ServiceContext, queue: &str) -> Option<bool> {
     let config = context.cluster.routing_config()?;
-    let queue = config.queues.get(&QueueId::new(queue).ok()?)?;
-    let schedule = config.hours.get(queue.hours.as_ref()?)?;
-    let hours = Hours::from_config(&schedule.time_zone, &schedule.open).ok()?;
+    let hours = queue_hours(&config, queue)?;
     Some(!hours.at(context.now_ms()).is_open())
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use channel_adapter::{
-    OptionError, OptionSpec, Options, OutboundFile, OutboundMessage, ProviderError,
+    Capabilities, OptionError, OptionSpec, Options, OutboundFile, OutboundMessage, ProviderError,
 };
 use http::header::{LOCATION, RETRY_AFTER};
 use outbound::http::{parse_retry_after, root_cause};
@@ -57,7 +57,7 @@ pub(crate) fn path_option(options: &Options, name: &str) -> Result<String, Optio
 pub(crate) struct Api {
     pub(crate) client: Opaque<reqwest::Client>,
     pub(crate) base: Url,
-    pub(crate) probe_interval: Duration,
+    probe_interval: Duration,
     pub(crate) env: Env,
 }
 
@@ -84,6 +84,20 @@ impl Api {
             probe_interval: Duration::from_millis(interval_ms),
             env: env.clone(),
         })
+    }
+
+    /// Describes a provider that calls a webhook and limits only the length of a text.
+    pub(crate) fn capabilities(&self, text_bytes_max: usize) -> Capabilities {
+        Capabilities {
+            polls: false,
+            reply_window: None,
+            reply_quota: None,
+            text_bytes_max,
+            combines_files: false,
+            templates: false,
+            sender_is_forgeable: false,
+            probe_interval: self.probe_interval,
+        }
     }
 
     /// Returns the URL of `path`, which is relative to the base URL.

@@ -73,16 +73,7 @@ impl Custom {
 #[async_trait::async_trait]
 impl Adapter for Custom {
     fn capabilities(&self) -> Capabilities {
-        Capabilities {
-            polls: false,
-            reply_window: None,
-            reply_quota: None,
-            text_bytes_max: 64 * 1024,
-            combines_files: true,
-            templates: true,
-            sender_is_forgeable: false,
-            probe_interval: self.api.probe_interval,
-        }
+        Capabilities { combines_files: true, templates: true, ..self.api.capabilities(64 * 1024) }
     }
 
     fn receive(&self, request: &WebhookRequest) -> Result<Webhook, Unauthentic> {

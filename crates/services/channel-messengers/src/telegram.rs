@@ -130,16 +130,7 @@ impl Telegram {
 #[async_trait::async_trait]
 impl Adapter for Telegram {
     fn capabilities(&self) -> Capabilities {
-        Capabilities {
-            polls: true,
-            reply_window: None,
-            reply_quota: None,
-            text_bytes_max: 4_096,
-            combines_files: false,
-            templates: false,
-            sender_is_forgeable: false,
-            probe_interval: self.api.probe_interval,
-        }
+        Capabilities { polls: true, ..self.api.capabilities(4_096) }
     }
 
     async fn poll(&self, cursor: &str) -> Result<Polled, ProviderError> {

@@ -120,16 +120,7 @@ impl Twilio {
 #[async_trait::async_trait]
 impl Adapter for Twilio {
     fn capabilities(&self) -> Capabilities {
-        Capabilities {
-            polls: false,
-            reply_window: None,
-            reply_quota: None,
-            text_bytes_max: 1_600,
-            combines_files: false,
-            templates: false,
-            sender_is_forgeable: false,
-            probe_interval: self.api.probe_interval,
-        }
+        self.api.capabilities(1_600)
     }
 
     fn receive(&self, request: &WebhookRequest) -> Result<Webhook, Unauthentic> {

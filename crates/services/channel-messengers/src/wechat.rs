@@ -186,14 +186,9 @@ impl WeChat {
 impl Adapter for WeChat {
     fn capabilities(&self) -> Capabilities {
         Capabilities {
-            polls: false,
             reply_window: Some(Duration::from_secs(48 * 3_600)),
             reply_quota: Some(5),
-            text_bytes_max: 2_000,
-            combines_files: false,
-            templates: false,
-            sender_is_forgeable: false,
-            probe_interval: self.api.probe_interval,
+            ..self.api.capabilities(2_000)
         }
     }
 

@@ -63,15 +63,9 @@ impl Weibo {
 impl Adapter for Weibo {
     fn capabilities(&self) -> Capabilities {
         Capabilities {
-            polls: false,
             reply_window: Some(Duration::from_secs(48 * 3_600)),
-            reply_quota: None,
             // The limit is below 300 Chinese characters, and two ASCII characters count as one.
-            text_bytes_max: 598,
-            combines_files: false,
-            templates: false,
-            sender_is_forgeable: false,
-            probe_interval: self.api.probe_interval,
+            ..self.api.capabilities(598)
         }
     }
 

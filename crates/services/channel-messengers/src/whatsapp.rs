@@ -128,14 +128,9 @@ impl WhatsApp {
 impl Adapter for WhatsApp {
     fn capabilities(&self) -> Capabilities {
         Capabilities {
-            polls: false,
             reply_window: Some(Duration::from_secs(24 * 3_600)),
-            reply_quota: None,
-            text_bytes_max: 4_096,
-            combines_files: false,
             templates: true,
-            sender_is_forgeable: false,
-            probe_interval: self.api.probe_interval,
+            ..self.api.capabilities(4_096)
         }
     }
 

@@ -1,10 +1,11 @@
 //! `SimulatorService`: the customers' side of the simulated provider, and its outages.
 
-use proto_api::v1::{ErrorReason, Refusal};
+use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::refusal;
 use requests::{normalize, validate};
-use service_kit::{CONTROL_GROUP, DAY_MS, Entity as _, ServiceContext, Stored, Transaction};
+use service_kit::{
+    CONTROL_GROUP, DAY_MS, Entity as _, ServiceContext, Stored, Transaction, not_allowed,
+};
 
 use crate::provider::{self};
 use crate::stored::{Entry, Outage};
@@ -28,7 +29,7 @@ impl Simulator {
     fn admit(&self, account: &str) -> Result<(), Refusal> {
         if !self.is_dev {
             let message = "the simulator exists only under `antiphon dev`";
-            return Err(refusal(ErrorReason::NotAllowed, message));
+            return Err(not_allowed(message));
         }
         self.context.channel_account(account).map(drop)
     }

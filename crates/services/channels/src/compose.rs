@@ -3,6 +3,7 @@
 use proto_api::v1::Attachment;
 use requests::limits::TEXT_BYTES_MAX;
 use requests::validate;
+use service_kit::truncate;
 
 /// The most text of one inbound message that enters a transcript.
 pub(crate) const TOTAL_BYTES_MAX: usize = 3 * TEXT_BYTES_MAX;
@@ -14,11 +15,6 @@ const FILES_PER_MESSAGE: usize = 10;
 pub(crate) struct Part {
     pub(crate) text: String,
     pub(crate) attachments: Vec<Attachment>,
-}
-
-/// Returns the longest prefix of at most `bytes_max` bytes.
-pub(crate) fn truncate(text: &str, bytes_max: usize) -> &str {
-    &text[..text.floor_char_boundary(bytes_max)]
 }
 
 /// Splits text into pieces of at most `bytes_max` bytes, after whitespace where possible. Pieces

@@ -3,20 +3,19 @@
 use std::sync::Arc;
 
 use proto_api::v1::{
-    ConversationSummary, ErrorReason, KeepWaitingRequest, OpenRequest, PostNoticeRequest,
-    Principal, Refusal, Role,
+    ConversationSummary, ErrorReason, KeepWaitingRequest, OpenRequest, PostNoticeRequest, Refusal,
+    Role,
 };
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found, permission_denied, refusal};
 use requests::validate;
 use service_kit::{
-    Entity as _, Order, Scan, Transaction, agent_profile, allows, contended, locate_conversation,
+    Entity as _, Order, Scan, Transaction, allows, contended, has_ended, locate_conversation,
     not_allowed, principal,
 };
 
 use crate::model::{hash, identity, template_id};
 use crate::routing::{Move, value_or_default};
-use crate::rules::has_ended;
 use crate::service::{Service, no_adapter};
 use crate::stored::{Account, Progress, Redeemed, Routing, Status, Template, Wake};
 use crate::tokens::{Resume, invalid_link};
@@ -58,23 +57,6 @@ pub(crate) fn require_open(found: &ConversationSummary) -> Result<(), Refusal> {
 }
 
 impl Service {
-    /// Returns a conversation that the caller handles or supervises.
-    async fn managed(&self, id: &str, call: &ForwardCall) -> Result<ConversationSummary, Refusal> {
-        let found = self.context.api.conversation_as_caller(id, call).await?;
-        match self.context.manages(principal(call)?, &found) {
-            true => Ok(found),
-            false => Err(permission_denied(
-                "only the conversation's agent and its supervisors can do this",
-            )),
-        }
-    }
-
-    fn supervises_agent(&self, supervisor: &Principal, agent: &str) -> bool {
-        let config = self.context.cluster.routing_config();
-        let profile = config.as_deref().and_then(|config| agent_profile(config, agent));
-        profile.is_some_and(|profile| allows(&supervisor.sites, profile.site.as_str()))
-    }
-
     /// Returns the link for a resume token, or an empty string if no node has a public URL.
     pub(crate) fn resume_url(&self, resume: &Resume) -> String {
         let url = |origin| format!("{origin}/resume#{}", resume.sign(&self.context));
@@ -206,7 +188,7 @@ async fn move_conversation(
     call: &ForwardCall,
 ) -> Result<v1::MoveConversationResponse, Refusal> {
     let (cell, id) = locate_conversation(&request.conversation_id)?;
-    let found = service.managed(&id, call).await?;
+    let found = service.context.managed_conversation(&id, call).await?;
     let caller = principal(call)?;
     let by = if caller.display_name.is_empty() { &caller.name } else { &caller.display_name };
     let rule = || async {
@@ -262,7 +244,7 @@ async fn send_template(
 ) -> Result<v1::SendTemplateResponse, Refusal> {
     let (cell, id) = locate_conversation(&request.conversation_id)?;
     let request_id = scoped_id(call, &request.request_id)?;
-    let found = service.managed(&id, call).await?;
+    let found = service.context.managed_conversation(&id, call).await?;
     let route = service.current_routing(&found).await?.route.filter(|route| !route.is_widget);
     let account = route.and_then(|route| service.control::<Account>(&route.account));
     let account =
@@ -307,9 +289,7 @@ async fn start(
         Role::Admin | Role::Integration => true,
         Role::Supervisor => {
             allows(&caller.queues, config.queue.as_str())
-                && (*agent == caller.agent
-                    || caller.sites.is_empty()
-                    || service.supervises_agent(caller, agent))
+                && (*agent == caller.agent || service.context.is_within_sites(caller, agent))
         }
         Role::Agent => *agent == caller.agent,
         Role::Customer | Role::Unspecified => false,
@@ -349,7 +329,7 @@ async fn create_link(
 ) -> Result<v1::CreateResumeLinkResponse, Refusal> {
     let (_, id) = locate_conversation(&request.conversation_id)?;
     let nonce = scoped_id(call, &request.request_id)?;
-    require_open(&service.managed(&id, call).await?)?;
+    require_open(&service.context.managed_conversation(&id, call).await?)?;
     let resume = Resume::new(&id, &nonce, service.context.now_ms());
     Ok(v1::CreateResumeLinkResponse {
         url: service.resume_url(&resume),

@@ -9,13 +9,12 @@ use std::time::Duration;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use requests::CONTROL_GROUP;
-use service_kit::{ClusterNode, Event, Transaction};
+use service_kit::{ClusterNode, Event, Transaction, truncate};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use types::ids::SiteId;
 
 use crate::breaker::{self, Breaker, RETRY_INTERVAL, SendFailures};
-use crate::compose::truncate;
 use crate::service::Service;
 use crate::stored::peer_request::Action;
 use crate::stored::{Account, Health, SiteState};

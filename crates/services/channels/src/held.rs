@@ -17,10 +17,11 @@ use requests::errors::{internal, refusal};
 use requests::limits::SHORT_BYTES_MAX;
 use service_kit::{
     Address, Entity as _, Headroom, Order, RetryPolicy, Scan, Snapshot, Stored, Timer, Transaction,
+    truncate,
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::compose::{self, Part, truncate};
+use crate::compose::{self, Part};
 use crate::inbound::{
     Arrival, FileFailure, NOT_DOWNLOADED, THREAD_BYTES_MAX, as_rejected, is_permanent,
     refusal_remark, shown_name,

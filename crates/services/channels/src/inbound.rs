@@ -15,10 +15,12 @@ use proto_api::rpc::Rpc;
 use proto_api::v1::{Attachment, ErrorReason, OpenRequest, Refusal, SendRequest};
 use requests::limits::SHORT_BYTES_MAX;
 use requests::{normalize, validate};
-use service_kit::{Address, Headroom, RetryPolicy, Transaction, locate_conversation, not_allowed};
+use service_kit::{
+    Address, Headroom, RetryPolicy, Transaction, locate_conversation, not_allowed, truncate,
+};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::compose::{self, Part, truncate};
+use crate::compose::{self, Part};
 use crate::held::LateFile;
 use crate::model::{hash, identity, identity_id};
 use crate::relay::from_refusal;

@@ -77,9 +77,7 @@ impl Service {
     /// Returns the records of all nodes about an account.
     pub(crate) fn backlogs(&self, account: &str) -> Vec<InboundBacklog> {
         let scan = Scan::prefix(InboundBacklog::KIND, Order::Id, &format!("{account}/"));
-        let page = self.context.store.local_control().scan(scan);
-        let found = page.map(|page| page.items).unwrap_or_default();
-        found.into_iter().map(|stored| stored.value).collect()
+        self.context.store.local_control().scan_values(scan).unwrap_or_default()
     }
 
     /// Describes an account's waiting messages. Returns an empty string if there are none.

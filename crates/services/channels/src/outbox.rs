@@ -154,7 +154,7 @@ impl<'a> Run<'a> {
             (routing.account, routing.customer) = (own.account.clone(), own.address.clone());
             routing.route = Some(own).filter(|own| !own.is_widget);
         }
-        routing.is_closed = rules::has_ended(summary.state());
+        routing.is_closed = service_kit::has_ended(summary.state());
         Ok(Some(Self {
             service,
             cell,

@@ -6,9 +6,8 @@ use channel_adapter::Rejected;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::not_found;
-use service_kit::{Answers, Entity as _, Order, Scan, Transaction, merge_runs};
+use service_kit::{Answers, Entity as _, Order, Scan, Transaction, merge_runs, truncate};
 
-use crate::compose::truncate;
 use crate::model::{hash, rejected_prefix};
 use crate::service::Service;
 use crate::stored::RejectedBody;
@@ -102,8 +101,7 @@ async fn get(
     let store = &service.context.store;
     let id = &request.id;
     let cell = cell_of(service, id)?;
-    let entry = store.get::<RejectedMessage>(cell, id).await?;
-    let entry = entry.ok_or_else(|| not_found(RejectedMessage::KIND, id))?;
+    let entry = store.existing::<RejectedMessage>(cell, id).await?;
     let body = store.get::<RejectedBody>(cell, id).await?;
     Ok(v1::GetRejectedMessageResponse {
         message: Some(entry.value),
@@ -120,8 +118,7 @@ async fn delete(
     let id = &request.id;
     let cell = cell_of(service, id)?;
     let rule = || async {
-        let entry = store.get::<RejectedMessage>(cell, id).await?;
-        let entry = entry.ok_or_else(|| not_found(RejectedMessage::KIND, id))?;
+        let entry = store.existing::<RejectedMessage>(cell, id).await?;
         let mut writes = Transaction::default();
         remove(writes.require_unchanged(&entry), id);
         Ok((writes, v1::DeleteRejectedMessageResponse {}))

@@ -8,9 +8,8 @@ use std::sync::Arc;
 use channel_adapter::{DeliveryReport, DeliveryStatus};
 use futures::future::join_all;
 use proto_api::v1::Refusal;
-use service_kit::{Entity, RetryPolicy, Stored, Timer, Transaction};
+use service_kit::{Entity, RetryPolicy, Stored, Timer, Transaction, truncate};
 
-use crate::compose::truncate;
 use crate::health::event;
 use crate::model::{hash, status_id};
 use crate::rules::{RETRY, advances};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use channel_adapter::Capabilities;
 use proto_api::v1::author::Kind as AuthorKind;
 use proto_api::v1::customer_transcript_item::Content;
-use proto_api::v1::{ConversationState, CustomerTranscriptItem, conversation_change};
+use proto_api::v1::{CustomerTranscriptItem, conversation_change};
 use service_kit::{DAY_MS, RetryPolicy};
 
 use crate::compose::split_text;
@@ -33,11 +33,6 @@ pub(crate) fn limits(mut defaults: Capabilities, settings: &ChannelSettings) -> 
 
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-pub(crate) fn has_ended(state: ConversationState) -> bool {
-    use ConversationState::{Abandoned, Closed, WrapUp};
-    matches!(state, WrapUp | Closed | Abandoned)
 }
 
 /// Why a message is sent, which decides the limits that apply to it.

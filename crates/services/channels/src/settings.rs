@@ -7,7 +7,7 @@ use channel_adapter::{AdapterSpec, OptionSpec};
 use futures::future::join_all;
 use proto_api::v1::{Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, not_found};
+use requests::errors::field_invalid;
 use requests::{CONTROL_GROUP, validate};
 use service_kit::{Entity as _, Scan, SealedValue, Stored, Transaction, check_revision, principal};
 use tokio::time::{Instant, timeout};
@@ -243,8 +243,7 @@ async fn set(
 }
 
 async fn existing(service: &Service, name: &str) -> Result<Stored<Account>, Refusal> {
-    let stored = service.context.store.get(CONTROL_GROUP, name).await?;
-    stored.ok_or_else(|| not_found(Account::KIND, name))
+    service.context.store.existing(CONTROL_GROUP, name).await
 }
 
 async fn delete(

@@ -101,10 +101,7 @@ impl KeyService {
         let mut state = before.as_ref().map(|read| read.value.clone()).unwrap_or_default();
         state.reserved = state.reserved.max(self.context.keyring.active()) + 1;
         let mut transaction = Transaction::default();
-        match &before {
-            Some(read) => transaction.update(read, &state),
-            None => transaction.create(&state),
-        };
+        transaction.create_or_update(before.as_ref(), &state);
         store.commit(CONTROL_GROUP, transaction).await?.ok_or_else(conflict)?;
         let after = store.get::<KeyState>(CONTROL_GROUP, STATE_ID).await?;
         after.filter(|after| after.value == state).ok_or_else(conflict)

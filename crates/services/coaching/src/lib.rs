@@ -25,7 +25,8 @@ use proto_api::v1::{Principal, Refusal, Role};
 use requests::errors::{not_found, permission_denied};
 use requests::validate;
 use service_kit::{
-    CONTROL_GROUP, Coaching, Entity, Order, Registry, Scan, ServiceContext, agent_profile, staffs,
+    CONTROL_GROUP, Coaching, Entity, Order, Registry, Scan, ServiceContext, agent_profile,
+    is_unlimited, manages_agent,
 };
 use types::routing_config::{AgentProfile, RoutingConfig};
 
@@ -57,15 +58,9 @@ impl Service {
 
 /// Returns true if the caller is more than an agent, and the agent is within their sites and queues.
 fn supervises(config: &RoutingConfig, caller: &Principal, agent: &str) -> bool {
-    let sites = &caller.sites;
-    let queues = &caller.queues;
-    let is_covered = |profile: &AgentProfile| {
-        (sites.is_empty() || sites.iter().any(|site| site == profile.site.as_str()))
-            && (queues.is_empty() || queues.iter().any(|queue| staffs(config, profile, queue)))
-    };
-    let is_unlimited = sites.is_empty() && queues.is_empty();
+    let is_covered = |profile: &AgentProfile| manages_agent(config, caller, profile);
     caller.role() != Role::Agent
-        && (is_unlimited || agent_profile(config, agent).is_some_and(is_covered))
+        && (is_unlimited(caller) || agent_profile(config, agent).is_some_and(is_covered))
 }
 
 fn may_see(config: &RoutingConfig, caller: &Principal, agent: &str) -> bool {

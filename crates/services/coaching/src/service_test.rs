@@ -12,8 +12,8 @@ use requests::methods::{Dispatch, MethodTable};
 use service_kit::agent_plans::AgentDevelopment;
 use service_kit::testing::{self, FixedCluster, FixedStaff};
 use service_kit::{
-    AgentTotals, DAY_MS, HandledConversation, History, HistoryRows, Quality, QueueDemand,
-    RegionWaits, Registry, Schedules, ServiceContext, Settings as _, StatusPeriod, TrainingTask,
+    AgentTotals, DAY_MS, History, HistoryRows, Quality, QueueDemand, RegionWaits, Registry,
+    Schedules, ServiceContext, Settings as _, StatusPeriod, TrainingTask,
 };
 
 use crate::v1::{self, TrainingState};
@@ -41,10 +41,6 @@ impl History for World {
     }
 
     async fn waits(&self, _: Range<u64>) -> Rows<RegionWaits> {
-        unreachable!()
-    }
-
-    async fn handled(&self, _: Range<u64>) -> Rows<HandledConversation> {
         unreachable!()
     }
 

@@ -6,14 +6,14 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use proto_api::v1::{ErrorReason, Principal, Refusal};
+use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{exhausted, field_invalid, not_found, refusal};
+use requests::errors::{exhausted, field_invalid, not_found};
 use requests::validate;
 use service_kit::agent_plans::AgentDevelopment;
 use service_kit::{
     CONTROL_GROUP, Coaching, DAY_MS, Entity as _, Event, Stored, TrainingTask, Transaction,
-    principal,
+    not_allowed, principal,
 };
 
 use crate::v1::{self, TrainingAssignment, TrainingState};
@@ -115,7 +115,7 @@ impl Service {
         let read = read.ok_or_else(|| not_found(TrainingAssignment::KIND, id))?;
         if read.value.is_finished() {
             let message = format!("the training {id} is already completed or canceled");
-            return Err(refusal(ErrorReason::NotAllowed, message));
+            return Err(not_allowed(message));
         }
         Ok(read)
     }

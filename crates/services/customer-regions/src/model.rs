@@ -9,7 +9,7 @@ use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
-use service_kit::RegionWaits;
+use service_kit::{RegionWaits, require};
 
 use crate::v1::{PatienceEstimate, RegionProfile, RegionTimes};
 
@@ -102,8 +102,6 @@ pub(crate) fn validated(mut profile: RegionProfile) -> Result<RegionProfile, Ref
 
 fn distinct(field: &str, keys: impl ExactSizeIterator<Item = String>) -> Result<(), Refusal> {
     let count = keys.len();
-    match keys.collect::<BTreeSet<_>>().len() == count {
-        true => Ok(()),
-        false => Err(field_invalid(field, "has a duplicate entry")),
-    }
+    let is_distinct = keys.collect::<BTreeSet<_>>().len() == count;
+    require(is_distinct, field, "has a duplicate entry")
 }

@@ -7,7 +7,7 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::not_found;
 use service_kit::{
-    CONTROL_GROUP, Entity as _, Order, RegionFacts, Regions, Scan, Stored, Transaction,
+    CONTROL_GROUP, Entity as _, Order, RegionFacts, Regions, Scan, Stored, Transaction, allows,
 };
 use types::routing_config::RoutingConfig;
 
@@ -88,7 +88,7 @@ async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListRegionsRe
     let estimates = estimates.map(|stored| stored.value).unwrap_or_default();
     let mut regions = describe(&config, profiles, &estimates);
     let sites = &service_kit::principal(call)?.sites;
-    regions.retain(|region| sites.is_empty() || sites.contains(&region.region));
+    regions.retain(|region| allows(sites, &region.region));
     Ok(v1::ListRegionsResponse {
         regions,
         estimated_wall_ms: estimates.estimated_wall_ms,
@@ -130,8 +130,7 @@ async fn delete(
     let store = &service.context.store;
     let region = &request.region;
     let rule = || async {
-        let read = store.get::<Profile>(CONTROL_GROUP, region).await?;
-        let read = read.ok_or_else(|| not_found(Profile::KIND, region))?;
+        let read = store.existing::<Profile>(CONTROL_GROUP, region).await?;
         let mut writes = Transaction::default();
         writes.require_unchanged(&read).delete::<Profile>(region);
         Ok((writes, v1::DeleteRegionProfileResponse {}))

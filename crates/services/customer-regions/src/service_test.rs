@@ -15,8 +15,8 @@ use requests::errors::outcome_unknown;
 use requests::methods::{Dispatch, Handlers, MethodTable};
 use service_kit::testing::{self, FixedCluster, MemoryStore};
 use service_kit::{
-    AgentTotals, Dispatcher, Event, HandledConversation, History, HistoryRows, QueueDemand,
-    RegionWaits, Registry, Runner, ServiceContext, StatusPeriod,
+    AgentTotals, Dispatcher, Event, History, HistoryRows, QueueDemand, RegionWaits, Registry,
+    Runner, ServiceContext, StatusPeriod,
 };
 
 use crate::model_test::{profile, waits};
@@ -61,10 +61,6 @@ impl History for World {
 
     async fn waits(&self, _: Range<u64>) -> Rows<RegionWaits> {
         Ok(self.waits.lock().clone())
-    }
-
-    async fn handled(&self, _: Range<u64>) -> Rows<HandledConversation> {
-        Ok(HistoryRows::default())
     }
 
     async fn agent_totals(&self, _: Range<u64>) -> Rows<AgentTotals> {

@@ -3,7 +3,9 @@
 use proto_api::v1::{Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, permission_denied};
-use service_kit::{Address, Entity as _, Stored, agent_profile, allows, not_allowed, principal};
+use service_kit::{
+    Address, Entity as _, Stored, agent_profile, allows, is_unlimited, not_allowed, principal,
+};
 use types::routing_config::ChannelAccountConfig;
 
 use crate::Service;
@@ -80,12 +82,11 @@ impl Service {
         caller: &Principal,
         profile: &Profile,
     ) -> Result<(), Refusal> {
-        let is_unlimited = caller.sites.is_empty() && caller.queues.is_empty();
         let covers = self.accounts(profile).iter().any(|account| {
             allows(&caller.sites, account.site.as_str())
                 && allows(&caller.queues, account.queue.as_str())
         });
-        match caller.role() != Role::Agent && (is_unlimited || covers) {
+        match caller.role() != Role::Agent && (is_unlimited(caller) || covers) {
             true => Ok(()),
             false => Err(permission_denied(
                 "only an admin or a supervisor of the customer's channel account can do this",

@@ -10,7 +10,6 @@ use requests::validate;
 use service_kit::{Address, Stored, Transaction, locales, not_allowed, principal};
 
 use crate::access::require_may_verify;
-use crate::contacts::identity_of;
 use crate::model::{address_of, cell_of, hash_of};
 use crate::profiles::require_member;
 use crate::stored::{Code, Profile};
@@ -127,7 +126,7 @@ async fn witness(
     {
         return Err(not_allowed("the customer has not written this code in the conversation"));
     }
-    Ok(identity_of(&conversation))
+    Ok(Address::of(&conversation))
 }
 
 async fn confirm(

@@ -9,6 +9,7 @@ use proto_api::v1::{ConversationSummary, Refusal};
 use records::Record;
 use service_kit::{
     Address, DAY_MS, Entity as _, FeedEvent, Snapshot, Stored, Timer, Transaction, Worker,
+    event_fact,
 };
 
 use crate::Service;
@@ -16,8 +17,6 @@ use crate::directory::{busy, pointer_to};
 use crate::model::{cell_of, profile_id};
 use crate::stored::{Contact, Details, Profile};
 
-/// The days that are added to the archive's retention, which starts when a conversation ends.
-const RETENTION_MARGIN_DAYS: u64 = 7;
 const ATTEMPTS_MAX: usize = 3;
 
 service_kit::entity!(|contact| Contact {
@@ -28,22 +27,15 @@ service_kit::entity!(|contact| Contact {
     expires_at_ms: contact.wall_ms + DAY_MS,
 });
 
-/// Returns the identity that a conversation was opened with.
-pub(crate) fn identity_of(conversation: &ConversationSummary) -> Address {
-    Address { account: conversation.account.clone(), customer: conversation.customer.clone() }
-}
-
 impl Service {
     /// Returns the profile of a conversation's customer, and creates it if there is none.
     pub(crate) async fn profile_for(
         &self,
         conversation: &ConversationSummary,
     ) -> Result<Profile, Refusal> {
-        let identity = identity_of(conversation);
+        let identity = Address::of(conversation);
         let home = self.home_cell(&identity).ok();
-        let days = self.context.config.borrow().storage.archive_retention_days;
-        let expires_wall_ms =
-            self.context.now_ms() + (u64::from(days) + RETENTION_MARGIN_DAYS) * DAY_MS;
+        let expires_wall_ms = self.context.expiry_after_archive_ms(self.context.now_ms());
         for _ in 0..ATTEMPTS_MAX {
             let found = self.lookup(&identity).await?;
             if let Some(profile) = found.profile {
@@ -110,7 +102,7 @@ impl Worker for ContactWorker {
         writes: &mut Transaction,
     ) -> Result<(), Refusal> {
         let event = &entry.event;
-        let has = |fact: &str| event.data.iter().any(|pair| pair.0 == fact && pair.1 == "true");
+        let has = |fact: &str| event_fact(event, fact) == "true";
         if event.kind == "conversation.opened" && has("asynchronous") && !has("synthetic") {
             writes.overwrite(&Contact {
                 conversation_id: event.subject.clone(),

@@ -11,7 +11,7 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, refusal};
 use reqwest::Url;
 use serde_json::{Value, json};
-use service_kit::{Address, Crm, CrmOrder};
+use service_kit::{Address, Crm, CrmOrder, truncate};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 
@@ -242,7 +242,7 @@ async fn ask(service: &Service, endpoint: &Endpoint, body: String) -> Result<Val
 
 fn records(list: &Value) -> Vec<v1::CrmRecord> {
     let text = |value: &Value| match value {
-        Value::String(text) => text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned(),
+        Value::String(text) => truncate(text, TEXT_BYTES_MAX).to_owned(),
         Value::Number(number) => number.to_string(),
         _ => String::new(),
     };

@@ -12,9 +12,8 @@ use proto_api::v1::{
 };
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, permission_denied};
-use service_kit::{Address, principal};
+use service_kit::{Address, is_unlimited, principal};
 
-use crate::contacts::identity_of;
 use crate::stored::Profile;
 use crate::{Service, v1};
 
@@ -55,7 +54,7 @@ async fn read_list<R: Rpc>(
 ) -> Result<R::Response, Refusal> {
     let api = &service.context.api;
     let caller = principal(call)?;
-    if caller.sites.is_empty() && caller.queues.is_empty() {
+    if is_unlimited(caller) {
         let read = api.call_as_system_with_deadline(request, CELL_DEADLINE_MS);
         return read.await;
     }
@@ -117,7 +116,7 @@ fn is_same_person(
     current: &ConversationSummary,
     past: &ConversationSummary,
 ) -> bool {
-    let member = |conversation| profile.member(&identity_of(conversation));
+    let member = |conversation| profile.member(&Address::of(conversation));
     member(current).zip(member(past)).is_some_and(|(a, b)| {
         a == b || a.is_proven_same(b) || (profile.is_owner(a) && profile.is_owner(b))
     })
@@ -153,7 +152,7 @@ async fn transcript(
         api.call_as_caller(&read, call).await?
     };
     let past = page.conversation.unwrap_or_default();
-    if profile.member(&identity_of(&past)).is_none() {
+    if profile.member(&Address::of(&past)).is_none() {
         return Err(not_found("conversation", &request.conversation_id));
     }
     if current.is_some_and(|current| !is_same_person(&profile, &current, &past)) {

@@ -7,7 +7,7 @@ use requests::customer_records::identity_id;
 use requests::errors::{field_invalid, not_found};
 use requests::{CONTROL_GROUP, normalize, validate};
 use ring::digest;
-use service_kit::{Address, Entity as _, not_allowed};
+use service_kit::{Address, Entity as _, not_allowed, require};
 use types::ids::LanguageId;
 
 use crate::stored::{Details, Member, Profile};
@@ -275,8 +275,5 @@ impl Details {
 }
 
 pub(crate) fn check_count(field: &str, count: usize, limit: usize) -> Result<(), Refusal> {
-    match count <= limit {
-        true => Ok(()),
-        false => Err(field_invalid(field, format!("must have at most {limit} entries"))),
-    }
+    require(count <= limit, field, format!("must have at most {limit} entries"))
 }

@@ -2,12 +2,13 @@
 //!
 //! Invariant: events contain no text that staff typed, so they name neither tags nor summaries.
 
-use proto_api::v1::{ConversationState, ConversationSummary, ErrorReason, Refusal};
+use proto_api::v1::{ConversationState, ConversationSummary, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, refusal};
+use requests::errors::field_invalid;
 use requests::validate;
 use service_kit::{
-    ConversationTags, DAY_MS, Event, Store, Stored, Transaction, locate_conversation, principal,
+    ConversationTags, Event, Store, Stored, Transaction, locate_conversation, not_allowed,
+    principal,
 };
 
 use crate::stored::{Annotations, LateNote};
@@ -17,9 +18,6 @@ const TAGS_MAX: usize = 20;
 const TAG_BYTES_MAX: usize = 64;
 /// With notes of 4 KiB, this keeps the annotations within the 256 KiB of a record.
 const NOTES_MAX: usize = 50;
-/// The days that are added to the archive's retention, which starts only when a conversation has
-/// ended and was evicted from memory.
-const RETENTION_MARGIN_DAYS: u64 = 7;
 
 service_kit::entity!(|annotations| Annotations {
     kind: "conversation_annotations",
@@ -109,7 +107,7 @@ async fn tag(
     }
     let store = &desk.context.store;
     let rule = || async {
-        let conversation = desk.managed(&id, call).await?;
+        let conversation = desk.context.managed_conversation(&id, call).await?;
         let found = store.get::<Annotations>(cell, &id).await?;
         let mut annotations = renewed(desk, &conversation, found.as_ref());
         let mut tags = [annotations.tags.as_slice(), add.as_slice()].concat();
@@ -142,16 +140,16 @@ async fn add_late_note(
     let store = &desk.context.store;
     let author = principal(call)?;
     let rule = || async {
-        let conversation = desk.managed(&id, call).await?;
+        let conversation = desk.context.managed_conversation(&id, call).await?;
         if !matches!(conversation.state(), Closed | Abandoned) {
             let message = "the conversation has not ended; add the note to its transcript";
-            return Err(refusal(ErrorReason::NotAllowed, message));
+            return Err(not_allowed(message));
         }
         let found = store.get::<Annotations>(cell, &id).await?;
         let mut annotations = renewed(desk, &conversation, found.as_ref());
         if annotations.late_notes.len() >= NOTES_MAX {
             let message = format!("the conversation already has {NOTES_MAX} late notes");
-            return Err(refusal(ErrorReason::NotAllowed, message));
+            return Err(not_allowed(message));
         }
         annotations.late_notes.push(LateNote {
             author: author.name.clone(),
@@ -183,7 +181,7 @@ async fn set_disposition(
             let problem = "is not one of the codes that GetDeskSettings returns";
             return Err(field_invalid("disposition", problem));
         }
-        let conversation = desk.managed(&id, call).await?;
+        let conversation = desk.context.managed_conversation(&id, call).await?;
         let found = store.get::<Annotations>(cell, &id).await?;
         let annotations = Annotations {
             disposition: code.clone(),
@@ -205,14 +203,9 @@ fn renewed(
     conversation: &ConversationSummary,
     found: Option<&Stored<Annotations>>,
 ) -> Annotations {
-    let archive_days = desk.context.config.borrow().storage.archive_retention_days;
-    let start_ms = match conversation.ended_wall_ms {
-        0 => desk.context.now_ms(),
-        ended_ms => ended_ms,
-    };
     Annotations {
         conversation_id: conversation.conversation_id.clone(),
-        expires_wall_ms: start_ms + (u64::from(archive_days) + RETENTION_MARGIN_DAYS) * DAY_MS,
+        expires_wall_ms: desk.context.expiry_after_archive_ms(conversation.ended_wall_ms),
         ..found.map(|found| found.value.clone()).unwrap_or_default()
     }
 }

@@ -11,7 +11,9 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found};
 use requests::{CONVERSATION_GRANT, conversation_grant_id, validate};
-use service_kit::{DAY_MS, Entity as _, Order, Scan, Transaction, locate_conversation, principal};
+use service_kit::{
+    DAY_MS, Entity as _, Order, Scan, Transaction, locate_conversation, principal, truncate,
+};
 
 use crate::Desk;
 use crate::stored::{Grant, Invitation};
@@ -92,7 +94,7 @@ async fn mention(
     let (cell, id) = locate_conversation(&request.conversation_id)?;
     let users = colleagues("users", &request.users, call)?;
     validate::text_or_empty(&request.text)?;
-    let text = &request.text[..request.text.floor_char_boundary(TEXT_BYTES_MAX)];
+    let text = truncate(&request.text, TEXT_BYTES_MAX);
     let rule = || async {
         let writes = invite(desk, call, (cell, &id), &users, (InboxKind::Mention, text)).await?;
         Ok((writes, v1::MentionColleaguesResponse {}))
@@ -136,7 +138,7 @@ async fn invite(
     users: &BTreeSet<String>,
     (kind, text): (InboxKind, &str),
 ) -> Result<Transaction, Refusal> {
-    let conversation = desk.managed(id, call).await?;
+    let conversation = desk.context.managed_conversation(id, call).await?;
     let caller = &principal(call)?.name;
     let invitation = Invitation {
         from_user: caller.clone(),
@@ -177,7 +179,7 @@ async fn end_consultation(
     let rule = || async {
         match principal(call)?.name == request.user {
             true => desk.context.api.conversation_as_caller(&id, call).await?,
-            false => desk.managed(&id, call).await?,
+            false => desk.context.managed_conversation(&id, call).await?,
         };
         let grant_id = conversation_grant_id(&id, &request.user);
         let mut writes = Transaction::default();

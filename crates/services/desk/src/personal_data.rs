@@ -29,12 +29,8 @@ impl DeskData {
         let (cell, id) = locate_conversation(conversation_id)?;
         let annotations = self.0.get::<Annotations>(cell, &id).await?;
         let scan = Scan::prefix(Grant::KIND, Order::Id, &conversation_grant_id(&id, ""));
-        let grants = self.0.scan::<Grant>(cell, scan).await?.items;
-        Ok(Found {
-            cell,
-            annotations: annotations.map(|found| found.value),
-            grants: grants.into_iter().map(|found| found.value).collect(),
-        })
+        let grants = self.0.scan_values(cell, scan).await?;
+        Ok(Found { cell, annotations: annotations.map(|found| found.value), grants })
     }
 
     async fn read(&self, subject: &DataSubject) -> Result<Vec<Found>, Refusal> {

@@ -13,7 +13,8 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, field_invalid, permission_denied, refusal};
 use service_kit::{
     CONTROL_GROUP, DAY_MS, Event, Forecasts, HistoryRows, IntervalNeed, QueueDemand, QueueNeed,
-    RegionFacts, RegionWaits, Registry, ServiceContext, Transaction, principal,
+    RegionFacts, RegionWaits, Registry, ServiceContext, Transaction, allows, not_allowed,
+    principal, queue_config,
 };
 use tokio::sync::Semaphore;
 use types::ids::QueueId;
@@ -182,8 +183,7 @@ fn changed(queue: &str, what: &str) -> Event {
 impl Forecaster {
     fn service_level(&self, queue: &str) -> Result<ServiceLevel, Refusal> {
         let config = self.context.routing_config()?;
-        let id = QueueId::new(queue).ok();
-        let found = id.and_then(|id| config.queues.get(&id));
+        let found = queue_config(&config, queue);
         found.map(|queue| queue.service_level.clone()).ok_or_else(|| {
             let message = format!("the queue {queue} does not exist");
             refusal(ErrorReason::QueueNotFound, message).with("queue", queue)
@@ -191,8 +191,7 @@ impl Forecaster {
     }
 
     fn authorize(&self, queue: &str, call: &ForwardCall) -> Result<(), Refusal> {
-        let allowed = &principal(call)?.queues;
-        if !allowed.is_empty() && !allowed.iter().any(|name| name == queue) {
+        if !allows(&principal(call)?.queues, queue) {
             return Err(permission_denied(format!("you do not supervise the queue {queue}")));
         }
         self.service_level(queue).map(drop)
@@ -355,7 +354,7 @@ impl Forecaster {
                 "the forecast would be too low because sites did not respond ({}); try again later",
                 forecast.missing_sites.join(", ")
             );
-            return Err(refusal(ErrorReason::NotAllowed, message));
+            return Err(not_allowed(message));
         }
         let need = |interval: &v1::ForecastInterval| IntervalNeed {
             start_wall_ms: interval.start_wall_ms,

@@ -11,8 +11,8 @@ use proto_api::v1::{ErrorReason, Refusal};
 use requests::methods::{Dispatch, MethodTable};
 use service_kit::testing::{self, FixedCluster};
 use service_kit::{
-    AgentTotals, DAY_MS, HandledConversation, History, HistoryRows, QueueDemand, RegionFacts,
-    RegionWaits, Regions, Registry, ServiceContext, StatusPeriod,
+    AgentTotals, DAY_MS, History, HistoryRows, QueueDemand, RegionFacts, RegionWaits, Regions,
+    Registry, ServiceContext, StatusPeriod,
 };
 
 use crate::series::SLOT_MS;
@@ -37,10 +37,6 @@ impl History for World {
     }
 
     async fn waits(&self, _: Range<u64>) -> Rows<RegionWaits> {
-        Ok(HistoryRows::default())
-    }
-
-    async fn handled(&self, _: Range<u64>) -> Rows<HandledConversation> {
         Ok(HistoryRows::default())
     }
 

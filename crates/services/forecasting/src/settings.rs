@@ -7,6 +7,7 @@ use jiff::civil::Time;
 use jiff::tz::TimeZone;
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
+use service_kit::require;
 
 use crate::import::HANDLE_S_MAX;
 use crate::series::{self, Day, SLOTS};
@@ -17,10 +18,8 @@ pub(crate) const PATIENCE_S_MAX: f64 = 3_600.0;
 pub(crate) const WITHIN_S_MAX: f64 = 86_400.0;
 
 fn within(field: &str, value: Option<f64>, min: f64, max: f64) -> Result<(), Refusal> {
-    match value.is_none_or(|value| (min..=max).contains(&value)) {
-        true => Ok(()),
-        false => Err(field_invalid(field, format!("must be from {min} to {max}"))),
-    }
+    let is_within = value.is_none_or(|value| (min..=max).contains(&value));
+    require(is_within, field, format!("must be from {min} to {max}"))
 }
 
 pub(crate) fn day(field: &str, text: &str) -> Result<Day, Refusal> {

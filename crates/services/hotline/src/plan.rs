@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 use opening_hours::Hours;
-use service_kit::ClusterNode;
-use types::ids::QueueId;
+use service_kit::{ClusterNode, queue_hours};
 use types::routing_config::RoutingConfig;
 
 use crate::{sip, v1};
@@ -37,13 +36,6 @@ pub(crate) fn parse_source(text: &str) -> Option<IpNet> {
     text.parse().ok().or_else(|| address().map(IpNet::from))
 }
 
-/// Returns a queue's opening hours. As in routing, a queue without valid hours is always open.
-fn hours_of(config: &RoutingConfig, queue: &str) -> Option<Hours> {
-    let queue = config.queues.get(&QueueId::new(queue).ok()?)?;
-    let schedule = config.hours.get(queue.hours.as_ref()?)?;
-    Hours::from_config(&schedule.time_zone, &schedule.open).ok()
-}
-
 impl Target {
     /// Returns true within the opening hours, unless every node of the site is drained.
     pub(crate) fn is_open(&self, now_ms: u64, nodes: &[ClusterNode]) -> bool {
@@ -70,7 +62,7 @@ impl Plan {
                 uri: given.uri.as_str().into(),
                 address: sip::pbx_address(&given.uri)?,
                 weight: given.weight.into(),
-                hours: config.and_then(|config| hours_of(config, &given.queue)),
+                hours: config.and_then(|config| queue_hours(config, &given.queue)),
                 credit: earlier.filter(|_| is_unchanged).map_or(0, |earlier| earlier.credit),
                 redirects: earlier.map_or(0, |earlier| earlier.redirects),
             })

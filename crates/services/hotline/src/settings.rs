@@ -3,14 +3,12 @@
 use prost::Message as _;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{
-    RefusalExt as _, already_exists, field_invalid, internal, not_found, refusal,
-};
+use requests::errors::{RefusalExt as _, already_exists, field_invalid, internal, refusal};
 use service_kit::{
-    CONTROL_GROUP, Entity as _, Order, Scan, Store, Stored, Transaction, allows, check_revision,
-    principal,
+    CONTROL_GROUP, Entity as _, Order, Scan, Store, Stored, Transaction, account_config, allows,
+    check_revision, not_allowed, principal,
 };
-use types::ids::{AccountId, QueueId, SiteId};
+use types::ids::{QueueId, SiteId};
 use types::routing_config::RoutingConfig;
 
 use crate::plan::parse_source;
@@ -105,7 +103,7 @@ async fn set(
         }
         if own.is_empty() && others.len() >= HOTLINES_MAX {
             let message = format!("a cluster can have {HOTLINES_MAX} hotlines; delete one first");
-            return Err(refusal(ErrorReason::NotAllowed, message));
+            return Err(not_allowed(message));
         }
         let mut writes = Transaction::default();
         writes.create_or_update(own.first(), &hotline);
@@ -122,8 +120,7 @@ async fn delete(
 ) -> Result<v1::DeleteHotlineResponse, Refusal> {
     let account = &request.account;
     let rule = || async {
-        let found = store.get::<Hotline>(CONTROL_GROUP, account).await?;
-        let found = found.ok_or_else(|| not_found(Hotline::KIND, account))?;
+        let found = store.existing::<Hotline>(CONTROL_GROUP, account).await?;
         let mut writes = Transaction::default();
         writes.require_unchanged(&found).delete::<Hotline>(account);
         Ok((writes, v1::DeleteHotlineResponse {}))
@@ -160,7 +157,7 @@ fn check_names(
     settings: &v1::HotlineSettings,
 ) -> Result<(), Refusal> {
     let problem = "is not in the routing configuration";
-    if !AccountId::new(account).is_ok_and(|id| config.channel_accounts.contains_key(&id)) {
+    if account_config(config, account).is_none() {
         let message = format!("the channel account {account} {problem}");
         return Err(refusal(ErrorReason::AccountNotFound, message).with("account", account));
     }

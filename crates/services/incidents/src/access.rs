@@ -1,18 +1,12 @@
 //! Checks what staff enter, and whether it is within their limits.
 
 use proto_api::v1::{Principal, Refusal, Role};
-use requests::errors::{field_invalid, no_routing_config, permission_denied};
-use service_kit::account_config;
-use types::ids::{QueueId, SiteId};
-use types::routing_config::{QueueConfig, RoutingConfig};
+use requests::errors::{field_invalid, permission_denied};
+use service_kit::{account_config, allows, is_unlimited, locales, queue_config};
+use types::ids::SiteId;
 
-use crate::model::contains;
+use crate::Service;
 use crate::v1::{IncidentDetails, IncidentScope, Notice};
-use crate::{Service, texts};
-
-pub(crate) fn queue_config<'c>(config: &'c RoutingConfig, queue: &str) -> Option<&'c QueueConfig> {
-    config.queues.get(&QueueId::new(queue).ok()?)
-}
 
 /// Checks that all names in a list are known.
 pub(crate) fn check_names(
@@ -28,11 +22,11 @@ pub(crate) fn check_names(
 
 /// Returns true if the caller may affect a whole queue, at every site.
 pub(crate) fn controls_queue(caller: &Principal, queue: &str) -> bool {
-    caller.sites.is_empty() && (caller.queues.is_empty() || contains(&caller.queues, queue))
+    caller.sites.is_empty() && allows(&caller.queues, queue)
 }
 
 fn controls_site(caller: &Principal, site: &str) -> bool {
-    caller.queues.is_empty() && (caller.sites.is_empty() || contains(&caller.sites, site))
+    caller.queues.is_empty() && allows(&caller.sites, site)
 }
 
 impl Service {
@@ -53,8 +47,7 @@ impl Service {
                 && scope.queues.iter().all(|queue| controls_queue(caller, queue))
                 && scope.accounts.iter().all(controls_account)
         };
-        let is_unlimited = caller.sites.is_empty() && caller.queues.is_empty();
-        match is_unlimited || scope.is_some_and(is_within) {
+        match is_unlimited(caller) || scope.is_some_and(is_within) {
             true => Ok(()),
             false => Err(permission_denied(
                 "the incident's scope exceeds the sites and queues that you supervise",
@@ -87,11 +80,10 @@ impl Service {
     }
 
     fn check_scope(&self, scope: &IncidentScope) -> Result<(), Refusal> {
-        let cluster = &self.context.cluster;
-        let config = cluster.routing_config().ok_or_else(no_routing_config)?;
+        let config = self.context.routing_config()?;
         let is_site = |site: &str| {
             SiteId::new(site).is_ok_and(|site| config.sites.contains_key(&site))
-                || cluster.nodes().iter().any(|node| node.site == site)
+                || self.context.cluster.nodes().iter().any(|node| node.site == site)
         };
         let is_account = |account: &str| account_config(&config, account).is_some();
         let is_queue = |queue: &str| queue_config(&config, queue).is_some();
@@ -102,8 +94,8 @@ impl Service {
 }
 
 fn check_notice(notice: &Notice) -> Result<(), Refusal> {
-    texts::check_languages("details.notice.texts", &notice.texts)?;
-    texts::check_languages("details.notice.workarounds", &notice.workarounds)?;
+    locales::check_languages("details.notice.texts", notice.texts.keys())?;
+    locales::check_languages("details.notice.workarounds", notice.workarounds.keys())?;
     // The hotline copies the URI into a SIP header.
     let uri = &notice.announcement_uri;
     let target = uri.strip_prefix("sip:").or(uri.strip_prefix("sips:"));

@@ -3,15 +3,15 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
+use proto_api::v1::{Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, not_found, refusal};
+use requests::errors::{field_invalid, not_found};
 use service_kit::{
-    CONTROL_GROUP, Entity, Page, Scan, account_config, agent_profile, check_revision, principal,
+    CONTROL_GROUP, Entity, Page, Scan, account_config, agent_profile, check_revision, locales,
+    not_allowed, principal, queue_config,
 };
 use types::routing_config::{AgentProfile, RoutingConfig};
 
-use crate::access::queue_config;
 use crate::edit::Edit;
 use crate::model::{self, contains, label, part_id, parts_of};
 use crate::stored::{EntryRecord, IncidentRecord, ScriptRecord};
@@ -80,7 +80,7 @@ impl Service {
 /// Returns the refusal for a limit that waiting does not lift.
 pub(crate) fn too_many(what: &str, limit: usize) -> Refusal {
     let message = format!("the limit of {limit} {what} is reached");
-    refusal(ErrorReason::NotAllowed, message)
+    not_allowed(message)
 }
 
 async fn check_room(service: &Service, is_report: bool) -> Result<(), Refusal> {
@@ -232,7 +232,7 @@ async fn propose(
     request: &v1::ProposeScriptRequest,
     call: &ForwardCall,
 ) -> Result<v1::ProposeScriptResponse, Refusal> {
-    texts::check_languages("texts", &request.texts)?;
+    locales::check_languages("texts", request.texts.keys())?;
     let rule = || async {
         let mut edit = service.edit(&request.incident_id, call).await?;
         edit.require_active()?;

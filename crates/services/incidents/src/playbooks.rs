@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use proto_api::v1::{ErrorReason, Principal, Refusal};
+use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{field_invalid, not_found, permission_denied, refusal};
+use requests::errors::{field_invalid, not_found, permission_denied};
 use service_kit::{
-    CONTROL_GROUP, Entity as _, Order, Scan, Stored, Transaction, check_revision, principal,
+    CONTROL_GROUP, Entity as _, Order, Scan, Stored, Transaction, check_revision, not_allowed,
+    principal, queue_config,
 };
 use types::routing_config::{Pool, RoutingConfig};
 
-use crate::access::{check_names, controls_queue, queue_config};
+use crate::access::{check_names, controls_queue};
 use crate::edit::Edit;
 use crate::handlers::too_many;
 use crate::model;
@@ -186,7 +187,7 @@ async fn delete(
             if record.state() == IncidentState::Scheduled && record.details().playbook == *name {
                 let id = model::public_id(record.number);
                 let message = format!("the scheduled incident {id} needs the playbook {name}");
-                return Err(refusal(ErrorReason::NotAllowed, message));
+                return Err(not_allowed(message));
             }
         }
         let mut writes = Transaction::default();

@@ -6,12 +6,12 @@ use std::time::Duration;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::already_exists;
-use service_kit::{Answers, CONTROL_GROUP, Scan, ask_groups_within, principal};
+use service_kit::{Answers, CONTROL_GROUP, Scan, ask_groups_within, locales, principal};
 
 use crate::Service;
 use crate::model::{self, label, parts_of};
 use crate::stored::{Affected, EntryRecord, IncidentRecord};
-use crate::texts::{self, format_time};
+use crate::texts::format_time;
 use crate::v1::{self, FollowUpState, Impact, IncidentState};
 
 const PAGE_ITEMS: u32 = 200;
@@ -65,7 +65,7 @@ async fn send(
     call: &ForwardCall,
 ) -> Result<v1::SendFollowUpResponse, Refusal> {
     let follow_up = &request.follow_up.clone().unwrap_or_default();
-    texts::check_languages("follow_up.texts", &follow_up.texts)?;
+    locales::check_languages("follow_up.texts", follow_up.texts.keys())?;
     let rule = || async {
         let mut edit = service.manage(&request.incident_id, call).await?;
         if edit.record.state() != IncidentState::Resolved {

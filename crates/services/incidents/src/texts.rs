@@ -1,7 +1,5 @@
 //! Checks and selects the texts that staff write in several languages, and formats notices.
 
-use proto_api::v1::Refusal;
-use requests::errors::field_invalid;
 use service_kit::locales;
 
 use crate::v1::CustomerNotice;
@@ -15,15 +13,6 @@ pub(crate) fn pick(texts: &Texts, tag: &str) -> String {
     let mut order = std::iter::once(locales::closest(tag)).chain(locales::languages());
     let found = order.find_map(|language| texts.get(language));
     found.cloned().unwrap_or_default()
-}
-
-/// Checks that every language is supported.
-pub(crate) fn check_languages(field: &str, texts: &Texts) -> Result<(), Refusal> {
-    let languages = locales::languages();
-    if texts.keys().all(|tag| languages.contains(&tag.as_str())) {
-        return Ok(());
-    }
-    Err(field_invalid(field, format!("may have only the languages {}", languages.join(", "))))
 }
 
 /// Formats Unix milliseconds as `2026-12-19 08:30 UTC`.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use records::{Key, Query};
-use requests::errors::{already_exists, field_invalid, not_found, refusal};
+use requests::errors::{already_exists, field_invalid, refusal};
 use requests::validate;
 use service_kit::{
     CONTROL_GROUP, Entity as _, Event, Stored, Transaction, check_revision, principal,
@@ -145,8 +145,7 @@ impl Service {
     ) -> Result<Edit, Refusal> {
         model::check_id(id)?;
         let store = &self.context.store;
-        let found = store.get::<Article>(CONTROL_GROUP, id).await?;
-        let found = found.ok_or_else(|| not_found(Article::KIND, id))?;
+        let found = store.existing::<Article>(CONTROL_GROUP, id).await?;
         check_revision(Article::KIND, found.value.revision, revision)?;
         writes.require_unchanged(&found);
         let text = async |version| {

@@ -13,9 +13,8 @@ use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::no_routing_config;
 use requests::normalize;
-use service_kit::{Entity as _, Order, Scan, Transaction, allows, principal};
+use service_kit::{Entity as _, Order, Scan, Transaction, account_config, allows, principal};
 use tokio::time::timeout;
-use types::ids::AccountId;
 
 use crate::search::Scope;
 use crate::stored::FailedSearch;
@@ -134,9 +133,8 @@ impl Service {
     ) -> Result<Vec<FailedSearch>, Refusal> {
         let config = self.context.cluster.routing_config();
         let is_visible = |failed: &FailedSearch| {
-            let id = AccountId::new(&failed.account).ok();
             let account =
-                (config.as_ref().zip(id)).and_then(|(config, id)| config.channel_accounts.get(&id));
+                config.as_ref().and_then(|config| account_config(config, &failed.account));
             allows(&caller.sites, account.map_or("", |account| account.site.as_str()))
                 && allows(&caller.queues, account.map_or("", |account| account.queue.as_str()))
         };

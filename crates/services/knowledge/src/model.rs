@@ -1,9 +1,9 @@
 //! The rules for articles: their IDs, their limits, and the steps from a draft to a version.
 
-use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
-use requests::errors::{field_invalid, permission_denied, refusal};
+use proto_api::v1::{Principal, Refusal, Role};
+use requests::errors::{field_invalid, permission_denied};
 use requests::{normalize, validate};
-use service_kit::Era;
+use service_kit::{Era, not_allowed};
 
 use crate::stored::{Article, Publication, Text, Version};
 use crate::v1::{ArticleAction as Action, ArticleContent, ArticleState};
@@ -239,20 +239,21 @@ impl Edit {
         caller: &Principal,
         (now_ms, era): (u64, Era),
     ) -> Result<Option<&'static str>, Refusal> {
-        let refuse = |message| refusal(ErrorReason::NotAllowed, message);
         let article = &mut self.article;
         if matches!(action, Action::Submit | Action::Publish | Action::Discard) {
-            (self.draft.as_ref()).ok_or_else(|| refuse("the article has no draft"))?;
+            (self.draft.as_ref()).ok_or_else(|| not_allowed("the article has no draft"))?;
             article.review_note.clear();
         }
         match action {
             Action::Unspecified => Ok(None),
-            Action::Submit if article.is_in_review => Err(refuse("the draft is already in review")),
+            Action::Submit if article.is_in_review => {
+                Err(not_allowed("the draft is already in review"))
+            }
             Action::Submit => {
                 article.is_in_review = true;
                 Ok(Some("article.submitted"))
             }
-            Action::Return if !article.is_in_review => Err(refuse("no draft is in review")),
+            Action::Return if !article.is_in_review => Err(not_allowed("no draft is in review")),
             Action::Return => {
                 (article.is_in_review, article.review_note) = (false, note.to_owned());
                 Ok(None)
@@ -276,14 +277,15 @@ impl Edit {
             }
             Action::Unpublish => {
                 let withdrawn = self.published.take();
-                let mut text = withdrawn.ok_or_else(|| refuse("the article is not published"))?;
+                let mut text =
+                    withdrawn.ok_or_else(|| not_allowed("the article is not published"))?;
                 text.version = DRAFT;
                 self.draft.get_or_insert(text);
                 Ok(Some("article.unpublished"))
             }
-            Action::Discard if self.published.is_none() => {
-                Err(refuse("the article is not published, so only deleting it removes the draft"))
-            }
+            Action::Discard if self.published.is_none() => Err(not_allowed(
+                "the article is not published, so only deleting it removes the draft",
+            )),
             Action::Discard => {
                 self.draft = None;
                 let published = article.versions.first();

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{exhausted, not_found};
+use requests::errors::exhausted;
 use ring::hmac;
-use service_kit::{CONTROL_GROUP, Entity as _, Transaction, principal};
+use service_kit::{CONTROL_GROUP, Transaction, principal};
 
 use crate::stored::{Article, Votes};
 use crate::{Service, budget, read, v1};
@@ -85,8 +85,7 @@ impl Service {
             return Ok(());
         }
         for _ in (0..ATTEMPTS_MAX).take_while(|_| self.budgets.votes.take()) {
-            let article = store.get::<Article>(CONTROL_GROUP, id).await?;
-            let article = article.ok_or_else(|| not_found(Article::KIND, id))?;
+            let article = store.existing::<Article>(CONTROL_GROUP, id).await?;
             let found = store.get::<Votes>(CONTROL_GROUP, id).await?;
             let mut votes = found.clone().map(|stored| stored.value).unwrap_or_default();
             votes.article_id = id.to_owned();

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
+use service_kit::require;
 
 use crate::v1::{QualitySettings, ReviewAnswer, ReviewForm, ReviewQuestion};
 
@@ -66,10 +67,8 @@ impl ReviewForm {
             let problem = "may be 0 only for a critical question";
             return Err(field_invalid("forms.questions.weight", problem));
         }
-        match self.questions.iter().any(|question| question.weight > 0) {
-            true => Ok(()),
-            false => Err(field_invalid("forms.questions", "needs a weighted one")),
-        }
+        let has_weight = self.questions.iter().any(|question| question.weight > 0);
+        require(has_weight, "forms.questions", "needs a weighted one")
     }
 }
 

@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use proto_api::v1::transcript_item::Content;
-use proto_api::v1::{
-    self as api, ConversationState, ConversationSummary, Principal, Refusal, Role, author,
-};
+use proto_api::v1::{self as api, ConversationState, Principal, Refusal, Role, author};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found, permission_denied};
 use requests::validate;
@@ -136,7 +134,7 @@ impl Reviews {
         let mut cursor = (0, 0);
         for _ in 0..TRANSCRIPT_PAGES_MAX {
             let page = self.transcript_page(review, cursor).await?;
-            key = customer_key(&page.conversation.unwrap_or_default());
+            key = Address::of(&page.conversation.unwrap_or_default()).index_key();
             cursor.1 = page.notes.last().map_or(cursor.1, |note| note.number);
             for item in page.items {
                 cursor.0 = item.sequence;
@@ -154,13 +152,6 @@ impl Reviews {
         }
         Ok((key, messages))
     }
-}
-
-fn customer_key(conversation: &ConversationSummary) -> String {
-    model::customer_key(&Address {
-        account: conversation.account.clone(),
-        customer: conversation.customer.clone(),
-    })
 }
 
 async fn create(
@@ -200,7 +191,7 @@ async fn create(
             review.revision += old.map_or(0, |old| old.revision);
             let record = StoredReview {
                 review: Some(review),
-                customer_key: customer_key(&conversation),
+                customer_key: Address::of(&conversation).index_key(),
                 expires_wall_ms: now_ms + UNTOUCHED_MS,
             };
             writes.create_or_update(read.as_ref(), &record);
@@ -304,11 +295,7 @@ async fn assign_training(
         return Err(permission_denied("you cannot assign training to yourself"));
     }
     // A review is also visible at its conversation's site, where the agent may not work.
-    let config = service.context.cluster.routing_config();
-    let profile = (config.as_deref()).and_then(|config| agent_profile(config, &review.agent));
-    let is_agents_site =
-        |site: &String| profile.is_some_and(|profile| profile.site.as_str() == site);
-    if !caller.sites.is_empty() && !caller.sites.iter().any(is_agents_site) {
+    if !service.context.is_within_sites(caller, &review.agent) {
         return Err(permission_denied(format!("{} is outside your sites", review.agent)));
     }
     if review.score.is_none() {

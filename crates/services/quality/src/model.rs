@@ -6,7 +6,7 @@
 use proto_api::v1::{Principal, Refusal, Role};
 use requests::errors::{field_invalid, permission_denied};
 use requests::validate;
-use service_kit::{Address, DAY_MS, Event, check_revision, not_allowed};
+use service_kit::{DAY_MS, Event, check_revision, not_allowed};
 use text::is_blank;
 
 use crate::stored::StoredReview;
@@ -33,11 +33,6 @@ pub(crate) fn locate(id: &str) -> Result<(u32, String), Refusal> {
     let conversation = validate::conversation(base.unwrap_or(id)).map_err(invalid)?;
     let suffix = base.map_or("", |_| CALIBRATION);
     Ok((conversation.cell.0, format!("{conversation}{suffix}")))
-}
-
-/// Returns the index key of a customer's reviews.
-pub(crate) fn customer_key(Address { account, customer }: &Address) -> String {
-    format!("customer/{}/{account}/{customer}", account.len())
 }
 
 /// Returns the prefix of the narrowest index that has the matching reviews, ordered by position.

@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 use service_kit::{DataSubject, Entity as _, PersonalData, Scan, Transaction};
 
 use crate::Reviews;
-use crate::model::{customer_key, locate};
+use crate::model::locate;
 use crate::stored::StoredReview;
 use crate::v1::{QualityReview, ReviewEvaluation};
 
 fn of_customer(subject: &DataSubject) -> Scan {
-    Scan::index_key(StoredReview::KIND, &customer_key(&subject.identity))
+    Scan::index_key(StoredReview::KIND, &subject.identity.index_key())
 }
 
 /// Returns a review's texts. The scores and the reviewers' names are about staff, and are left out.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::permission_denied;
-use service_kit::principal;
+use service_kit::{is_unlimited, principal};
 
 use crate::Reviews;
 use crate::stored::StoredQualitySettings;
@@ -50,7 +50,7 @@ async fn set(
 ) -> Result<v1::SetQualitySettingsResponse, Refusal> {
     let caller = principal(call)?;
     let store = &service.context.store;
-    if !caller.sites.is_empty() || !caller.queues.is_empty() {
+    if !is_unlimited(caller) {
         let problem = "the quality settings apply to all sites and queues, but you are limited";
         return Err(permission_denied(problem));
     }

@@ -13,6 +13,19 @@ fn documentation_has_every_definition() {
     }
 }
 
+/// The console shows the catalog's texts, while exports and the CLI show those of [`MEASURES`].
+#[test]
+fn english_catalog_has_every_name_and_definition() {
+    let file = service_kit::locales::json("en").unwrap();
+    let catalog = String::from_utf8_lossy(&file.data);
+    for measure in &MEASURES {
+        for (kind, text) in [("measure", measure.name), ("definition", measure.definition)] {
+            let entry = format!(r#""{kind}-{}": "{text}""#, measure.id);
+            assert!(catalog.contains(&entry), "locales/en.json lacks\n{entry}");
+        }
+    }
+}
+
 #[test]
 fn values_are_formatted_by_unit() {
     assert_eq!(format_value(ReportUnit::Count, 1200.0), "1200");

@@ -5,21 +5,18 @@ use std::ops::Range;
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
 use service_kit::{
-    AgentTotals, DAY_MS, HandledConversation, History, HistoryRows, MINUTE_MS, QueueDemand,
-    RegionWaits, StatusPeriod,
+    AgentTotals, DAY_MS, History, HistoryRows, MINUTE_MS, QueueDemand, RegionWaits, StatusPeriod,
 };
 
 use crate::cells::Gathered;
 use crate::measures::{Measure, Sum, Sums};
 use crate::scan::SEPARATOR;
-use crate::stored::{CellScan, NameFilter, Output, Row};
+use crate::stored::{CellScan, NameFilter, Output};
 use crate::v1::ReportGapCause;
 use crate::v1::ReportGrouping::{self, Agent, Queue, Region};
 use crate::{RETENTION_DAYS, Reporting};
 
 const HALF_HOUR_MS: u64 = 30 * MINUTE_MS;
-/// The most conversations that `handled` returns from one cell.
-const HANDLED_MAX: u32 = 5_000;
 
 /// Returns a scan with one interval.
 fn scan(wall_ms: &Range<u64>, group_by: &[ReportGrouping]) -> CellScan {
@@ -103,32 +100,6 @@ impl History for Reporting {
                 wait_ms: sums[Sum::WaitMs],
             }
         }))
-    }
-
-    async fn handled(
-        &self,
-        wall_ms: Range<u64>,
-    ) -> Result<HistoryRows<HandledConversation>, Refusal> {
-        let scan = CellScan {
-            output: Output::Facts.into(),
-            measure: "answered".to_owned(),
-            limit: HANDLED_MAX,
-            omit_sample: true,
-            ..scan(&wall_ms, &[])
-        };
-        let convert = |row: &Row| {
-            let fact = row.fact.unwrap_or_default();
-            HandledConversation {
-                id: row.key.clone(),
-                opened_wall_ms: fact.opened_wall_ms,
-                queue: row.name(Queue),
-                agent: row.name(Agent),
-                wait_ms: fact.wait_ms.into(),
-                score: Some(fact.score).filter(|score| *score != 0),
-            }
-        };
-        let found = self.gather(&scan).await?;
-        Ok(found.with(found.rows.iter().map(convert)))
     }
 
     async fn agent_totals(&self, wall_ms: Range<u64>) -> Result<HistoryRows<AgentTotals>, Refusal> {

@@ -1,7 +1,7 @@
 //! The measures, each of which is a sum over facts or the quotient of two sums.
 //!
-//! The API serves the names and the definitions from [`MEASURES`], and a test checks that
-//! `docs/how-to/reports.md` has the same text.
+//! The API serves the names and the definitions from [`MEASURES`], and tests check that
+//! `docs/how-to/reports.md` and the English catalog have the same text.
 
 use std::collections::HashMap;
 use std::ops::{Index, IndexMut};

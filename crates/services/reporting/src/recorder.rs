@@ -7,9 +7,9 @@ use proto_api::v1::Refusal;
 use records::{Record, Records};
 use service_kit::{
     CONTROL_GROUP, DAY_MS, Entity as _, Event, FeedEvent, ProblemSource, Quota, Snapshot, Store,
-    Timer, Transaction, Worker, agent_profile, group_name,
+    Timer, Transaction, Worker, account_config, agent_profile, group_name,
 };
-use types::ids::{AccountId, ChannelId};
+use types::ids::ChannelId;
 use types::routing_config::{RoutingConfig, ServiceLevelDefinition};
 use types::service_level::{Totals, service_level_bp};
 
@@ -161,8 +161,8 @@ impl Reporting {
     ) -> Result<(), Refusal> {
         let data = Data(&entry.event);
         let config = self.context.cluster.routing_config();
-        let account = AccountId::new(data.text("account")).ok();
-        let account = account.and_then(|id| config.as_deref()?.channel_accounts.get(&id));
+        let account =
+            config.as_ref().and_then(|config| account_config(config, data.text("account")));
         let user = self.staff.get(data.text("assignee"))?.map(|user| user.agent);
         let agent = user.as_deref().filter(|agent| !agent.is_empty());
         let agent = agent.unwrap_or(data.text("assignee"));

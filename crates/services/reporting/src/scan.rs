@@ -104,7 +104,7 @@ impl CellScan {
             let series = Series::of_block(record.key.id());
             let block = Stored::<FactBlock>::decode(record)?.value;
             let overlaps = block.first_wall_ms < period.end && period.start <= block.last_wall_ms;
-            if !overlaps || (self.omit_sample && series.is_sample()) {
+            if !overlaps {
                 continue;
             }
             for entry in block.unpack()?.entries() {
@@ -137,7 +137,7 @@ impl CellScan {
         };
         while let Some(day) = days.next() {
             let day = day?.value;
-            if (self.omit_sample && day.is_sample) || !self.selects(&Names::of_agent(&day)) {
+            if !self.selects(&Names::of_agent(&day)) {
                 continue;
             }
             let next = days.peek().and_then(|decoded| decoded.as_ref().ok());

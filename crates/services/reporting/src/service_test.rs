@@ -312,8 +312,17 @@ async fn oldest_history_is_deleted_at_a_quarter_of_the_quota() {
     fixture.pass(0).await;
     let bytes = fixture.memory.groups[1].records().usage_of(FactBlock::KIND).bytes;
     assert!((240 << 10..=256 << 10).contains(&bytes), "{bytes}");
-    let history = fixture.context.links.history.get().unwrap();
-    let kept = history.handled(0..NOW_MS + 1).await.unwrap().rows;
+    let mut kept = Vec::new();
+    let mut request =
+        v1::DrillDownReportRequest { measure: "aht".to_owned(), ..Default::default() };
+    loop {
+        let page = fixture.call(request.clone()).await.unwrap();
+        kept.extend(page.conversations);
+        if page.next_page_token.is_empty() {
+            break;
+        }
+        request.page_token = page.next_page_token;
+    }
     assert_eq!(kept.last().unwrap().opened_wall_ms, NOW_MS + 1 - kept.len() as u64);
     let gaps = fixture.report(ReportQuery::default()).await.gaps;
     assert_eq!(gaps[0].cause(), v1::ReportGapCause::Deleted);
@@ -372,8 +381,6 @@ async fn sample_history_is_flagged_plausible_and_removable() {
     assert!((0.7..0.9).contains(&values["service_level"]), "{values:?}");
     let rising = fixture.call(v1::ListRisingTopicsRequest::default()).await.unwrap();
     assert_eq!(rising.topics[0].topic, "payment-failed");
-    let history = fixture.context.links.history.get().unwrap();
-    assert_eq!(history.handled(0..u64::MAX).await.unwrap().rows.len(), 2);
 
     // One row for each conversation is too much for one response to another node.
     let scan = CellScan {

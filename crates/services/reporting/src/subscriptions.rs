@@ -9,10 +9,10 @@ use prost::Message as _;
 use proto_api::v1::{ErrorReason, Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use records::Record;
-use requests::errors::{field_invalid, internal, not_found, permission_denied, refusal};
+use requests::errors::{field_invalid, internal, not_found, permission_denied};
 use service_kit::{
     Address, CONTROL_GROUP, DAY_MS, Entity as _, MINUTE_MS, Order, RetryPolicy, Scan, Stored,
-    Timer, Transaction, principal,
+    Timer, Transaction, is_unlimited, not_allowed, principal,
 };
 
 use crate::calendar::Calendar;
@@ -52,8 +52,7 @@ impl Subscription {
     }
 
     fn is_visible_to(&self, caller: &Principal) -> bool {
-        (caller.sites.is_empty() && caller.queues.is_empty())
-            || (caller.sites == self.sites && caller.queues == self.queues)
+        is_unlimited(caller) || (caller.sites == self.sites && caller.queues == self.queues)
     }
 
     /// Schedules the first email about a period that ends after `after_ms`.
@@ -93,8 +92,7 @@ impl Reporting {
 
     fn email_accounts(&self) -> Result<Vec<String>, Refusal> {
         let channels = self.context.links.channels.get()?;
-        let config = &self.context.cluster;
-        let config = config.routing_config();
+        let config = self.context.cluster.routing_config();
         let accounts = config.iter().flat_map(|config| config.channel_accounts.keys());
         let is_email = |account: &String| channels.info(account).is_some_and(|info| info.is_email);
         Ok(accounts.map(|account| account.to_string()).filter(is_email).collect())
@@ -132,7 +130,7 @@ impl Reporting {
                 "its owner {} is disabled or deleted; delete the subscription and create it again",
                 due.owner
             );
-            return Err(refusal(ErrorReason::NotAllowed, message));
+            return Err(not_allowed(message));
         }
         let owner = Principal {
             sites: due.sites.clone(),

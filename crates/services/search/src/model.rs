@@ -8,6 +8,7 @@ use prost::Message as _;
 use proto_api::v1::{Principal, Role};
 use records::{Key, Records};
 use requests::customer_records::{TOMBSTONE, Tombstone, identity_id};
+use service_kit::truncate;
 use types::routing_config::RoutingConfig;
 
 use crate::stored::{Filter, IndexHit, IndexHits, IndexQuery};
@@ -65,7 +66,7 @@ pub(crate) fn add(
     writer.add(&Document {
         id: &heading.id,
         title: &heading.display_name,
-        text: &text[..text.floor_char_boundary(TEXT_BYTES_MAX)],
+        text: truncate(&text, TEXT_BYTES_MAX),
         filters: &filters,
     })
 }

@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
+use opening_hours::Hours;
 use proto_api::v1::{ErrorReason, Refusal, Role};
 use requests::errors::{RefusalExt as _, no_routing_config, refusal};
 use types::ids::{AccountId, AgentId, QueueId};
 use types::routing_config::{
-    AgentProfile, ChannelAccountConfig, OverflowStep, Pool, Requirement, RoutingConfig,
+    AgentProfile, ChannelAccountConfig, OverflowStep, Pool, QueueConfig, Requirement, RoutingConfig,
 };
 
 use crate::ServiceContext;
@@ -96,13 +97,23 @@ pub fn account_config<'a>(
     config.channel_accounts.get(&AccountId::new(account).ok()?)
 }
 
+/// Returns the configuration of the queue with this name.
+pub fn queue_config<'a>(config: &'a RoutingConfig, queue: &str) -> Option<&'a QueueConfig> {
+    config.queues.get(&QueueId::new(queue).ok()?)
+}
+
+/// Returns a queue's opening hours. As in routing, a queue without valid hours is always open.
+pub fn queue_hours(config: &RoutingConfig, queue: &str) -> Option<Hours> {
+    let schedule = config.hours.get(queue_config(config, queue)?.hours.as_ref()?)?;
+    Hours::from_config(&schedule.time_zone, &schedule.open).ok()
+}
+
 /// Returns true if schedules count the agent toward a queue: they are eligible before its
 /// service-level threshold has passed. Later overflow steps may only admit their site or the reserve
 /// pool, because the last step often admits everyone. Every channel account that defaults to the
 /// queue must allow their site.
 pub fn staffs(config: &RoutingConfig, agent: &AgentProfile, queue: &str) -> bool {
-    let id = QueueId::new(queue).ok();
-    let Some(rules) = id.and_then(|id| config.queues.get(&id)) else {
+    let Some(rules) = queue_config(config, queue) else {
         return false;
     };
     let is_in_time = |step: &&OverflowStep| step.after_ms <= rules.service_level.threshold_ms;

@@ -45,6 +45,7 @@ mod runner_test;
 mod settings;
 #[cfg(test)]
 mod settings_test;
+mod signing;
 pub mod spreadsheet;
 #[cfg(test)]
 mod spreadsheet_test;
@@ -55,35 +56,37 @@ pub mod testing;
 mod transaction;
 mod vault;
 
+use std::fmt::Display;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use config::Config;
 use keyring::Keyring;
 use platform::Env;
-use proto_api::v1::{ErrorReason, Principal, Refusal};
+use proto_api::v1::{ConversationState, ErrorReason, Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use requests::errors::{RefusalExt as _, refusal};
+use requests::errors::{RefusalExt as _, field_invalid, refusal};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-pub use access::allows;
+pub use access::{allows, is_unlimited, manages_agent};
 pub use api::{ApiClient, Dispatcher};
 pub use breaker::CircuitBreaker;
 pub use cells::{Answers, CELL_WAIT, ask_groups, ask_groups_within};
 pub use cursor::{FeedGap, WorkerBacklog};
 pub use directory::{
-    ClusterNode, ClusterView, StaffDirectory, StaffUser, account_config, agent_profile, staffs,
+    ClusterNode, ClusterView, StaffDirectory, StaffUser, account_config, agent_profile,
+    queue_config, queue_hours, staffs,
 };
 pub use entity::{Entity, Page, Snapshot, Stored};
 pub use links::{
     Address, AgentTotals, ArticleMatch, ArticleQuery, ChannelInfo, Channels, ChatMessage,
     ChatReply, ChatRequest, ChatRole, Coaching, ConversationTags, Crm, CrmOrder, CustomerProfile,
-    Customers, DataSubject, Embeddings, Files, Forecasts, HandledConversation, History,
-    HistoryRows, Incidents, IntervalNeed, KeptFiles, Knowledge, Link, Links, Models, NewTicket,
-    PersonalData, Quality, QueueDemand, QueueNeed, RegionFacts, RegionWaits, Regions, Schedules,
-    Search, SearchDocument, SearchHit, SearchQuery, SearchSource, StatusPeriod, StoredFile,
-    StoredFiles, TicketOrigin, TicketSummary, Tickets, TrainingTask, VisitorTokens,
+    Customers, DataSubject, Embeddings, Files, Forecasts, History, HistoryRows, Incidents,
+    IntervalNeed, KeptFiles, Knowledge, Link, Links, Models, NewTicket, PersonalData, Quality,
+    QueueDemand, QueueNeed, RegionFacts, RegionWaits, Regions, Schedules, Search, SearchDocument,
+    SearchHit, SearchQuery, SearchSource, StatusPeriod, StoredFile, StoredFiles, TicketOrigin,
+    TicketSummary, Tickets, TrainingTask, VisitorTokens,
 };
 pub use paging::{Pages, Run, invalid_page_token, merge_runs};
 pub use pause::OutboundPause;
@@ -108,6 +111,10 @@ pub const MINUTE_MS: u64 = 60_000;
 pub const HOUR_MS: u64 = 60 * MINUTE_MS;
 /// 24 hours, in milliseconds.
 pub const DAY_MS: u64 = 24 * HOUR_MS;
+
+/// The days that are added to the archive's retention, which starts only when a conversation has
+/// ended and was evicted from memory.
+const RETENTION_MARGIN_DAYS: u64 = 7;
 
 /// The facilities that a node provides to its services. Cheap to clone.
 #[derive(Clone)]
@@ -149,6 +156,14 @@ impl ServiceContext {
     pub fn now_ms(&self) -> u64 {
         self.env.clock.now_ms()
     }
+
+    /// Returns when a record expires that must outlive a conversation's archive entry. An
+    /// `ended_wall_ms` of 0 stands for now.
+    pub fn expiry_after_archive_ms(&self, ended_wall_ms: u64) -> u64 {
+        let archive_days = self.config.borrow().storage.archive_retention_days;
+        let start_ms = if ended_wall_ms == 0 { self.now_ms() } else { ended_wall_ms };
+        start_ms + (u64::from(archive_days) + RETENTION_MARGIN_DAYS) * DAY_MS
+    }
 }
 
 /// Returns the value that an event has for `name`, which is empty if it has none.
@@ -183,6 +198,23 @@ pub fn locate_conversation(conversation_id: &str) -> Result<(u32, String), Refus
     Ok((id.cell.0, id.to_string()))
 }
 
+/// Returns true if a conversation in this state is over for its customer.
+pub fn has_ended(state: ConversationState) -> bool {
+    use ConversationState::{Abandoned, Closed, WrapUp};
+    matches!(state, WrapUp | Closed | Abandoned)
+}
+
+/// Checks a condition on a request's field.
+///
+/// # Errors
+/// Returns `FIELD_INVALID` with this problem unless `is_valid`.
+pub fn require(is_valid: bool, field: &str, problem: impl Display) -> Result<(), Refusal> {
+    match is_valid {
+        true => Ok(()),
+        false => Err(field_invalid(field, problem)),
+    }
+}
+
 /// Returns `NOT_ALLOWED`, for a valid request that a rule forbids.
 pub fn not_allowed(message: impl Into<String>) -> Refusal {
     refusal(ErrorReason::NotAllowed, message)
@@ -197,4 +229,9 @@ pub fn contended() -> Refusal {
 /// Encodes bytes as lowercase hexadecimal digits.
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Returns the longest prefix of at most `bytes_max` bytes.
+pub fn truncate(text: &str, bytes_max: usize) -> &str {
+    &text[..text.floor_char_boundary(bytes_max)]
 }

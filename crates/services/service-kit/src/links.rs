@@ -6,7 +6,7 @@
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
-use proto_api::v1::{Attachment, Refusal};
+use proto_api::v1::{Attachment, ConversationSummary, Refusal};
 use requests::errors::not_leader;
 
 use crate::Registry;
@@ -18,9 +18,7 @@ mod search;
 mod tickets;
 mod workforce;
 
-pub use history::{
-    AgentTotals, HandledConversation, History, HistoryRows, QueueDemand, RegionWaits, StatusPeriod,
-};
+pub use history::{AgentTotals, History, HistoryRows, QueueDemand, RegionWaits, StatusPeriod};
 pub use knowledge::{ArticleMatch, ArticleQuery, Knowledge};
 pub use models::{ChatMessage, ChatReply, ChatRequest, ChatRole, Embeddings, Models};
 pub use search::{Search, SearchDocument, SearchHit, SearchQuery, SearchSource};
@@ -161,6 +159,18 @@ pub struct Address {
     pub account: String,
     /// The customer's ID on that account, normalized as in `OpenRequest.customer`.
     pub customer: String,
+}
+
+impl Address {
+    /// Returns the address that a conversation was opened with.
+    pub fn of(conversation: &ConversationSummary) -> Self {
+        Self { account: conversation.account.clone(), customer: conversation.customer.clone() }
+    }
+
+    /// Returns an index key for the records of this customer.
+    pub fn index_key(&self) -> String {
+        format!("customer/{}/{}/{}", self.account.len(), self.account, self.customer)
+    }
 }
 
 /// Stores the files of conversations. A file belongs to an owner: the account and the customer that

@@ -9,6 +9,7 @@
 use std::cmp::Reverse;
 use std::sync::{LazyLock, OnceLock};
 
+use proto_api::v1::Refusal;
 use rust_embed::{EmbeddedFile, RustEmbed};
 use serde_json::{Map, Value};
 
@@ -102,4 +103,17 @@ pub fn format(tag: &str, key: &'static str, values: &[(&str, &str)]) -> String {
         rest = after;
     }
     filled + rest
+}
+
+/// Checks that a request has texts only in languages that have a catalog.
+///
+/// # Errors
+/// Returns `FIELD_INVALID` with the list of these languages.
+pub fn check_languages<'a>(
+    field: &str,
+    mut tags: impl Iterator<Item = &'a String>,
+) -> Result<(), Refusal> {
+    let languages = languages();
+    let is_known = tags.all(|tag| languages.contains(&tag.as_str()));
+    crate::require(is_known, field, format!("may have only the languages {}", languages.join(", ")))
 }

@@ -14,7 +14,7 @@ use prost::Message;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use records::{Key, Query, QueryResult, Record, Scan, Txn, TxnCommitted, TxnError};
-use requests::errors::{RefusalExt as _, field_invalid, internal, refusal};
+use requests::errors::{RefusalExt as _, field_invalid, internal, not_found, refusal};
 use requests::{CONTROL_GROUP, validate};
 use ring::{digest, hmac};
 use tokio::sync::watch;
@@ -105,6 +105,27 @@ impl Store {
     /// Returns the entity with this ID.
     pub async fn get<E: Entity>(&self, group: u32, id: &str) -> Result<Option<Stored<E>>, Refusal> {
         Stored::decode_found(self.record(group, Query::Get(Key::new(E::KIND, id))).await?)
+    }
+
+    /// Returns the entity with this ID, which a client has named.
+    ///
+    /// # Errors
+    /// Returns `NOT_FOUND`, or a failure to reach the leader.
+    pub async fn existing<E: Entity>(&self, group: u32, id: &str) -> Result<Stored<E>, Refusal> {
+        self.get(group, id).await?.ok_or_else(|| not_found(E::KIND, id))
+    }
+
+    /// Returns the entities whose IDs are these conversation IDs, each with its conversation's cell.
+    pub async fn get_by_conversation<E: Entity>(
+        &self,
+        conversation_ids: &[String],
+    ) -> Result<Vec<(u32, E)>, Refusal> {
+        let mut found = Vec::new();
+        for id in conversation_ids {
+            let cell = validate::conversation(id)?.cell.0;
+            found.extend(self.get::<E>(cell, id).await?.map(|stored| (cell, stored.value)));
+        }
+        Ok(found)
     }
 
     /// Returns the control group's entity with this ID. If the leader does not respond within 2 s, it

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use proto_api::v1::{ConversationState, ErrorReason, RateRequest, Refusal};
+use proto_api::v1::{ErrorReason, RateRequest, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::customer_access::CustomerAccess;
 use requests::errors::{RefusalExt as _, not_found, refusal};
 use requests::limits::RETRY_BUSY_MS;
-use service_kit::{DAY_MS, Entity as _, Stored, Transaction};
+use service_kit::{DAY_MS, Entity as _, Stored, Transaction, has_ended};
 
 use crate::model::{self, OPEN_MS};
 use crate::stored::Survey;
@@ -91,15 +91,12 @@ impl Surveys {
         id: &str,
         known: Option<Survey>,
     ) -> Result<Option<Survey>, Refusal> {
-        use ConversationState::{Abandoned, Closed, WrapUp};
         let found = match self.context.api.conversation_as_system(id).await {
             Ok(found) => Some(found),
             Err(refused) if refused.reason() == ErrorReason::ConversationNotFound => None,
             Err(refused) => return Err(refused),
         };
-        let found = found
-            .filter(|conversation| matches!(conversation.state(), WrapUp | Closed | Abandoned));
-        let Some(found) = found.filter(|found| !found.synthetic) else {
+        let Some(found) = found.filter(|found| has_ended(found.state()) && !found.synthetic) else {
             return Ok(known);
         };
         let rating = SurveyAnswers {

@@ -5,13 +5,11 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use keyring::KeyId;
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{refusal, unauthenticated};
 use ring::hmac;
 
 use crate::Surveys;
-use crate::model::customer_key;
 use crate::stored::Survey;
 
 const PURPOSE: &str = "survey link";
@@ -22,13 +20,8 @@ pub(crate) fn invalid() -> Refusal {
     unauthenticated("the survey link is invalid")
 }
 
-fn key(service: &Surveys, id: KeyId) -> Option<hmac::Key> {
-    let key = service.context.keyring.derive(id, PURPOSE)?;
-    Some(hmac::Key::new(hmac::HMAC_SHA256, &key))
-}
-
 fn customer_hash(key: &hmac::Key, survey: &Survey) -> String {
-    let text = format!("{}\0{}", survey.id, customer_key(&survey.address()));
+    let text = format!("{}\0{}", survey.id, survey.address().index_key());
     URL_SAFE_NO_PAD.encode(&hmac::sign(key, text.as_bytes()).as_ref()[..CUSTOMER_BYTES])
 }
 
@@ -39,7 +32,7 @@ pub(crate) fn url(service: &Surveys, survey: &Survey) -> Option<String> {
     let public = nodes.iter().filter(|node| !node.public_url.is_empty());
     let node = public.min_by_key(|node| node.site != context.site)?;
     let key_id = context.keyring.active();
-    let key = key(service, key_id)?;
+    let key = context.signing_key(key_id, PURPOSE)?;
     let expiry_s = survey.closes_wall_ms / 1_000;
     let customer = customer_hash(&key, survey);
     let signed = format!("{}.{expiry_s}.{key_id}.{customer}", survey.id);
@@ -59,7 +52,7 @@ fn open<'a>(service: &Surveys, token: &'a str) -> Option<(hmac::Key, u64, &'a st
     let [_, expiry_s, key_id, customer] = Vec::from_iter(signed.splitn(4, '.'))[..] else {
         return None;
     };
-    let key = key(service, key_id.parse().ok()?)?;
+    let key = service.context.signing_key(key_id.parse().ok()?, PURPOSE)?;
     hmac::verify(&key, signed.as_bytes(), &URL_SAFE_NO_PAD.decode(tag).ok()?).ok()?;
     Some((key, expiry_s.parse().ok()?, customer))
 }

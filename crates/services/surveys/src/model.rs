@@ -6,7 +6,7 @@
 use proto_api::v1::{ErrorReason, Refusal};
 use requests::errors::{RefusalExt as _, field_invalid, refusal};
 use requests::{CONTROL_GROUP, validate};
-use service_kit::{Address, DAY_MS, Event, RetryPolicy, Transaction};
+use service_kit::{Address, DAY_MS, Event, RetryPolicy, Transaction, not_allowed};
 use text::is_blank;
 
 use crate::stored::{Delivery, QuietPeriod, Settings, Step, Survey, Task};
@@ -39,12 +39,6 @@ pub(crate) fn locate(id: &str) -> Result<(u32, String), Refusal> {
 
 pub(crate) fn is_ticket(id: &str) -> bool {
     id.starts_with('T')
-}
-
-/// Returns the index key of a customer's surveys.
-pub(crate) fn customer_key(address: &Address) -> String {
-    let Address { account, customer } = address;
-    format!("customer/{}/{account}/{customer}", account.len())
 }
 
 /// Validates a request's answers, and returns them with a trimmed comment.
@@ -105,7 +99,7 @@ impl Survey {
     pub(crate) fn admit(&self, given: &SurveyAnswers, now_ms: u64) -> Result<(), Refusal> {
         if self.closes_wall_ms <= now_ms {
             let message = "the survey has closed; it accepts answers for 14 days";
-            return Err(refusal(ErrorReason::NotAllowed, message));
+            return Err(not_allowed(message));
         }
         let scores = [given.score, given.speed, given.resolution, given.attitude];
         let differs = |(old, new): (u32, u32)| old != 0 && new != 0 && old != new;
@@ -115,7 +109,7 @@ impl Survey {
         match score.map(|at| QUESTIONS[at]).or(comment) {
             Some(name) => {
                 let message = format!("answers.{name} was already given, and cannot be changed");
-                Err(refusal(ErrorReason::NotAllowed, message).with("field", name))
+                Err(not_allowed(message).with("field", name))
             }
             None => Ok(()),
         }
@@ -198,7 +192,7 @@ service_kit::entity!(|survey| Survey {
     kind: "survey",
     id: survey.id.clone(),
     index_keys: {
-        let mut keys = vec![customer_key(&survey.address())];
+        let mut keys = vec![survey.address().index_key()];
         keys.extend((survey.answered_wall_ms != 0).then(|| survey.position()));
         keys
     },

@@ -5,13 +5,12 @@ use serde_json::{Value, json};
 use service_kit::{DataSubject, Entity as _, PersonalData, Scan, Transaction};
 
 use crate::Surveys;
-use crate::model::customer_key;
 use crate::stored::{QuietPeriod, Survey};
 
 #[async_trait::async_trait]
 impl PersonalData for Surveys {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
-        let scan = Scan::index_key(Survey::KIND, &customer_key(&subject.identity));
+        let scan = Scan::index_key(Survey::KIND, &subject.identity.index_key());
         let mut exported = Vec::new();
         for (_, survey) in self.context.store.scan_cells::<Survey>(scan).await? {
             let value = json!({
@@ -25,7 +24,7 @@ impl PersonalData for Surveys {
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {
-        let key = customer_key(&subject.identity);
+        let key = subject.identity.index_key();
         let store = &self.context.store;
         for cell in store.cells() {
             let scan = Scan::index_key(Survey::KIND, &key);

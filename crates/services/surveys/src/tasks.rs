@@ -207,7 +207,7 @@ impl Surveys {
         let interval_ms = u64::from(settings.invitation_interval_hours) * HOUR_MS;
         if interval_ms > 0 {
             let store = &self.context.store;
-            let key = model::customer_key(&survey.address());
+            let key = survey.address().index_key();
             let read = store.get::<QuietPeriod>(cell, &key).await?;
             if (read.as_ref()).is_some_and(|read| now_ms < read.value.until_wall_ms) {
                 return Ok(false);

@@ -3,6 +3,7 @@
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
 use requests::{normalize, validate};
+use service_kit::require;
 
 use crate::model::Policy;
 use crate::v1::{CustomField, FieldKind, TicketChanges, TicketConditions};
@@ -12,23 +13,15 @@ pub(crate) const SUBJECT_BYTES_MAX: usize = 256;
 pub(crate) const COMMENT_BYTES_MAX: usize = 16 * 1024;
 const TAG_BYTES_MAX: usize = 64;
 
-/// Returns `FIELD_INVALID` with this problem unless `is_valid`.
-pub(crate) fn require(is_valid: bool, field: &str, problem: &str) -> Result<(), Refusal> {
-    match is_valid {
-        true => Ok(()),
-        false => Err(field_invalid(field, problem)),
-    }
-}
-
 pub(crate) fn count(field: &str, entries: usize, limit: usize) -> Result<(), Refusal> {
     let problem = format!("must have at most {limit} entries");
-    require(entries <= limit, field, &problem)
+    require(entries <= limit, field, problem)
 }
 
 /// Checks that a name is that of an enabled staff user.
 pub(crate) fn user(policy: &Policy, field: &'static str, name: &str) -> Result<(), Refusal> {
     let problem = format!("names {name}, who is not an enabled staff user");
-    require(policy.user(name).is_some(), field, &problem)
+    require(policy.user(name).is_some(), field, problem)
 }
 
 /// Checks that a user exists and may serve an account's customers.
@@ -56,7 +49,7 @@ fn tags(field: &'static str, tags: &mut [String]) -> Result<(), Refusal> {
 fn one_of(field: &str, key: &String, known: Vec<&String>) -> Result<(), Refusal> {
     let names = Vec::from_iter(known.iter().map(|key| key.as_str())).join(", ");
     let problem = format!("must be one of {names}");
-    require(known.contains(&key), field, &problem)
+    require(known.contains(&key), field, problem)
 }
 
 pub(crate) fn type_key(policy: &Policy, key: &String) -> Result<(), Refusal> {

@@ -7,10 +7,10 @@ use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, permission_denied};
 use requests::limits;
-use service_kit::{Address, DAY_MS, Stored, not_allowed, principal};
+use service_kit::{Address, DAY_MS, Stored, not_allowed, principal, require};
 use tokio::time::timeout;
 
-use crate::check::{self, require};
+use crate::check;
 use crate::edit::{Actor, Edit};
 use crate::entities::{PAYOUT_WINDOW_MS, customer_key};
 use crate::model::{TIER_MAX, label};

@@ -6,14 +6,14 @@ use requests::errors::{RefusalExt as _, no_routing_config, permission_denied, re
 use requests::{limits, normalize, validate};
 use service_kit::{
     Address, Entity as _, NewTicket, TicketOrigin, TicketSummary, Tickets, contended, not_allowed,
-    principal,
+    principal, require, truncate,
 };
 use text::is_blank;
 use tokio::time::timeout;
 
-use crate::check::{self, COMMENT_BYTES_MAX, SUBJECT_BYTES_MAX, require};
+use crate::check::{self, COMMENT_BYTES_MAX, SUBJECT_BYTES_MAX};
 use crate::edit::{Actor, Comment, Edit};
-use crate::model::{self, ID_NUMBERS, Policy, one_line, shorten};
+use crate::model::{self, ID_NUMBERS, Policy, one_line};
 use crate::stored::TicketRecord;
 use crate::update::{self, ATTEMPTS_MAX};
 use crate::v1::{self, NotificationKind, Ticket, TicketChanges, TicketPriority, TicketSource};
@@ -234,7 +234,7 @@ impl Service {
             "Request".clone_into(&mut ticket.subject);
         }
         let description = Comment {
-            text: shorten(&new.description, COMMENT_BYTES_MAX).to_owned(),
+            text: truncate(&new.description, COMMENT_BYTES_MAX).to_owned(),
             is_public: new.is_by_customer && !ticket.internal,
             attachments: Vec::new(),
         };

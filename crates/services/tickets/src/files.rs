@@ -10,21 +10,17 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use prost::Message as _;
 use proto_api::v1::{Attachment, ErrorReason, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{
     REASON_HEADER, exhausted, field_invalid, not_found, permission_denied, reason_text, refusal,
 };
-use ring::{digest, hmac};
 use serde_json::json;
-use service_kit::{Address, DAY_MS, Entity as _, MINUTE_MS, not_allowed, principal};
+use service_kit::{Address, DAY_MS, Entity as _, MINUTE_MS, not_allowed, principal, require};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::check::require;
 use crate::entities::part_id;
 use crate::stored::{EntryRecord, UploadGrant};
 use crate::v1::{self, Ticket, TicketAttachment};
@@ -84,14 +80,9 @@ impl Service {
 
     /// Returns the grant in an upload path, unless it is forged or has expired.
     fn verify(&self, path: &str) -> Option<UploadGrant> {
-        let token = URL_SAFE_NO_PAD.decode(path.strip_prefix(PREFIX)?).ok()?;
-        let (key_id, rest) = token.split_first_chunk()?;
-        let (tag, payload) = rest.split_at_checked(digest::SHA256_OUTPUT_LEN)?;
-        let key = self.context.keyring.derive(keyring::KeyId::from_be_bytes(*key_id), PURPOSE)?;
-        hmac::verify(&hmac::Key::new(hmac::HMAC_SHA256, &key), payload, tag).ok()?;
-        UploadGrant::decode(payload)
-            .ok()
-            .filter(|grant| self.context.now_ms() < grant.expires_wall_ms)
+        let payload = self.context.verify_token(PURPOSE, path.strip_prefix(PREFIX)?)?;
+        let grant = UploadGrant::decode(payload.as_slice()).ok();
+        grant.filter(|grant| self.context.now_ms() < grant.expires_wall_ms)
     }
 }
 
@@ -113,11 +104,7 @@ async fn create_upload(
         size_bytes: request.size_bytes,
         expires_wall_ms: service.context.now_ms() + PATH_MS,
     };
-    let (key_id, key) = service.context.keyring.derive_active(PURPOSE);
-    let payload = grant.encode_to_vec();
-    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), &payload);
-    let token = [&key_id.to_be_bytes(), tag.as_ref(), &payload].concat();
-    let path = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(token));
+    let path = format!("{PREFIX}{}", service.context.sign_token(PURPOSE, &grant.encode_to_vec()));
     Ok(v1::CreateTicketUploadResponse { path })
 }
 

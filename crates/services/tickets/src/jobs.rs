@@ -11,7 +11,7 @@ use proto_api::v1::{
 use records::Record;
 use service_kit::{
     Address, Entity as _, FeedEvent, MINUTE_MS, Order, RetryPolicy, Scan, Snapshot, Stored, Timer,
-    Transaction, Worker, is_transient,
+    Transaction, Worker, allows, event_fact, is_transient, truncate,
 };
 use text::is_blank;
 
@@ -21,7 +21,7 @@ use crate::complaints::move_follow_up;
 use crate::create::{Automatic, from_conversation};
 use crate::edit::{Actor, Comment, Edit};
 use crate::entities::{Dimension, customer_key, offline_key};
-use crate::model::{self, ACTIVE, allows, one_line, shorten};
+use crate::model::{self, ACTIVE, one_line};
 use crate::stored::{Job, JobKind, Notified, TicketRecord};
 use crate::update::CONCURRENT_UPDATES;
 use crate::v1::{
@@ -61,10 +61,7 @@ impl Worker for Jobs {
         entry: &FeedEvent,
         writes: &mut Transaction,
     ) -> Result<(), Refusal> {
-        let fact = |name: &str| {
-            let found = entry.event.data.iter().find(|fact| fact.0 == name);
-            found.map(|fact| fact.1.clone()).unwrap_or_default()
-        };
+        let fact = |name: &str| event_fact(&entry.event, name);
         let job = |kind: JobKind, number: usize| Job {
             id: format!("event/{}/{}/{number}", entry.wall_ms, entry.sequence),
             kind: kind.into(),
@@ -77,7 +74,7 @@ impl Worker for Jobs {
             _ if fact("synthetic") == "true" => return Ok(()),
             "conversation.opened" => {
                 // The event does not name the customer, so the job must look them up.
-                if records.find::<Notified>(&fact("account"))?.is_some() {
+                if records.find::<Notified>(fact("account"))?.is_some() {
                     writes.put(&job(JobKind::Reopen, 0));
                 }
                 return Ok(());
@@ -101,7 +98,7 @@ impl Worker for Jobs {
         for (number, rule) in rules.into_iter().enumerate() {
             let is_wanted =
                 trigger != ConversationTrigger::Disposition || rule.value == fact("disposition");
-            if rule.trigger() == trigger && is_wanted && allows(&rule.queues, &fact("queue")) {
+            if rule.trigger() == trigger && is_wanted && allows(&rule.queues, fact("queue")) {
                 writes.put(&Job { rule: Some(rule), ..job(JobKind::ApplyRule, number) });
             }
         }
@@ -264,7 +261,7 @@ impl Jobs {
             return Ok(());
         };
         let comment = Comment {
-            text: shorten(text, COMMENT_BYTES_MAX).to_owned(),
+            text: truncate(text, COMMENT_BYTES_MAX).to_owned(),
             is_public: true,
             attachments: Vec::new(),
         };

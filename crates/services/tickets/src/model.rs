@@ -6,8 +6,9 @@ use std::sync::Arc;
 use proto_api::v1::{Principal, Refusal, Role};
 use requests::errors::field_invalid;
 use ring::digest;
-use service_kit::{Address, StaffDirectory, StaffUser, agent_profile, hex};
-use types::ids::AccountId;
+use service_kit::{
+    Address, StaffDirectory, StaffUser, account_config, agent_profile, hex, truncate,
+};
 use types::routing_config::{ChannelAccountConfig, RoutingConfig};
 
 use crate::stored::{Audience, TicketRecord};
@@ -43,16 +44,11 @@ pub(crate) fn hash(parts: &[&str]) -> String {
     hex(&hash.as_ref()[..12])
 }
 
-/// Returns at most the first `bytes` bytes of a text.
-pub(crate) fn shorten(text: &str, bytes: usize) -> &str {
-    &text[..text.floor_char_boundary(bytes)]
-}
-
 /// Returns the start of a text as one line without control characters.
 pub(crate) fn one_line(text: &str, bytes: usize) -> String {
     let words = text.split(|c: char| c.is_whitespace() || c.is_control());
     let words: Vec<_> = words.filter(|word| !word.is_empty()).take(bytes).collect();
-    shorten(&words.join(" "), bytes).to_owned()
+    truncate(&words.join(" "), bytes).to_owned()
 }
 
 /// Converts an enum value's name, such as `TICKET_STATUS_OPEN`, to its last word in lowercase.
@@ -148,8 +144,7 @@ impl Policy {
     }
 
     pub(crate) fn account(&self, name: &str) -> Option<&ChannelAccountConfig> {
-        let accounts = &self.routing.as_ref()?.channel_accounts;
-        accounts.get(&AccountId::new(name).ok()?)
+        account_config(self.routing.as_deref()?, name)
     }
 
     /// Returns an enabled staff user.

@@ -9,7 +9,9 @@ use std::collections::BTreeSet;
 use futures::future::try_join_all;
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use service_kit::{Answers, Entity as _, Order, Scan, Stored, Transaction, contended, principal};
+use service_kit::{
+    Answers, Entity as _, Order, Scan, Stored, Transaction, contended, is_unlimited, principal,
+};
 
 use crate::entities::{SUPERVISORS_PREFIX, parts_prefix, user_prefix};
 use crate::model::is_supervisor;
@@ -37,7 +39,7 @@ async fn newest(
     };
     let mut scans = vec![scan(&user_prefix(&caller.name), LISTED_MAX)];
     if is_supervisor(caller.role()) {
-        let is_limited = !caller.sites.is_empty() || !caller.queues.is_empty();
+        let is_limited = !is_unlimited(caller);
         scans.push(scan(SUPERVISORS_PREFIX, LISTED_MAX * if is_limited { 10 } else { 1 }));
     }
     let policy = service.policy()?;

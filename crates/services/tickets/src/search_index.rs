@@ -12,12 +12,12 @@ use std::fmt::Display;
 use proto_api::v1::{Principal, Role};
 use records::Record;
 use service_kit::{
-    Address, Entity as _, Order, Scan, SearchDocument, SearchSource, Snapshot, Stored,
+    Address, Entity as _, Order, Scan, SearchDocument, SearchSource, Snapshot, Stored, truncate,
 };
 
 use crate::Service;
 use crate::entities::{customer_key, parts_prefix};
-use crate::model::{Policy, shorten, user_of};
+use crate::model::{Policy, user_of};
 use crate::stored::{EntryRecord, TicketRecord};
 use crate::v1::{EntryKind, Ticket, TicketFilter, TicketSource};
 
@@ -164,7 +164,7 @@ fn text(records: &Snapshot, ticket: &Ticket) -> Option<String> {
         }
         scan.cursor = page.next_cursor;
     }
-    Some(shorten(&text, TEXT_BYTES_MAX).to_owned())
+    Some(truncate(&text, TEXT_BYTES_MAX).to_owned())
 }
 
 /// The index includes internal comments. Only staff can search it: customers have no such RPC.

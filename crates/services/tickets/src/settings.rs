@@ -6,10 +6,10 @@ use prost::Message as _;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::limits;
-use service_kit::{CONTROL_GROUP, Stored};
+use service_kit::{CONTROL_GROUP, Stored, require};
 use tokio::time::timeout;
 
-use crate::check::{self, require};
+use crate::check;
 use crate::model::{Policy, is_supervisor};
 use crate::stored::SettingsRecord;
 use crate::v1::{

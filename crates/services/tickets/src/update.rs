@@ -7,9 +7,9 @@ use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::reason_text;
 use requests::validate;
-use service_kit::{check_revision, contended, not_allowed, principal};
+use service_kit::{check_revision, contended, not_allowed, principal, require};
 
-use crate::check::{self, TAGS_MAX, require};
+use crate::check::{self, TAGS_MAX};
 use crate::edit::{Actor, Comment, Edit};
 use crate::model::{self, Policy};
 use crate::v1::{self, NewComment, Ticket, TicketChanges, TicketStatus};

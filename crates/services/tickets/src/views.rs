@@ -6,9 +6,9 @@ use futures::future::{join_all, try_join};
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, permission_denied};
-use service_kit::{CONTROL_GROUP, Transaction, check_revision, principal};
+use service_kit::{CONTROL_GROUP, Transaction, check_revision, principal, require};
 
-use crate::check::{count, require};
+use crate::check::count;
 use crate::list::{Selection, check_filter, merge};
 use crate::model::{self, ACTIVE, is_supervisor, user_of};
 use crate::stored::SavedViews;

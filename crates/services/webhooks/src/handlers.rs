@@ -313,13 +313,11 @@ impl Service {
 
     async fn endpoints(&self) -> Result<Vec<Endpoint>, Refusal> {
         let scan = Scan::prefix(Endpoint::KIND, Order::Id, "");
-        let page = self.context.store.scan::<Endpoint>(CONTROL_GROUP, scan).await?;
-        Ok(page.items.into_iter().map(|stored| stored.value).collect())
+        self.context.store.scan_values(CONTROL_GROUP, scan).await
     }
 
     async fn endpoint(&self, id: &str) -> Result<Stored<Endpoint>, Refusal> {
-        let stored = self.context.store.get::<Endpoint>(CONTROL_GROUP, id).await?;
-        stored.ok_or_else(|| not_found(Endpoint::KIND, id))
+        self.context.store.existing(CONTROL_GROUP, id).await
     }
 
     async fn target(&self, id: &str) -> Result<Target, Refusal> {

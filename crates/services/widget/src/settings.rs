@@ -9,8 +9,7 @@ use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, field_invalid, internal, refusal};
 use requests::validate;
-use service_kit::{CONTROL_GROUP, Stored, locales};
-use types::ids::AccountId;
+use service_kit::{CONTROL_GROUP, Stored, account_config, locales};
 use types::routing_config::{ChannelAccountConfig, VersionedRoutingConfig};
 
 use crate::stored::Widget;
@@ -101,8 +100,7 @@ fn find_account<'a>(
     active: Option<&'a VersionedRoutingConfig>,
     account: &str,
 ) -> Option<&'a ChannelAccountConfig> {
-    let id = AccountId::new(account).ok()?;
-    active?.config.channel_accounts.get(&id)
+    account_config(&active?.config, account)
 }
 
 fn account_not_found(account: &str, problem: &str) -> Refusal {
@@ -129,12 +127,7 @@ fn check(settings: &v1::WidgetSettings) -> Result<(), Refusal> {
         let problem = "must be a base64 data URL of a PNG, JPEG or WebP image of at most 48 KiB";
         return Err(field_invalid("settings.appearance.logo", problem));
     }
-    let languages = locales::languages();
-    if !appearance.texts.keys().all(|tag| languages.contains(&tag.as_str())) {
-        let problem = format!("may have only the languages {}", languages.join(", "));
-        return Err(field_invalid("settings.appearance.texts", problem));
-    }
-    Ok(())
+    locales::check_languages("settings.appearance.texts", appearance.texts.keys())
 }
 
 fn is_color(text: &str) -> bool {

@@ -29,19 +29,15 @@ service_kit::entity!(|visitor| Visitor {
 #[async_trait::async_trait]
 impl PersonalData for Widgets {
     async fn export(&self, subject: &DataSubject) -> Result<Vec<(&'static str, Value)>, Refusal> {
-        let mut exported = Vec::new();
-        for id in &subject.conversation_ids {
-            let cell = validate::conversation(id)?.cell.0;
-            if let Some(found) = self.context.store.get::<Visitor>(cell, id).await? {
-                let visitor = found.value;
-                let value = json!({
-                    "conversationId": id, "email": visitor.email,
-                    "timeZone": visitor.time_zone, "pageUrl": visitor.page_url,
-                });
-                exported.push((Visitor::KIND, value));
-            }
-        }
-        Ok(exported)
+        let export = |(_, visitor): (u32, Visitor)| {
+            let value = json!({
+                "conversationId": visitor.conversation_id, "email": visitor.email,
+                "timeZone": visitor.time_zone, "pageUrl": visitor.page_url,
+            });
+            (Visitor::KIND, value)
+        };
+        let visitors = self.context.store.get_by_conversation(&subject.conversation_ids).await?;
+        Ok(visitors.into_iter().map(export).collect())
     }
 
     async fn erase(&self, subject: &DataSubject) -> Result<(), Refusal> {

@@ -9,7 +9,7 @@ use jiff::tz::TimeZone;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found, refusal};
-use service_kit::{CONTROL_GROUP, Entity as _, MINUTE_MS, QueueNeed, Transaction};
+use service_kit::{CONTROL_GROUP, Entity as _, MINUTE_MS, QueueNeed, Transaction, not_allowed};
 use types::routing_config::AgentProfile;
 
 use crate::Workforce;
@@ -37,7 +37,7 @@ pub(crate) fn require_replaceable(
     if shifts.any(|shift| shift.start_wall_ms <= now_ms) {
         let week = board.week;
         let message = format!("the week of {week} is published and has begun; edit single shifts");
-        return Err(refusal(ErrorReason::NotAllowed, message));
+        return Err(not_allowed(message));
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ use records::Record;
 use requests::errors::{internal, refusal};
 use service_kit::{
     CONTROL_GROUP, DAY_MS, Entity as _, QueueNeed, Registry, RetryPolicy, Stored, Timer,
-    Transaction, is_transient,
+    Transaction, is_transient, not_allowed,
 };
 use shift_planner::{Plan, Problem, Training};
 use tokio::sync::Semaphore;
@@ -131,7 +131,7 @@ impl Generator {
         let needs = service.needs(&board.setup, week).await?;
         if needs.is_empty() {
             let message = "no queue has a forecast; import history or set the shifts by hand";
-            return Err(refusal(ErrorReason::NotAllowed, message));
+            return Err(not_allowed(message));
         }
         let mut problem = problem(&board, &needs);
         for task in service.context.links.coaching.get()?.open_training()? {
@@ -183,7 +183,7 @@ impl Generator {
         });
         let solved = solved.await;
         drop(waiting);
-        solved.map_err(|error| refusal(ErrorReason::NotAllowed, error.to_string()))
+        solved.map_err(|error| not_allowed(error.to_string()))
     }
 
     /// Commits a job's result together with `writes`. Returns false if a record has changed.

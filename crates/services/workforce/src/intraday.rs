@@ -27,7 +27,7 @@ use std::sync::Arc;
 
 use proto_api::v1::{Principal, Refusal, Role};
 use requests::errors::{field_invalid, permission_denied};
-use service_kit::{HOUR_MS, Registry, Schedules};
+use service_kit::{HOUR_MS, Registry, Schedules, is_unlimited};
 use types::routing_config::AgentProfile;
 
 use crate::setup::Setup;
@@ -56,8 +56,8 @@ fn period(field: &str, wall_ms: Range<u64>, hours_max: u64) -> Result<Range<u64>
 impl Setup {
     /// Returns true if the caller is more than an agent, and the agent is within their limits.
     fn supervises(&self, caller: &Principal, agent: &str) -> bool {
-        let is_unlimited = caller.sites.is_empty() && caller.queues.is_empty();
-        caller.role() != Role::Agent && (is_unlimited || self.managed(caller, agent).is_ok())
+        caller.role() != Role::Agent
+            && (is_unlimited(caller) || self.managed(caller, agent).is_ok())
     }
 
     /// Returns the agent that a request names, or else the caller's own, if the caller may act for it.

@@ -62,8 +62,7 @@ impl Workforce {
     /// Returns all approved time off.
     pub(crate) async fn time_off(&self) -> Result<Vec<ApprovedTimeOff>, Refusal> {
         let all = Scan::prefix(ApprovedTimeOff::KIND, Order::Id, "");
-        let all = self.context.store.scan_all(CONTROL_GROUP, all).await?;
-        Ok(all.into_iter().map(|stored| stored.value).collect())
+        self.context.store.scan_values(CONTROL_GROUP, all).await
     }
 
     /// Reads a week and its surroundings.

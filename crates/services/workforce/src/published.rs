@@ -9,7 +9,7 @@ use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, refusal};
 use service_kit::agent_plans::{AgentDuty, DutyPeriod, duty_id};
-use service_kit::{CONTROL_GROUP, DAY_MS, Entity as _, Event, Stored, Transaction};
+use service_kit::{CONTROL_GROUP, DAY_MS, Entity as _, Event, Stored, Transaction, not_allowed};
 use shift_planner::Rule;
 
 use crate::Workforce;
@@ -123,7 +123,7 @@ fn publication(
     }
     if agents == 0 {
         let message = format!("the week of {week} has no unpublished changes");
-        return Err(refusal(ErrorReason::NotAllowed, message));
+        return Err(not_allowed(message));
     }
     let violations = broken.len() as u32;
     if let Some(first) = broken.first().filter(|_| !request.accept_violations) {
@@ -131,7 +131,7 @@ fn publication(
         let message = format!(
             "the draft breaks working-time rules; fix or accept the violations ({violations}). The first: {first}"
         );
-        return Err(refusal(ErrorReason::NotAllowed, message).with("violations", violations));
+        return Err(not_allowed(message).with("violations", violations));
     }
     let mut data = vec![
         ("agents".to_owned(), agents.to_string()),
@@ -162,7 +162,7 @@ fn apply(row: &mut AgentWeek, change: &ShiftChange, week: &Range<u64>) -> Result
         let period = added.start_wall_ms..added.end_wall_ms;
         if shifts.iter().any(|shift| shift.overlaps(&period)) {
             let message = format!("{} already has a shift at that time", row.agent);
-            return Err(refusal(ErrorReason::NotAllowed, message));
+            return Err(not_allowed(message));
         }
         shifts.push(added.clone());
         draft.retain(|shift| !shift.overlaps(&period));
@@ -247,7 +247,7 @@ impl Workforce {
                     .map_or_else(|| AgentWeek::empty(week, agent.0), |stored| stored.value);
                 if row.published.is_none() && is_generated(agent.1) {
                     let message = format!("the week of {week} is not published for {}", agent.0);
-                    return Err(refusal(ErrorReason::NotAllowed, message));
+                    return Err(not_allowed(message));
                 }
                 apply(&mut row, change, &week.range(&zone))?;
                 write_duty(setup, &row, writes.create_or_update(read.as_ref(), &row))?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use jiff::tz::TimeZone;
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
-use service_kit::{CONTROL_GROUP, HOUR_MS, MINUTE_MS, QueueNeed};
+use service_kit::{CONTROL_GROUP, HOUR_MS, MINUTE_MS, QueueNeed, allows};
 use shift_planner::{Gap, GapCause, INTERVAL_MS, QueueCoverage};
 use types::routing_config::{AgentProfile, Pool};
 
@@ -70,7 +70,7 @@ async fn get(
             true => true,
             false => selected.iter().any(|(_, profile)| board.setup.covers(profile, queue)),
         };
-        let is_allowed = |queue: &String| caller.queues.is_empty() || caller.queues.contains(queue);
+        let is_allowed = |queue: &str| allows(&caller.queues, queue);
         let queues = needs.iter().map(|need| need.queue.clone());
         response.queues = queues.filter(|queue| is_allowed(queue) && is_served(queue)).collect();
         let is_shown = |queue: &String| {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::field_invalid;
-use service_kit::CONTROL_GROUP;
+use service_kit::{CONTROL_GROUP, is_unlimited};
 use shift_planner::{MAX_SHIFT_STARTS, Rules, Template};
 
 use crate::setup::{Setup, require_unlimited};
@@ -130,7 +130,7 @@ async fn get(
 ) -> Result<v1::GetScheduleSettingsResponse, Refusal> {
     let caller = service_kit::principal(call)?;
     let (mut settings, revision) = service.settings().await?;
-    if !caller.sites.is_empty() || !caller.queues.is_empty() {
+    if !is_unlimited(caller) {
         let setup = service.setup().await?;
         (settings.contracts).retain(|contract| setup.managed(caller, &contract.agent).is_ok());
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use proto_api::v1::{Principal, Refusal};
 use requests::errors::{not_found, permission_denied};
+use service_kit::is_unlimited;
 use types::ids::SiteId;
 use types::routing_config::{AgentProfile, Pool, RoutingConfig};
 
@@ -63,10 +64,7 @@ impl Setup {
 
     /// Returns true if the agent is within a supervisor's sites and queues.
     pub(crate) fn manages(&self, caller: &Principal, agent: &AgentProfile) -> bool {
-        let sites = &caller.sites;
-        let queues = &caller.queues;
-        (sites.is_empty() || sites.iter().any(|site| site == agent.site.as_str()))
-            && (queues.is_empty() || queues.iter().any(|queue| self.covers(agent, queue)))
+        service_kit::manages_agent(&self.config, caller, agent)
     }
 
     /// Returns the planned agents that the caller manages at a site, or at all sites if it is empty.
@@ -103,7 +101,7 @@ pub(crate) fn is_generated(agent: &AgentProfile) -> bool {
 
 /// Refuses a supervisor who is limited to sites or queues. `action` is such as "change the settings".
 pub(crate) fn require_unlimited(caller: &Principal, action: &str) -> Result<(), Refusal> {
-    match caller.sites.is_empty() && caller.queues.is_empty() {
+    match is_unlimited(caller) {
         true => Ok(()),
         false => Err(permission_denied(format!(
             "a supervisor who is limited to sites or queues cannot {action}"

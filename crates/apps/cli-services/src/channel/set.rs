@@ -1,18 +1,14 @@
 //! `antiphon channel set`: changes the given settings of a channel account, and keeps the others.
 
-use std::io::{BufRead as _, IsTerminal as _, Read as _};
-
 use channels::v1 as api;
 use clap::Args;
-use cli_core::args::ConnectionArgs;
+use cli_core::args::{ConnectionArgs, parse_pair};
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
 
 use crate::user;
 
 const HOUR_MS: u64 = 3_600_000;
-/// How much of a line is read. It exceeds the server's limit, which refuses a longer value.
-const LINE_BYTES_MAX: u64 = 64 * 1024;
 
 /// Connect an account to an adapter, or change its settings.
 ///
@@ -27,7 +23,7 @@ pub struct SetArgs {
     #[arg(long, value_name = "NAME")]
     adapter: Option<String>,
     /// Set an adapter option. An empty value removes it. Can be repeated.
-    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_option)]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_pair)]
     option: Vec<(String, String)>,
     /// Set a secret option from a prompt, or from one line of standard input. Can be repeated.
     #[arg(long, value_name = "NAME")]
@@ -53,11 +49,6 @@ pub struct SetArgs {
     /// Add or replace an approved template. An empty text removes it. Can be repeated.
     #[arg(long, value_name = "NAME:LANGUAGE=TEXT", value_parser = parse_template)]
     template: Vec<api::MessageTemplate>,
-}
-
-fn parse_option(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
-    Ok((name.to_owned(), value.to_owned()))
 }
 
 fn parse_template(text: &str) -> Result<api::MessageTemplate, String> {
@@ -147,14 +138,7 @@ fn check_names(adapter: &api::AdapterInfo, args: &SetArgs) -> Result<(), CliErro
 
 /// Reads a secret. An empty one is refused, because it would remove the stored value.
 fn read_secret(name: &str) -> Result<String, CliError> {
-    let mut line = String::new();
-    if std::io::stdin().is_terminal() {
-        line = user::read_hidden(&format!("{name}: "))?;
-    } else {
-        let mut input = std::io::stdin().lock().take(LINE_BYTES_MAX);
-        input.read_line(&mut line)?;
-    }
-    match line.trim_end_matches(['\r', '\n']) {
+    match user::read_hidden(&format!("{name}: "))?.as_str() {
         "" => Err(CliError::usage(format!(
             "the secret {name} is empty; to remove it, pass --option {name}="
         ))),

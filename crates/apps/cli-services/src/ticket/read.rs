@@ -4,21 +4,12 @@ use clap::Args;
 use cli_core::connection::CliConnection;
 use cli_core::date::format_timestamp;
 use cli_core::error::{CliError, Exit, exit_for_missing_cells};
+use cli_core::labels::enum_label;
 use cli_core::table::{new_table, or_dash, render_table, truncate};
 use cli_core::{OutputFormat, json};
 use tickets::v1 as api;
 
 use super::StatusArg;
-
-/// Converts an enum value such as `SlaWarning` to `sla warning`.
-pub(super) fn label(value: impl std::fmt::Debug) -> String {
-    let mut words = String::new();
-    for letter in format!("{value:?}").chars() {
-        words.extend(letter.is_uppercase().then_some(' '));
-        words.push(letter.to_ascii_lowercase());
-    }
-    words.trim_start().to_owned()
-}
 
 /// Formats an amount in a currency's minor unit, as ISO 4217 defines it, such as `40.00 USD`.
 pub(super) fn money(amount_minor: u64, currency: &str) -> String {
@@ -46,8 +37,8 @@ fn print_tickets(tickets: &[api::Ticket]) {
     let mut table =
         new_table(&["ID", "STATUS", "PRIORITY", "DEPARTMENT", "ASSIGNEE", "SLA", "SUBJECT"]);
     for ticket in tickets {
-        let status = label(ticket.status());
-        let priority = label(ticket.priority());
+        let status = enum_label(ticket.status());
+        let priority = enum_label(ticket.priority());
         let subject = truncate(&ticket.subject, 60);
         let row = [
             &ticket.ticket_id,
@@ -139,8 +130,8 @@ fn print_details(ticket: &api::Ticket) {
     let mut rows = Vec::from(
         [
             ("subject", ticket.subject.clone()),
-            ("status", label(ticket.status())),
-            ("priority", label(ticket.priority())),
+            ("status", enum_label(ticket.status())),
+            ("priority", enum_label(ticket.priority())),
             ("type", ticket.r#type.clone()),
             ("department", format!("{}, tier {}", ticket.department, ticket.tier)),
             ("assignee", ticket.assignee.clone()),
@@ -157,7 +148,7 @@ fn print_details(ticket: &api::Ticket) {
     rows.extend(std::collections::BTreeMap::from_iter(ticket.fields.clone()));
     for compensation in &ticket.compensations {
         let amount = money(compensation.amount_minor, &compensation.currency);
-        let value = format!("{amount}, {}", label(compensation.state()));
+        let value = format!("{amount}, {}", enum_label(compensation.state()));
         rows.push((format!("compensation {}", compensation.number), value));
     }
     for follow_up in &ticket.follow_ups {
@@ -165,7 +156,7 @@ fn print_details(ticket: &api::Ticket) {
             "{} by {}, {}",
             format_timestamp(follow_up.due_wall_ms),
             follow_up.user,
-            label(follow_up.state())
+            enum_label(follow_up.state())
         );
         rows.push((format!("follow-up {}", follow_up.number), value));
     }
@@ -201,10 +192,10 @@ pub(super) async fn show(conn: &CliConnection, args: ShowArgs) -> Result<Exit, C
         let what = match entry.kind() {
             api::EntryKind::Comment if entry.public => "public comment".to_owned(),
             api::EntryKind::Comment => "internal comment".to_owned(),
-            kind => label(kind),
+            kind => enum_label(kind),
         };
         let by = match entry.actor_name.is_empty() {
-            true => label(entry.actor_kind()),
+            true => enum_label(entry.actor_kind()),
             false => entry.actor_name,
         };
         let changes =
@@ -239,7 +230,7 @@ pub(super) fn print_notifications(listed: api::ListTicketNotificationsResponse) 
     let mut table = new_table(&["TIME", "WHAT", "TICKET", "SUBJECT"]);
     for notification in &listed.notifications {
         let time = format_timestamp(notification.wall_ms);
-        let what = label(notification.kind());
+        let what = enum_label(notification.kind());
         table.add_row([
             &time,
             &what,

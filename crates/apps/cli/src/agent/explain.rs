@@ -3,10 +3,8 @@
 //! The cluster determines the causes. This module prints every one of them as a sentence, followed
 //! by suggested commands.
 
-use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
-use cli_core::error::{self, CliError, Exit};
-use cli_core::json;
+use cli_core::error::{CliError, Exit};
 use cli_core::table::{format_ago, format_duration, new_table, pluralize, render_table};
 use client::api::{self, IdleCause, IneligibleReason, idle_cause};
 
@@ -15,15 +13,11 @@ use crate::conversation::explain::{
 };
 
 pub async fn run(conn: &CliConnection, agent: String) -> Result<Exit, CliError> {
-    let request = api::ExplainAgentRequest { agent };
-    let explanation = conn.client.supervisor().explain_agent(request).await?;
-    if conn.output == OutputFormat::Json {
-        json::print("ExplainAgentResponse", &explanation)?;
-        return Ok(error::exit_for_missing_cells(&explanation.missing_cells));
-    }
-    print(&explanation);
-    eprintln!("as of log index {}", explanation.applied_index);
-    Ok(error::exit_for_missing_cells(&explanation.missing_cells))
+    conn.show(api::ExplainAgentRequest { agent }, |explanation| {
+        print(&explanation);
+        eprintln!("as of log index {}", explanation.applied_index);
+    })
+    .await
 }
 
 fn print(explanation: &api::ExplainAgentResponse) {

@@ -4,10 +4,8 @@
 //! Each action prompts for confirmation, sends the request to the cluster, and prints the result.
 //! Read-only commands are in the parent module and in `explain`.
 
-use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
 use cli_core::prefix::{self, ResolveMode};
 use cli_core::terminal::Terminal;
 use client::api;
@@ -31,20 +29,6 @@ pub async fn run(command: ConversationCommand, terminal: Terminal) -> Result<Exi
     }
 }
 
-/// Prints the result of an action: the response as JSON, or `message` on stderr.
-fn print_result<M: prost::Message>(
-    conn: &CliConnection,
-    name: &str,
-    response: &M,
-    message: &str,
-) -> Result<Exit, CliError> {
-    match conn.output {
-        OutputFormat::Json => json::print(name, response)?,
-        OutputFormat::Table => eprintln!("{message}"),
-    }
-    Ok(Exit::Ok)
-}
-
 async fn whisper(args: ConversationMessageArgs, terminal: Terminal) -> Result<Exit, CliError> {
     let conn = CliConnection::from_args(&args.conn)?;
     let id = prefix::conversation(&conn, args.id, ResolveMode::for_change(args.yes)).await?;
@@ -54,9 +38,7 @@ async fn whisper(args: ConversationMessageArgs, terminal: Terminal) -> Result<Ex
         request_id: args.idempotency.request_id,
         text: args.text,
     };
-    let response = conn.client.supervisor().whisper(request).await?;
-    let message = format!("added an internal note to {id}");
-    print_result(&conn, "WhisperResponse", &response, &message)
+    conn.submit(request, &format!("added an internal note to {id}")).await
 }
 
 async fn barge(args: ConversationMessageArgs, terminal: Terminal) -> Result<Exit, CliError> {
@@ -69,9 +51,7 @@ async fn barge(args: ConversationMessageArgs, terminal: Terminal) -> Result<Exit
         request_id: args.idempotency.request_id,
         text: args.text,
     };
-    let response = conn.client.supervisor().barge(request).await?;
-    let message = format!("sent the message to the customer of {id}");
-    print_result(&conn, "BargeResponse", &response, &message)
+    conn.submit(request, &format!("sent the message to the customer of {id}")).await
 }
 
 async fn take_over(args: ConversationActionArgs, terminal: Terminal) -> Result<Exit, CliError> {
@@ -83,9 +63,7 @@ async fn take_over(args: ConversationActionArgs, terminal: Terminal) -> Result<E
         request_id: args.idempotency.request_id,
         reason: args.reason,
     };
-    let response = conn.client.supervisor().take_over(request).await?;
-    let message = format!("offered {id} to you; accept the offer at your desk");
-    print_result(&conn, "TakeOverResponse", &response, &message)
+    conn.submit(request, &format!("offered {id} to you; accept the offer at your desk")).await
 }
 
 async fn transfer(args: TransferArgs, terminal: Terminal) -> Result<Exit, CliError> {
@@ -119,10 +97,7 @@ async fn transfer(args: TransferArgs, terminal: Terminal) -> Result<Exit, CliErr
         target: Some(target),
         request_id: idempotency.request_id,
     };
-    let supervisor = conn.client.supervisor();
-    let response = supervisor.transfer_conversation(request).await?;
-    let name = "SupervisorServiceTransferConversationResponse";
-    print_result(&conn, name, &response, &format!("transferred {id} to {to}"))
+    conn.submit(request, &format!("transferred {id} to {to}")).await
 }
 
 async fn requeue(args: ConversationActionArgs, terminal: Terminal) -> Result<Exit, CliError> {
@@ -136,10 +111,7 @@ async fn requeue(args: ConversationActionArgs, terminal: Terminal) -> Result<Exi
         reason: args.reason,
         request_id: args.idempotency.request_id,
     };
-    let supervisor = conn.client.supervisor();
-    let response = supervisor.requeue_conversation(request).await?;
-    let message = format!("returned {id} to its original queue position");
-    print_result(&conn, "RequeueConversationResponse", &response, &message)
+    conn.submit(request, &format!("returned {id} to its original queue position")).await
 }
 
 async fn assign(args: AssignArgs, terminal: Terminal) -> Result<Exit, CliError> {
@@ -157,10 +129,7 @@ async fn assign(args: AssignArgs, terminal: Terminal) -> Result<Exit, CliError> 
         reason,
         request_id: idempotency.request_id,
     };
-    let supervisor = conn.client.supervisor();
-    let response = supervisor.assign_conversation(request).await?;
-    let message = format!("assigned {id} to {agent}");
-    print_result(&conn, "AssignConversationResponse", &response, &message)
+    conn.submit(request, &format!("assigned {id} to {agent}")).await
 }
 
 async fn unquarantine(args: ConversationActionArgs, terminal: Terminal) -> Result<Exit, CliError> {
@@ -176,10 +145,7 @@ async fn unquarantine(args: ConversationActionArgs, terminal: Terminal) -> Resul
         reason: args.reason,
         request_id: args.idempotency.request_id,
     };
-    let supervisor = conn.client.supervisor();
-    let response = supervisor.unquarantine_conversation(request).await?;
-    let message = format!("returned {id} to its original queue position");
-    print_result(&conn, "UnquarantineConversationResponse", &response, &message)
+    conn.submit(request, &format!("returned {id} to its original queue position")).await
 }
 
 async fn close(args: ConversationActionArgs, terminal: Terminal) -> Result<Exit, CliError> {
@@ -192,6 +158,5 @@ async fn close(args: ConversationActionArgs, terminal: Terminal) -> Result<Exit,
         reason: args.reason,
         request_id: args.idempotency.request_id,
     };
-    let ended = conn.client.supervisor().end_conversation(request).await?;
-    print_result(&conn, "EndConversationResponse", &ended, "closed the conversation")
+    conn.submit(request, "closed the conversation").await
 }

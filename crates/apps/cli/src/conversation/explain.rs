@@ -3,10 +3,8 @@
 //! The cluster determines the causes. This module prints every one of them as a sentence, followed
 //! by the conversation's history and suggested commands.
 
-use cli_core::OutputFormat;
 use cli_core::connection::CliConnection;
 use cli_core::error::{CliError, Exit};
-use cli_core::json;
 use cli_core::labels::{state_label, state_with_flags};
 use cli_core::table::{
     format_ago, format_clock, format_duration, new_table, or_dash, pluralize, render_table,
@@ -16,16 +14,11 @@ use client::api::{self, ConversationState, IneligibleReason, WaitCause, wait_cau
 use super::{format_attributes, format_author};
 
 pub async fn run(conn: &CliConnection, conversation_id: String) -> Result<Exit, CliError> {
-    let request = api::ExplainConversationRequest { conversation_id };
-    let supervisor = conn.client.supervisor();
-    let explanation = supervisor.explain_conversation(request).await?;
-    if conn.output == OutputFormat::Json {
-        json::print("ExplainConversationResponse", &explanation)?;
-        return Ok(Exit::Ok);
-    }
-    print(&explanation);
-    eprintln!("as of log index {}", explanation.applied_index);
-    Ok(Exit::Ok)
+    conn.show(api::ExplainConversationRequest { conversation_id }, |explanation| {
+        print(&explanation);
+        eprintln!("as of log index {}", explanation.applied_index);
+    })
+    .await
 }
 
 fn print(explanation: &api::ExplainConversationResponse) {

@@ -6,6 +6,7 @@
 
 use client::api::{self, ErrorReason, agent_session_request::Request};
 use client::{ActionError, CallError};
+use proto_api::rpc::Rpc;
 
 use super::player::{Assignee, DialoguePlayer};
 
@@ -120,43 +121,36 @@ impl DialoguePlayer {
     }
 
     pub(super) async fn close(&mut self) -> anyhow::Result<()> {
-        let stage = self.context.clone();
         let request = api::CloseRequest {
             conversation_id: self.conversation_id.clone(),
-            request_id: stage.customers.request_id(),
+            request_id: self.context.customers.request_id(),
             reason: "the dialogue has ended".to_owned(),
         };
-        loop {
-            let customer = stage.customers.customer();
-            let error = match self.while_processing_events(customer.close(request.clone())).await? {
-                Ok(_) => return Ok(()),
-                Err(error) => error,
-            };
-            if !error.is_retryable() {
-                return Err(refused("the close", &error));
-            }
-            self.wait_before_retry("the close", &error).await?;
-        }
+        self.call_as_customer("the close", request).await
     }
 
     pub(super) async fn rate(&mut self, score: u32) -> anyhow::Result<()> {
-        let stage = self.context.clone();
         let request = api::RateRequest {
             conversation_id: self.conversation_id.clone(),
-            request_id: stage.customers.request_id(),
+            request_id: self.context.customers.request_id(),
             score,
             comment: String::new(),
         };
+        self.call_as_customer("the rating", request).await
+    }
+
+    /// Repeats a call until it succeeds or is refused. `what` names the call in errors.
+    async fn call_as_customer(&mut self, what: &str, request: impl Rpc) -> anyhow::Result<()> {
+        let client = self.context.customers.clone();
         loop {
-            let customer = stage.customers.customer();
-            let error = match self.while_processing_events(customer.rate(request.clone())).await? {
+            let error = match self.while_processing_events(client.call(request.clone())).await? {
                 Ok(_) => return Ok(()),
                 Err(error) => error,
             };
             if !error.is_retryable() {
-                return Err(refused("the rating", &error));
+                return Err(refused(what, &error));
             }
-            self.wait_before_retry("the rating", &error).await?;
+            self.wait_before_retry(what, &error).await?;
         }
     }
 

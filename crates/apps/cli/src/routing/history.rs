@@ -20,22 +20,13 @@ use super::{
 
 /// Lists the retained versions, newest first.
 pub async fn history(conn: &CliConnection) -> Result<Exit, CliError> {
-    let listed = list(conn).await?;
-    match conn.output {
-        OutputFormat::Json => json::print("ListRoutingConfigsResponse", &listed)?,
-        OutputFormat::Table => {
-            out!("{}", table(&listed));
-            if let Some(previous) = listed.versions.get(1) {
-                eprintln!("try: antiphon routing revert --to {}", previous.version);
-            }
+    conn.show(api::ListRoutingConfigsRequest {}, |listed| {
+        out!("{}", table(&listed));
+        if let Some(previous) = listed.versions.get(1) {
+            eprintln!("try: antiphon routing revert --to {}", previous.version);
         }
-    }
-    Ok(Exit::Ok)
-}
-
-async fn list(conn: &CliConnection) -> Result<api::ListRoutingConfigsResponse, CliError> {
-    let request = api::ListRoutingConfigsRequest {};
-    Ok(conn.client.operator().list_routing_configs(request).await?)
+    })
+    .await
 }
 
 fn table(listed: &api::ListRoutingConfigsResponse) -> String {
@@ -79,7 +70,8 @@ pub async fn revert(
     options: RevertOptions,
     terminal: Terminal,
 ) -> Result<Exit, CliError> {
-    let (to, active) = resolve_versions(&list(conn).await?, options.to)?;
+    let listed = conn.client.call(api::ListRoutingConfigsRequest {}).await?;
+    let (to, active) = resolve_versions(&listed, options.to)?;
     let expected = options.expect.unwrap_or(active);
     let operator = conn.client.operator();
     let toml =

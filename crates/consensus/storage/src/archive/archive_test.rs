@@ -124,9 +124,6 @@ async fn assert_found_by_every_query(archive: &Archive, all: &[ArchiveRecord]) {
     for record in all {
         let got = archive.get(CELL, record.conversation).await.unwrap();
         assert_eq!(got.as_ref(), Some(record));
-        let ArchiveRecord { sealed, conversation, .. } = *record;
-        assert!(archive.contains(CELL, sealed, conversation).await.unwrap());
-        assert!(!archive.contains(CELL, sealed + 1, conversation).await.unwrap());
     }
     assert_eq!(archive.get(CELL, 41).await.unwrap(), None);
     assert_eq!(archive.get(CELL + 1, 1).await.unwrap(), None);

@@ -19,17 +19,6 @@ use super::types::{
 };
 
 impl Archive {
-    /// Returns true if the index contains the record. The segment file is not read.
-    pub async fn contains(
-        &self,
-        cell: u32,
-        sealed: u64,
-        conversation: u64,
-    ) -> Result<bool, ArchiveError> {
-        let at = SealPosition { sealed, conversation };
-        Ok(!self.seal_order_hits(cell, at, at, 1).await?.is_empty())
-    }
-
     /// Returns the record of a conversation, or `None` if it is not in this archive.
     pub async fn get(
         &self,

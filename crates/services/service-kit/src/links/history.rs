@@ -48,23 +48,6 @@ pub struct RegionWaits {
     pub wait_ms: u64,
 }
 
-/// A conversation that an agent has answered and that has ended.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct HandledConversation {
-    /// The conversation's ID.
-    pub id: String,
-    /// When it was opened.
-    pub opened_wall_ms: u64,
-    /// Its last queue.
-    pub queue: String,
-    /// Its last agent.
-    pub agent: String,
-    /// Its wait for an agent.
-    pub wait_ms: u64,
-    /// The customer's overall score from 1 to 5, if there is one.
-    pub score: Option<u32>,
-}
-
 /// One agent's totals, with the definitions that the reports use.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct AgentTotals {
@@ -106,13 +89,6 @@ pub trait History: Send + Sync {
 
     /// Returns the waits by customer region and queue.
     async fn waits(&self, wall_ms: Range<u64>) -> Result<HistoryRows<RegionWaits>, Refusal>;
-
-    /// Returns up to 5,000 conversations of each cell, newest first. Sample history is omitted,
-    /// because it has no transcripts.
-    async fn handled(
-        &self,
-        wall_ms: Range<u64>,
-    ) -> Result<HistoryRows<HandledConversation>, Refusal>;
 
     /// Returns the totals of each agent who handled a conversation.
     async fn agent_totals(&self, wall_ms: Range<u64>) -> Result<HistoryRows<AgentTotals>, Refusal>;

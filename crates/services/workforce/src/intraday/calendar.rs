@@ -13,7 +13,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ics::components::Property;
 use jiff::tz::TimeZone;
-use keyring::KeyId;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use ring::hmac;
@@ -121,11 +120,6 @@ impl Workforce {
         Ok(entries)
     }
 
-    fn feed_key(&self, id: KeyId) -> Option<hmac::Key> {
-        let key = self.context.keyring.derive(id, PURPOSE)?;
-        Some(hmac::Key::new(hmac::HMAC_SHA256, &key))
-    }
-
     /// Returns a feed's URL, preferably at this site. It is only a path if no node has a public URL.
     fn feed_url(&self, feed_id: &str) -> Option<String> {
         let nodes = self.context.cluster.nodes();
@@ -133,7 +127,8 @@ impl Workforce {
         let public = nodes.iter().filter(|node| !node.public_url.is_empty());
         let node = public.min_by_key(|node| node.site != self.context.site);
         let origin = node.map_or("", |node| node.public_url.trim_end_matches('/'));
-        let tag = URL_SAFE_NO_PAD.encode(hmac::sign(&self.feed_key(key_id)?, feed_id.as_bytes()));
+        let key = self.context.signing_key(key_id, PURPOSE)?;
+        let tag = URL_SAFE_NO_PAD.encode(hmac::sign(&key, feed_id.as_bytes()));
         Some(format!("{origin}/calendar/{feed_id}.{key_id}.{tag}.ics"))
     }
 
@@ -142,7 +137,7 @@ impl Workforce {
         let [feed_id, key_id, tag, "ics"] = Vec::from_iter(file.splitn(4, '.'))[..] else {
             return None;
         };
-        let key = self.feed_key(key_id.parse().ok()?)?;
+        let key = self.context.signing_key(key_id.parse().ok()?, PURPOSE)?;
         let tag = URL_SAFE_NO_PAD.decode(tag).ok()?;
         hmac::verify(&key, feed_id.as_bytes(), &tag).ok().map(|()| feed_id)
     }

@@ -13,8 +13,8 @@ use requests::methods::{Dispatch, MethodTable};
 use service_kit::agent_plans::AgentDuty;
 use service_kit::testing::{self, FixedCluster, FixedStaff};
 use service_kit::{
-    AgentTotals, CONTROL_GROUP, DAY_MS, HOUR_MS, HandledConversation, History, HistoryRows,
-    MINUTE_MS, QueueDemand, RegionWaits, Registry, StatusPeriod, Transaction,
+    AgentTotals, CONTROL_GROUP, DAY_MS, HOUR_MS, History, HistoryRows, MINUTE_MS, QueueDemand,
+    RegionWaits, Registry, StatusPeriod, Transaction,
 };
 
 use crate::Workforce;
@@ -91,10 +91,6 @@ impl History for Statuses {
     }
 
     async fn waits(&self, _: Range<u64>) -> Result<HistoryRows<RegionWaits>, Refusal> {
-        unreachable!()
-    }
-
-    async fn handled(&self, _: Range<u64>) -> Result<HistoryRows<HandledConversation>, Refusal> {
         unreachable!()
     }
 
