@@ -28,7 +28,7 @@ async function startChat(page, cluster, team, text, name) {
 
 async function expectNoSidewaysScrolling(page) {
   const overflowing = (elements) =>
-    elements.filter((it) => it.scrollWidth > it.clientWidth + 1).map((it) => it.className);
+    elements.filter((element) => element.scrollWidth > element.clientWidth + 1).map((element) => element.className);
   expect(await page.locator("html, main, main > *, main .scroll").evaluateAll(overflowing)).toEqual([]);
 }
 

@@ -98,7 +98,9 @@ test("a review with an appeal", async ({ page: sue, cluster, team, newPerson }) 
     await menu(admin, "Draft an article");
     await expect(admin).toHaveURL(/knowledge\/new/);
     await expect(admin.locator("textarea").first()).toBeVisible();
-    const texts = await admin.locator("input, textarea").evaluateAll((fields) => fields.map((it) => it.value).join());
+    const texts = await admin
+      .locator("input, textarea")
+      .evaluateAll((fields) => fields.map((field) => field.value).join());
     expect([texts.includes("That depends on your bank."), texts.includes("my refund")]).toEqual([true, false]);
   });
 });

@@ -51,8 +51,12 @@ test("a supervisor monitors, whispers and barges in, and only the barge reaches 
   const agentStream = await startAgent(cluster.url, team.agent, ended);
   const { conversationId, api: customer } = await team.openConversation("My booking is missing", HOSTILE);
   const [customerStream, request] = [[], { start: { conversationId } }];
-  void follow(cluster.url, "ConversationService/StreamConversation", request, { token: "dev", signal: ended }, (it) =>
-    customerStream.push(it),
+  void follow(
+    cluster.url,
+    "ConversationService/StreamConversation",
+    request,
+    { token: "dev", signal: ended },
+    (response) => customerStream.push(response),
   );
   const visitor = { email: "casey@example.com", timeZone: "Asia/Shanghai", pageUrl: "https://example.com/help" };
   await customer("WidgetService/SetVisitorDetails", { requestId: newId(), conversationId, details: visitor });

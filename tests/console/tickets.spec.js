@@ -274,8 +274,21 @@ test("tickets are found, linked to a problem in bulk, and resolved with it", asy
   await submit(page, "Report", { Note: "Since 09:00" });
   await expect(timeline(page)).toContainText("Reported to the product team");
 
+  // A search that fills its only page says that there may be more.
+  const bestMatches = page.getByText("Showing the 50 best matches");
+  await page.route("**/*TicketService/ListTickets", async (route) => {
+    if (route.request().postDataJSON()?.filter?.query !== problemId) return route.fallback();
+    const response = await route.fetch();
+    const json = await response.json();
+    json.tickets = Array.from({ length: 50 }, (_, at) => ({ ...json.tickets[0], ticketId: `${problemId}${at}` }));
+    await route.fulfill({ response, json });
+  });
+  await page.getByRole("searchbox", { name: "Search tickets" }).fill(problemId);
+  await expect(bestMatches).toBeVisible();
+
   await page.getByRole("searchbox", { name: "Search tickets" }).fill("checkout");
   await expect(rows).toHaveCount(2);
+  await expect(bestMatches).toBeHidden();
   await button(page, "Save as a view").click();
   await submit(page, "Save", { Name: "Checkout" });
   await expect(view(page, "Checkout 2")).toHaveAttribute("aria-current", "page");

@@ -169,7 +169,9 @@ test("a notice follows the customer, who asks for a call and keeps their place",
     await page.reload();
     await expect(widget.getByText("You keep your place in line, even if")).toBeVisible();
     await expect(widget.getByRole("definition").first()).toHaveText("2");
-    expect((await openIn(cluster, team.queue)).find((it) => it.customerDisplayName === "Alex")).toMatchObject({
+    expect(
+      (await openIn(cluster, team.queue)).find((conversation) => conversation.customerDisplayName === "Alex"),
+    ).toMatchObject({
       asynchronous: true,
     });
   });
@@ -313,6 +315,6 @@ test("a signed-in customer continues the conversation that has moved to the widg
   await send(widget, "Something else");
   await expect(texts(widget)).toHaveText(["Something else"]);
   await expect
-    .poll(async () => (await openIn(cluster, team.queue)).map((it) => it.account))
+    .poll(async () => (await openIn(cluster, team.queue)).map((conversation) => conversation.account))
     .toEqual([account, team.account]);
 });

@@ -52,7 +52,7 @@ test("a customer waits, chats in two tabs, ends the chat and rates it", async ({
     await expectAccessible(page, "widget-waiting");
     const [first] = (
       await cluster.api("SupervisorService/ListConversations", { queue: team.queue })
-    ).conversations.filter((it) => it.customerDisplayName !== "Alex");
+    ).conversations.filter((conversation) => conversation.customerDisplayName !== "Alex");
     await cluster.api("SupervisorService/EndConversation", {
       conversationId: first.conversationId,
       requestId: newId(),

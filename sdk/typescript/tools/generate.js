@@ -47,7 +47,7 @@ function property(field, message) {
 }
 
 function declarations(enums = [], messages = [], prefix = "") {
-  const union = ({ doc = "", name, value }) => `${doc}type ${prefix}${name} = ${value.map((it) => `"${it.name}"`).join(" | ")};`;
+  const union = ({ doc = "", name, value }) => `${doc}type ${prefix}${name} = ${value.map((variant) => `"${variant.name}"`).join(" | ")};`;
   const message = (type) => [
     `${type.doc ?? ""}interface ${prefix}${type.name} {`,
     ...(type.field ?? []).map((field) => (field.doc ?? "") + property(field, type)),

@@ -4,15 +4,27 @@ import assert from "node:assert/strict";
 import { before, test } from "node:test";
 import { setImmediate as settle } from "node:timers/promises";
 
-import { language, matchLanguage, startTranslation, translator } from "../../../crates/apps/console/ui/lib/i18n.js";
+import { errorText } from "../../../crates/apps/console/ui/components/states.js";
+import { ApiError } from "../../../crates/apps/console/ui/lib/connect.js";
+import {
+  language,
+  loadTexts,
+  matchLanguage,
+  startTranslation,
+  translator,
+} from "../../../crates/apps/console/ui/lib/i18n.js";
 import { signal } from "../../../crates/apps/console/ui/lib/preact.js";
 
 const FILES = {
   languages: { en: "English", de: "Deutsch", pl: "Polski", "pt-BR": "", "pt-PT": "", "zh-Hans": "", "zh-Hant": "" },
   "en/staff": { desk: { hello: "Hello, {{name}}", files_one: "One file", files_other: "{{count}} files" } },
   "pl/staff": { desk: { files_one: "{{count}} plik", files_few: "{{count}} pliki", files_other: "{{count}} plików" } },
+  "ru/staff": { desk: { files_one: "One file", files_other: "{{count}} files", files_rules: "en" } },
+  "en/components": { common: { errorFieldRequired: "{{field}}: missing", errorFieldTooLong: "{{field}}: too long" } },
 };
 const requested = [];
+/** The files whose next request fails. */
+const unavailable = new Set(["languages", "en/staff"]);
 const wanted = signal(["en-GB"]);
 const t = translator("staff", "desk");
 
@@ -20,8 +32,9 @@ before(async () => {
   globalThis.document = { documentElement: {} };
   globalThis.fetch = async (url) => {
     const name = url.slice("/assets/locales/".length, -".json".length);
+    if (unavailable.delete(name)) return { ok: false, status: 503 };
     requested.push(name);
-    return { ok: name in FILES, json: async () => FILES[name] };
+    return { ok: name in FILES, status: name in FILES ? 200 : 404, json: async () => FILES[name] };
   };
   await startTranslation(["staff"], () => wanted.value);
 });
@@ -31,7 +44,8 @@ async function choose(...tags) {
   await settle();
 }
 
-test("a page loads only its own language", () => {
+test("a page loads only its own language, and retries a failed request", () => {
+  assert.equal(unavailable.size, 0);
   assert.deepEqual(requested, ["languages", "en/staff"]);
 });
 
@@ -79,4 +93,20 @@ test("the page keeps its language if the new one does not load", async (context)
   await choose("en");
   await choose("de");
   assert.equal(language.value, "en");
+});
+
+test("an English fallback has English plural forms", async () => {
+  await loadTexts("ru", ["staff"]);
+  assert.equal(t("files", { count: 31 }, "ru"), "31 files");
+});
+
+test("a field that is missing or too long has a translated error", async () => {
+  await choose("en");
+  await loadTexts("en", ["components"]);
+  const describe = (metadata) =>
+    errorText(new ApiError({ reason: "FIELD_INVALID", message: "other", metadata: { field: "subject", ...metadata } }));
+  assert.equal(describe({ problem: "is required" }), "subject: missing");
+  assert.equal(describe({ problem: "is longer than 256 bytes", limit: "256" }), "subject: too long");
+  assert.equal(describe({ limit: "256" }), "subject: too long");
+  assert.equal(describe({ problem: "must have at most 5 entries", limit: "5" }), "Other");
 });

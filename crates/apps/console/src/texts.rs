@@ -1,7 +1,8 @@
 //! The parts of the translation catalogs that the pages load, under `/assets/locales/`.
 //!
 //! `languages.json` has each language's own name by tag. `LANGUAGE/NAMESPACE.json` has the texts
-//! under one top-level key of a catalog, with English in place of those that are missing.
+//! under one top-level key of a catalog, with English in place of those that are missing. An
+//! English plural comes with `"KEY_rules": "en"`, so that the page selects its form as English does.
 
 use rust_embed::EmbeddedFile;
 use serde_json::{Map, Value};
@@ -54,7 +55,9 @@ impl Texts {
             }
             Self::Namespace { name, english, translated } => {
                 let mut texts = part(english, name);
-                translate(&mut texts, part(translated, name));
+                let translation = part(translated, name);
+                mark_english_plurals(&mut texts, &translation);
+                translate(&mut texts, translation);
                 texts
             }
         };
@@ -66,6 +69,22 @@ impl Texts {
 fn part(catalog: &EmbeddedFile, key: &str) -> Value {
     let mut all: Value = serde_json::from_slice(&catalog.data).unwrap_or_default();
     all.get_mut(key).map(Value::take).unwrap_or_default()
+}
+
+/// Adds `"KEY_rules": "en"` beside each plural that has no translation.
+pub(crate) fn mark_english_plurals(texts: &mut Value, translation: &Value) {
+    let Value::Object(group) = texts else { return };
+    let mut marks = Vec::new();
+    for (key, text) in group.iter_mut() {
+        let translated = &translation[key.as_str()];
+        mark_english_plurals(text, translated);
+        if let Some(plural) = key.strip_suffix("_other")
+            && translated.as_str().is_none_or(str::is_empty)
+        {
+            marks.push((format!("{plural}_rules"), Value::from("en")));
+        }
+    }
+    group.extend(marks);
 }
 
 /// Replaces the texts that have a translation, and adds the plural forms that English lacks.

@@ -5,7 +5,7 @@ use axum::http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
 
 use crate::files::Files;
-use crate::texts::translate;
+use crate::texts::{mark_english_plurals, translate};
 
 async fn load(files: &Files, path: &str) -> Value {
     let body = files.asset(path, &HeaderMap::new()).into_body();
@@ -37,4 +37,13 @@ fn missing_and_empty_translations_stay_english() {
     translate(&mut texts, json!({"desk": {"send": "Wyślij", "end": "", "files_few": "pliki"}}));
     let desk = json!({"send": "Wyślij", "end": "End", "new": "New", "files_few": "pliki"});
     assert_eq!(texts["desk"], desk);
+}
+
+#[test]
+fn untranslated_plurals_keep_english_rules() {
+    let mut texts = json!({"desk": {"days_other": "d", "files_other": "f", "tags_other": "t"}});
+    mark_english_plurals(&mut texts, &json!({"desk": {"files_other": "pliki", "tags_other": ""}}));
+    assert_eq!(texts["desk"]["days_rules"], "en");
+    assert_eq!(texts["desk"]["tags_rules"], "en");
+    assert!(texts["desk"]["files_rules"].is_null());
 }

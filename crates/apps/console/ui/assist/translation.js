@@ -45,7 +45,12 @@ async function loadStored(conversationId, signal) {
  * @param {api.TranscriptItem[]} items @param {assist.Translation[]} translations Later ones take precedence.
  */
 function readingsOf(items, translations) {
-  const byKey = new Map(translations.map((it) => [it.messageId ? `reply ${it.messageId}` : it.sequence, it]));
+  const byKey = new Map(
+    translations.map((translation) => [
+      translation.messageId ? `reply ${translation.messageId}` : translation.sequence,
+      translation,
+    ]),
+  );
   /** @type {Map<Int64, import("../components/transcript-rows.js").Reading>} */
   const readings = new Map();
   for (const { sequence, message } of byKey.size > 0 ? items : []) {
@@ -103,7 +108,7 @@ function useLiveTranslation({ conversation: { conversationId }, items }, stored,
     (message?.author?.kind === "KIND_CUSTOMER" || message?.author?.kind === "KIND_BOT") &&
     message.text.trim() &&
     !skipped.includes(sequence) &&
-    !all.some((it) => it.sequence === sequence && it.language === into);
+    !all.some((known) => known.sequence === sequence && known.language === into);
   const sequence =
     into && stored && !error && !isBusy ? items.slice(-MESSAGES_MAX).findLast(isWanted)?.sequence : undefined;
   useEffect(() => {

@@ -9,7 +9,7 @@ import { groupTitle, siteName } from "./names.js";
 
 /** @param {{group: api.GroupView, node: api.NodeView}} props */
 function Vote({ group, node }) {
-  const member = group.members.find((it) => it.node === node.node);
+  const member = group.members.find((candidate) => candidate.node === node.node);
   if (!member) return html`<span class="vote none">${t("noReplica")}</span>`;
   if (!node.reachable) return html`<span class="vote bad">${icon("unplug", "s")}${t("unreachable")}</span>`;
   if (member.halted) return html`<span class="vote bad">${icon("circle-x", "s")}${t("halted")}</span>`;

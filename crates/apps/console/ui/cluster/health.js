@@ -151,7 +151,7 @@ export function situationOf(status) {
     { kind: "failedOver", sites: allSites.filter(({ view }) => view?.failedOver).map(({ id }) => id) },
     { kind: "recovering", sites: sites("recovering") },
   ];
-  const worst = candidates.find((it) => (it.sites ?? it.nodes ?? it.groups)?.length);
+  const worst = candidates.find((candidate) => (candidate.sites ?? candidate.nodes ?? candidate.groups)?.length);
   if (worst) return worst;
   if (status.health !== "HEALTH_OK") return { kind: "warnings" };
   if (allSites.length < SITES_MIN) return { kind: status.nodes.length === 1 ? "singleNode" : "fewSites" };

@@ -32,7 +32,7 @@ function showEdit({ agent, displayName, concurrentMax, dailyMax, onboardingUntil
       numberField("dailyMax", t("daily"), 10_000),
       field("kept", t("earned"), {
         kind: "checks",
-        options: earnedSkills.map((it) => [it.skill, skillText(it)]),
+        options: earnedSkills.map((entry) => [entry.skill, skillText(entry)]),
         when: () => earned.length > 0,
       }),
     ],

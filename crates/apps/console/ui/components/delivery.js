@@ -34,7 +34,7 @@ export function externalRoute(delivery) {
  * @returns {{state?: State, failure?: string}}
  */
 export function statusOf({ sequence, message }, delivery, readSequence) {
-  const status = delivery?.statuses.find((it) => it.sequence === sequence);
+  const status = delivery?.statuses.find((candidate) => candidate.sequence === sequence);
   if (status)
     return { state: STATES[status.state], failure: status.state === "DELIVERY_STATE_FAILED" ? status.reason : "" };
   if (delivery && externalRoute(delivery))

@@ -12,7 +12,7 @@ function lookUp(user) {
   const name = signal(user);
   names.set(user, name);
   connection.call("DeskService/GetDirectory", { query: user }).then(
-    ({ colleagues }) => (name.value = colleagues.find((it) => it.user === user)?.displayName || user),
+    ({ colleagues }) => (name.value = colleagues.find((colleague) => colleague.user === user)?.displayName || user),
     () => names.delete(user),
   );
   return name;

@@ -32,9 +32,25 @@ export function errorText(error) {
       return t("errorTooLarge");
     case "RATE_LIMITED":
       return t("errorRateLimited");
+    case "FIELD_INVALID":
+      return fieldErrorText(error) ?? serverText(error);
     default:
-      return error.message.replace(/^./, (letter) => letter.toUpperCase());
+      return serverText(error);
   }
+}
+
+/** Describes a field that is missing or too long. A limit in bytes would not help the user. @param {ApiError} error */
+function fieldErrorText({ metadata: { field, problem, limit } }) {
+  if (!field) return undefined;
+  if (problem === "is required" || problem === "is empty") return t("errorFieldRequired", { field });
+  // The routing engine reports a length with only its limit.
+  const isTooLong = problem ? problem.startsWith("is longer than") : limit !== undefined;
+  return isTooLong ? t("errorFieldTooLong", { field }) : undefined;
+}
+
+/** @param {ApiError} error */
+function serverText(error) {
+  return error.message.replace(/^./, (letter) => letter.toUpperCase());
 }
 
 /** @param {{icon: import("./icon.js").IconName, tone?: string, title: string, text?: string, children?: Children}} props */

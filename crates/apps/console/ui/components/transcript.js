@@ -101,7 +101,7 @@ export function Transcript({
     annotate && "sequence" in entry && entry.message ? [annotate(entry)] : [];
   const rows = [
     ...entries.slice(start).flatMap((entry) => [row(entry, context), ...annotation(entry)]),
-    ...unsent.map((it) => unsentRow(it, context)),
+    ...unsent.map((message) => unsentRow(message, context)),
   ];
   return html`<div class="transcript">
     <div ref=${log} class="scroll" role="log" aria-label=${t("transcript")} tabindex="0" onScroll=${onScroll}>

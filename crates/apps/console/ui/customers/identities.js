@@ -55,7 +55,7 @@ export function Identities({ customer, conversations, onChange }) {
     const open = (/** @type {Function} */ View) => () => setDialog({ View, identity });
     const [isReachable, isOpen] = [
       hasAdapter(identity.account),
-      conversations.some((it) => isIdentityOf(identity, it) && !hasEnded(it)),
+      conversations.some((conversation) => isIdentityOf(identity, conversation) && !hasEnded(conversation)),
     ];
     /** @type {import("../components/menu.js").MenuItems} */
     const items = [
@@ -81,7 +81,7 @@ export function Identities({ customer, conversations, onChange }) {
   const identity = dialog?.identity;
   return html`<${Section} title=${t("identities")} aside=${add}>
     <ul class="profile-list">
-      ${customer.identities.map((it) => html`<${IdentityRow} key="${it.account}:${it.address}" identity=${it}>${menu(it)}<//>`)}
+      ${customer.identities.map((identity) => html`<${IdentityRow} key="${identity.account}:${identity.address}" identity=${identity}>${menu(identity)}<//>`)}
     </ul>
     ${
       dialog &&

@@ -63,7 +63,9 @@ function History({ customer, history }) {
   return html`<${Section} title=${t("history")} aside=${refresh}>${sectionBody(
     history,
     ({ conversations, missingCells }) => {
-      const current = conversations.find((it) => !hasEnded(it) && it.agent && it.agent === me().agent);
+      const current = conversations.find(
+        (conversation) => !hasEnded(conversation) && conversation.agent && conversation.agent === me().agent,
+      );
       return html`<${PartialBanner} cells=${missingCells} />
         ${
           conversations.length > 0

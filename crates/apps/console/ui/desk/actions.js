@@ -106,7 +106,9 @@ export function dismiss(id) {
  * @param {string} id @param {string[]} stages
  */
 async function moveOn(id, stages) {
-  const work = await until(() => conversations.value.find((it) => it.id === id && stages.includes(stageOf(it))));
+  const work = await until(() =>
+    conversations.value.find((conversation) => conversation.id === id && stages.includes(stageOf(conversation))),
+  );
   if (work && stageOf(work) === "wrapUp") focusRequest.value = { id };
   else if (work && !hasDraft(id)) dismiss(id);
 }

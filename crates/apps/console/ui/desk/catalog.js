@@ -34,7 +34,7 @@ export async function refreshCatalog() {
 
 /** @param {desk.Choice} choice */
 export function choiceLabel({ code, label }) {
-  const known = DEFAULT_CODES.find((it) => it === code);
+  const known = DEFAULT_CODES.find((defaultCode) => defaultCode === code);
   return stripBidiControls(label || (known ? t(`code-${known}`) : code));
 }
 

@@ -99,7 +99,7 @@ function TemplateDialog({ id: conversationId, delivery, onClose }) {
   return html`<${Dialog} title=${t("sendTemplate")} description=${t("templateText")} submitLabel=${t("send")} onSubmit=${send} onClose=${onClose}>
     <${Field} as="select" label=${t("template")} value=${index}
       onChange=${(/** @type {{currentTarget: HTMLSelectElement}} */ event) => setDraft({ index: event.currentTarget.selectedIndex, values: {} })}>
-      ${templates.map((it, at) => html`<option value=${at}>${it.name} · ${it.language}</option>`)}
+      ${templates.map((choice, at) => html`<option value=${at}>${choice.name} · ${choice.language}</option>`)}
     <//>
     ${parameters.map(valueField)}
     <div class="template-preview" role="group" aria-label=${t("preview")}><${MessageText} text=${preview} lang=${language.replace("_", "-")} /></div>

@@ -30,7 +30,7 @@ const findAccount = (name) => accounts.value.find(({ account }) => account === n
 
 /** @param {channels.Channel} found */
 function kindOf({ adapter, channel }) {
-  const kind = KINDS.find((it) => it === adapter || it === channel.split("-")[0]);
+  const kind = KINDS.find((known) => known === adapter || known === channel.split("-")[0]);
   return kind && (!adapter || kind === "email") ? kind : "other";
 }
 

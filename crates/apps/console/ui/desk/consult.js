@@ -61,5 +61,8 @@ export function Consultations({ work, started }) {
   );
   useEffect(() => void (started > 0 && reload()), [started]);
   const open = data?.consultations.filter(({ user }) => user !== me().name) ?? [];
-  return open.map((it) => html`<${Consultation} key=${it.user} work=${work} consultation=${it} onEnded=${reload} />`);
+  return open.map(
+    (consultation) =>
+      html`<${Consultation} key=${consultation.user} work=${work} consultation=${consultation} onEnded=${reload} />`,
+  );
 }

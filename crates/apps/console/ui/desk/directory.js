@@ -25,8 +25,10 @@ const matches = (name, query) => name.toLowerCase().includes(query.toLowerCase()
 
 /** The targets of each kind. The directory has already matched the colleagues against the query. */
 const TARGETS = /** @satisfies {Record<string, (directory: desk.GetDirectoryResponse, query: string) => Target[]>} */ ({
-  user: ({ colleagues }) => colleagues.filter(({ user }) => user).map((it) => colleagueTarget(it.user, it)),
-  agent: ({ colleagues }) => colleagues.filter(({ agent }) => agent).map((it) => colleagueTarget(it.agent, it)),
+  user: ({ colleagues }) =>
+    colleagues.filter(({ user }) => user).map((colleague) => colleagueTarget(colleague.user, colleague)),
+  agent: ({ colleagues }) =>
+    colleagues.filter(({ agent }) => agent).map((colleague) => colleagueTarget(colleague.agent, colleague)),
   queue: ({ queues }, query) =>
     queues
       .filter(({ queue }) => matches(queue, query))
@@ -42,7 +44,7 @@ const TARGETS = /** @satisfies {Record<string, (directory: desk.GetDirectoryResp
       .filter(({ site, name }) => matches(`${site} ${name}`, query))
       .map(({ site, name }) => {
         // The site's own count includes agents who cannot serve the queue.
-        const count = colleagues.filter((it) => it.available && it.site === site).length;
+        const count = colleagues.filter((colleague) => colleague.available && colleague.site === site).length;
         return {
           id: site,
           name: name || site,

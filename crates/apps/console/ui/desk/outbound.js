@@ -66,7 +66,7 @@ export function OutboundDialog({ account, address, displayName, onClose }) {
     if (!me().agent) return html`<${Empty} icon="headset" tone="neutral" title=${t("outboundNeedsAgent")} />`;
     if (choices.length === 0)
       return html`<${Empty} icon="unplug" tone="neutral" title=${t("noChannels")} text=${t("noChannelsText")} />`;
-    return html`<${Field} as="select" label=${t("channel")} name="account">${choices.map((it) => accountOption(it, account))}<//>
+    return html`<${Field} as="select" label=${t("channel")} name="account">${choices.map((choice) => accountOption(choice, account))}<//>
       <${Field} label=${t("address")} hint=${t("addressHint")} name="address" defaultValue=${address} required pattern=".*\\S.*"
         autocomplete="off" spellcheck=${false} />
       <${Field} label=${t("customerName")} name="displayName" defaultValue=${displayName} autocomplete="off" dir="auto" />

@@ -66,11 +66,11 @@ export function Suggestions({ id, label, suggestions, active, onChoose }) {
         ? html`<ul id=${id} role="listbox" aria-label=${label}>
           ${suggestions.map(
             (
-              it,
+              suggestion,
               at,
-            ) => html`<li id="${id}-${at}" role="option" aria-selected=${at === active} onClick=${() => onChoose(it)}>
-              <p class="row"><b class="clip">${plain(it.title)}</b>${it.tag && html`<span class="badge outline end">${it.tag}</span>`}</p>
-              <p class="clip soft">${plain(it.detail)}</p>
+            ) => html`<li id="${id}-${at}" role="option" aria-selected=${at === active} onClick=${() => onChoose(suggestion)}>
+              <p class="row"><b class="clip">${plain(suggestion.title)}</b>${suggestion.tag && html`<span class="badge outline end">${suggestion.tag}</span>`}</p>
+              <p class="clip soft">${plain(suggestion.detail)}</p>
             </li>`,
           )}
         </ul>`

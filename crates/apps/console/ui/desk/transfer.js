@@ -64,11 +64,11 @@ export function TransferDialog({ work, onConsulted, onClose }) {
     <div class="segments" role="group" aria-label=${t("transferTo")}>
       ${
         /** @type {Kind[]} */ (Object.keys(FIELDS)).map(
-          (it) => html`<button type="button" aria-pressed=${it === kind}
+          (choice) => html`<button type="button" aria-pressed=${choice === kind}
             onClick=${() => {
-              setKind(it);
+              setKind(choice);
               setTarget(undefined);
-            }}>${t(it)}</button>`,
+            }}>${t(choice)}</button>`,
         )
       }
     </div>

@@ -62,7 +62,7 @@ function QueueForecast({ queue, queues }) {
 /** @param {import("./inputs.js").Inputs} inputs */
 function Week(inputs) {
   const { forecast } = inputs;
-  const dates = [...new Set(forecast.intervals.map((it) => it.localTime.slice(0, 10)))];
+  const dates = [...new Set(forecast.intervals.map((interval) => interval.localTime.slice(0, 10)))];
   const day = [route.value.query.get("day"), forecast.today].find((date) => dates.includes(date ?? "")) ?? dates[0];
   return html`<${PartialBanner} cells=${forecast.missingSites} />
     ${
@@ -81,7 +81,7 @@ export function Screen() {
   return html`<main class="page forecast">
     ${whenLoaded(directory, (found) => {
       const queues = found.queues
-        .map((it) => it.queue)
+        .map((entry) => entry.queue)
         .filter((name) => me().queues.length === 0 || me().queues.includes(name));
       const queue = queues.find((name) => name === route.value.query.get("queue")) ?? queues[0];
       return queue

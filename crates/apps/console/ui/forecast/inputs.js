@@ -144,16 +144,18 @@ export function Plans({ day, ...inputs }) {
     ${group(
       "campaigns",
       campaigns
-        .filter((it) => isAhead(it.lastDate))
-        .map((it) => `${it.name}, ${dayName(it.firstDate)} – ${dayName(it.lastDate)}`),
+        .filter((campaign) => isAhead(campaign.lastDate))
+        .map((campaign) => `${campaign.name}, ${dayName(campaign.firstDate)} – ${dayName(campaign.lastDate)}`),
     )}
     ${group(
       "overrides",
-      overrides.filter((it) => isAhead(it.date)).map((it) => `${dayName(it.date)}, ${it.startTime}–${it.endTime}`),
+      overrides
+        .filter((override) => isAhead(override.date))
+        .map((override) => `${dayName(override.date)}, ${override.startTime}–${override.endTime}`),
     )}
     ${group(
       "holidays",
-      holidays.filter((it) => isAhead(it.date)).map((it) => `${it.name}, ${dayName(it.date)}`),
+      holidays.filter((holiday) => isAhead(holiday.date)).map((holiday) => `${holiday.name}, ${dayName(holiday.date)}`),
     )}
   <//>`;
 }

@@ -16,12 +16,14 @@ const whole = (/** @type {number | undefined} */ value) => number(value, { maxim
 const seconds = (/** @type {number | undefined} */ value) => stopwatch(value && Math.round(value) * 1000);
 const change = (/** @type {number} */ share) => number(share, { style: "percent", signDisplay: "exceptZero" });
 const weekday = (/** @type {string} */ date) => dayName(date, { weekday: "short" });
-const clock = (/** @type {Interval} */ it) => it.localTime.slice(11);
+const clock = (/** @type {Interval} */ interval) => interval.localTime.slice(11);
 /** @param {Interval[]} intervals @param {(it: Interval) => number} of */
-const sum = (intervals, of) => intervals.reduce((total, it) => total + of(it), 0);
+const sum = (intervals, of) => intervals.reduce((total, interval) => total + of(interval), 0);
 /** @param {Interval[]} intervals */
 const eventsOf = (intervals) => [
-  ...new Set(intervals.flatMap((it) => (it.overridden ? [...it.events, t("override")] : it.events))),
+  ...new Set(
+    intervals.flatMap((interval) => (interval.overridden ? [...interval.events, t("override")] : interval.events)),
+  ),
 ];
 
 /** @param {{title: string, note?: Children, children: Children}} props */
@@ -35,10 +37,15 @@ export function Card({ title, note, children }) {
 function volume(intervals) {
   /** @type {import("../components/chart.js").Series[]} */
   const series = [
-    { name: t("forecast"), kind: "line", values: intervals.map((it) => it.contacts) },
-    { name: t("interval"), kind: "band", values: intervals.map((it) => it.high), lows: intervals.map((it) => it.low) },
-    { name: t("actual"), kind: "line", tone: "ink", values: intervals.map((it) => it.actual) },
-    { name: t("reforecast"), kind: "dashed", tone: "warn", values: intervals.map((it) => it.reforecast) },
+    { name: t("forecast"), kind: "line", values: intervals.map((interval) => interval.contacts) },
+    {
+      name: t("interval"),
+      kind: "band",
+      values: intervals.map((interval) => interval.high),
+      lows: intervals.map((interval) => interval.low),
+    },
+    { name: t("actual"), kind: "line", tone: "ink", values: intervals.map((interval) => interval.actual) },
+    { name: t("reforecast"), kind: "dashed", tone: "warn", values: intervals.map((interval) => interval.reforecast) },
   ];
   return {
     series: series.filter(({ values }) => values.some((value) => value !== undefined)),
@@ -49,8 +56,8 @@ function volume(intervals) {
 /** @param {Props} props */
 export function WeekChart({ forecast: { intervals, timeZone } }) {
   return html`<${Card} title=${t("week")} note=${t("perHalfHour", { zone: timeZone })}><div class="body">
-    <${Chart} label=${t("week")} ...${volume(intervals)} height=${190} labels=${intervals.map((it) => `${weekday(it.localTime)} ${clock(it)}`)}
-      ticks=${intervals.map((it) => (clock(it).startsWith("12:0") ? weekday(it.localTime) : ""))}
+    <${Chart} label=${t("week")} ...${volume(intervals)} height=${190} labels=${intervals.map((interval) => `${weekday(interval.localTime)} ${clock(interval)}`)}
+      ticks=${intervals.map((interval) => (clock(interval).startsWith("12:0") ? weekday(interval.localTime) : ""))}
       onSelect=${(/** @type {number} */ at) => setQuery({ day: intervals[at]?.localTime.slice(0, 10) ?? "" })} />
   </div><//>`;
 }
@@ -77,9 +84,9 @@ export function Accuracy({ forecast: { accuracy, historyDays, importedDays } }) 
 
 /** @param {Props & {day: string}} props */
 export function DayCharts({ forecast: { intervals: week, today, reforecastFactor, staffing }, day }) {
-  const intervals = week.filter((it) => it.localTime.startsWith(day));
+  const intervals = week.filter((interval) => interval.localTime.startsWith(day));
   const [labels, title] = [intervals.map(clock), dayName(day, { weekday: "long" })];
-  const now = intervals.findIndex((it) => it.actual === undefined);
+  const now = intervals.findIndex((interval) => interval.actual === undefined);
   const axis = { labels, height: 160, marker: day === today && now >= 0 ? now : undefined };
   const target = {
     model: staffing?.erlangA ? "Erlang A" : "Erlang C",
@@ -91,7 +98,7 @@ export function DayCharts({ forecast: { intervals: week, today, reforecastFactor
       <div class="body"><${Chart} label=${title} ...${axis} ...${volume(intervals)} /></div>
     <//>
     <${Card} title=${t("agentsRequired")} note=${t("targetText", target)}><div class="body">
-      <${Chart} label=${t("agentsRequired")} ...${axis} format=${whole} series=${[{ name: t("agents"), kind: "bar", values: intervals.map((it) => it.agents) }]}
+      <${Chart} label=${t("agentsRequired")} ...${axis} format=${whole} series=${[{ name: t("agents"), kind: "bar", values: intervals.map((interval) => interval.agents) }]}
         note=${(/** @type {number} */ at) => `${t("handleTime")} ${seconds(intervals[at]?.handleS)}`} />
     </div><//>
   </div>`;
@@ -101,14 +108,14 @@ export function DayCharts({ forecast: { intervals: week, today, reforecastFactor
 export function Days({ forecast, dates, day }) {
   /** @param {string} date */
   function row(date) {
-    const intervals = forecast.intervals.filter((it) => it.localTime.startsWith(date));
-    const contacts = sum(intervals, (it) => it.contacts);
+    const intervals = forecast.intervals.filter((interval) => interval.localTime.startsWith(date));
+    const contacts = sum(intervals, (interval) => interval.contacts);
     const cells = [
       whole(contacts),
-      whole(intervals[0]?.actual === undefined ? undefined : sum(intervals, (it) => it.actual ?? 0)),
-      seconds(contacts > 0 ? sum(intervals, (it) => it.contacts * it.handleS) / contacts : undefined),
-      whole(Math.max(...intervals.map((it) => it.agents))),
-      number(sum(intervals, (it) => it.agents) / 2),
+      whole(intervals[0]?.actual === undefined ? undefined : sum(intervals, (interval) => interval.actual ?? 0)),
+      seconds(contacts > 0 ? sum(intervals, (interval) => interval.contacts * interval.handleS) / contacts : undefined),
+      whole(Math.max(...intervals.map((interval) => interval.agents))),
+      number(sum(intervals, (interval) => interval.agents) / 2),
     ];
     return html`<tr key=${date} class=${date === day ? "flagged accent" : ""}>
       <th scope="row"><button type="button" class="link" aria-pressed=${date === day} onClick=${() => setQuery({ day: date })}>${weekday(date)}</button></th>

@@ -33,8 +33,8 @@ function Banner({ incident, script, language, onInsert }) {
 /** @param {{conversation: api.ConversationSummary, onInsert: (text: string) => void}} props */
 export function IncidentScripts({ conversation, onInsert }) {
   // The response team receives an incident even if their desk is outside its scope.
-  const isPinned = (/** @type {incidents.Incident} */ it) =>
-    isOpen(it) && (!isResponder(it) || covers(detailsOf(it).scope, conversation));
+  const isPinned = (/** @type {incidents.Incident} */ incident) =>
+    isOpen(incident) && (!isResponder(incident) || covers(detailsOf(incident).scope, conversation));
   return html`<div class="incident-scripts" aria-live="polite">
     ${deskIncidents.value?.filter(isPinned).map(
       (incident) =>

@@ -124,7 +124,7 @@ export function IncidentPage({ id }) {
   const query = useIncident(id);
   const [incident, reload] = [query.data?.incident, query.reload];
   const tabs = TABS.filter((tab) => tab.isForAgents || canManage());
-  const tab = tabs.find((it) => it.id === route.value.query.get("tab")) ?? TABS[0];
+  const tab = tabs.find((candidate) => candidate.id === route.value.query.get("tab")) ?? TABS[0];
   const actions =
     incident &&
     canManage() &&
@@ -137,7 +137,7 @@ export function IncidentPage({ id }) {
       <div class="columns">
         <div class="card">
           <${Tabs} label=${t("incident")} selected=${tab.id} onSelect=${(/** @type {string} */ next) => setQuery({ tab: next })}
-            tabs=${tabs.map((it) => ({ id: it.id, label: t(it.title), count: it.id === "script" ? data.scripts.length : 0 }))} />
+            tabs=${tabs.map((entry) => ({ id: entry.id, label: t(entry.title), count: entry.id === "script" ? data.scripts.length : 0 }))} />
           <div class="stack tab-panel" role="tabpanel" aria-label=${t(tab.title)}><${tab.View} ...${data} reload=${reload} /></div>
         </div>
         <${Side} incident=${data.incident} reload=${reload} />

@@ -16,7 +16,9 @@ const QUEUES_MAX = 16;
 /** @param {incidents.Playbook} playbook @returns {Measures} */
 export function measuresOf({ reinforcements, pauseQueues }) {
   const queuesOf = (/** @type {string} */ pool) => [
-    ...new Set(reinforcements.flatMap((it) => (it.pools.includes(pool) ? it.queues : []))),
+    ...new Set(
+      reinforcements.flatMap((reinforcement) => (reinforcement.pools.includes(pool) ? reinforcement.queues : [])),
+    ),
   ];
   return {
     reserve: queuesOf("reserve"),

@@ -20,7 +20,9 @@ export const deskIncidents = signal(/** @type {incidents.Incident[] | undefined}
 function announce(before, after) {
   for (const incident of after.filter(isResponder)) {
     const { incidentId: id, state, openedBy } = incident;
-    const isKnown = before.some((it) => it.incidentId === id && it.state === state && isResponder(it));
+    const isKnown = before.some(
+      (earlier) => earlier.incidentId === id && earlier.state === state && isResponder(earlier),
+    );
     const [screen, shownId] = route.peek().segments;
     const isOnScreen = screen === "incidents" && (shownId === id || (shownId === "new" && openedBy === me().name));
     if (!isKnown && !isOnScreen)

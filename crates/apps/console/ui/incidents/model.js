@@ -79,9 +79,9 @@ export function isResponder(incident) {
 
 /** Sorts open incidents before reported and scheduled ones, and then by severity. @param {incidents.Incident[]} incidents */
 export function worstFirst(incidents) {
-  const rank = (/** @type {incidents.Incident} */ it) =>
-    (isOpen(it) ? 20 : isReported(it) ? 10 : 0) +
-    /** @type {readonly string[]} */ (SEVERITIES).indexOf(detailsOf(it).severity);
+  const rank = (/** @type {incidents.Incident} */ incident) =>
+    (isOpen(incident) ? 20 : isReported(incident) ? 10 : 0) +
+    /** @type {readonly string[]} */ (SEVERITIES).indexOf(detailsOf(incident).severity);
   return incidents.toSorted((a, b) => rank(b) - rank(a));
 }
 

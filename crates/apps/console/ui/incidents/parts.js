@@ -27,13 +27,13 @@ export const moment = (wallMs) => dateTime(wallMs, { timeZoneName: "short" });
 
 /** @param {incidents.Incident} incident */
 export function kindText(incident) {
-  const kind = KINDS.find((it) => it === detailsOf(incident).kind);
+  const kind = KINDS.find((known) => known === detailsOf(incident).kind);
   return kind ? t(kind) : "";
 }
 
 /** @param {incidents.Incident} incident */
 export function severityBadge(incident) {
-  const severity = SEVERITIES.find((it) => it === detailsOf(incident).severity);
+  const severity = SEVERITIES.find((known) => known === detailsOf(incident).severity);
   return severity && badge(t(severity), SEVERITY_TONES[severity]);
 }
 

@@ -19,7 +19,7 @@ import { Card } from "./parts.js";
 function ApplyDialog({ applied, apply, onClose }) {
   // The list is read again, so that the dialog names the effects that will be applied.
   const [query, [name, setName]] = [useQuery(loadPlaybooks, []), useState("")];
-  const chosen = query.data?.find((it) => it.name === name) ?? query.data?.[0];
+  const chosen = query.data?.find((playbook) => playbook.name === name) ?? query.data?.[0];
   return html`<${Dialog} title=${t("applyPlaybook")} description=${t("applyText")} submitLabel=${t("apply")} disabled=${!chosen}
     onSubmit=${() => apply(chosen?.name ?? "")} onClose=${onClose}>
     ${whenLoaded(query, (playbooks) =>

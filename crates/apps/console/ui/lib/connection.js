@@ -83,7 +83,7 @@ export class Connection {
   });
 
   /** @param {string[]} seeds The origins that are known before a node has answered. Requests start at the first. */
-  constructor(seeds = [location.origin]) {
+  constructor(seeds = [globalThis.location?.origin ?? ""]) {
     this.#seeds = seeds;
     this.url.value = seeds[0] ?? "";
   }
@@ -131,7 +131,7 @@ export class Connection {
   prefer(site) {
     const info = this.info.peek();
     if (this.endpoint.peek()?.site !== site)
-      this.url.value = info?.endpoints.find((it) => it.site === site)?.url ?? this.url.peek();
+      this.url.value = info?.endpoints.find((endpoint) => endpoint.site === site)?.url ?? this.url.peek();
   }
 
   /**
@@ -144,12 +144,25 @@ export class Connection {
    * @returns {Promise<Calls[Method]["response"]>}
    * @throws {ApiError}
    */
-  async call(method, request, { signal, patienceMs = PATIENCE_MS, timeoutMs = ATTEMPT_MS, anonymous, avoidSite } = {}) {
+  call(method, request, options = {}) {
+    const { signal, timeoutMs = ATTEMPT_MS } = options;
+    return this.retry((url, token) => unary(url, method, request, { token, timeoutMs, signal }), options);
+  }
+
+  /**
+   * Repeats `send` until it succeeds, fails permanently or has failed for `patienceMs`. The options are those of `call`.
+   * @template T
+   * @param {(url: string, token: string) => Promise<T>} send
+   * @param {{signal?: AbortSignal, patienceMs?: number, anonymous?: boolean, avoidSite?: string}} [options]
+   * @returns {Promise<T>}
+   * @throws {ApiError}
+   */
+  async retry(send, { signal, patienceMs = PATIENCE_MS, anonymous, avoidSite } = {}) {
     const deadline = Date.now() + patienceMs;
     for (let attempt = 0; ; attempt++) {
       const [url, token] = [this.#target(avoidSite, attempt), anonymous ? "" : this.token];
       try {
-        const response = await unary(url, method, request, { token, timeoutMs, signal });
+        const response = await send(url, token);
         this.#answered(url);
         return response;
       } catch (thrown) {

@@ -3,6 +3,8 @@
 //
 // Invariant: `language` changes only after that language's texts have arrived.
 
+import { ApiError } from "./connect.js";
+import { Connection } from "./connection.js";
 import { computed, signal } from "./preact.js";
 
 /** @typedef {Record<string, string | number>} Values */
@@ -20,17 +22,27 @@ const pageNamespaces = [];
 /** The language that the page has, or is about to change to. */
 let nextLanguage = "en";
 
-/** @param {string} name */
-async function fetchLocale(name) {
-  const response = await fetch(`/assets/locales/${name}.json`);
-  if (!response.ok) throw new Error(`cannot load ${response.url}: HTTP ${response.status}`);
-  return response.json();
+/** The node that served the page. Other nodes do not allow the page to read their assets. */
+const pageOrigin = new Connection([""]);
+
+/** @param {string} name @param {number} [patienceMs] */
+function fetchLocale(name, patienceMs) {
+  async function send() {
+    const response = await fetch(`/assets/locales/${name}.json`);
+    if (response.ok) return response.json();
+    const message = `cannot load ${response.url}: HTTP ${response.status}`;
+    throw new ApiError({ reason: response.status === 404 ? "NOT_FOUND" : "NETWORK", message });
+  }
+  return pageOrigin.retry(send, { patienceMs });
 }
 
-/** Loads the texts that are still missing. @param {string} tag @param {Namespace[]} namespaces */
-export async function loadTexts(tag, namespaces) {
+/**
+ * Loads the texts that are still missing. Temporary failures are retried for `patienceMs`.
+ * @param {string} tag @param {Namespace[]} namespaces @param {number} [patienceMs]
+ */
+export async function loadTexts(tag, namespaces, patienceMs) {
   const missing = namespaces.map((namespace) => `${tag}/${namespace}`).filter((name) => !catalogs.has(name));
-  await Promise.all(missing.map(async (name) => catalogs.set(name, await fetchLocale(name))));
+  await Promise.all(missing.map(async (name) => catalogs.set(name, await fetchLocale(name, patienceMs))));
 }
 
 /**
@@ -39,11 +51,11 @@ export async function loadTexts(tag, namespaces) {
  * @param {Namespace[]} namespaces @param {() => readonly string[]} wanted Returns language tags, the best first.
  */
 export async function startTranslation(namespaces, wanted) {
-  Object.assign(LANGUAGES, await fetchLocale("languages"));
+  Object.assign(LANGUAGES, await fetchLocale("languages", Infinity));
   const chosen = computed(() => matchLanguage(wanted()));
   pageNamespaces.push(...namespaces);
   nextLanguage = chosen.peek();
-  await loadTexts(nextLanguage, namespaces);
+  await loadTexts(nextLanguage, namespaces, Infinity);
   language.value = nextLanguage;
   language.subscribe((tag) => {
     document.documentElement.lang = tag;
@@ -99,8 +111,10 @@ export function translator(namespace, section) {
     const catalog = catalogs.get(`${lang}/${namespace}`) ?? catalogs.get(`${language.value}/${namespace}`);
     const texts = catalog?.[section] ?? {};
     const other = texts[`${key}_other`];
+    // The server marks the plurals that it left in English.
+    const rules = texts[`${key}_rules`] ?? lang;
     const text = other
-      ? (texts[`${key}_${new Intl.PluralRules(lang).select(Number(values.count))}`] ?? other)
+      ? (texts[`${key}_${new Intl.PluralRules(rules).select(Number(values.count))}`] ?? other)
       : texts[key];
     if (typeof text !== "string") return undefined;
     return text.replace(/\{\{(\w+)\}\}/g, (_, name) => {

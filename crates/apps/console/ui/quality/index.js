@@ -40,17 +40,17 @@ function Reviews({ filter }) {
       ${list({
         label: t("reviews"),
         rows: reviews,
-        name: (it) => it.reviewId,
-        href: (it) => `/quality/${it.reviewId}`,
+        name: (review) => review.reviewId,
+        href: (review) => `/quality/${review.reviewId}`,
         columns: [
-          [t("conversation"), (it) => it.conversationId],
-          [t("agent"), (it) => it.agentName],
-          [t("queue"), (it) => it.queue],
-          [t("reason"), (it) => t(it.reason)],
-          [t("selected"), (it) => dateTime(it.createdWallMs)],
-          [t("reviewers"), (it) => it.evaluations.map(({ reviewerName }) => reviewerName).join(", ")],
+          [t("conversation"), (review) => review.conversationId],
+          [t("agent"), (review) => review.agentName],
+          [t("queue"), (review) => review.queue],
+          [t("reason"), (review) => t(review.reason)],
+          [t("selected"), (review) => dateTime(review.createdWallMs)],
+          [t("reviewers"), (review) => review.evaluations.map(({ reviewerName }) => reviewerName).join(", ")],
           [t("state"), stateBadge],
-          [t("score"), (it) => (it.score === undefined ? "" : scoreBadge(it))],
+          [t("score"), (review) => (review.score === undefined ? "" : scoreBadge(review))],
         ],
         empty: { icon: "badge-check", title: t("empty"), text: t(hint) },
         footer,
@@ -62,7 +62,7 @@ function ReviewerList() {
   const { query } = route.value;
   const [view, agent] = [VIEW_NAMES.find((name) => name === query.get("view")) ?? "all", query.get("agent") ?? ""];
   const directory = useQuery((signal) => connection.call("DeskService/GetDirectory", {}, { signal }), []).data;
-  const agents = [...(directory?.colleagues ?? []), me()].filter((it) => it.agent);
+  const agents = [...(directory?.colleagues ?? []), me()].filter((colleague) => colleague.agent);
   const isUnlimited = me().sites.length + me().queues.length === 0;
   const actions =
     isUnlimited && html`<a class="btn" href="/quality/settings">${icon("sliders-horizontal")}${t("settings")}</a>`;

@@ -39,15 +39,19 @@ const textField = (label, maxlength) => [
 
 /** Returns the stored draft, or else the appealed answers, or else a blank form. @param {quality.QualityReview} review @returns {Draft} */
 function draftOf(review) {
-  const own = review.evaluations.filter((it) => !isCalibration(review) || it.reviewer === me().name);
-  const { answers, summary = "", comments = [] } = own.find((it) => !isSubmitted(it)) ?? { answers: own[0]?.answers };
+  const own = review.evaluations.filter((evaluation) => !isCalibration(review) || evaluation.reviewer === me().name);
+  const {
+    answers,
+    summary = "",
+    comments = [],
+  } = own.find((evaluation) => !isSubmitted(evaluation)) ?? { answers: own[0]?.answers };
   return { answers: answers ?? review.form?.questions.map(() => "REVIEW_ANSWER_UNSPECIFIED") ?? [], summary, comments };
 }
 
 /** @param {{item: api.TranscriptItem, submitted: quality.ReviewEvaluation[], draft?: Draft, onChange: (draft: Draft) => void}} props */
 function Comments({ item: { sequence, message }, submitted, draft, onChange }) {
   const isHere = (/** @type {quality.ReviewComment} */ comment) => comment.sequence === sequence;
-  const [own, others] = [draft?.comments.find(isHere), draft?.comments.filter((it) => !isHere(it)) ?? []];
+  const [own, others] = [draft?.comments.find(isHere), draft?.comments.filter((comment) => !isHere(comment)) ?? []];
   const set = (/** @type {quality.ReviewComment[]} */ added) =>
     draft && onChange({ ...draft, comments: [...others, ...added] });
   const edit = () =>
@@ -61,7 +65,7 @@ function Comments({ item: { sequence, message }, submitted, draft, onChange }) {
   const note = (name, text) =>
     html`<div class="remark"><b class="xs">${plain(name)}</b><${MessageText} text=${text} /></div>`;
   return html`<div class="remarks ${message?.author?.kind === "KIND_CUSTOMER" ? "" : "end"}">
-    ${submitted.map((it) => it.comments.filter(isHere).map(({ text }) => note(it.reviewerName, text)))}
+    ${submitted.map((evaluation) => evaluation.comments.filter(isHere).map(({ text }) => note(evaluation.reviewerName, text)))}
     ${own && note(t("yourComment"), own.text)}
     ${
       draft &&
@@ -199,12 +203,12 @@ function Panes({ found, transcript, reload }) {
   const draft = edited?.revision === review.revision ? edited.draft : draftOf(review);
   const onChange = (/** @type {Draft} */ next) => setEdited({ revision: review.revision, draft: next });
   // In a calibration, others' evaluations come without a score while they are hidden.
-  const submitted = review.evaluations.filter((it) => it.score !== undefined);
+  const submitted = review.evaluations.filter((evaluation) => evaluation.score !== undefined);
   const annotate = (/** @type {api.TranscriptItem} */ item) =>
     html`<${Comments} key="c${item.sequence}" item=${item} submitted=${submitted} draft=${mayScore ? draft : undefined} onChange=${onChange} />`;
   const [first, ...later] = submitted.map(
-    (it) =>
-      html`<${Statement} title=${t("feedbackBy", { name: it.reviewerName })} text=${it.summary} wallMs=${it.submittedWallMs} hasFailed=${it.criticalFailure} />`,
+    (evaluation) =>
+      html`<${Statement} title=${t("feedbackBy", { name: evaluation.reviewerName })} text=${evaluation.summary} wallMs=${evaluation.submittedWallMs} hasFailed=${evaluation.criticalFailure} />`,
   );
   const [note, csat] = [hint(found), transcript.data?.conversation.score];
   return html`<div class="review">

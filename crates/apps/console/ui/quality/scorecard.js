@@ -60,7 +60,7 @@ export function Results({ questions, evaluations, spreads }) {
   const hasSpread = spreads.length > 0 && evaluations.length > 1;
   return html`<div class="card"><div class="rows" role="region" aria-label=${t("results")} tabindex="0"><table class="table">
     <thead><tr>
-      <th scope="col">${t("question")}</th>${evaluations.map((it) => html`<th scope="col">${plain(it.reviewerName)}</th>`)}
+      <th scope="col">${t("question")}</th>${evaluations.map((evaluation) => html`<th scope="col">${plain(evaluation.reviewerName)}</th>`)}
       ${hasSpread && html`<th scope="col" class="n">${t("spread")}</th>`}
     </tr></thead>
     <tbody>
@@ -72,7 +72,7 @@ export function Results({ questions, evaluations, spreads }) {
         </tr>`,
       )}
       <tr>
-        <th scope="row"><b>${t("score")}</b></th>${evaluations.map((it) => html`<td>${scoreBadge(it)}</td>`)}
+        <th scope="row"><b>${t("score")}</b></th>${evaluations.map((evaluation) => html`<td>${scoreBadge(evaluation)}</td>`)}
         ${hasSpread && html`<td class="n"><b>${number(Math.round(100 * (Math.max(...scores) - Math.min(...scores))))}</b></td>`}
       </tr>
     </tbody>

@@ -69,10 +69,10 @@ function editForm(form, queues, submit) {
     submit: (values) =>
       submit({
         ...values,
-        questions: values.questions.map((it) => ({
-          text: it.text,
-          weight: Number(it.weight),
-          critical: !!it.critical,
+        questions: values.questions.map((question) => ({
+          text: question.text,
+          weight: Number(question.weight),
+          critical: !!question.critical,
         })),
       }),
   });
@@ -82,7 +82,7 @@ export function Settings() {
   const query = useQuery(load, []);
   const queues =
     useQuery((signal) => connection.call("DeskService/GetDirectory", {}, { signal }), []).data?.queues.map(
-      (it) => it.queue,
+      (entry) => entry.queue,
     ) ?? [];
   const { settings, revision = "0" } = query.data ?? {};
   const forms = settings?.forms ?? [];
@@ -103,7 +103,7 @@ export function Settings() {
       label: t("remove"),
       icon: "trash-2",
       onSelect: () =>
-        confirmAction(form.name, t("formText"), t("remove"), () => store(forms.filter((it) => it !== form))),
+        confirmAction(form.name, t("formText"), t("remove"), () => store(forms.filter((other) => other !== form))),
     },
   ];
   return html`<${Page} title=${t("settings")} parent=${{ href: "/quality", title: t("quality") }}
@@ -113,11 +113,11 @@ export function Settings() {
       (initial) => html`<div class="stack">${list({
         label: t("forms"),
         rows: forms,
-        name: (it) => it.name,
+        name: (form) => form.name,
         columns: [
-          [t("form"), (it) => t("formVersion", { name: it.name, version: it.version })],
-          [t("queues"), (it) => it.queues.join(", ") || t("otherQueues")],
-          [t("questions"), (it) => String(it.questions.length)],
+          [t("form"), (form) => t("formVersion", { name: form.name, version: form.version })],
+          [t("queues"), (form) => form.queues.join(", ") || t("otherQueues")],
+          [t("questions"), (form) => String(form.questions.length)],
         ],
         actions,
         empty: { icon: "badge-check", title: t("forms") },

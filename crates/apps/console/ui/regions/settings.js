@@ -88,7 +88,7 @@ function groups(profile) {
 /** @param {{region: string}} props */
 function ProfilePage({ region }) {
   async function load() {
-    const found = (await loadRegions()).regions.find((it) => it.region === region);
+    const found = (await loadRegions()).regions.find((candidate) => candidate.region === region);
     if (!found) throw new ApiError({ message: t("noRegion") });
     return { settings: found.profile, revision: found.revision };
   }

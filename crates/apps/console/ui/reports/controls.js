@@ -19,11 +19,11 @@ import { INTERVALS, NONE, PERIODS, PROPERTIES, grouping } from "./state.js";
 function FilterDialog({ view, onClose }) {
   const [property, setProperty] = useState(/** @type {import("./state.js").Property} */ ("queue"));
   const groupBy = grouping(property);
-  const query = { ...view.query, groupBy, filters: view.query.filters.filter((it) => it.property !== groupBy) };
+  const query = { ...view.query, groupBy, filters: view.query.filters.filter((filter) => filter.property !== groupBy) };
   const report = useQuery((signal) => connection.call("ReportService/RunReport", { query }, { signal }), [query]);
   const submit = async (/** @type {Record<string, string>} */ { value = "" }) => setQuery({ [property]: value });
   return html`<${Dialog} title=${t("addFilter")} submitLabel=${t("apply")} disabled=${!report.data?.rows.length} onSubmit=${submit} onClose=${onClose}>
-    <${Select} label=${t("property")} value=${property} options=${PROPERTIES.map((it) => [it, t(it)])} onChange=${setProperty} />
+    <${Select} label=${t("property")} value=${property} options=${PROPERTIES.map((name) => [name, t(name)])} onChange=${setProperty} />
     ${whenLoaded(report, ({ rows }) =>
       rows.length === 0
         ? html`<p class="muted">${t("noData")}</p>`
@@ -44,15 +44,16 @@ export function Controls({ view }) {
   /** @param {"from" | "to"} name @param {string} value */
   const date = (name, value) => html`<${Field} type="date" label=${t(name)} value=${value}
     onChange=${(/** @type {ControlEvent} */ { currentTarget }) => currentTarget.value && setQuery({ [name]: currentTarget.value })} />`;
-  /** @param {typeof PERIODS[number]} it */
-  const periodText = (it) => (it === "7" || it === "30" || it === "90" ? t("lastDays", { count: Number(it) }) : t(it));
+  /** @param {typeof PERIODS[number]} period */
+  const periodText = (period) =>
+    period === "7" || period === "30" || period === "90" ? t("lastDays", { count: Number(period) }) : t(period);
   return html`<div class="controls" role="group" aria-label=${t("filters")}>
-    <${Select} label=${t("period")} value=${view.period} options=${PERIODS.map((it) => [it, periodText(it)])} onChange=${setPeriod} />
+    <${Select} label=${t("period")} value=${view.period} options=${PERIODS.map((period) => [period, periodText(period)])} onChange=${setPeriod} />
     ${view.period === "custom" && [date("from", fromDate), date("to", toDate)]}
-    <${Select} label=${t("timeZone")} value=${timeZone} options=${zones.map((it) => [it, it])} onChange=${(/** @type {string} */ zone) => setQuery({ zone })} />
-    <${Select} label=${t("interval")} value=${view.chosenInterval ?? ""} options=${[["", t("automatic")], ...INTERVALS.map((it) => [it, t(it)])]}
+    <${Select} label=${t("timeZone")} value=${timeZone} options=${zones.map((zone) => [zone, zone])} onChange=${(/** @type {string} */ zone) => setQuery({ zone })} />
+    <${Select} label=${t("interval")} value=${view.chosenInterval ?? ""} options=${[["", t("automatic")], ...INTERVALS.map((interval) => [interval, t(interval)])]}
       onChange=${(/** @type {string} */ interval) => setQuery({ interval })} />
-    <${Select} label=${t("groupBy")} value=${view.group ?? "none"} options=${[["none", t("noGrouping")], ...PROPERTIES.map((it) => [it, t(it)])]}
+    <${Select} label=${t("groupBy")} value=${view.group ?? "none"} options=${[["none", t("noGrouping")], ...PROPERTIES.map((property) => [property, t(property)])]}
       onChange=${(/** @type {string} */ group) => setQuery({ group })} />
     ${view.filters.map(({ property, value }) => {
       const name = `${t(property)}: ${keyText(property, value)}`;

@@ -21,7 +21,7 @@ export function DrillDown({ view, measure, scope: { fromWallMs, toWallMs, hourOf
     ...view.query,
     fromWallMs,
     toWallMs,
-    filters: [...view.query.filters, ...filters.map((it) => filterOf(it.property, it.value))],
+    filters: [...view.query.filters, ...filters.map((filter) => filterOf(filter.property, filter.value))],
   };
   const request = { query: narrowed, measure: measure.id, hourOfWeek };
   const { query, footer } = usePages(
@@ -43,16 +43,16 @@ export function DrillDown({ view, measure, scope: { fromWallMs, toWallMs, hourOf
     measure.unit === "REPORT_UNIT_RATIO" && value !== undefined
       ? t(value > 0 ? "yes" : "no")
       : valueText(measure, value);
-  /** @param {reporting.ReportedConversation} it */
-  const row = (it) => html`<tr key=${it.id}>
+  /** @param {reporting.ReportedConversation} conversation */
+  const row = (conversation) => html`<tr key=${conversation.id}>
     <th scope="row">${
-      it.isSample
+      conversation.isSample
         ? html`<span class="badge outline">${common("sampleData")}</span>`
-        : html`<a class="link" href="/${it.isTicket ? "tickets" : "conversations"}/${encodeURIComponent(it.id)}">${it.id}</a>`
+        : html`<a class="link" href="/${conversation.isTicket ? "tickets" : "conversations"}/${encodeURIComponent(conversation.id)}">${conversation.id}</a>`
     }</th>
-    <td class="num">${at(it.openedWallMs)}</td>
-    ${COLUMNS.map((property) => html`<td><span class="key clip">${it[property] ? keyText(property, it[property]) : UNKNOWN}</span></td>`)}
-    ${!isCount && html`<td class="n">${own(it.values[measure.id])}</td>`}
+    <td class="num">${at(conversation.openedWallMs)}</td>
+    ${COLUMNS.map((property) => html`<td><span class="key clip">${conversation[property] ? keyText(property, conversation[property]) : UNKNOWN}</span></td>`)}
+    ${!isCount && html`<td class="n">${own(conversation.values[measure.id])}</td>`}
   </tr>`;
   return html`<${Dialog} wide title=${measure.name} description=${description} onClose=${() => setQuery({ drill: "" })}>
     ${whenLoaded(
@@ -69,7 +69,7 @@ export function DrillDown({ view, measure, scope: { fromWallMs, toWallMs, hourOf
             : html`<div class="card">
               <div class="rows" role="region" aria-label=${measure.name} tabindex="0"><table class="table">
                 <thead><tr>
-                  ${["ID", t("opened"), ...COLUMNS.map((it) => t(it))].map((name) => html`<th scope="col">${name}</th>`)}
+                  ${["ID", t("opened"), ...COLUMNS.map((column) => t(column))].map((name) => html`<th scope="col">${name}</th>`)}
                   ${!isCount && html`<th scope="col" class="n">${measure.name}</th>`}
                 </tr></thead>
                 <tbody>${conversations.map(row)}</tbody>

@@ -36,7 +36,7 @@ async function exportTable({ tableQuery: query }) {
 /** @param {AbortSignal} signal */
 async function loadAgentNames(signal) {
   const { colleagues } = await connection.call("DeskService/GetDirectory", {}, { signal });
-  agentNames.value = new Map(colleagues.map((it) => [it.agent, it.displayName]));
+  agentNames.value = new Map(colleagues.map((colleague) => [colleague.agent, colleague.displayName]));
 }
 
 export function Screen() {

@@ -72,13 +72,13 @@ export function Trend({ view, measure, rows }) {
     {
       name: t("thisPeriod"),
       kind: measure.unit === "REPORT_UNIT_COUNT" ? "bar" : "line",
-      values: rows.map((it) => it.values[measure.id]),
+      values: rows.map((row) => row.values[measure.id]),
     },
-    { name: t("previousPeriod"), kind: "dashed", tone: "ink", values: rows.map((it) => it.previous[measure.id]) },
+    { name: t("previousPeriod"), kind: "dashed", tone: "ink", values: rows.map((row) => row.previous[measure.id]) },
   ];
   return html`<${Card} title=${t("overTime", { name: measure.name })} class="trend"><div class="body">
     <${Chart} label=${measure.name} series=${series} height=${204} format=${(/** @type {number} */ value) => valueText(measure, value)}
-      labels=${rows.map((it) => intervalText(it.fromWallMs, view))} ticks=${rows.map((it) => tickText(it.fromWallMs, view))}
+      labels=${rows.map((row) => intervalText(row.fromWallMs, view))} ticks=${rows.map((row) => tickText(row.fromWallMs, view))}
       onSelect=${(/** @type {number} */ at) => drillDown(measure.id, { line: rows[at] })} />
   </div><//>`;
 }
@@ -123,7 +123,7 @@ export function HeatMap({ measure, report }) {
 
 /** @param {{topics: import("../lib/hooks.js").Query<reporting.ListRisingTopicsResponse>}} props */
 export function RisingTopics({ topics }) {
-  /** @param {reporting.RisingTopic} it */
+  /** @param {reporting.RisingTopic} rising */
   const row = ({ topic, offered, previousOffered }) => html`<tr key=${topic}>
     <th scope="row"><span class="key clip">${keyText("topic", topic)}</span></th>
     <td class="n muted">${number(previousOffered)}</td>

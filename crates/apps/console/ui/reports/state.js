@@ -68,12 +68,12 @@ function datesOf(period, timeZone) {
 /** Reads the address. An unknown value selects the default. */
 export function readView() {
   const read = (/** @type {string} */ name) => route.value.query.get(name) ?? "";
-  const [period, timeZone] = [PERIODS.find((it) => it === read("period")) ?? "7", knownZone(read("zone"))];
+  const [period, timeZone] = [PERIODS.find((known) => known === read("period")) ?? "7", knownZone(read("zone"))];
   const [fromDate, toDate] = datesOf(period, timeZone);
   const days = 1 + (Date.parse(toDate) - Date.parse(fromDate)) / DAY_MS;
-  const chosenInterval = INTERVALS.find((it) => it === read("interval"));
+  const chosenInterval = INTERVALS.find((known) => known === read("interval"));
   const interval = chosenInterval ?? (days <= 2 ? "hour" : days <= 92 ? "day" : "week");
-  const group = read("group") === "none" ? undefined : (PROPERTIES.find((it) => it === read("group")) ?? "queue");
+  const group = read("group") === "none" ? undefined : (PROPERTIES.find((known) => known === read("group")) ?? "queue");
   const filters = PROPERTIES.filter(read).map((property) => ({ property, value: read(property) }));
   const isSplit = !group || read("split") !== "";
   const query = {
@@ -119,7 +119,7 @@ export function readDrillDown() {
   const scope = new URLSearchParams(route.value.query.get("drill") ?? "");
   const [, fromWallMs, toWallMs] = (scope.get("span")?.match(/^(\d{1,14})-(\d{1,14})$/) ?? []).map(Number);
   const hour = scope.get("hour")?.match(/^\d{1,3}$/)?.[0];
-  const filters = PROPERTIES.filter((it) => scope.has(it)).map((property) => ({
+  const filters = PROPERTIES.filter((property) => scope.has(property)).map((property) => ({
     property,
     value: scope.get(property) ?? "",
   }));

@@ -39,7 +39,7 @@ function edit({ subscriptions, emailAccounts }, view, reload, existing) {
     },
     fields: [
       field("name", shared("name"), { attributes: { required: true, maxlength: 80, readonly: !!existing } }),
-      field("period", t("frequency"), { options: PERIODS.map((it) => [it, t(it)]) }),
+      field("period", t("frequency"), { options: PERIODS.map((period) => [period, t(period)]) }),
       field("sendHour", t("sendHour", { zone: existing?.query?.timeZone ?? view.timeZone }), {
         kind: "number",
         attributes: { required: true, min: 0, max: 23 },
@@ -69,15 +69,15 @@ export function Subscriptions({ view }) {
     confirmAction(shared("removeQuestion", { name }), shared("irreversible"), common("remove"), () =>
       connection.call("ReportService/DeleteReportSubscription", { requestId: newId(), name }).then(reload),
     );
-  /** @param {reporting.ReportSubscription} it */
-  const row = (it) => html`<tr key=${it.name}>
-    <th scope="row"><span class="key clip">${plain(it.name)}</span></th>
-    <td>${t(PERIODS.find((period) => period === it.period) ?? PERIODS[0])}</td>
-    <td class="text">${plain(it.recipients.join(", "))}</td>
-    <td class="text">${dateTime(it.nextWallMs)}${it.lastError && html`<p class="toned bad sm">${plain(it.lastError)}</p>`}</td>
-    <td class="n"><${Menu} class="btn small square ghost" label=${common("actionsFor", { name: it.name })} items=${[
-      { label: shared("edit"), icon: "pencil", onSelect: () => data && edit(data, view, reload, it) },
-      { label: common("remove"), icon: "trash-2", onSelect: () => remove(it.name) },
+  /** @param {reporting.ReportSubscription} subscription */
+  const row = (subscription) => html`<tr key=${subscription.name}>
+    <th scope="row"><span class="key clip">${plain(subscription.name)}</span></th>
+    <td>${t(PERIODS.find((period) => period === subscription.period) ?? PERIODS[0])}</td>
+    <td class="text">${plain(subscription.recipients.join(", "))}</td>
+    <td class="text">${dateTime(subscription.nextWallMs)}${subscription.lastError && html`<p class="toned bad sm">${plain(subscription.lastError)}</p>`}</td>
+    <td class="n"><${Menu} class="btn small square ghost" label=${common("actionsFor", { name: subscription.name })} items=${[
+      { label: shared("edit"), icon: "pencil", onSelect: () => data && edit(data, view, reload, subscription) },
+      { label: common("remove"), icon: "trash-2", onSelect: () => remove(subscription.name) },
     ]}>${icon("ellipsis")}<//></td>
   </tr>`;
   const add = html`<button type="button" class="btn small" disabled=${!data?.emailAccounts.length} onClick=${() => data && edit(data, view, reload)}>

@@ -13,7 +13,7 @@ const HALF_HOUR_MS = 1_800_000;
 
 /** @param {View} view */
 const intervalsOf = ({ week, day, zone }) =>
-  week.coverage.filter((it) => dayOf(week.week, it.startWallMs, zone) === day);
+  week.coverage.filter((interval) => dayOf(week.week, interval.startWallMs, zone) === day);
 
 /** @param {View & {place: string, children: import("../lib/preact.js").Children}} props */
 export function Coverage({ place, children, ...view }) {
@@ -27,14 +27,20 @@ export function Coverage({ place, children, ...view }) {
   );
   /** @type {import("../components/chart.js").Series[]} */
   const series = [
-    { name: t("need"), kind: "line", tone: "ink", values: intervals.map((it) => it.needed) },
-    { name: t("scheduled"), kind: "bar", values: intervals.map((it) => it.needed - it.missing) },
-    { name: t("gap"), kind: "bar", tone: "bad", fill: "outline", values: intervals.map((it) => it.missing) },
+    { name: t("need"), kind: "line", tone: "ink", values: intervals.map((interval) => interval.needed) },
+    { name: t("scheduled"), kind: "bar", values: intervals.map((interval) => interval.needed - interval.missing) },
+    {
+      name: t("gap"),
+      kind: "bar",
+      tone: "bad",
+      fill: "outline",
+      values: intervals.map((interval) => interval.missing),
+    },
     {
       name: t("surplus"),
       kind: "bar",
       fill: "soft",
-      values: intervals.map((it) => Math.max(0, it.scheduled - it.needed + it.missing)),
+      values: intervals.map((interval) => Math.max(0, interval.scheduled - interval.needed + interval.missing)),
     },
   ];
   return html`<section class="card coverage" aria-label=${title}>
@@ -42,7 +48,7 @@ export function Coverage({ place, children, ...view }) {
     ${
       intervals.length === 0
         ? html`<${Empty} icon="chart-column" tone="neutral" title=${t("noForecast")} text=${week.forecastError || t("noForecastText")} />`
-        : html`<div class="body"><${Chart} label=${title} labels=${labels} ticks=${intervals.map((it) => clock(it.startWallMs, zone))} series=${series} height=${210}
+        : html`<div class="body"><${Chart} label=${title} labels=${labels} ticks=${intervals.map((interval) => clock(interval.startWallMs, zone))} series=${series} height=${210}
           note=${(/** @type {number} */ at) => t("expectedLevel", { level: percent(intervals[at]?.serviceLevel) })} /></div>`
     }
   </section>`;
@@ -56,18 +62,18 @@ export function Outlook(view) {
     t("outlookFor", { day: dayName(week.week, day, { weekday: "long" }) }),
   ];
   /** @param {(interval: workforce.CoverageInterval) => number} value */
-  const sum = (value) => intervals.reduce((total, it) => total + value(it), 0);
-  const contacts = sum((it) => it.contacts);
+  const sum = (value) => intervals.reduce((total, interval) => total + value(interval), 0);
+  const contacts = sum((interval) => interval.contacts);
   /** @param {"serviceLevel" | "serviceLevelWithoutGaps" | "handleSeconds"} key */
-  const mean = (key) => (contacts > 0 ? sum((it) => it.contacts * it[key]) / contacts : undefined);
+  const mean = (key) => (contacts > 0 ? sum((interval) => interval.contacts * interval[key]) / contacts : undefined);
   const [level, handleSeconds, target] = [mean("serviceLevel"), mean("handleSeconds"), week.serviceLevelTarget];
   const tone = level === undefined ? "neutral" : level >= target ? "ok" : level >= target - 0.15 ? "warn" : "bad";
   const hours = (/** @type {number} */ halfHours) => t("hours", { hours: Math.round(halfHours / 2) });
   const facts = [
     [t("contacts"), number(Math.round(contacts))],
     [t("handleTime"), stopwatch(handleSeconds && handleSeconds * 1000)],
-    [t("hoursNeeded"), hours(sum((it) => it.needed))],
-    [t("hoursScheduled"), hours(sum((it) => it.scheduled))],
+    [t("hoursNeeded"), hours(sum((interval) => interval.needed))],
+    [t("hoursScheduled"), hours(sum((interval) => interval.scheduled))],
   ];
   return html`<section class="card outlook" aria-label=${title}>
     <header><h2>${title}</h2></header>

@@ -30,7 +30,7 @@ function Fix({ view: { week, reload }, fix, row }) {
     shift: templateName(template),
   });
   // Overtime and call-ins change the published schedule.
-  const canApply = isShift || week.rows.some((it) => it.published);
+  const canApply = isShift || week.rows.some(({ published }) => published);
   const send = () =>
     isShift
       ? connection.call("ScheduleService/SetShift", {
@@ -75,8 +75,8 @@ export function Gaps(view) {
   const isPast = (/** @type {workforce.ScheduleGap} */ gap) => Number(Number(gap.endWallMs) <= connection.now());
   /** @param {workforce.ScheduleGap} gap */
   function item(gap) {
-    const [{ fix }, cause] = [gap, CAUSES.find((it) => it === gap.cause)];
-    const row = week.rows.find((it) => it.agent === fix?.agent);
+    const [{ fix }, cause] = [gap, CAUSES.find((known) => known === gap.cause)];
+    const row = week.rows.find((candidate) => candidate.agent === fix?.agent);
     return html`<li key="${gap.queue} ${gap.startWallMs} ${fix?.agent}">
       <p class="row"><b class="grow">${dayName(week.week, dayOf(week.week, gap.startWallMs, zone), { weekday: "short" })} ${clocks(gap, zone)}</b>
         <span class="badge ${isPast(gap) ? "neutral" : "bad"}">${t("short", { count: Math.ceil(gap.missing - 0.01) })}</span></p>

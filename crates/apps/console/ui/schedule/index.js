@@ -48,7 +48,7 @@ function publish({ week, revision, violations, rows }, site, reload) {
     submitLabel: t("publish"),
     intro:
       violations.length > 0 &&
-      html`<ul class="violations" tabindex="0" aria-label=${t("rules")}>${violations.map((it) => html`<li class="banner warn">${it.message}</li>`)}</ul>`,
+      html`<ul class="violations" tabindex="0" aria-label=${t("rules")}>${violations.map((violation) => html`<li class="banner warn">${violation.message}</li>`)}</ul>`,
     initial: { acceptViolations: false },
     fields: violations.length > 0 ? [field("acceptViolations", t("acceptViolations"), { kind: "flag" })] : [],
     submit: (values) =>
@@ -157,7 +157,7 @@ function Planner({ tabs }) {
     const place = (week.sites.find(({ id }) => id === request.site) ?? week.sites[0])?.name || zone;
     return html`<${JobResult} week=${week} /><div class="content plan">
       <${Coverage} ...${view} place=${place}>
-        <${Choice} name="queue" class="btn small" value=${request.queue} options=${[["", t("allQueues")], ...week.queues.map((it) => [it, it])]} />
+        <${Choice} name="queue" class="btn small" value=${request.queue} options=${[["", t("allQueues")], ...week.queues.map((queue) => [queue, queue])]} />
       <//>
       <${Outlook} ...${view} /><${Roster} ...${view} /><${Gaps} ...${view} />
     </div>`;

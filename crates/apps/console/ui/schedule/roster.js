@@ -16,7 +16,7 @@ import { DAYS, clock, clocks, dayName, dayOf, templateLook, templateName, toCloc
 
 const hours = (/** @type {number} */ minutes) => t("hours", { hours: Math.round(minutes / 6) / 10 });
 /** Returns the shift that stands for a day. The others are overtime, or what is left of a shift. @param {workforce.RosterDay} [day] */
-const mainShift = (day) => day?.shifts.find((it) => it.template) ?? day?.shifts[0];
+const mainShift = (day) => day?.shifts.find((shift) => shift.template) ?? day?.shifts[0];
 
 /** @param {View} view @param {workforce.RosterRow} row @param {number} day */
 function editShift({ week, settings, reload }, row, day) {
@@ -30,7 +30,7 @@ function editShift({ week, settings, reload }, row, day) {
     reserve: !!shift?.reserve,
   };
   const isWorked = (/** @type {unknown} */ values) => !!Object(values).template;
-  const pauses = shift?.activities.map((it) => `${it.title || t("break")} ${clocks(it, zone)}`);
+  const pauses = shift?.activities.map((activity) => `${activity.title || t("break")} ${clocks(activity, zone)}`);
   showForm({
     title: t("shiftOf", { name: row.displayName }),
     description: pauses?.join(" · "),
@@ -44,7 +44,7 @@ function editShift({ week, settings, reload }, row, day) {
       }),
       field("days", t("days"), {
         kind: "checks",
-        options: DAYS.map((it) => [String(it), dayName(week.week, it, { weekday: "short" })]),
+        options: DAYS.map((weekday) => [String(weekday), dayName(week.week, weekday, { weekday: "short" })]),
       }),
       field("start", t("start"), { hint: t("startHint"), attributes: { type: "time", step: 900 }, when: isWorked }),
       field("overtimeMinutes", t("overtimeMinutes"), {
@@ -82,22 +82,23 @@ function cell(view, row, at) {
   const [shift, shifts] = [mainShift(day), day?.shifts ?? []];
   const [look, name] = shift?.reserve
     ? ["reserve violet", /** @type {const} */ ("bell")]
-    : templateLook(settings.templates.find((it) => it.name === shift?.template));
+    : templateLook(settings.templates.find((template) => template.name === shift?.template));
   const text = shift
     ? shift.reserve
       ? t("reserve")
       : templateName(shift.template)
     : t(day?.timeOff ? "timeOff" : "rest");
-  const overtime = shifts.reduce((sum, it) => sum + it.overtimeMinutes, 0);
+  const overtime = shifts.reduce((sum, worked) => sum + worked.overtimeMinutes, 0);
   const broken = week.violations.filter(
-    (it) => it.agent === row.agent && shifts.some(({ startWallMs }) => startWallMs === it.startWallMs),
+    (violation) =>
+      violation.agent === row.agent && shifts.some(({ startWallMs }) => startWallMs === violation.startWallMs),
   );
   const isChanged = day?.changed && row.published;
   const details = [
     text,
-    ...shifts.map((it) => clocks(it, zone)),
+    ...shifts.map((worked) => clocks(worked, zone)),
     isChanged && t("unpublished"),
-    ...broken.map((it) => it.message),
+    ...broken.map((violation) => violation.message),
   ]
     .filter(Boolean)
     .join(", ");
@@ -105,14 +106,14 @@ function cell(view, row, at) {
     <button type="button" class="shift ${shift ? look : day?.timeOff ? "rest off" : "rest"} ${broken.length > 0 ? "broken" : ""} ${isChanged ? "changed" : ""}" title=${details}
       aria-label="${row.displayName}, ${dayName(week.week, at, { weekday: "long" })}: ${details}" onClick=${() => editShift(view, row, at)}>
       ${shift && icon(broken.length > 0 ? "triangle-alert" : name, "xs")}<span class="clip">${text}</span>
-      ${overtime > 0 ? html`<span class="badge overtime">+${hours(overtime)}</span>` : shift?.activities.some((it) => it.title) && icon("graduation-cap", "xs")}
+      ${overtime > 0 ? html`<span class="badge overtime">+${hours(overtime)}</span>` : shift?.activities.some((activity) => activity.title) && icon("graduation-cap", "xs")}
     </button>
   </td>`;
 }
 
 /** @param {View} view @param {number} day */
 function heading({ week, zone, day: selected }, day) {
-  const count = week.gaps.filter((it) => dayOf(week.week, it.startWallMs, zone) === day).length;
+  const count = week.gaps.filter((gap) => dayOf(week.week, gap.startWallMs, zone) === day).length;
   return html`<th scope="col" class="day ${day === selected ? "on" : ""}">
     <button type="button" class="row tight" aria-pressed=${day === selected} onClick=${() => setQuery({ day: String(day) })}>
       ${dayName(week.week, day, { weekday: "short" })} ${dayName(week.week, day, { day: "numeric" })}
@@ -127,15 +128,15 @@ export function Roster(view) {
   const used = settings.templates.filter(({ name }) =>
     week.rows.some((row) => row.days.some((day) => mainShift(day)?.template === name)),
   );
-  /** @param {workforce.ShiftTemplate} it */
-  function key(it) {
-    const [look, name] = templateLook(it);
-    return html`<li title=${templateName(it.name)}><span class="shift ${look}">${icon(name, "xs")}</span>${toClock(it.startMinute)}–${toClock(it.startMinute + it.minutes)}</li>`;
+  /** @param {workforce.ShiftTemplate} template */
+  function key(template) {
+    const [look, name] = templateLook(template);
+    return html`<li title=${templateName(template.name)}><span class="shift ${look}">${icon(name, "xs")}</span>${toClock(template.startMinute)}–${toClock(template.startMinute + template.minutes)}</li>`;
   }
   /** @param {workforce.RosterRow} row */
   function line(row) {
-    const hasOvertime = row.days.some((day) => day.shifts.some((it) => it.overtimeMinutes));
-    const tone = week.violations.some((it) => it.agent === row.agent)
+    const hasOvertime = row.days.some((day) => day.shifts.some((shift) => shift.overtimeMinutes));
+    const tone = week.violations.some((violation) => violation.agent === row.agent)
       ? "toned bad"
       : hasOvertime
         ? "toned warn"

@@ -32,22 +32,22 @@ const words = (text = "") => text.split(/[\s,]+/).filter(Boolean);
 /** @returns {Promise<{settings: Form, revision: Int64}>} */
 async function load() {
   const { settings, revision } = await connection.call("ScheduleService/GetScheduleSettings", {});
-  const templates = (settings?.templates ?? []).map((it) => ({
-    name: it.name,
-    start: toClock(it.startMinute),
-    minutes: String(it.minutes),
-    offsets: it.startOffsets.join(" "),
-    sites: it.sites.join(" "),
-    breaks: it.breaks
+  const templates = (settings?.templates ?? []).map((template) => ({
+    name: template.name,
+    start: toClock(template.startMinute),
+    minutes: String(template.minutes),
+    offsets: template.startOffsets.join(" "),
+    sites: template.sites.join(" "),
+    breaks: template.breaks
       .map((pause) => `${pause.minutes}${pause.paid ? "" : "*"}@${pause.earliestMinute}-${pause.latestMinute}`)
       .join(" "),
   }));
-  const contracts = (settings?.contracts ?? []).map((it) => ({
-    agent: it.agent,
-    min: String(it.minWeeklyHours),
-    max: String(it.maxWeeklyHours),
-    templates: it.templates.join(" "),
-    excluded: it.excluded ? "1" : "",
+  const contracts = (settings?.contracts ?? []).map((contract) => ({
+    agent: contract.agent,
+    min: String(contract.minWeeklyHours),
+    max: String(contract.maxWeeklyHours),
+    templates: contract.templates.join(" "),
+    excluded: contract.excluded ? "1" : "",
   }));
   return { settings: { rules: settings?.rules, advisory: !!settings?.advisory, templates, contracts }, revision };
 }
@@ -59,20 +59,20 @@ function save(form, revision) {
     const [minutes, earliestMinute, latestMinute] = text.split(/\D+/).map(Number);
     return { minutes, earliestMinute, latestMinute, paid: !text.includes("*") };
   }
-  const templates = form.templates.map((it) => ({
-    name: it.name,
-    startMinute: toMinute(it.start ?? ""),
-    minutes: Number(it.minutes),
-    startOffsets: words(it.offsets).map(Number),
-    sites: words(it.sites),
-    breaks: words(it.breaks).map(toBreak),
+  const templates = form.templates.map((template) => ({
+    name: template.name,
+    startMinute: toMinute(template.start ?? ""),
+    minutes: Number(template.minutes),
+    startOffsets: words(template.offsets).map(Number),
+    sites: words(template.sites),
+    breaks: words(template.breaks).map(toBreak),
   }));
-  const contracts = form.contracts.map((it) => ({
-    agent: it.agent,
-    minWeeklyHours: Number(it.min),
-    maxWeeklyHours: Number(it.max),
-    templates: words(it.templates),
-    excluded: !!it.excluded,
+  const contracts = form.contracts.map((contract) => ({
+    agent: contract.agent,
+    minWeeklyHours: Number(contract.min),
+    maxWeeklyHours: Number(contract.max),
+    templates: words(contract.templates),
+    excluded: !!contract.excluded,
   }));
   return connection.call("ScheduleService/SetScheduleSettings", {
     requestId: newId(),

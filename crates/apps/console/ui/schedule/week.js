@@ -36,7 +36,7 @@ export const zoneOf = (week, site) => week.sites.find(({ id }) => id === site)?.
 
 /** Translates the name of a default template. @param {string} name */
 export function templateName(name) {
-  const known = TEMPLATE_NAMES.find((it) => it === name);
+  const known = TEMPLATE_NAMES.find((candidate) => candidate === name);
   return known ? t(known) : name || t("extra");
 }
 

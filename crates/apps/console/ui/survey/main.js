@@ -8,6 +8,7 @@ import { Problem, applyAppearance, hostLanguages } from "../widget/parts.js";
 import { Survey } from "./form.js";
 import { t } from "./messages.js";
 
+const TEXTS_PATIENCE_MS = 2_000;
 const token = location.hash.slice(1);
 const wantedLanguages = signal(hostLanguages());
 /** @type {Record<string, "closed" | "invalid">} */
@@ -19,7 +20,9 @@ async function load(signal) {
   if (found.survey?.language) {
     wantedLanguages.value = [found.survey.language, ...navigator.languages];
     // The questions wait for their texts, so that they do not appear in another language first.
-    await loadTexts(matchLanguage(wantedLanguages.value), ["widget", "customer"]).catch(console.error);
+    await loadTexts(matchLanguage(wantedLanguages.value), ["widget", "customer"], TEXTS_PATIENCE_MS).catch(
+      console.error,
+    );
   }
   return found;
 }

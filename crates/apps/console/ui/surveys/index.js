@@ -37,7 +37,9 @@ export function Screen() {
   ];
   const days = PERIODS.find((period) => period === query.get("days")) ?? "7";
   const directory = useQuery((signal) => connection.call("DeskService/GetDirectory", {}, { signal }), []).data;
-  const agents = (directory?.colleagues ?? []).filter((it) => it.agent).map((it) => [it.agent, it.displayName]);
+  const agents = (directory?.colleagues ?? [])
+    .filter((colleague) => colleague.agent)
+    .map((colleague) => [colleague.agent, colleague.displayName]);
   // The period is counted back from each request.
   const filter = () =>
     surveyId
@@ -57,10 +59,10 @@ export function Screen() {
         surveyId
           ? html`<p class="row"><b class="clip">${plain(surveyId)}</b><a class="link row tight" href="/surveys">${icon("x", "s")}${t("showAll")}</a></p>`
           : html`<div class="filters" role="group" aria-label=${t("filters")}>
-            <${Filter} name="days" label=${t("period")} value=${days} options=${PERIODS.map((it) => [it, t(it === "1" ? "lastDay" : "lastDays", { count: Number(it) })])} />
+            <${Filter} name="days" label=${t("period")} value=${days} options=${PERIODS.map((period) => [period, t(period === "1" ? "lastDay" : "lastDays", { count: Number(period) })])} />
             <${Filter} name="score" label=${t("score")} value=${score}
               options=${[everything, ["bad", t("badScores")], ["okay", t("okayScores")], ["good", t("goodScores")]]} />
-            <${Filter} name="queue" label=${t("queue")} value=${queue} options=${[everything, ...(directory?.queues ?? []).map((it) => [it.queue, it.queue])]} />
+            <${Filter} name="queue" label=${t("queue")} value=${queue} options=${[everything, ...(directory?.queues ?? []).map((entry) => [entry.queue, entry.queue])]} />
             <${Filter} name="agent" label=${t("agent")} value=${agent} options=${[everything, ...agents]} />
             <${Checkbox} label=${t("commented")} checked=${!!commented} onChange=${() => setQuery({ commented: commented ? "" : "1" })} />
           </div>

@@ -58,7 +58,7 @@ function AccountPage({ account }) {
     ${whenLoaded(
       query,
       ([initial, accounts]) => html`<${RevisionForm} initial=${initial} load=${load} save=${save}
-        groups=${groups(!!initial.settings?.invitations || accounts.some((it) => it.account === account && it.adapter))} />`,
+        groups=${groups(!!initial.settings?.invitations || accounts.some((candidate) => candidate.account === account && candidate.adapter))} />`,
     )}
   <//>`;
 }

@@ -60,7 +60,7 @@ export function NewMessageDialog({ onClose }) {
     const users = colleagues.filter(({ user }) => user);
     return html`<${PartialBanner} cells=${missingCells} />
       <p class="muted sm" role="status">${users.length > 0 ? t("matches", { count: users.length }) : t("noMatches")}</p>
-      <ul aria-label=${t("colleagues")}>${users.map((it) => html`<${Match} key=${it.user} colleague=${it} onSelect=${onClose} />`)}</ul>`;
+      <ul aria-label=${t("colleagues")}>${users.map((colleague) => html`<${Match} key=${colleague.user} colleague=${colleague} onSelect=${onClose} />`)}</ul>`;
   }
   return html`<${Dialog} title=${t("newMessage")} onClose=${onClose}>
     <${Field} label=${t("search")} type="search" autocomplete="off" maxlength="64" onKeyDown=${onKeyDown}

@@ -112,7 +112,7 @@ function useScroll(oldest, pendingCount) {
 /** @param {{room: teamchat.Room, history: import("./history.js").RoomHistory, focusComposer: () => void}} props */
 export function Log({ room, history, focusComposer }) {
   const messages = history.messages.value ?? [];
-  const pending = outbox.value.filter((it) => it.room === room.room);
+  const pending = outbox.value.filter((post) => post.room === room.room);
   const [newest, unread] = [Number(messages.at(-1)?.number ?? 0), Number(room.unread)];
   const [firstUnread] = useState(unread > 0 ? Number(room.lastMessage?.number) - unread + 1 : 0);
   const scroll = useScroll(Number(messages[0]?.number ?? 0), pending.length);
@@ -133,7 +133,7 @@ export function Log({ room, history, focusComposer }) {
       ${history.hasEarlier.value && html`<button type="button" class="btn small earlier" aria-busy=${earlier.busy} onClick=${showEarlier}>${t("earlier")}</button>`}
       ${messages.length + pending.length === 0 && html`<${Empty} icon="message-circle" title=${t("empty")} text=${t("emptyText")} />`}
       ${rendered}
-      ${pending.map((it) => html`<${PendingPost} key=${it.requestId} pending=${it} onAction=${focusComposer} />`)}
+      ${pending.map((post) => html`<${PendingPost} key=${post.requestId} pending=${post} onAction=${focusComposer} />`)}
     </div>
     ${
       !scroll.isAtEnd &&

@@ -80,7 +80,7 @@ export function takeBack({ requestId, room, text }) {
 export function settle(room, messages) {
   const newest = Number(messages.at(-1)?.number ?? 0);
   const hasArrived = (/** @type {Pending} */ { requestId, number = Infinity }) =>
-    number <= newest || messages.some((it) => it.requestId === requestId);
+    number <= newest || messages.some((message) => message.requestId === requestId);
   const remaining = outbox.peek().filter((pending) => pending.room !== room || !hasArrived(pending));
   if (remaining.length < outbox.peek().length) outbox.value = remaining;
 }

@@ -47,7 +47,7 @@ export function roomName({ room, displayName }) {
 /** Shows a toast for each announcement or direct message that is new. @param {teamchat.Room[]} before @param {teamchat.Room[]} after */
 function notify(before, after) {
   for (const { room, unread, lastMessage: last } of after) {
-    const known = Number(before.find((it) => it.room === room)?.lastMessage?.number ?? 0);
+    const known = Number(before.find((earlier) => earlier.room === room)?.lastMessage?.number ?? 0);
     if (!last || Number(last.number) <= known || Number(unread) === 0 || last.user === me().name) continue;
     const characters = [...last.text];
     const text =

@@ -77,17 +77,17 @@ export function Compensations({ ticket }) {
     state === "COMPENSATION_STATE_PENDING" && hasRole("ROLE_SUPERVISOR") && requestedBy !== me().name;
   return html`<${Section} title=${t("compensation")} aside=${sectionButton(ticket, t("addCompensation"), () => requestCompensation(ticketId))}>
     ${compensations.map(
-      (it) => html`<div key=${it.number} class="record">
-        <p class="row"><b class="grow num">${money(it.amountMinor, it.currency)}</b>${stateBadge(it.state)}</p>
-        <${MessageText} text=${it.reason} />
+      (compensation) => html`<div key=${compensation.number} class="record">
+        <p class="row"><b class="grow num">${money(compensation.amountMinor, compensation.currency)}</b>${stateBadge(compensation.state)}</p>
+        <${MessageText} text=${compensation.reason} />
         <p class="muted sm wrap">
-          ${t("requestedBy", { name: userName(it.requestedBy) })}${it.decidedBy && ` · ${t("decidedBy", { name: userName(it.decidedBy) })}`}
+          ${t("requestedBy", { name: userName(compensation.requestedBy) })}${compensation.decidedBy && ` · ${t("decidedBy", { name: userName(compensation.decidedBy) })}`}
         </p>
         ${
-          canDecide(it) &&
+          canDecide(compensation) &&
           html`<p class="row">
-            <button type="button" class="btn small primary" onClick=${() => decide(ticketId, it, true)}>${t("approve")}</button>
-            <button type="button" class="btn small" onClick=${() => decide(ticketId, it, false)}>${t("reject")}</button>
+            <button type="button" class="btn small primary" onClick=${() => decide(ticketId, compensation, true)}>${t("approve")}</button>
+            <button type="button" class="btn small" onClick=${() => decide(ticketId, compensation, false)}>${t("reject")}</button>
           </p>`
         }
       </div>`,
@@ -118,19 +118,19 @@ export function FollowUps({ ticket }) {
     write("TicketService/CancelFollowUp", { ticketId: ticket.ticketId, number }).catch(toastError);
   return html`<${Section} title=${t("followUps")} aside=${sectionButton(ticket, t("scheduleFollowUp"), () => scheduleFollowUp(ticket))}>
     ${ticket.followUps.map(
-      (it) => html`<div key=${it.number} class="record">
-        <p class="row"><b class="grow">${dateTime(it.dueWallMs, { timeZoneName: "short" })}</b>${stateBadge(it.state)}</p>
-        <${MessageText} text=${it.note} />
+      (followUp) => html`<div key=${followUp.number} class="record">
+        <p class="row"><b class="grow">${dateTime(followUp.dueWallMs, { timeZoneName: "short" })}</b>${stateBadge(followUp.state)}</p>
+        <${MessageText} text=${followUp.note} />
         <p class="row muted sm">
-          <span class="grow clip">${plain(userName(it.user))}</span>
+          <span class="grow clip">${plain(userName(followUp.user))}</span>
           ${
-            it.state === "TICKET_FOLLOW_UP_STATE_SCHEDULED" &&
-            html`<button type="button" class="btn small" onClick=${() => cancel(it.number)}>
+            followUp.state === "TICKET_FOLLOW_UP_STATE_SCHEDULED" &&
+            html`<button type="button" class="btn small" onClick=${() => cancel(followUp.number)}>
               ${t("cancelFollowUp")}
             </button>`
           }
         </p>
-        ${it.conversationId && conversationLink(it.conversationId)}
+        ${followUp.conversationId && conversationLink(followUp.conversationId)}
       </div>`,
     )}
   <//>`;

@@ -28,7 +28,7 @@ const SUGGESTIONS_MAX = 6;
 /** Uploads the files of both drafts, and returns those of one. @param {string} ticketId @param {boolean} isPublic */
 function useFiles(ticketId, isPublic) {
   const [all, setAll] = useState(/** @type {DraftFile[]} */ ([]));
-  const files = all.filter((it) => it.isPublic === isPublic);
+  const files = all.filter((entry) => entry.isPublic === isPublic);
   /** @param {File[]} gone */
   const remove = (gone) => setAll((old) => old.filter(({ file }) => !gone.includes(file)));
   /** @param {File} file */
@@ -36,7 +36,7 @@ function useFiles(ticketId, isPublic) {
     setAll((old) => [...old, { file, isPublic }]);
     const result = await uploadTicketFile(ticketId, file).catch(toApiError);
     if (!(result instanceof ApiError))
-      return setAll((old) => old.map((it) => (it.file === file ? { ...it, id: result.id } : it)));
+      return setAll((old) => old.map((entry) => (entry.file === file ? { ...entry, id: result.id } : entry)));
     remove([file]);
     toast(problemText(file.name, result), "bad");
   }

@@ -31,7 +31,10 @@ function customerFields({ conversationId, parentId, profile }) {
   if (profile) {
     return [
       field("identity", t("customer"), {
-        options: profile.identities.map((it, at) => [String(at), `${addressText(it)} · ${it.account}`]),
+        options: profile.identities.map((identity, at) => [
+          String(at),
+          `${addressText(identity)} · ${identity.account}`,
+        ]),
       }),
       level,
     ];

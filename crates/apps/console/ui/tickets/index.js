@@ -45,7 +45,7 @@ export function Screen() {
   function content() {
     if (selected === "notifications") return html`<${Notifications} />`;
     if (selected) return html`<${TicketPage} key=${selected} ticketId=${selected} />`;
-    const view = views.data?.views.find((it) => it.viewId === viewId);
+    const view = views.data?.views.find((candidate) => candidate.viewId === viewId);
     return html`<${TicketList} key=${`${viewId}\n${text.trim()}`} viewId=${viewId} view=${view} query=${text.trim()} />`;
   }
   return html`<main ref=${main} class="tickets ${selected && selected !== "notifications" ? "has-selection" : ""}">

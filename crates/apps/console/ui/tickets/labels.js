@@ -50,7 +50,7 @@ export function nameIn(list, key) {
 
 /** @param {string} user */
 export function userName(user) {
-  return catalog.value?.staff.find((it) => it.user === user)?.displayName || user;
+  return catalog.value?.staff.find((member) => member.user === user)?.displayName || user;
 }
 
 /** @param {tickets.Ticket} ticket */

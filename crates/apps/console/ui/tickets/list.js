@@ -25,6 +25,7 @@ import {
 import { t } from "./messages.js";
 import { deleteView, editView } from "./views.js";
 
+const PAGE_SIZE = 50;
 const POLL_MS = 8_000;
 const TYPING_MS = 200;
 
@@ -91,7 +92,8 @@ export function TicketList({ viewId, view, query }) {
   const { query: page, footer } = usePages(
     async (pageToken, signal) => {
       if (query) await sleep(TYPING_MS, signal);
-      return connection.call("TicketService/ListTickets", { viewId, filter: { query }, pageToken }, { signal });
+      const request = { viewId, filter: { query }, pageSize: PAGE_SIZE, pageToken };
+      return connection.call("TicketService/ListTickets", request, { signal });
     },
     ({ tickets }) => tickets,
   );
@@ -104,6 +106,9 @@ export function TicketList({ viewId, view, query }) {
   }, [page.data]);
   const title = query ? t("searchResults") : view ? viewName(view) : t("views");
   const chosen = page.data?.tickets.filter((ticket) => selected.includes(ticket.ticketId)) ?? [];
+  // A search has only one page, even if it is saved as a view.
+  const isSearch = !!(query || view?.filter?.query);
+  const isFull = page.data?.tickets.length === PAGE_SIZE;
   return html`<header class="bar">
       <h2 class="grow clip">${plain(title)}</h2>
       ${chosen.length > 0 ? html`<${BulkActions} chosen=${chosen} onDone=${setSelected} />` : html`<${ViewActions} view=${view} query=${query} />`}
@@ -122,5 +127,5 @@ export function TicketList({ viewId, view, query }) {
         }`,
     )}
     </div>
-    ${!query && footer}`;
+    ${isSearch ? isFull && html`<footer><span class="muted">${t("bestMatches", { limit: PAGE_SIZE })}</span></footer>` : footer}`;
 }

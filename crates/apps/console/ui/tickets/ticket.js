@@ -49,7 +49,7 @@ function Header({ ticket }) {
 function Conflict({ entries }) {
   return html`<div class="banner warn conflict" role="alert">${icon("triangle-alert")}<div class="grow wrap">
     <p><strong>${t("conflictTitle")}</strong></p>
-    <ul>${entries.slice(-5).map((entry) => html`<li>${plain(actorName(entry))}: ${entry.changes.map((it) => changeText(it, entry)).join("; ")}</li>`)}</ul>
+    <ul>${entries.slice(-5).map((entry) => html`<li>${plain(actorName(entry))}: ${entry.changes.map((change) => changeText(change, entry)).join("; ")}</li>`)}</ul>
     <p>${t("conflictText")}</p>
   </div></div>`;
 }

@@ -55,7 +55,8 @@ export function changeText({ field, from, to }, { kind }) {
 /** @param {Props} props */
 function HistoryEntry({ ticket, entry }) {
   const { kind, text, changes, number } = entry;
-  const compensation = kind === "ENTRY_KIND_COMPENSATION" && ticket.compensations.find((it) => it.number === number);
+  const compensation =
+    kind === "ENTRY_KIND_COMPENSATION" && ticket.compensations.find((candidate) => candidate.number === number);
   const values = {
     target: label(text),
     amount: compensation ? money(compensation.amountMinor, compensation.currency) : "",

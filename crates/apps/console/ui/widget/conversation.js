@@ -112,7 +112,7 @@ export class Conversation {
       const signal = AbortSignal.any([following.signal, attempt.signal]);
       const error = await connection
         .stream("ConversationService/StreamConversation", request, onResponse, signal)
-        .catch((it) => it);
+        .catch((thrown) => thrown);
       if (following.signal.aborted) return;
       if (["CONVERSATION_NOT_FOUND", "CONVERSATION_LOST"].includes(error?.reason)) return this.select("");
       if (error?.reason === "CURSOR_OUT_OF_RANGE") received.length = 0;

@@ -135,7 +135,7 @@ function Shifts({ tabs }) {
     [],
     60_000,
   ).data;
-  const today = adherence?.agents.find((it) => it.agent?.id === me().agent)?.today;
+  const today = adherence?.agents.find((row) => row.agent?.id === me().agent)?.today;
   const requests = useRequests(true);
   const timeZone = query.data?.timeZone ?? BROWSER_ZONE;
   const first = addDays(localTime(connection.now(), timeZone).slice(0, 10), offset);

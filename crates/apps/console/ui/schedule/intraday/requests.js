@@ -78,7 +78,7 @@ function Request({ request, timeZone, onChange }) {
     );
   const isSwap = kind === "SHIFT_REQUEST_KIND_SWAP";
   const people = (agent ? [agent, ...(isSwap ? recipients : [])] : recipients)
-    .map((it) => it.displayName)
+    .map((colleague) => colleague.displayName)
     .join(isSwap ? " ⇄ " : ", ");
   const returned = { startWallMs: request.returnStartWallMs, endWallMs: request.returnEndWallMs };
   return html`<li>
@@ -111,7 +111,7 @@ export function Requests({ query, timeZone, onChange }) {
     ${whenLoaded(query, ({ requests }) =>
       requests.length === 0
         ? html`<${Empty} icon="inbox" title=${t("noRequests")} />`
-        : html`<ul>${requests.map((it) => html`<${Request} key=${it.id} request=${it} timeZone=${timeZone} onChange=${onChange} />`)}</ul>`,
+        : html`<ul>${requests.map((request) => html`<${Request} key=${request.id} request=${request} timeZone=${timeZone} onChange=${onChange} />`)}</ul>`,
     )}
   </section>`;
 }

@@ -43,7 +43,7 @@ function CoverDialog({ site, isCallIn, onClose }) {
     }} />`;
   const toggle = (/** @type {string} */ id) =>
     setRecipients(
-      isCallIn ? [id] : recipients.includes(id) ? recipients.filter((it) => it !== id) : [...recipients, id],
+      isCallIn ? [id] : recipients.includes(id) ? recipients.filter((other) => other !== id) : [...recipients, id],
     );
   const submit = (/** @type {Record<string, string>} */ { note }) =>
     createRequest({
@@ -59,7 +59,7 @@ function CoverDialog({ site, isCallIn, onClose }) {
       query.error
         ? html`<${ErrorBanner} error=${query.error} />`
         : whenLoaded(query, ({ candidates }) => {
-            const shown = candidates.filter((it) => it.reserve || !isCallIn);
+            const shown = candidates.filter((candidate) => candidate.reserve || !isCallIn);
             return shown.length === 0
               ? html`<p class="muted">${t("noCandidates")}</p>`
               : html`<div class="candidates" role="group" aria-label=${t("agent")}>

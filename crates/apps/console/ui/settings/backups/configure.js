@@ -157,7 +157,7 @@ function intervalOptions(storedMs) {
 function fieldGroups(stored) {
   /** @param {string} cell */
   function cellGroup(cell) {
-    const home = stored.homes.find((it) => it.cell === cell)?.home;
+    const home = stored.homes.find((entry) => entry.cell === cell)?.home;
     const text = home && t("cellText", { site: connection.siteName(home) });
     return {
       title: t("cellTitle", { cell }),

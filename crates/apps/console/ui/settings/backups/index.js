@@ -53,8 +53,10 @@ const quote = (text) => (/^[\w/:.@=+-]+$/.test(text) ? text : `'${text.replaceAl
 /** @param {backup.Backup} backup @param {backup.BackupSettings} [settings] */
 function restoreCommand({ backupId, parts }, settings) {
   const urls = [...new Set(parts.map(({ url }) => url))];
-  const destinations = [settings, ...(settings?.cells ?? [])].map((it) => it?.destination);
-  const bucket = destinations.find((it) => it?.url.startsWith("s3://") && urls.includes(it.url));
+  const destinations = [settings, ...(settings?.cells ?? [])].map((scope) => scope?.destination);
+  const bucket = destinations.find(
+    (destination) => destination?.url.startsWith("s3://") && urls.includes(destination.url),
+  );
   const flags = [
     ...urls.map((url) => ["--from", url]),
     ["--endpoint", bucket?.endpoint],

@@ -76,7 +76,7 @@ function connectionGroup({ settings, secretOptionsSet }, adapters) {
   return {
     title: t("connection"),
     text: t("connectionText"),
-    fields: [choice, ...adapters.flatMap((it) => optionFields(it, []))],
+    fields: [choice, ...adapters.flatMap((adapter) => optionFields(adapter, []))],
   };
 }
 

@@ -94,33 +94,33 @@ function describe(parts) {
 }
 
 /** @param {{conditions?: tickets.TicketConditions}} entry */
-function conditionsText({ conditions: it }) {
+function conditionsText({ conditions }) {
   return (
-    (it &&
+    (conditions &&
       describe([
-        [tickets("status"), it.statuses.map((value) => label(value))],
-        [tickets("priority"), it.priorities.map((value) => label(value))],
-        [tickets("type"), it.types.map((key) => nameIn("types", key))],
-        [tickets("department"), it.departments.map((key) => nameIn("departments", key))],
-        [tickets("source"), it.sources.map((value) => label(value))],
-        [tickets("account"), it.accounts],
-        [tickets("customerLevel"), it.customerLevels],
-        [tickets("tags"), it.tags],
+        [tickets("status"), conditions.statuses.map((value) => label(value))],
+        [tickets("priority"), conditions.priorities.map((value) => label(value))],
+        [tickets("type"), conditions.types.map((key) => nameIn("types", key))],
+        [tickets("department"), conditions.departments.map((key) => nameIn("departments", key))],
+        [tickets("source"), conditions.sources.map((value) => label(value))],
+        [tickets("account"), conditions.accounts],
+        [tickets("customerLevel"), conditions.customerLevels],
+        [tickets("tags"), conditions.tags],
       ])) ||
     t("allTickets")
   );
 }
 
 /** @param {{changes?: tickets.TicketChanges, notify?: string[]}} entry */
-function changesText({ changes: it, notify = [] }) {
+function changesText({ changes, notify = [] }) {
   return describe([
-    [tickets("status"), [it && label(it.status, {}, "")]],
-    [tickets("priority"), [it && label(it.priority, {}, "")]],
-    [tickets("type"), [nameIn("types", it?.type ?? "")]],
-    [tickets("department"), [nameIn("departments", it?.department ?? "")]],
-    [tickets("assignee"), [it?.assignee === "" ? tickets("unassigned") : userName(it?.assignee ?? "")]],
-    [tickets("addTags"), it?.addTags ?? []],
-    [tickets("removeTags"), it?.removeTags ?? []],
+    [tickets("status"), [changes && label(changes.status, {}, "")]],
+    [tickets("priority"), [changes && label(changes.priority, {}, "")]],
+    [tickets("type"), [nameIn("types", changes?.type ?? "")]],
+    [tickets("department"), [nameIn("departments", changes?.department ?? "")]],
+    [tickets("assignee"), [changes?.assignee === "" ? tickets("unassigned") : userName(changes?.assignee ?? "")]],
+    [tickets("addTags"), changes?.addTags ?? []],
+    [tickets("removeTags"), changes?.removeTags ?? []],
     [t("notify"), notify.map(userName)],
   ]);
 }
@@ -129,11 +129,11 @@ function changesText({ changes: it, notify = [] }) {
 const departments = {
   blank: {},
   columns: () => [
-    [shared("visibility"), (it) => t(it.private ? "membersOnly" : "allStaff")],
-    [t("members"), (it) => userNames(it.members)],
-    [tickets("tierNumber", { tier: 1 }), (it) => userNames(it.tier1)],
-    [tickets("tierNumber", { tier: 2 }), (it) => userNames(it.tier2)],
-    [tickets("tierNumber", { tier: 3 }), (it) => userNames(it.tier3)],
+    [shared("visibility"), (department) => t(department.private ? "membersOnly" : "allStaff")],
+    [t("members"), (department) => userNames(department.members)],
+    [tickets("tierNumber", { tier: 1 }), (department) => userNames(department.tier1)],
+    [tickets("tierNumber", { tier: 2 }), (department) => userNames(department.tier2)],
+    [tickets("tierNumber", { tier: 3 }), (department) => userNames(department.tier3)],
   ],
   fields: (entry) => [
     nameField(),
@@ -149,7 +149,7 @@ const departments = {
 /** @type {ListSpec<tickets.TicketType>} */
 const types = {
   blank: {},
-  columns: () => [[t("key"), (it) => it.key]],
+  columns: () => [[t("key"), (entry) => entry.key]],
   fields: (entry) => [nameField(), keyField(entry)],
 };
 
@@ -157,9 +157,9 @@ const types = {
 const fields = {
   blank: { kind: "FIELD_KIND_TEXT" },
   columns: () => [
-    [t("key"), (it) => it.key],
-    [t("valueKind"), (it) => it.options.join(", ") || optionName(FIELD_KINDS, it.kind)],
-    [tickets("requiredToResolve"), (it) => (it.required ? t("yes") : "")],
+    [t("key"), (customField) => customField.key],
+    [t("valueKind"), (customField) => customField.options.join(", ") || optionName(FIELD_KINDS, customField.kind)],
+    [tickets("requiredToResolve"), (customField) => (customField.required ? t("yes") : "")],
   ],
   fields: (entry) => [
     nameField(),
@@ -190,7 +190,7 @@ const dispatchRules = {
 const automationRules = {
   blank: { trigger: "RULE_TRIGGER_MATCHED" },
   columns: () => [
-    [t("trigger"), (it) => optionName(RULE_TRIGGERS, it.trigger)],
+    [t("trigger"), (rule) => optionName(RULE_TRIGGERS, rule.trigger)],
     [t("conditions"), conditionsText],
     [t("changes"), changesText],
   ],
@@ -211,8 +211,8 @@ const hasValue = (trigger) =>
 const conversationRules = {
   blank: { trigger: "CONVERSATION_TRIGGER_OFFLINE_MESSAGE" },
   columns: () => [
-    [t("trigger"), (it) => [optionName(CONVERSATION_TRIGGERS, it.trigger), it.value].filter(Boolean).join(": ")],
-    [t("queues"), (it) => it.queues.join(", ") || shared("any")],
+    [t("trigger"), (rule) => [optionName(CONVERSATION_TRIGGERS, rule.trigger), rule.value].filter(Boolean).join(": ")],
+    [t("queues"), (rule) => rule.queues.join(", ") || shared("any")],
     [t("changes"), changesText],
   ],
   fields: (entry) => [
@@ -232,9 +232,9 @@ const slaPolicies = {
   blank: { firstResponseMinutes: 60, resolutionMinutes: 480, warningPercent: 80, escalationMinutes: 60 },
   columns: () => [
     [t("conditions"), conditionsText],
-    [tickets("first_response"), (it) => target(it.firstResponseMinutes)],
-    [tickets("resolution"), (it) => target(it.resolutionMinutes)],
-    [t("hours"), (it) => it.hours || t("always")],
+    [tickets("first_response"), (policy) => target(policy.firstResponseMinutes)],
+    [tickets("resolution"), (policy) => target(policy.resolutionMinutes)],
+    [t("hours"), (policy) => policy.hours || t("always")],
   ],
   fields: (entry) => [
     nameField(),

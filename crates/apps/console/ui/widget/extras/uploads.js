@@ -22,7 +22,9 @@ export const isUploading = (file) => !file.attachment && !file.error;
 export async function startUpload(session, upload) {
   /** @param {DraftFile} result */
   const show = (result) =>
-    (session.files.value = session.files.peek().map((it) => (it.upload === upload ? { upload, ...result } : it)));
+    (session.files.value = session.files
+      .peek()
+      .map((entry) => (entry.upload === upload ? { upload, ...result } : entry)));
   const signal = AbortSignal.any([session.signal, upload.stop.signal]);
   upload.progress.value = 0;
   show({});
@@ -52,7 +54,7 @@ export function addFiles(session, files) {
 export function removeFile(session, file) {
   file.upload?.stop.abort();
   obstacle.value = "";
-  session.files.value = session.files.peek().filter((it) => it !== file);
+  session.files.value = session.files.peek().filter((other) => other !== file);
 }
 
 /**
