@@ -177,7 +177,7 @@ struct SetArgs {
     /// Whether a handoff outside opening hours creates a ticket instead of waiting in the queue.
     #[arg(long, value_name = "BOOL")]
     ticket_when_closed: Option<bool>,
-    /// Reply to a customer's greeting, for en, de, zh-Hans or zh-Hant. Repeatable.
+    /// Reply to a customer's greeting, in a supported language such as en. Repeatable.
     #[arg(long, value_name = "LANGUAGE=TEXT", value_parser = parse_pair)]
     greeting: Vec<(String, String)>,
     /// Question that the greeting offers. Repeatable. Replaces that language's suggestions, and an

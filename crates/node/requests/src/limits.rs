@@ -39,8 +39,10 @@ pub const UNARY_DEADLINE: Duration = Duration::from_secs(10);
 /// The round-trip time between the most distant sites is 220 ms, or twice that with one
 /// retransmission. The margin is capped at a quarter of the client's timeout.
 pub const DEADLINE_MARGIN: Duration = Duration::from_millis(500);
-/// How long a call to several cells waits for each one before reporting it as missing. Longer than
-/// an election under the slowest timing profile.
+/// The longest that the edge waits for each of several cells before reporting it as missing. Longer
+/// than an election under the slowest timing profile. The caller's deadline shortens it.
+///
+/// A service's own timeout is not shortened in this way, so services use `service_kit::CELL_WAIT`.
 pub const CELLS_WAIT: Duration = Duration::from_secs(5);
 /// How long a check of a new routing configuration waits to read the cluster's active configuration
 /// before it uses this node's possibly stale copy.

@@ -7,7 +7,7 @@ use proto_api::v1::author::Kind;
 use proto_api::v1::{Message, Refusal};
 use requests::errors::field_invalid;
 use serde_json::{Value, json};
-use service_kit::{ArticleMatch, ChatMessage, ChatRequest, ChatRole, truncate};
+use service_kit::{ArticleMatch, ChatMessage, ChatRequest, ChatRole, locales, truncate};
 use types::routing_config::{AgentProfile, Residency, RoutingConfig};
 
 use crate::MODEL_TIMEOUT;
@@ -39,8 +39,7 @@ pub(crate) fn is_language(config: &RoutingConfig, tag: &str) -> bool {
 }
 
 fn is_same_language(one: &str, other: &str) -> bool {
-    let primary = |tag: &str| tag.split('-').next().map(str::to_ascii_lowercase);
-    primary(one) == primary(other)
+    locales::fit(one, other).is_some()
 }
 
 /// Names a language for a prompt, as in `German (de-AT)`.

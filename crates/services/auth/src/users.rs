@@ -66,7 +66,8 @@ impl User {
     }
 
     pub(crate) fn set_password(&mut self, password: PasswordHash) {
-        (self.password, self.sample) = (Some(password), false);
+        self.password = Some(password);
+        self.sample = false;
         self.revoke_tokens();
     }
 

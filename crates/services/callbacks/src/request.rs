@@ -175,7 +175,8 @@ impl Attempt<'_> {
             ..OpenRequest::default()
         });
         let mut open = CustomerAccess::of(Some(self.caller))?.bind_open(open)?;
-        (open.asynchronous, open.skip_bot) = (true, true);
+        open.asynchronous = true;
+        open.skip_bot = true;
         validate::open(&open)?;
         let account = context.channel_account(&open.account)?;
         let admits_anonymous = context.cluster.routing_config().is_some_and(|config| {

@@ -6,7 +6,9 @@ use channel_adapter::Rejected;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::not_found;
-use service_kit::{Answers, Entity as _, Order, Scan, Transaction, merge_runs, truncate};
+use service_kit::{
+    Answers, Entity as _, Order, Scan, Transaction, check_time_token, merge_runs, truncate,
+};
 
 use crate::model::{hash, rejected_prefix};
 use crate::service::Service;
@@ -75,6 +77,7 @@ async fn list(
     service: &Service,
     request: &v1::ListRejectedMessagesRequest,
 ) -> Result<v1::ListRejectedMessagesResponse, Refusal> {
+    check_time_token(&request.page_token)?;
     let mut scan = Scan { limit: PAGE_SIZE as u32, ..newest_first(&request.account) };
     if !request.page_token.is_empty() {
         scan.end = rejected_prefix(&request.account) + &request.page_token;

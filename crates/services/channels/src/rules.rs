@@ -224,7 +224,8 @@ impl Progress {
         if let Some(Content::Message(message)) = &item.content
             && message.author.as_ref().is_some_and(|author| author.kind() == AuthorKind::Customer)
         {
-            (self.customer_wall_ms, self.paused_ms) = (item.wall_ms, 0);
+            self.customer_wall_ms = item.wall_ms;
+            self.paused_ms = 0;
         }
     }
 

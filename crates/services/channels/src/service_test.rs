@@ -141,6 +141,8 @@ async fn unacceptable_mail_is_kept_within_a_bound_and_blocks_nothing() {
         ListRejectedMessagesRequest { account: MAIL.into(), page_token: first.next_page_token };
     let second = node.call(next).await.unwrap();
     assert_eq!((second.messages.len(), &*second.next_page_token), (100, ""));
+    let forged = ListRejectedMessagesRequest { account: MAIL.into(), page_token: "zzz".into() };
+    assert!(node.call(forged).await.is_err());
 }
 
 #[tokio::test(start_paused = true)]

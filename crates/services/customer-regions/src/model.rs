@@ -9,7 +9,7 @@ use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use proto_api::v1::Refusal;
 use requests::errors::field_invalid;
-use service_kit::{RegionWaits, require};
+use service_kit::{RegionWaits, locales, require};
 
 use crate::v1::{PatienceEstimate, RegionProfile, RegionTimes};
 
@@ -63,14 +63,11 @@ pub(crate) fn holiday(profile: &RegionProfile, wall_ms: u64) -> Option<&str> {
     Some(&found.name)
 }
 
-/// Returns the holding message for a language tag: an exact match, or else one with the same
-/// primary language, or else the first.
+/// Returns the holding message that best matches a language tag, or else the first.
 pub(crate) fn holding_message<'a>(profile: &'a RegionProfile, tag: &str) -> Option<&'a str> {
-    let primary = |tag: &str| tag.split(['-', '_']).next().map(str::to_ascii_lowercase);
-    let messages = || profile.holding_messages.iter();
-    let found = (messages().find(|message| message.language.eq_ignore_ascii_case(tag)))
-        .or_else(|| messages().find(|message| primary(&message.language) == primary(tag)))
-        .or_else(|| messages().next())?;
+    let messages = &profile.holding_messages;
+    let languages = messages.iter().map(|message| message.language.as_str());
+    let found = messages.get(locales::best_match(tag, languages).unwrap_or(0))?;
     Some(&found.text)
 }
 

@@ -73,6 +73,7 @@ fn holding_message_is_in_the_closest_language() {
     let profile = profile();
     let found = ["zh-hant", "zh-CN", "fr", ""].map(|tag| holding_message(&profile, tag).unwrap());
     assert_eq!(found, ["請稍候", "请稍候", "Wait", "Wait"]);
+    assert_eq!(holding_message(&profile, "zh-TW"), Some("請稍候"));
 }
 
 #[test]

@@ -18,7 +18,8 @@ use crate::stored::Profile;
 use crate::{Service, v1};
 
 const HISTORY_MAX: usize = 100;
-/// How long a list waits for a cell before it reports the cell as missing.
+/// How long a list waits for a cell before it reports the cell as missing. It is shorter than
+/// [`service_kit::CELL_WAIT`], because two lists are read in turn within a client's attempt of 5 s.
 const CELL_DEADLINE_MS: u64 = 2_000;
 
 service_kit::declare_handlers!(|service: &Arc<Service>, request, call| {

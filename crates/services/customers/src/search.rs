@@ -143,7 +143,8 @@ impl Service {
         response: &mut v1::SearchCustomersResponse,
     ) -> Result<Vec<Profile>, Refusal> {
         let mut scan = Scan::prefix(Profile::KIND, Order::IndexKey, "t/");
-        (scan.reverse, scan.limit) = (true, PAGE_SIZE as u32);
+        scan.reverse = true;
+        scan.limit = PAGE_SIZE as u32;
         if token.starts_with("t/") && token.len() <= limits::SHORT_BYTES_MAX {
             token.clone_into(&mut scan.end);
         } else if !token.is_empty() {

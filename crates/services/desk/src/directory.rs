@@ -12,7 +12,7 @@ use proto_api::v1::{
 };
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::not_found;
-use service_kit::{StaffUser, group_name, principal};
+use service_kit::{CELL_WAIT_MS, StaffUser, group_name, principal};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 use types::ids::SkillId;
@@ -23,10 +23,9 @@ use crate::v1::{self, Colleague, DirectoryQueue, DirectorySite};
 
 /// How long a node reuses the directory.
 const CACHE_TTL: Duration = Duration::from_secs(2);
-/// How long each call to the engine waits for a cell, in milliseconds.
-const CELL_WAIT_MS: u64 = 2_000;
-/// How long a refresh waits for the engine in total. Clients wait 5 s by default.
-const REFRESH_WAIT: Duration = Duration::from_secs(4);
+/// How long a refresh waits for the engine in total. It exceeds the wait for a silent cell, so that
+/// the answers of the other cells are kept.
+const REFRESH_WAIT: Duration = Duration::from_millis(CELL_WAIT_MS + 1_000);
 const COLLEAGUES_MAX: usize = 100;
 
 /// The last directory and when it was completed. The lock lets one call at a time refresh it.

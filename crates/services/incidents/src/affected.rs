@@ -16,8 +16,8 @@ use requests::errors::outcome_unknown;
 use requests::validate;
 use serde_json::{Value, json};
 use service_kit::{
-    Address, DAY_MS, DataSubject, Entity as _, FeedEvent, PersonalData, Scan, Snapshot, Stored,
-    Timer, Transaction, is_transient, locales,
+    Address, CELL_WAIT_MS, DAY_MS, DataSubject, Entity as _, FeedEvent, PersonalData, Scan,
+    Snapshot, Stored, Timer, Transaction, is_transient, locales,
 };
 
 use crate::notices::{self, Shown};
@@ -161,7 +161,7 @@ pub(crate) async fn sweep(
         ..ListConversationsRequest::default()
     };
     let api = &service.context.api;
-    let page = match api.call_as_system_with_deadline(&request, 3_000).await {
+    let page = match api.call_as_system_with_deadline(&request, CELL_WAIT_MS).await {
         Ok(page) => page,
         Err(refused) if is_transient(&refused) => return Err(refused),
         // The token is no longer valid, for example because a cell was abandoned.

@@ -7,8 +7,8 @@ use proto_api::v1::{Principal, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{field_invalid, not_found};
 use service_kit::{
-    CONTROL_GROUP, Entity, Page, Scan, account_config, agent_profile, check_revision, locales,
-    not_allowed, principal, queue_config,
+    CONTROL_GROUP, Entity, Page, Scan, account_config, agent_profile, check_revision,
+    invalid_page_token, locales, not_allowed, principal, queue_config,
 };
 use types::routing_config::{AgentProfile, RoutingConfig};
 
@@ -288,6 +288,9 @@ async fn list(
         true => model::ACTIVE,
         false => model::LISTED,
     };
+    if !request.page_token.is_empty() && !request.page_token.starts_with(prefix) {
+        return Err(invalid_page_token());
+    }
     let scan = Scan { cursor: request.page_token.clone(), ..model::newest(prefix, PAGE_ITEMS) };
     let page = service.scan_control::<IncidentRecord>(scan).await?;
     let incidents = page.items.into_iter().map(|found| found.value.into_api());

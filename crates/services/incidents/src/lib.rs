@@ -59,8 +59,8 @@ pub fn register(context: &ServiceContext, registry: &mut Registry, staff: Arc<dy
     let service =
         Arc::new(Service { context: context.clone(), staff, board: notices::Board::default() });
     let links = &context.links;
-    let (link, data): (Arc<dyn Incidents>, Arc<dyn PersonalData>) =
-        (service.clone(), service.clone());
+    let link: Arc<dyn Incidents> = service.clone();
+    let data: Arc<dyn PersonalData> = service.clone();
     links.incidents.set(&link);
     links.personal_data.lock().push(Arc::downgrade(&data));
 

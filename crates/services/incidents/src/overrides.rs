@@ -8,7 +8,7 @@ use futures::future::join_all;
 use proto_api::v1::{
     ErrorReason, GetQueueRequest, PauseQueueRequest, QueueOverride, Refusal, ResumeQueueRequest,
 };
-use service_kit::{Entity as _, Transaction};
+use service_kit::{CELL_WAIT_MS, Entity as _, Transaction};
 use types::routing_config::QUEUE_REINFORCEMENT;
 
 use crate::stored::{ReinforcementRecord, Step};
@@ -16,8 +16,6 @@ use crate::{SYSTEM, Service, model};
 
 /// The start of the reason for a pause. The incident's ID follows.
 const PAUSE_REASON: &str = "playbook of incident ";
-/// The deadline of a call to the cells, in milliseconds.
-const DEADLINE_MS: u64 = 3_000;
 
 service_kit::entity!(|reinforcement| ReinforcementRecord {
     kind: QUEUE_REINFORCEMENT,
@@ -99,7 +97,7 @@ async fn pause(service: &Service, incident: u64, queue: &str) -> Result<&'static
         reason: format!("{PAUSE_REASON}{}", model::public_id(incident)),
     };
     let api = &service.context.api;
-    match (api.call_as_system_with_deadline(&request, DEADLINE_MS)).await {
+    match (api.call_as_system_with_deadline(&request, CELL_WAIT_MS)).await {
         Ok(_) => Ok("was paused"),
         Err(refused) if refused.reason() == ErrorReason::QueuePaused => Ok("was already paused"),
         Err(refused) => Err(refused),
@@ -115,7 +113,7 @@ async fn resume(service: &Service, incident: u64, step: &Step) -> Result<&'stati
     let api = &service.context.api;
     let queue = step.queue.clone();
     let request = GetQueueRequest { queue };
-    let found = (api.call_as_system_with_deadline(&request, DEADLINE_MS)).await?;
+    let found = (api.call_as_system_with_deadline(&request, CELL_WAIT_MS)).await?;
     let is_foreign = |current: QueueOverride| {
         current.paused
             && !(current.supervisor == SYSTEM && current.reason.starts_with(PAUSE_REASON))
@@ -130,7 +128,7 @@ async fn resume(service: &Service, incident: u64, step: &Step) -> Result<&'stati
         supervisor: SYSTEM.to_owned(),
         reason: format!("end of the {PAUSE_REASON}{}", model::public_id(incident)),
     };
-    match (api.call_as_system_with_deadline(&request, DEADLINE_MS)).await {
+    match (api.call_as_system_with_deadline(&request, CELL_WAIT_MS)).await {
         Ok(_) => Ok("was resumed"),
         Err(refused) if refused.reason() == ErrorReason::QueueNotPaused => Ok("was not paused"),
         Err(refused) => Err(refused),

@@ -74,7 +74,8 @@ async fn send(
         if edit.record.follow_up.replace(follow_up.clone()).is_some() {
             return Err(already_exists("follow-up of", &request.incident_id));
         }
-        (edit.record.is_follow_up_pending, edit.record.work_wall_ms) = (true, edit.now_ms);
+        edit.record.is_follow_up_pending = true;
+        edit.record.work_wall_ms = edit.now_ms;
         edit.log("follow_up", &follow_up.compensation);
         Ok((edit.finish(), v1::SendFollowUpResponse {}))
     };

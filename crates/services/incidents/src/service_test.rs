@@ -194,8 +194,8 @@ impl Fixture {
             vec![Requirement::Pools([Pool::Frontline, Pool::Reserve].into())];
         let fake = Arc::new(Fake(Mutex::default(), Arc::new(routing)));
         context.cluster = fake.clone();
-        let (channels, customers): (Arc<dyn Channels>, Arc<dyn Customers>) =
-            (fake.clone(), fake.clone());
+        let channels: Arc<dyn Channels> = fake.clone();
+        let customers: Arc<dyn Customers> = fake.clone();
         context.links.channels.set(&channels);
         context.links.customers.set(&customers);
         let mut registry = Registry::default();
@@ -650,4 +650,10 @@ async fn records_in_two_cells_send_one_follow_up_to_an_address() {
     let affected = fixture.affected().await;
     assert!(affected.iter().map(|customer| customer.1).eq([FollowUpState::Sent; 2]));
     assert_eq!(fixture.fake.0.lock().sent.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn forged_page_token_is_refused() {
+    let request = ListIncidentsRequest { active_only: false, page_token: "zzz-garbage".to_owned() };
+    assert_eq!(Fixture::start().refused(request).await, ErrorReason::FieldInvalid);
 }

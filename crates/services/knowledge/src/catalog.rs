@@ -272,7 +272,7 @@ fn merge<'a>(translations: &[Topic<'a>], tag: &str) -> Option<Topic<'a>> {
     let least = TRANSLATION_SHARE_MIN * similarity(best);
     let is_close = |topic: &&Topic<'_>| !shares_words || similarity(topic) >= least;
     let preference = |topic: &&Topic<'_>| {
-        let fit = |tag| language::fit(split_id(&topic.entry.id).1, tag);
+        let fit = |tag| service_kit::locales::fit(split_id(&topic.entry.id).1, tag);
         (fit(tag), shares_words && topic.entry.id == best.entry.id, fit("en"))
     };
     let chosen = translations.iter().filter(is_close).max_by_key(preference);

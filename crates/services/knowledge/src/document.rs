@@ -54,7 +54,8 @@ impl Document {
         body = body.trim_matches('\n');
         let heading = body.strip_prefix("# ").and_then(|rest| rest.split_once('\n'));
         if let Some((title, rest)) = heading.filter(|_| document.content.title.is_empty()) {
-            (document.content.title, body) = (title.to_owned(), rest.trim_matches('\n'));
+            document.content.title = title.to_owned();
+            body = rest.trim_matches('\n');
         }
         document.content.body = body.to_owned();
         document.content = model::draft(&document.content)?.into();

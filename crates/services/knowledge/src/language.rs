@@ -1,4 +1,4 @@
-//! Normalizes language tags, and compares an article's language with a reader's.
+//! Normalizes language tags, and chooses an article's language for a reader.
 
 use service_kit::locales;
 
@@ -22,11 +22,6 @@ pub(crate) fn normalize(tag: &str) -> Option<String> {
     (tag.len() <= TAG_BYTES_MAX).then(|| parts.join("-"))
 }
 
-/// Returns the language without its script and region.
-pub(crate) fn primary(tag: &str) -> &str {
-    tag.split('-').next().unwrap_or_default()
-}
-
 /// Returns a language's name in that language, or else its tag. Articles may have languages without a
 /// catalog.
 pub(crate) fn name(tag: &str) -> &str {
@@ -42,28 +37,12 @@ pub(crate) fn name(tag: &str) -> &str {
     }
 }
 
-/// Returns true if a normalized tag implies Traditional Chinese characters.
-pub(crate) fn is_traditional(tag: &str) -> bool {
-    matches!(tag.split('-').nth(1), Some("Hant" | "TW" | "HK" | "MO"))
-}
-
-/// Rates how well two normalized tags agree, from 0 for different languages to 3 for equal tags.
-pub(crate) fn fit(one: &str, other: &str) -> u8 {
-    match primary(one) == primary(other) {
-        true => 1 + u8::from(is_traditional(one) == is_traditional(other)) + u8::from(one == other),
-        false => 0,
-    }
-}
-
 /// Returns the available language that suits a reader best. `wanted` is in order of preference.
 /// Without any agreement, that is English, or else the first one.
 pub(crate) fn choose<'a>(wanted: &[String], available: &[&'a str]) -> Option<&'a str> {
-    let best = |tag: &str| {
-        let fitting = available.iter().rev().filter(|language| fit(language, tag) > 0);
-        fitting.max_by_key(|language| fit(language, tag))
-    };
     let mut wanted = wanted.iter().map(String::as_str).chain(["en"]);
-    wanted.find_map(best).or(available.first()).copied()
+    let best = wanted.find_map(|tag| locales::best_match(tag, available.iter().copied()));
+    available.get(best.unwrap_or(0)).copied()
 }
 
 #[cfg(test)]

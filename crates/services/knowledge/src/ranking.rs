@@ -260,7 +260,8 @@ impl Weights {
         let mut neighbors = Vec::new();
         self.with_phrase(&mut table, &features(&words), |table| {
             for (candidate, (article, found)) in candidates.iter().zip(&mut evidence).enumerate() {
-                let (mut cosines, mut nearest): (f32, &[u32]) = (0.0, &[]);
+                let mut cosines: f32 = 0.0;
+                let mut nearest: &[u32] = &[];
                 for (features, &length) in
                     article.profile.phrases.iter().zip(&article.lengths.phrases)
                 {

@@ -6,7 +6,10 @@ use std::sync::Arc;
 
 use proto_api::v1::{GetLayoutRequest, Refusal, Role};
 use proto_internal::raft::v1::ForwardCall;
-use service_kit::{Answers, Entity as _, HistoryRows, Order, Quality, Scan, merge_runs, principal};
+use service_kit::{
+    Answers, Entity as _, HistoryRows, Order, Quality, Scan, check_time_token, merge_runs,
+    principal,
+};
 
 use crate::Reviews;
 use crate::model::{SUBMITTED, list_prefix};
@@ -59,6 +62,7 @@ async fn list(
     call: &ForwardCall,
 ) -> Result<v1::ListReviewsResponse, Refusal> {
     let caller = principal(call)?;
+    check_time_token(&request.page_token)?;
     let state = request.state();
     let store = &service.context.store;
     let is_own = caller.role() == Role::Agent;
@@ -68,7 +72,8 @@ async fn list(
     }
     let prefix = list_prefix(request.calibration, agent, state);
     let mut scan = Scan::prefix(StoredReview::KIND, Order::IndexKey, &prefix);
-    (scan.reverse, scan.limit) = (true, SCAN_LIMIT);
+    scan.reverse = true;
+    scan.limit = SCAN_LIMIT;
     if !request.page_token.is_empty() {
         scan.end = prefix + &request.page_token;
     }

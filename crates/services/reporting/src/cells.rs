@@ -27,8 +27,9 @@ use crate::v1::ReportGap;
 pub(crate) const METHOD: &str = "reporting.scan";
 /// How long a replica may take to catch up with its leader.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a cell may take for a whole scan, including the wait for other scans.
-const SCAN_WAIT: Duration = Duration::from_secs(5);
+/// How long a cell may take for a whole scan, including the wait for other scans. It exceeds
+/// [`CELL_WAIT`], because the read that precedes the scan may take that long.
+const SCAN_WAIT: Duration = CELL_WAIT.saturating_add(Duration::from_secs(2));
 
 /// Where the cells are.
 pub trait Placement: Send + Sync {

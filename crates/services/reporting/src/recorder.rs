@@ -131,7 +131,8 @@ impl Reporting {
         let load = config.and_then(|config| load_permille(&config, agent, channel));
         new.load_permille = load.unwrap_or_default();
         let replace = |fact: &mut Fact| {
-            (new.score, new.is_repeated) = (fact.score, fact.is_repeated);
+            new.score = fact.score;
+            new.is_repeated = fact.is_repeated;
             // The end of the wrap-up is not the end for the customer.
             if fact.opened_wall_ms != 0 {
                 new.duration_s = fact.duration_s;

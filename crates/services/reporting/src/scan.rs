@@ -203,7 +203,8 @@ impl CellScan {
     }
 
     fn facts(&self, records: &Records) -> Result<CellRows, Refusal> {
-        let (mut found, mut newest) = (CellRows::default(), BTreeMap::<(u64, String), Row>::new());
+        let mut found = CellRows::default();
+        let mut newest = BTreeMap::<(u64, String), Row>::new();
         let measure = Measure::find(&self.measure);
         let limit = self.limit as usize;
         let first = self.after.as_ref().map_or(0, |row| row.position);

@@ -44,8 +44,8 @@ fn start(context: &ServiceContext, cells: Arc<dyn Cells>) -> Arc<Service> {
         context: context.clone(),
         cells,
     });
-    let (search, peer): (Arc<dyn Search>, Arc<dyn PeerHandler>) =
-        (service.clone(), service.clone());
+    let search: Arc<dyn Search> = service.clone();
+    let peer: Arc<dyn PeerHandler> = service.clone();
     context.links.search.set(&search);
     context.peers.serve(lookup::METHOD, &peer);
     service

@@ -286,7 +286,8 @@ impl TranscriptIndex {
                 self.check_space().await?;
                 let page = self.cells.archived(self.cell, position, end.0).await;
                 let page = page.map_err(|_| Failure::Unavailable)?;
-                (position, pages) = (page.next.unwrap_or(end), pages + 1);
+                position = page.next.unwrap_or(end);
+                pages += 1;
                 let part = archived.clone();
                 let records = records.clone();
                 let add = move || {

@@ -14,7 +14,9 @@ use crate::{Entity, Scan, Store, group_name};
 
 /// How long a cell may take before it counts as missing. A client waits 5 s for one attempt, so
 /// this leaves enough time to send it the data of the other cells.
-pub const CELL_WAIT: Duration = Duration::from_secs(3);
+pub const CELL_WAIT: Duration = Duration::from_millis(CELL_WAIT_MS);
+/// [`CELL_WAIT`] in milliseconds, as the deadline of a call to the engine that asks several cells.
+pub const CELL_WAIT_MS: u64 = 3_000;
 
 /// The result of asking several groups.
 #[derive(Debug)]

@@ -72,7 +72,7 @@ use tokio_util::sync::CancellationToken;
 pub use access::{allows, is_unlimited, manages_agent};
 pub use api::{ApiClient, Dispatcher};
 pub use breaker::CircuitBreaker;
-pub use cells::{Answers, CELL_WAIT, ask_groups, ask_groups_within};
+pub use cells::{Answers, CELL_WAIT, CELL_WAIT_MS, ask_groups, ask_groups_within};
 pub use cursor::{FeedGap, WorkerBacklog};
 pub use directory::{
     ClusterNode, ClusterView, StaffDirectory, StaffUser, account_config, agent_profile,
@@ -88,7 +88,7 @@ pub use links::{
     SearchHit, SearchQuery, SearchSource, StatusPeriod, StoredFile, StoredFiles, TicketOrigin,
     TicketSummary, Tickets, TrainingTask, VisitorTokens,
 };
-pub use paging::{Pages, Run, invalid_page_token, merge_runs};
+pub use paging::{Pages, Run, check_time_token, invalid_page_token, merge_runs};
 pub use pause::OutboundPause;
 pub use peers::{PEER_PAYLOAD_BYTES_MAX, PeerHandler, PeerHandlers, Peers};
 pub use ports::{ProblemSource, Quota};

@@ -37,22 +37,8 @@ static CATALOGS: LazyLock<Vec<Catalog>> = LazyLock::new(|| {
 
 impl Catalog {
     fn closest(tag: &str) -> &'static Self {
-        let tag = tag.to_ascii_lowercase();
-        let mut subtags = Vec::from_iter(tag.split(['-', '_']));
-        // Chinese tags often have a region instead of a script.
-        if subtags[0] == "zh" && !subtags.contains(&"hans") {
-            let is_traditional = ["hant", "tw", "hk", "mo"].iter().any(|one| subtags.contains(one));
-            subtags.push(if is_traditional { "hant" } else { "hans" });
-        }
-        let shared_subtags = |catalog: &Self| {
-            let language = catalog.language.to_ascii_lowercase();
-            match language.split('-').next() == Some(subtags[0]) {
-                true => language.split('-').filter(|subtag| subtags.contains(subtag)).count(),
-                false => 0,
-            }
-        };
-        let best = CATALOGS.iter().min_by_key(|catalog| Reverse(shared_subtags(catalog)));
-        best.unwrap_or(&CATALOGS[0])
+        let languages = CATALOGS.iter().map(|catalog| catalog.language.as_str());
+        &CATALOGS[best_match(tag, languages).unwrap_or(0)]
     }
 
     fn get(&self, key: &str) -> Option<&str> {
@@ -67,6 +53,44 @@ impl Catalog {
         // Translation platforms export a missing translation as an empty text.
         text.filter(|text| !text.is_empty())
     }
+}
+
+/// How well two tags of the same language agree. A greater value is a better fit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Fit {
+    is_equal: bool,
+    has_same_characters: bool,
+    shared_subtags: usize,
+}
+
+/// Rates how well two language tags agree, or returns `None` if their languages differ. Ignores
+/// case, and accepts `_` for `-`.
+pub fn fit(one: &str, other: &str) -> Option<Fit> {
+    let one = subtags(one);
+    let other = subtags(other);
+    (one.first() == other.first()).then(|| Fit {
+        is_equal: one == other,
+        has_same_characters: is_traditional_chinese(&one) == is_traditional_chinese(&other),
+        shared_subtags: one.iter().filter(|subtag| other.contains(subtag)).count(),
+    })
+}
+
+fn subtags(tag: &str) -> Vec<String> {
+    tag.split(['-', '_']).map(str::to_ascii_lowercase).collect()
+}
+
+/// Chinese tags often have a region instead of a script. A tag with both has the script first.
+fn is_traditional_chinese(subtags: &[String]) -> bool {
+    matches!(subtags, [language, next, ..]
+        if language == "zh" && matches!(next.as_str(), "hant" | "tw" | "hk" | "mo"))
+}
+
+/// Returns the position of the first available tag with the best [`fit`], or `None` if none has the
+/// language of `tag`.
+pub fn best_match<'a>(tag: &str, available: impl Iterator<Item = &'a str>) -> Option<usize> {
+    let fits = available.enumerate();
+    let fits = fits.filter_map(|(position, other)| Some((Reverse(fit(tag, other)?), position)));
+    fits.min().map(|(_, position)| position)
 }
 
 /// Returns the tags of the languages that have a catalog: English, then the others alphabetically.

@@ -71,6 +71,23 @@ fn help_center_texts_need_no_html_escaping() {
 }
 
 #[test]
+fn best_match_compares_script_and_region() {
+    let available = ["pt", "pt-BR", "zh-CN", "zh-Hant", "zh-HK", "sr-Cyrl", "sr-Latn"];
+    for (tag, expected) in [
+        ("pt_br", Some("pt-BR")),
+        ("pt-PT", Some("pt")),
+        ("zh-TW", Some("zh-Hant")),
+        ("zh-HK", Some("zh-HK")),
+        ("zh-Hans-HK", Some("zh-CN")),
+        ("sr-Latn-RS", Some("sr-Latn")),
+        ("fr", None),
+    ] {
+        let position = locales::best_match(tag, available.into_iter());
+        assert_eq!(position.map(|position| available[position]), expected, "{tag}");
+    }
+}
+
+#[test]
 fn language_tag_selects_the_closest_language() {
     for (tag, expected) in [
         ("", "en"),

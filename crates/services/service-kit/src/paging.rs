@@ -23,10 +23,28 @@ const LATER_PAGE_ITEMS_MIN: u32 = 250;
 const RUN_TIME: Duration = Duration::from_secs(2);
 /// The longest cursor: an index key, a separator and an ID.
 const CURSOR_BYTES_MAX: usize = 2 * KEY_BYTES_MAX + 1;
+/// The width of the time in milliseconds at the start of a position.
+const TIME_DIGITS: usize = 13;
+/// The longest position that consists of a time and an ID.
+const TIME_TOKEN_BYTES_MAX: usize = 128;
 
 /// Returns `FIELD_INVALID` for a page token that the RPC did not issue.
 pub fn invalid_page_token() -> Refusal {
     field_invalid("page_token", "is not from a previous page")
+}
+
+/// Validates the page token of a list whose positions are a time of 13 digits followed by an ID.
+///
+/// # Errors
+/// Returns [`invalid_page_token`] unless the token is empty or has that form.
+pub fn check_time_token(token: &str) -> Result<(), Refusal> {
+    let is_position = (TIME_DIGITS + 1..=TIME_TOKEN_BYTES_MAX).contains(&token.len())
+        && token.bytes().take(TIME_DIGITS).all(|byte| byte.is_ascii_digit())
+        && !token.contains(char::is_control);
+    match token.is_empty() || is_position {
+        true => Ok(()),
+        false => Err(invalid_page_token()),
+    }
 }
 
 /// The remaining pages of a scan.

@@ -71,3 +71,13 @@ async fn groups_are_listed_in_turn() {
     let refused = store.scan_in_turn::<Item>(store.groups(), scan(3), "next").await;
     assert_eq!(refused, Err(invalid_page_token()));
 }
+
+#[test]
+fn time_token_is_a_time_and_an_id() {
+    for token in ["", "1800000000000T1-48213307", "0000000000007/1-ab"] {
+        assert_eq!(crate::check_time_token(token), Ok(()), "{token}");
+    }
+    for token in ["zzz-garbage", "zzzzzzzzzzzzz-garbage", "1800000000000", "1800000000000\0"] {
+        assert_eq!(crate::check_time_token(token), Err(invalid_page_token()), "{token}");
+    }
+}

@@ -279,7 +279,8 @@ impl Runner {
             before => before.saturating_sub(position),
         };
         let missed = if stored.is_some() { dropped } else { 0 };
-        (cursor.worker, cursor.sequence) = (worker.name().to_owned(), position + dropped);
+        cursor.worker = worker.name().to_owned();
+        cursor.sequence = position + dropped;
         cursor.missed += missed;
         if missed > 0 || (stored.is_none() && dropped > 0) {
             cursor.add_gap(records);

@@ -6,8 +6,7 @@ use futures::future::try_join_all;
 use proto_api::v1::{ErrorReason, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, permission_denied};
-use requests::limits;
-use service_kit::{Address, DAY_MS, Stored, not_allowed, principal, require};
+use service_kit::{Address, CELL_WAIT, DAY_MS, Stored, not_allowed, principal, require};
 use tokio::time::timeout;
 
 use crate::check;
@@ -128,7 +127,7 @@ async fn request_compensation(
         let (_, found) = service.visible(&request.ticket_id, caller).await?;
         let identity = found.value.ticket().identity();
         // An unknown total is no reason to refuse: a supervisor decides instead.
-        let payouts = timeout(limits::CELLS_WAIT, read_payouts(service, cell, &identity)).await;
+        let payouts = timeout(CELL_WAIT, read_payouts(service, cell, &identity)).await;
         let payouts = payouts.ok().and_then(Result::ok);
         let policy = service.policy()?;
         let mut edit = Edit::new(&policy, found, Actor::of(caller, &policy));

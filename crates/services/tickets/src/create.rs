@@ -5,8 +5,8 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{RefusalExt as _, no_routing_config, permission_denied, refusal};
 use requests::{limits, normalize, validate};
 use service_kit::{
-    Address, Entity as _, NewTicket, TicketOrigin, TicketSummary, Tickets, contended, not_allowed,
-    principal, require, truncate,
+    Address, CELL_WAIT, Entity as _, NewTicket, TicketOrigin, TicketSummary, Tickets, contended,
+    not_allowed, principal, require, truncate,
 };
 use text::is_blank;
 use tokio::time::timeout;
@@ -113,7 +113,8 @@ async fn origin(
         cluster.first_cell().ok_or_else(no_routing_config)?
     };
     ticket.set_source(TicketSource::Manual);
-    (ticket.problem, ticket.internal) = (request.problem, !has_identity);
+    ticket.problem = request.problem;
+    ticket.internal = !has_identity;
     Ok((cell, ticket))
 }
 
@@ -280,7 +281,7 @@ impl Tickets for Service {
             ticket.conversation_ids.push(conversation_id.clone());
             let read = self.context.api.conversation_as_system(&conversation_id);
             // The conversation only adds details, so the ticket does not wait long for it.
-            if let Ok(Ok(found)) = timeout(limits::CELLS_WAIT, read).await {
+            if let Ok(Ok(found)) = timeout(CELL_WAIT, read).await {
                 ticket = Ticket {
                     account: ticket.account,
                     customer: ticket.customer,

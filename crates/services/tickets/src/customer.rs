@@ -5,10 +5,9 @@
 
 use std::cmp::Reverse;
 
-use futures::future::try_join_all;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use service_kit::{Entity as _, Scan, principal};
+use service_kit::{Entity as _, Scan, ask_groups, principal};
 
 use crate::edit::Edit;
 use crate::list::{ENTRIES_PER_PAGE, Selection, merge};
@@ -49,11 +48,10 @@ async fn list(service: &Service, call: &ForwardCall) -> Result<v1::ListMyTickets
     };
     let selection = Selection::new(service, &policy, caller, filter);
     let home = cluster.cell_for_customer(&caller.account, &caller.name)?;
-    let mut scans = Vec::new();
-    for cell in [vec![home], cluster.previous_cells(&caller.account)].concat() {
-        scans.push(selection.scan(cell, "", LISTED_MAX));
-    }
-    let (found, _) = merge(try_join_all(scans).await?, LISTED_MAX);
+    let cells = [vec![home], cluster.previous_cells(&caller.account)].concat();
+    let answers = ask_groups(&cells, |cell| selection.scan(cell, "", LISTED_MAX)).await;
+    answers.require_all()?;
+    let (found, _) = merge(answers.found, LISTED_MAX);
     let mut tickets = Vec::from_iter(found.iter().map(show));
     tickets.sort_by_key(|ticket| Reverse(ticket.updated_wall_ms));
     Ok(v1::ListMyTicketsResponse { tickets })
@@ -66,7 +64,8 @@ async fn get(
 ) -> Result<v1::GetMyTicketResponse, Refusal> {
     let (cell, found) = service.visible(&request.ticket_id, principal(call)?).await?;
     let mut scan = Scan::index_key(EntryRecord::KIND, &found.value.id());
-    (scan.reverse, scan.limit) = (true, ENTRIES_PER_PAGE);
+    scan.reverse = true;
+    scan.limit = ENTRIES_PER_PAGE;
     let page = service.context.store.scan::<EntryRecord>(cell, scan).await?;
     let entries = page.items.into_iter().rev().filter_map(|stored| stored.value.entry);
     let comments = entries.map(|entry| {

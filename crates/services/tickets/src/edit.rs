@@ -120,7 +120,8 @@ impl<'a> Edit<'a> {
         let department = settings.departments.first();
         ticket.department =
             department.map_or_else(String::new, |department| department.key.clone());
-        (ticket.tier, ticket.created_wall_ms) = (1, policy.now_ms);
+        ticket.tier = 1;
+        ticket.created_wall_ms = policy.now_ms;
         ticket.created_by.clone_from(&edit.actor.user);
         edit.involve(&edit.actor.user.clone());
         edit.log(EntryKind::Created, "");
@@ -398,7 +399,8 @@ impl<'a> Edit<'a> {
         };
         self.notify(NotificationKind::Mention, &mentions);
         let entry = self.log(EntryKind::Comment, &comment.text);
-        (entry.public, entry.mentions) = (comment.is_public, mentions);
+        entry.public = comment.is_public;
+        entry.mentions = mentions;
         entry.attachments.clone_from(&comment.attachments);
     }
 
@@ -428,7 +430,8 @@ impl<'a> Edit<'a> {
                 self.move_to(TicketStatus::Open);
             }
         } else if comment.is_public {
-            (self.clock.responded, self.record.customer_streak) = (true, 0);
+            self.clock.responded = true;
+            self.record.customer_streak = 0;
         }
         Ok(())
     }
@@ -520,8 +523,8 @@ impl<'a> Edit<'a> {
         if self.ticket.is_active() {
             self.ticket.resolved_wall_ms = 0;
         } else if before.is_none_or(Ticket::is_active) {
-            (self.ticket.resolved_wall_ms, self.ticket.with_supervisor) =
-                (self.policy.now_ms, false);
+            self.ticket.resolved_wall_ms = self.policy.now_ms;
+            self.ticket.with_supervisor = false;
             let answered = self.is_answered_elsewhere.then_some(("answered", "true"));
             self.emit("ticket.resolved", answered.as_slice());
             if self.ticket.problem {
@@ -583,7 +586,8 @@ impl<'a> Edit<'a> {
         let ticket = self.ticket;
         let mut record = self.record;
         let mut writes = self.writes;
-        (record.ticket, record.clock) = (Some(ticket.clone()), Some(self.clock));
+        record.ticket = Some(ticket.clone());
+        record.clock = Some(self.clock);
         writes.create_or_update(self.read.as_ref(), &record);
         if let Some(read) = &self.read {
             // A full store takes no new ticket, but lets staff work on the others and finish them.

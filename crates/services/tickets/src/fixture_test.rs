@@ -97,6 +97,9 @@ impl Channels for Others {
 #[async_trait::async_trait]
 impl Customers for Others {
     async fn find(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
+        if identity.customer == "silent" {
+            std::future::pending::<()>().await;
+        }
         let merged = ["web-us", "mail-us", "mail-de"].map(|account| address(account, "zoe"));
         if merged.contains(identity) {
             return Ok(Some(CustomerProfile {

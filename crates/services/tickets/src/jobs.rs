@@ -134,7 +134,8 @@ impl Timer for Jobs {
         match result {
             // A second pass finds the tickets that were linked or changed during the first.
             Ok(()) if job.kind() == JobKind::ResolveLinked && job.number == 0 => {
-                (job.number, job.due_wall_ms) = (1, now_ms + MINUTE_MS);
+                job.number = 1;
+                job.due_wall_ms = now_ms + MINUTE_MS;
                 writes.update(&due, &job)
             }
             Err(refused) if !is_permanent(&refused) => {
@@ -191,7 +192,8 @@ impl Jobs {
         let first = one_line(messages.first().map_or("", String::as_str), DERIVED_SUBJECT_BYTES);
         let mut ticket = from_conversation(&self.0.policy()?, found);
         let subject = [&rule.subject, &first, &rule.name].into_iter().find(|text| !is_blank(text));
-        (ticket.subject, ticket.internal) = (subject.cloned().unwrap_or_default(), rule.internal);
+        ticket.subject = subject.cloned().unwrap_or_default();
+        ticket.internal = rule.internal;
         let is_offline = rule.trigger() == ConversationTrigger::OfflineMessage;
         ticket.set_source(match is_offline {
             true => TicketSource::OfflineMessage,

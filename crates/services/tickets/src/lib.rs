@@ -44,10 +44,9 @@ use std::sync::Arc;
 use proto_api::v1::{Principal, Refusal};
 use proto_internal::raft::v1::ForwardCall;
 use requests::errors::{not_found, quorum_lost};
-use requests::limits;
 use service_kit::{
-    Address, CustomerProfile, Entity as _, PersonalData, Registry, SearchSource, ServiceContext,
-    StaffDirectory, Stored, Tickets, principal,
+    Address, CELL_WAIT, CustomerProfile, Entity as _, PersonalData, Registry, SearchSource,
+    ServiceContext, StaffDirectory, Stored, Tickets, principal,
 };
 use tokio::time::timeout;
 
@@ -118,7 +117,7 @@ impl Service {
     /// Returns the profile that has this identity, if there is one.
     async fn profile(&self, identity: &Address) -> Result<Option<CustomerProfile>, Refusal> {
         let customers = self.context.links.customers.get()?;
-        let found = timeout(limits::CELLS_WAIT, customers.find(identity)).await;
+        let found = timeout(CELL_WAIT, customers.find(identity)).await;
         found.map_err(|_| quorum_lost())?
     }
 

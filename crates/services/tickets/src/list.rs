@@ -11,7 +11,7 @@ use proto_internal::raft::v1::ForwardCall;
 use requests::limits::PageLimits;
 use requests::{normalize, validate};
 use service_kit::{
-    Address, Entity, Order, Run, Scan, SearchQuery, invalid_page_token, merge_runs, principal,
+    Address, Entity, Order, Run, Scan, SearchQuery, check_time_token, merge_runs, principal,
 };
 
 use crate::check;
@@ -25,6 +25,8 @@ pub(crate) const ENTRIES_PER_PAGE: u32 = 200;
 const PAGE: PageLimits = PageLimits { default: 50, max: 100 };
 /// The number of times that a range is read to fill one page of a selective filter.
 const READS_PER_RANGE: usize = 4;
+/// The limit on a view's query and the caller's together.
+const JOINED_QUERY_BYTES_MAX: usize = 256;
 
 service_kit::declare_handlers!(|service: &Shared, request, call| {
     v1::GetTicketRequest => get(service, request, call).await,
@@ -34,7 +36,6 @@ service_kit::declare_handlers!(|service: &Shared, request, call| {
 /// Validates and normalizes a filter.
 pub(crate) fn check_filter(filter: &mut TicketFilter) -> Result<(), Refusal> {
     check::conditions(&mut filter.conditions)?;
-    validate::max_bytes("query", &filter.query, 256)?;
     if !filter.account.is_empty() || !filter.customer.is_empty() {
         filter.customer = normalize::customer(&filter.customer);
         validate::name("account", &filter.account)?;
@@ -171,7 +172,8 @@ impl<'a> Selection<'a> {
         let dimension = self.dimension(status);
         let prefix = dimension.status_prefix(status);
         let mut scan = Scan::prefix(TicketRecord::KIND, Order::IndexKey, &prefix);
-        (scan.reverse, scan.limit) = (true, size as u32);
+        scan.reverse = true;
+        scan.limit = size as u32;
         if !token.is_empty() {
             scan.end = prefix + token;
         }
@@ -225,14 +227,12 @@ async fn list(
 ) -> Result<v1::ListTicketsResponse, Refusal> {
     let caller = principal(call)?;
     let token = request.page_token.as_str();
-    let is_position = token.len() <= 64 && token.bytes().all(|byte| byte.is_ascii_graphic());
-    if !is_position {
-        return Err(invalid_page_token());
-    }
+    check_time_token(token)?;
     let mut filter = request.filter.clone().unwrap_or_default();
     if !request.view_id.is_empty() {
         let saved = views::filter(service, caller, &request.view_id).await?;
         let query = format!("{} {}", saved.query, filter.query).trim().to_owned();
+        validate::max_bytes("filter.query", &query, JOINED_QUERY_BYTES_MAX)?;
         filter = TicketFilter { query, ..saved };
     }
     if !filter.conversation_id.is_empty() {

@@ -1,5 +1,6 @@
 //! Tests of lists over many tickets.
 
+use proto_api::v1::ErrorReason;
 use service_kit::Transaction;
 
 use crate::fixture_test::{FELIX, Fixture, GRACE};
@@ -75,4 +76,14 @@ async fn standard_views_return_a_full_page() {
         let request = ListTicketsRequest { view_id: view_id.to_owned(), ..Default::default() };
         assert_eq!(fixture.call(GRACE, request).await.unwrap().tickets.len(), 50);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn forged_token_and_long_query_are_refused() {
+    let fixture = Fixture::start();
+    let forged = ListTicketsRequest { page_token: "zzz-garbage".to_owned(), ..Default::default() };
+    assert_eq!(fixture.call(GRACE, forged).await.err(), Some(ErrorReason::FieldInvalid));
+    let filter = TicketFilter { query: "a".repeat(257), ..Default::default() };
+    let long = ListTicketsRequest { filter: Some(filter), ..Default::default() };
+    assert_eq!(fixture.call(GRACE, long).await.err(), Some(ErrorReason::FieldInvalid));
 }

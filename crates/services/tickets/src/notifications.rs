@@ -34,7 +34,8 @@ async fn newest(
 ) -> Result<Vec<Stored<Notification>>, Refusal> {
     let scan = |prefix: &str, limit: usize| {
         let mut scan = Scan::prefix(Notification::KIND, Order::IndexKey, prefix);
-        (scan.reverse, scan.limit) = (true, limit as u32);
+        scan.reverse = true;
+        scan.limit = limit as u32;
         service.context.store.scan::<Notification>(cell, scan)
     };
     let mut scans = vec![scan(&user_prefix(&caller.name), LISTED_MAX)];

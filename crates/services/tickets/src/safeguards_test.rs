@@ -92,6 +92,21 @@ async fn compensation_limit_covers_all_identities_of_a_profile() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn compensation_goes_to_a_supervisor_before_the_client_gives_up() {
+    let fixture = Fixture::start();
+    let request = RequestCompensationRequest {
+        ticket_id: fixture.create(|request| request.customer = "silent".to_owned()).await,
+        amount_minor: 2_000,
+        reason: "Voucher".to_owned(),
+        ..Default::default()
+    };
+    let start = tokio::time::Instant::now();
+    let ticket = fixture.call(GRACE, request).await.unwrap().ticket.unwrap();
+    assert!(ticket.awaits_approval());
+    assert!(start.elapsed() < std::time::Duration::from_secs(4));
+}
+
+#[tokio::test(start_paused = true)]
 async fn ticket_without_a_conversation_takes_the_level_from_the_profile() {
     let fixture = Fixture::start();
     let id = fixture.create(|request| request.customer = "zoe".to_owned()).await;

@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use prost::Message as _;
 use proto_api::v1::Refusal;
 use proto_internal::raft::v1::ForwardCall;
-use requests::limits;
-use service_kit::{CONTROL_GROUP, Stored, require};
+use service_kit::{CELL_WAIT, CONTROL_GROUP, Stored, require};
 use tokio::time::timeout;
 
 use crate::check;
@@ -124,7 +123,7 @@ async fn set(
         };
         let mut revisions = replica.revisions();
         let applied = async { while !is_applied() && revisions.changed().await.is_ok() {} };
-        timeout(limits::CELLS_WAIT, applied).await.ok();
+        timeout(CELL_WAIT, applied).await.ok();
     }
     Ok(response)
 }

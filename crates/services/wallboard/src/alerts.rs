@@ -123,7 +123,8 @@ fn slope(points: &[(f64, f64)]) -> Option<f64> {
 }
 
 fn above<N: Into<u64>>(kind: AlertKind, value: Option<N>, limit: N) -> Option<Alert> {
-    let (value, limit): (u64, u64) = (value?.into(), limit.into());
+    let value: u64 = value?.into();
+    let limit: u64 = limit.into();
     (limit > 0 && value > limit).then(|| alert(kind, value, limit))
 }
 

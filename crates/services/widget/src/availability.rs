@@ -17,7 +17,8 @@ use crate::v1::{Availability, GetWidgetRequest, GetWidgetResponse};
 
 /// How long a listing, or the failure to get one, is reused.
 const CACHE_TIME: Duration = Duration::from_secs(2);
-/// How long a widget waits for the cells before it appears without its availability.
+/// How long a widget waits for the cells before it appears without its availability. It is
+/// shorter than [`service_kit::CELL_WAIT`], because the visitor sees no widget in the meantime.
 const LISTING_WAIT: Duration = Duration::from_millis(1_500);
 
 /// The latest listing of the queues, and when it arrived.

@@ -116,7 +116,8 @@ fn publication(
             let start_ms = covered(&board.setup, &row)?.start;
             writes.delete::<AgentDuty>(&duty_id(&row.agent, start_ms));
         }
-        (row.published, row.is_additive) = (row.draft.take(), false);
+        row.published = row.draft.take();
+        row.is_additive = false;
         broken.extend(board.check(agent, row.published_shifts(), AgentWeek::planned_shifts));
         write_duty(&board.setup, &row, writes.update(read, &row))?;
         agents += 1;

@@ -115,6 +115,16 @@ async fn openapi_document_has_every_rpc_and_resolves_its_references() {
     }
 }
 
+#[tokio::test]
+async fn openapi_document_requires_the_request_id_only_in_requests() {
+    let (_, document) = call(http::Request::get(OPENAPI_PATH), "").await;
+    let schemas = &document["components"]["schemas"];
+    let request = &schemas["antiphon.api.v1.SendRequest"];
+    assert_eq!(request["required"], json!(["requestId"]));
+    assert_eq!(request["properties"]["requestId"]["maxLength"], 36);
+    assert_eq!(schemas["antiphon.api.v1.SendResponse"]["required"], json!([]));
+}
+
 #[test]
 fn openapi_document_has_the_limits_of_fields() {
     let schema = &hotline::v1::SCHEMA;

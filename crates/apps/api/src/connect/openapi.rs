@@ -9,6 +9,7 @@ use proto_api::field_limit::FieldOptions;
 use proto_api::rpc::{RpcInfo, Schema};
 use proto_api::v1::FieldLimit;
 use serde_json::{Map, Value, json};
+use types::ids::REQUEST_ID_BYTES_MAX;
 
 /// Returns the document for the RPCs of `schemas`, whose descriptors are in `pool`.
 pub(super) fn document(pool: &DescriptorPool, schemas: &[&Schema]) -> Value {
@@ -113,6 +114,10 @@ fn field_schema(field: &FieldDescriptor, components: &mut Map<String, Value>) ->
         kind if field.is_list() => json!({"type": "array", "items": value_schema(kind)}),
         kind => value_schema(kind),
     };
+    if is_idempotency_key(field) {
+        schema["maxLength"] = REQUEST_ID_BYTES_MAX.into();
+        schema["pattern"] = "^[!-~]+$".into();
+    }
     let mut description = comment(&field.parent_file(), field.path());
     if let Some(limit) = limit(field) {
         let entries = if field.is_map() { "Properties" } else { "Items" };
@@ -132,10 +137,17 @@ fn limit(field: &FieldDescriptor) -> Option<FieldLimit> {
     field.options().transcode_to::<FieldOptions>().ok()?.limit
 }
 
+/// Returns true for the `request_id` of a request, to which `validate::request_id` applies. Other
+/// messages only repeat an ID, and may leave it empty.
+fn is_idempotency_key(field: &FieldDescriptor) -> bool {
+    field.name() == "request_id" && field.parent_message().name().ends_with("Request")
+}
+
 /// Returns true if a request that omits the field breaks its limit.
 fn is_required(field: &FieldDescriptor) -> bool {
     let limit = limit(field).unwrap_or_default();
     match field.kind() {
+        _ if is_idempotency_key(field) => true,
         _ if field.is_list() || field.is_map() => limit.min_items > Some(0),
         Kind::Message(_) => limit.required,
         _ if field.supports_presence() || limit.ignore_empty => false,

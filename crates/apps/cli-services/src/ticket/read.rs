@@ -11,6 +11,9 @@ use tickets::v1 as api;
 
 use super::StatusArg;
 
+/// The largest page of `ListTickets`, and therefore the most results of a search.
+const PAGE_SIZE_MAX: u32 = 100;
+
 /// Formats an amount in a currency's minor unit, as ISO 4217 defines it, such as `40.00 USD`.
 pub(super) fn money(amount_minor: u64, currency: &str) -> String {
     let digits = match currency {
@@ -57,7 +60,7 @@ fn print_tickets(tickets: &[api::Ticket]) {
 /// List or search tickets, most recently updated first.
 #[derive(Args)]
 pub(super) struct ListArgs {
-    /// Words to search for.
+    /// Words to search for. A search returns one page: the best matches, at most 100.
     query: Option<String>,
     /// ID of a view from `antiphon ticket views`.
     #[arg(long, conflicts_with_all = ["status", "department", "assignee", "tag", "account", "problem"])]
@@ -86,6 +89,15 @@ pub(super) struct ListArgs {
     /// Maximum number of tickets.
     #[arg(long, default_value_t = 50)]
     limit: u32,
+}
+
+/// Returns a note if a search filled its only page, so that further matches may be missing.
+fn cut_off_note(query: &str, limit: u32, found: usize) -> Option<String> {
+    if query.trim().is_empty() || found < limit.clamp(1, PAGE_SIZE_MAX) as usize {
+        return None;
+    }
+    let advice = if limit < PAGE_SIZE_MAX { "raise --limit" } else { "add words or filters" };
+    Some(format!("a search returns only the best {found} matches, and there may be more; {advice}"))
 }
 
 pub(super) async fn list(conn: &CliConnection, args: ListArgs) -> Result<Exit, CliError> {
@@ -121,6 +133,9 @@ pub(super) async fn list(conn: &CliConnection, args: ListArgs) -> Result<Exit, C
     match conn.output {
         OutputFormat::Json => json::print("ListTicketsResponse", &all)?,
         OutputFormat::Table => print_tickets(&all.tickets),
+    }
+    if let Some(note) = cut_off_note(&filter.query, args.limit, all.tickets.len()) {
+        eprintln!("{note}");
     }
     Ok(exit_for_missing_cells(&all.missing_cells))
 }
@@ -239,4 +254,17 @@ pub(super) fn print_notifications(listed: api::ListTicketNotificationsResponse) 
         ]);
     }
     out!("{}", render_table(&table));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::cut_off_note;
+
+    #[test]
+    fn only_a_full_page_of_a_search_has_a_note() {
+        assert!(cut_off_note("zebra", 500, 100).unwrap().ends_with("add words or filters"));
+        assert!(cut_off_note("zebra", 50, 50).unwrap().ends_with("raise --limit"));
+        assert_eq!(cut_off_note("zebra", 500, 99), None);
+        assert_eq!(cut_off_note("", 50, 50), None);
+    }
 }
