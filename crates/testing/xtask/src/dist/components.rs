@@ -158,9 +158,14 @@ fn standard_text(license: &str, authors: &[&str], apache: &str) -> Result<String
     let offers = |name| !license.contains(" AND ") && license.split(" OR ").any(|id| id == name);
     if offers("Apache-2.0") {
         Ok(apache.to_owned())
-    } else if offers("MIT") && !authors.is_empty() {
+    } else if offers("MIT") {
         let terms = include_str!("mit.txt");
-        Ok(format!("Copyright (c) {}\n\n{terms}", authors.join(", ")))
+        // The `authors` of a manifest are optional.
+        let holders = match authors {
+            [] => "the project's authors".to_owned(),
+            _ => authors.join(", "),
+        };
+        Ok(format!("Copyright (c) {holders}\n\n{terms}"))
     } else {
         bail!("the crate has no license file, and there is no standard text for `{license}`")
     }
@@ -241,6 +246,8 @@ mod tests {
         let text = |license| standard_text(&spdx(license), &["Ada"], "apache");
         assert_eq!(text("MIT / Apache-2.0").unwrap(), "apache");
         assert!(text("MIT").unwrap().starts_with("Copyright (c) Ada\n"));
+        let unnamed = standard_text("MIT", &[], "apache").unwrap();
+        assert!(unnamed.starts_with("Copyright (c) the project's authors\n"));
         assert!(text("ISC AND (Zlib OR MIT OR 0BSD)").is_err());
         assert!(text("BSD-3-Clause").is_err());
     }
