@@ -169,7 +169,7 @@ class Guides(unittest.TestCase):
     def test_single_node(self) -> None:
         machines, page = self.machines, Page("single-node.md")
         machines.follow(page.take("3. Back it up"))
-        self.assertIn("exit 3", self.cli("status || echo exit $?"))
+        self.assertIn("no redundancy", self.cli("status"))
         # The other two addresses start to answer when their nodes have joined.
         chat = Chat(machines, [machines.localize(f"https://10.{number}.0.1:7400") for number in (1, 2, 3)])
         machines.kill("fra-n1")
