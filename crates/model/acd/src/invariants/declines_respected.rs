@@ -7,6 +7,7 @@ use super::framework::{AppliedEntry, CheckResult, Invariant, ViolationSubject, v
 use super::shadow::ShadowState;
 use crate::conversation::SKIPPED_AGENTS_MAX;
 use crate::event::{Event, OfferMade};
+use crate::routing_decisions::RoutingMethod;
 use crate::state::State;
 use types::ids::{AgentId, CellTime, LogIndex};
 
@@ -26,6 +27,14 @@ impl Invariant for DeclinesRespected {
             Event::SkipsExpired { conversation, upto } => {
                 if let Some(exclusions) = self.until.get_mut(&conversation.index) {
                     exclusions.retain(|_, until| *until > *upto);
+                }
+            }
+            // The offer that follows has another method if the named agent is in another cell.
+            Event::RoutingDecided { conversation, decision }
+                if decision.method == RoutingMethod::ToPersonalQueue =>
+            {
+                if let Some(exclusions) = self.until.get_mut(&conversation.index) {
+                    exclusions.retain(|agent, _| Some(agent) != decision.chosen.as_ref());
                 }
             }
             Event::QueueEntered { conversation, .. } | Event::Ended { conversation, .. } => {

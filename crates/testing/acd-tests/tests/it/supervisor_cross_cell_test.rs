@@ -100,6 +100,19 @@ fn supervisor_can_assign_another_agent_of_requested_cell() {
 }
 
 #[test]
+fn supervisor_can_assign_excluded_remote_agent() {
+    let (mut pair, id, _) = with_request_at(RequestProgress::Offered);
+    pair.east.requeue(id).unwrap();
+    converge(&mut pair, None);
+    let mut action = pair.east.assign_command(id, "ana", false);
+    action.to.cell = Some(WEST);
+    pair.east.submit(Command::Assign(action)).unwrap();
+    pair.request_agent(id).unwrap();
+    converge(&mut pair, None);
+    assert_eq!(pair.east.offered_to(id).as_deref(), Some("ana"));
+}
+
+#[test]
 fn requeue_excludes_remote_agent() {
     let (mut pair, id, _) = with_request_at(RequestProgress::Offered);
     pair.east.requeue(id).unwrap();
